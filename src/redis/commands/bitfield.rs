@@ -156,8 +156,9 @@ fn read(context: &mut CommandContext<'_>, key: &[u8], steps: Vec<(Field, Action)
     })
 }
 
-/// Runs the steps and writes the reply. Returns whether a number has changed.
-fn run(steps: &[(Field, Action)], text: &mut [u8], reply: &mut Reply<'_>) -> bool {
+/// Runs the steps and writes the reply. Returns whether that counts as a change. As in Redis, a value that `has_grown` counts only
+/// if a step has written to it.
+fn run(steps: &[(Field, Action)], text: &mut [u8], has_grown: bool, reply: &mut Reply<'_>) -> bool {
     let mut has_changed = false;
     reply.array(steps.len());
     for (field, action) in steps {
@@ -167,7 +168,7 @@ fn run(steps: &[(Field, Action)], text: &mut [u8], reply: &mut Reply<'_>) -> boo
             continue;
         };
         reply.integer(shown);
-        if new != old {
+        if new != old || (has_grown && !matches!(action, Action::Get)) {
             field.write(text, new);
             has_changed = true;
         }
@@ -179,11 +180,13 @@ fn bitfield(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (key, steps) = (args.get(1), parse(args.from(2))?);
     let Some(len) = needed_len(&steps) else { return read(context, key, steps) };
     let options = &context.redis.options;
-    let has_changed = context.edit_string(key, |text, reply| {
+    let mut has_changed = false;
+    context.edit_string(key, |text, reply| {
         options.check_pair(key, len)?;
         let has_grown = len > text.len();
         text.resize(len.max(text.len()), 0);
-        Ok(run(&steps, text, reply) || has_grown)
+        has_changed = run(&steps, text, has_grown, reply);
+        Ok(has_changed || has_grown)
     })?;
     if has_changed {
         context.notify(b'$', "setbit", key);
