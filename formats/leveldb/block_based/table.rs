@@ -10,7 +10,7 @@ use esker_table::{
 };
 use std::sync::Arc;
 
-/// Rules out keys that a table lacks. These filters hash keys in their own ways, so [`TableReader::may_contain`] cannot use them.
+/// Rules out keys that a table lacks. These filters hash keys in their own ways, so [`esker_table::TableReader::may_contain`] cannot use them.
 pub trait Filter: Send + Sync {
     /// Whether the table may have the key.
     ///
