@@ -53,6 +53,7 @@ const RANGE_DELETE_BYTES: usize = 128;
 const COVERED_ENTRIES: u64 = 16 << 10;
 
 /// The estimated memory of an operation.
+#[inline]
 fn memory_of(op: &Op<'_>) -> usize {
     let order = if op.range_end().is_some() { RANGE_DELETE_BYTES } else { 0 };
     op.key.len() + op.value.len() + ENTRY_BYTES + order
@@ -122,6 +123,7 @@ pub(super) enum NotReady {
 impl ActiveMemtable {
     /// Adds a write of `bytes` to the memtable's size, before the insert. `segment` is the log segment that holds the
     /// write's record, or `None` if the write is not logged.
+    #[inline]
     fn count(&mut self, bytes: usize, segment: Option<u64>) {
         self.first_segment = self.first_segment.or(segment);
         self.bytes += bytes;
@@ -145,6 +147,7 @@ impl CommitState {
     }
 
     /// Reserves memory in the memtables that the operations go to. Also returns what else they need.
+    #[inline]
     pub(super) fn reserve(
         &mut self,
         ops: &Ops<'_>,
@@ -227,6 +230,7 @@ impl CommitState {
         Ok((Reserved::Many(shares), Needs { logged, dated, bytes }))
     }
 
+    #[inline]
     fn active_in(&mut self, keyspace: KeyspaceId) -> Result<&mut ActiveMemtable, NotReady> {
         self.active.get_mut(&keyspace).ok_or_else(|| {
             let name = format!("number {keyspace}, which was dropped");
