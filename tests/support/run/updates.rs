@@ -47,7 +47,14 @@ impl World {
                 Update::Expire(None) => {
                     return refused!(handle.set_expiry(&key, None), Error::Invalid { .. });
                 }
-                Update::Increment => held.expires = Some(self.end_of_life(&handle, held, ttl)?),
+                Update::Increment => {
+                    let end = self.end_of_life(&handle, held, ttl)?;
+                    // A shorter time to live ends old entries after one more millisecond, and the model counts only seconds.
+                    if end == self.state.now {
+                        return Ok(());
+                    }
+                    held.expires = Some(end);
+                }
                 _ => {}
             }
         }
