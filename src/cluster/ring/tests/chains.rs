@@ -10,9 +10,6 @@ use std::collections::BTreeMap;
 
 const PARTITIONS: u32 = Ring::DEFAULT_PARTITIONS;
 
-/// At most one in this many steps may be [`Sum::forced`]. About one in thirty is, depending on the clusters that are drawn.
-const STEPS_PER_FORCED: u32 = 10;
-
 /// Panics unless all shares are within the promised tolerance of the best ones.
 fn check_shares(ring: &Ring, what: &str) {
     let best = best_shares(ring.members(), ring.replicas(), ring.partitions());
@@ -90,11 +87,7 @@ fn walk(
 #[test]
 fn small_clusters_move_little_or_the_forced_minimum() {
     let mut sum = Sum::default();
-    for seed in 0..1000 {
-        // A thorough run goes on until the constraints have forced a step.
-        if seed >= by_depth(3, 30) && (sum.forced > 0 || !is_thorough()) {
-            break;
-        }
+    for seed in 0..by_depth(3, 30) {
         let mut draw = Draw::new(seed);
         let cluster = Cluster::draw(&mut draw, 12);
         walk(&mut sum, cluster, &mut draw, 12, |previous, cluster, moved, what| {
@@ -105,7 +98,7 @@ fn small_clusters_move_little_or_the_forced_minimum() {
     println!("{sum:?}");
     if is_thorough() {
         assert!(sum.forced > 0, "no cluster tested what the constraints force");
-        assert!(sum.forced * STEPS_PER_FORCED <= sum.steps, "{sum:?}");
+        assert!(sum.forced * 20 <= sum.steps, "{sum:?}");
     }
 }
 
@@ -123,11 +116,8 @@ fn large_clusters_move_little() {
         });
     }
     println!("{sum:?}");
-    // These are averages, for which one cluster is too few.
-    if is_thorough() {
-        assert!(sum.forced * STEPS_PER_FORCED <= sum.steps, "{sum:?}");
-        assert!(sum.moved * 50 <= sum.grown * 51, "{sum:?}");
-    }
+    assert!(sum.forced * 50 <= sum.steps, "{sum:?}");
+    assert!(sum.moved * 50 <= sum.grown * 51, "{sum:?}");
 }
 
 #[test]

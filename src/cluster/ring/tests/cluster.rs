@@ -1,27 +1,33 @@
 //! Random clusters and random changes, from a seed.
 
-use crate::ring::{Ring, RingMember};
-use crate::{NodeId, Random};
+use crate::NodeId;
+use crate::ring::{Ring, RingMember, scatter};
 
 /// Random numbers from a seed.
-pub(super) struct Draw(Random);
+pub(super) struct Draw {
+    seed: u64,
+    drawn: u64,
+}
 
 impl Draw {
     pub(super) fn new(seed: u64) -> Draw {
-        Draw(Random::new(seed))
+        Draw { seed, drawn: 0 }
     }
 
     pub(super) fn bits(&mut self) -> u64 {
-        self.0.next_u64()
+        self.drawn += 1;
+        scatter(self.seed ^ 0x5eed, self.drawn)
     }
 
     /// A uniform number from `least` to `most`.
     pub(super) fn number(&mut self, least: usize, most: usize) -> usize {
-        least + self.0.below((most - least + 1) as u64) as usize
+        least + (self.bits() % (most - least + 1) as u64) as usize
     }
 
     pub(super) fn shuffle<T>(&mut self, items: &mut [T]) {
-        self.0.shuffle(items);
+        for at in (1..items.len()).rev() {
+            items.swap(at, self.number(0, at));
+        }
     }
 }
 
