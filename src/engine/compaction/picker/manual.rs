@@ -31,12 +31,14 @@ pub(crate) struct ManualPlan {
     fresh: u64,
     /// The value tables that had values of the range when the plan began.
     pub(crate) values: BTreeSet<u64>,
+    /// Whether only value tables are left to do.
+    has_merged: bool,
 }
 
 impl ManualPlan {
     /// Creates a plan to compact the range from `start` to `end`. `next_file` is the number of the next new table.
     pub(crate) fn new(start: Option<Vec<u8>>, end: Option<Vec<u8>>, next_file: u64) -> ManualPlan {
-        ManualPlan { start, end, level: 0, fresh: next_file, values: BTreeSet::new() }
+        ManualPlan { start, end, level: 0, fresh: next_file, values: BTreeSet::new(), has_merged: false }
     }
 
     /// Returns the next step, or `None` when the range is done. The previous step must have ended or failed.
@@ -52,6 +54,11 @@ impl ManualPlan {
             CompactionStrategy::Tiered { .. } => None,
             CompactionStrategy::Fifo { .. } => return super::pick(version, context),
         };
+        if choice.is_none() && !std::mem::replace(&mut self.has_merged, true) {
+            // One step may have written a value, as the result of operands or of a filter, that a later step has dropped.
+            let written = version.values.range(self.fresh..).filter(|(_, values)| values.dead() > 0);
+            self.values.extend(written.map(|(number, _)| number));
+        }
         // Only now is it known which values are dead. All values are rewritten for the whole keyspace, whose compression may have changed.
         let is_whole = self.start.is_none() && self.end.is_none();
         let takes_all = is_whole || !context.options.keeps_values_apart();
@@ -170,6 +177,19 @@ mod tests {
         assert_eq!(run(&mut sketch, plan), [3]);
         let plan = ManualPlan::new(Some(b"r".to_vec()), Some(b"q".to_vec()), 200);
         assert_eq!(run(&mut sketch, plan), [0u64; 0]);
+    }
+
+    #[test]
+    fn values_that_the_steps_have_left_dead_are_freed() {
+        let mut sketch = Sketch::default();
+        let mut pointing = table(102, "a", "z");
+        pointing.pointers.add(crate::entry::ValuePlace { table: 101, bytes: 60 });
+        sketch.put(6, 0, pointing);
+        let meta = Arc::new(FileMeta { value_bytes: Some(100), ..table(101, "a", "z") });
+        sketch.version.values.insert(101, ValueTable { meta, live: 60, users: 1 });
+        let pick =
+            sketch.with_context(|context| ManualPlan::new(None, None, 100).next(&sketch.version, context));
+        assert!(matches!(pick.unwrap().choice, Choice::Merge(merge) if merge.moves.out_of.contains(&101)));
     }
 
     #[test]
