@@ -15,9 +15,9 @@ mod writer;
 
 pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record, peek_header};
 pub(crate) use salvage::{Damage, Salvage};
-pub(crate) use writer::{append_link, append_record, encode_header, encode_header_with};
+pub(crate) use writer::{append_link, append_record, append_tagged, encode_header, encode_header_with};
 
-use esker_table::codec::checksum::crc32c;
+use esker_table::codec::checksum::{crc32c, crc32c_append};
 use esker_table::footer::Features;
 
 /// The length of a log's header.
@@ -103,14 +103,12 @@ pub(crate) struct LogHeader {
 
 /// Returns the tag that every record of log `number` carries. The reader searches for this tag to find records among
 /// damaged bytes. The tag differs between logs and, unlike the log number, is not mostly zeros.
-fn tag(number: u64) -> u32 {
+pub(crate) fn tag(number: u64) -> u32 {
     crc32c(&number.to_le_bytes())
 }
 
 /// Returns the checksum of a record's position: its log number and offset. This is the seed for the record's checksum.
-fn position_crc(number: u64, offset: u64) -> u32 {
-    let mut position = [0; 16];
-    position[..8].copy_from_slice(&number.to_le_bytes());
-    position[8..].copy_from_slice(&offset.to_le_bytes());
-    crc32c(&position)
+/// The [`tag`] is the checksum of the number.
+fn position_crc(tag: u32, offset: u64) -> u32 {
+    crc32c_append(tag, &offset.to_le_bytes())
 }

@@ -105,6 +105,8 @@ pub(crate) struct LogReader {
     ahead: usize,
     path: PathBuf,
     expect: Expect,
+    /// The [tag](super::tag) of the expected log.
+    tag: u32,
     header: Option<LogHeader>,
     read_only: bool,
     /// The offset of the next record, or the end of the records.
@@ -165,6 +167,7 @@ impl LogReader {
             window: (0, Slice::new()),
             ahead: WINDOW,
             path: path.to_owned(),
+            tag: super::tag(expect.number),
             expect,
             header: None,
             read_only: false,
@@ -270,8 +273,7 @@ impl LogReader {
     pub(super) fn record_at(&mut self, offset: u64, budget: &mut u64) -> Result<Option<Record>> {
         let rest = self.len - offset;
         let header = self.bytes(offset, rest.min(MAX_RECORD_HEADER_LEN as u64) as usize)?;
-        let Some(RecordHeader { crc, header_len, len, synced }) =
-            RecordHeader::parse(&header, self.expect.number)
+        let Some(RecordHeader { crc, header_len, len, synced }) = RecordHeader::parse(&header, self.tag)
         else {
             return Ok(None);
         };
@@ -283,7 +285,7 @@ impl LogReader {
             return Ok(None);
         }
         *budget -= len as u64;
-        let position = super::position_crc(self.expect.number, offset);
+        let position = super::position_crc(self.tag, offset);
         let mut actual = crc32c_append(position, &header[4..header_len]);
         let payload_at = offset + header_len as u64;
         let end = payload_at + len as u64;
@@ -349,7 +351,7 @@ impl LogReader {
 
     /// The first record that begins at or after `from`. `None` if there is none, or if `budget` is used up first.
     pub(super) fn search(&mut self, from: u64, budget: &mut u64) -> Result<Option<Record>> {
-        let tag = super::tag(self.expect.number).to_le_bytes();
+        let tag = self.tag.to_le_bytes();
         let mut at = from;
         while *budget > 0 && self.len.saturating_sub(at) >= MIN_RECORD_HEADER_LEN as u64 {
             let len = (self.len - at).min(WINDOW as u64) as usize;
@@ -454,11 +456,11 @@ struct RecordHeader {
 }
 
 impl RecordHeader {
-    /// Parses the beginning of a record. `None` if its tag is not that of log `number`.
-    fn parse(bytes: &[u8], number: u64) -> Option<RecordHeader> {
+    /// Parses the beginning of a record. `None` if its tag is not `expected`.
+    fn parse(bytes: &[u8], expected: u32) -> Option<RecordHeader> {
         let mut reader = Reader::new(bytes);
         let (crc, tag) = (reader.u32()?, reader.u32()?);
-        if tag != super::tag(number) {
+        if tag != expected {
             return None;
         }
         let (len, synced) = (usize::try_from(reader.varint()?).ok()?, reader.varint()?);

@@ -39,19 +39,24 @@ pub(crate) fn append_record(
     synced: u64,
     payload_parts: &[&[u8]],
 ) {
+    append_tagged(out, super::tag(number), offset, synced, payload_parts);
+}
+
+/// Like [`append_record`], for a caller that keeps the [tag](super::tag) of its log.
+pub(crate) fn append_tagged(out: &mut Vec<u8>, tag: u32, offset: u64, synced: u64, payload_parts: &[&[u8]]) {
     let len: usize = payload_parts.iter().map(|part| part.len()).sum();
     assert!(len <= MAX_PAYLOAD_LEN, "a record of {len} bytes is longer than a log can hold");
     let start = out.len();
     out.reserve(MAX_RECORD_HEADER_LEN + len);
     out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&super::tag(number).to_le_bytes());
+    out.extend_from_slice(&tag.to_le_bytes());
     varint::put(out, len as u64);
     // Clamping is safe, because a record may always claim less than was really synced.
     varint::put(out, synced.min(u64::from(u32::MAX)));
     for part in payload_parts {
         out.extend_from_slice(part);
     }
-    let crc = crc32c_append(super::position_crc(number, offset), &out[start + 4..]);
+    let crc = crc32c_append(super::position_crc(tag, offset), &out[start + 4..]);
     out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
 }
 

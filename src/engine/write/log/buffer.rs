@@ -16,6 +16,8 @@ pub(crate) const FIRST_BUFFER: usize = 4 << 10;
 pub(crate) struct LogBuffer {
     /// The segment that records are appended to. Its file may not exist yet.
     pub(crate) segment: u64,
+    /// Its [tag](record::tag).
+    tag: u32,
     /// The offset of the next record in this segment.
     pub(crate) offset: u64,
     /// The offset after the segment's link. The link is the first record, and describes the end of the previous segment.
@@ -46,6 +48,7 @@ impl LogBuffer {
     pub(crate) fn new(segment: u64) -> LogBuffer {
         LogBuffer {
             segment,
+            tag: record::tag(segment),
             offset: HEADER_LEN as u64,
             begin: HEADER_LEN as u64,
             synced: (segment, HEADER_LEN as u64),
@@ -96,6 +99,7 @@ impl LogBuffer {
         let records = std::mem::replace(&mut self.records, Vec::with_capacity(FIRST_BUFFER));
         self.closed.push_back((self.segment, records));
         self.segment = self.next.take().unwrap_or_else(number);
+        self.tag = record::tag(self.segment);
         record::append_link(&mut self.records, self.segment, link);
         self.begin = (HEADER_LEN + self.records.len()) as u64;
         self.appended += self.records.len() as u64;
@@ -139,7 +143,7 @@ impl LogBuffer {
     pub(crate) fn append_payload(&mut self, parts: &[&[u8]]) -> Lsn {
         let before = self.records.len();
         let synced = self.synced_offset();
-        record::append_record(&mut self.records, self.segment, self.offset, synced, parts);
+        record::append_tagged(&mut self.records, self.tag, self.offset, synced, parts);
         let len = (self.records.len() - before) as u64;
         self.offset += len;
         self.appended += len;
