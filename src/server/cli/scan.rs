@@ -61,6 +61,9 @@ enum PairFormat {
     Resp,
     /// The same commands for people to read, one on each line.
     Text,
+    /// `Tsv`, for the first pair if the keys do not ascend.
+    #[value(skip)]
+    FirstUnsorted,
 }
 
 impl PairFormat {
@@ -68,6 +71,7 @@ impl PairFormat {
     fn write(self, words: &[&[u8]], out: &mut Vec<u8>) {
         match (self, words) {
             (PairFormat::Tsv, [.., key, value]) => tsv::write(key, value, out),
+            (PairFormat::FirstUnsorted, [.., key, value]) => tsv::write_first_unsorted(key, value, out),
             (PairFormat::Jsonl, [.., key, value]) => jsonl::write(key, value, out),
             (PairFormat::Text, _) => {
                 let is_plain = |word: &[u8]| {
@@ -98,7 +102,7 @@ impl PairFormat {
         };
         let exported = match self {
             _ if !is_collection(value) => print(&[b"SET", key, value]),
-            PairFormat::Tsv | PairFormat::Jsonl => {
+            PairFormat::Tsv | PairFormat::FirstUnsorted | PairFormat::Jsonl => {
                 print(&[key, value]).and_then(|()| export.pages(key, value, &mut print))
             }
             PairFormat::Resp | PairFormat::Text => export.commands(key, value, &mut print),
@@ -154,6 +158,8 @@ impl Scan {
         let source = Arc::new(PairSource::open(&self.location, &self.keyspace)?);
         let Some(range) = range else { return Ok(Outcome::Done) };
         let format = if self.json { PairFormat::Jsonl } else { self.format };
+        let is_unsorted = self.reverse || matches!(*source, PairSource::Replicated(..));
+        let mut first = (is_unsorted && format == PairFormat::Tsv).then_some(PairFormat::FirstUnsorted);
         let limit = self.limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let mut out = Output::new();
         let (export, mut expiring) = (Export::new(source.clone()), 0u64);
@@ -163,7 +169,7 @@ impl Scan {
         let scanned = pairs.take(limit).try_for_each(|pair| {
             let Pair { key, value, expires } = pair?;
             expiring += u64::from(expires);
-            format.print(&key, &value, &export, &mut out)
+            first.take().unwrap_or(format).print(&key, &value, &export, &mut out)
         });
         // The pairs before any damage are valid, so they are printed.
         out.finish().and(scanned)?;

@@ -7,3 +7,8 @@ pub(super) const KEY_AND_VALUE: [&str; 2] = ["key", "value"];
 pub(super) fn is_called(cell: &[u8], name: &str) -> bool {
     cell.trim_ascii().eq_ignore_ascii_case(name.trim().as_bytes())
 }
+
+/// Whether a cell is a name that marks a header.
+pub(super) fn is_known_name(cell: &[u8]) -> bool {
+    ["key", "value", "id", "_id", "uuid"].iter().any(|name| is_called(cell, name))
+}

@@ -1,7 +1,7 @@
 //! Writes `tsv`: a key, a tab and a value. The first tab is the separator. Key and value may be empty, and are escaped; see
 //! [`super::escape`].
 
-use super::column_names::{KEY_AND_VALUE, is_called};
+use super::column_names::{KEY_AND_VALUE, is_called, is_known_name};
 use super::escape::{escape_as_hex_into, escape_into, push_hex};
 use super::plain_text::{inside_quotes, is_plain, is_quoted};
 
@@ -15,12 +15,31 @@ pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
         out.extend_from_slice(&key[..3]);
         out.extend_from_slice(b"\\x3d");
     } else if KEY_AND_VALUE.iter().all(|name| is_called(key, name) || is_called(value, name)) {
-        // `load` takes these two names for a header, unless their line has an escape.
-        push_hex(key[0], out);
-        escape_into(&key[1..], out);
+        write_name(key, out)
     } else {
         write_field(key, out)
     }
+    write_value(value, out);
+}
+
+/// Like [`write()`], for the first pair of a file whose keys do not ascend. `load` would ask whether a key like `id` is a header there.
+pub fn write_first_unsorted(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
+    if is_known_name(key) {
+        write_name(key, out);
+        write_value(value, out);
+    } else {
+        write(key, value, out);
+    }
+}
+
+/// Appends a key that looks like the name of a column. A line with an escape is never a header.
+fn write_name(key: &[u8], out: &mut Vec<u8>) {
+    push_hex(key[0], out);
+    escape_into(&key[1..], out);
+}
+
+/// Appends the rest of a line.
+fn write_value(value: &[u8], out: &mut Vec<u8>) {
     out.push(b'\t');
     write_field(value, out);
     out.push(b'\n');

@@ -4,7 +4,7 @@
 //! is asked. The exception is text that `scan` may have written: that is read as `scan` means it.
 
 use super::super::Malformed;
-use super::super::column_names::is_called;
+use super::super::column_names::{is_called, is_known_name};
 use super::super::escape::Dialect;
 use super::header::{self, Header};
 use super::rows::{Cell, Escapes, Style};
@@ -58,7 +58,7 @@ pub(super) fn find(start: &[u8], read: Try<'_>, choices: &Choices) -> Result<Tri
         {
             return question.map_or(Ok(trial), |question| Err(question.into()));
         }
-        let is_name = |cell| header::is_known_name(cell) || choices.names().any(|name| is_called(cell, name));
+        let is_name = |cell| is_known_name(cell) || choices.names().any(|name| is_called(cell, name));
         let has_names = first.is_some_and(|first| first.cells().any(is_name));
         let is_absent = memchr::memchr(separator, start).is_none();
         // The least rank wins.

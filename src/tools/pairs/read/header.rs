@@ -4,7 +4,7 @@
 //! are guessed, except in the output of `scan`, which is recognised by its form and by the order of its keys.
 
 use super::super::Malformed;
-use super::super::column_names::{KEY_AND_VALUE, is_called};
+use super::super::column_names::{KEY_AND_VALUE, is_called, is_known_name};
 use super::super::escape::unescape;
 use super::rows::Row;
 use super::trial::{HEAD_CELL, Trial};
@@ -131,11 +131,6 @@ fn order(rows: &[Row], choices: &Choices) -> Order {
     } else {
         Order::None
     }
-}
-
-/// Whether a cell is a name that marks a header.
-pub(super) fn is_known_name(cell: &[u8]) -> bool {
-    ["key", "value", "id", "_id", "uuid"].iter().any(|name| is_called(cell, name))
 }
 
 /// Whether a cell looks like the name of a column.

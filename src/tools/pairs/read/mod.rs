@@ -205,7 +205,7 @@ fn shows_its_form(seen: &[u8], choices: &Choices) -> bool {
             || matches!(line.trim_ascii_start(), [b'{' | b'[', ..])
     };
     lines.find(is_pair).is_some_and(|first| {
-        let may_be_header = first.split(|b| *b == b'\t').any(header::is_known_name);
+        let may_be_header = first.split(|b| *b == b'\t').any(super::column_names::is_known_name);
         // A title has no tab, unless a spreadsheet has filled its line with empty cells.
         let may_be_title = !seen.starts_with(first) || first.ends_with(b"\t\n") || first.ends_with(b"\t\r\n");
         choices.is_awaited || !(may_be_header || may_be_title) || lines.count() >= AFTER_A_NAME

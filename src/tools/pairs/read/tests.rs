@@ -294,7 +294,8 @@ fn exports_have_no_header_and_no_quotes() {
         }
         let (mut first, mut now) = (Vec::new(), Vec::new());
         for (key, value) in &pairs {
-            tsv::write(key, value, &mut now);
+            let write = if now.is_empty() && round % 3 > 0 { tsv::write_first_unsorted } else { tsv::write };
+            write(key, value, &mut now);
             for (field, end) in [(key, b'\t'), (value, b'\n')] {
                 escape_into(field, &mut first);
                 first.push(end);
@@ -307,8 +308,11 @@ fn exports_have_no_header_and_no_quotes() {
         for text in [&now, &first].into_iter().take(if are_all_quoted || has_names { 1 } else { 2 }) {
             let mut choices = Choices { token: Some(token), ..Choices::default() };
             let reading = Reading::of_file(|| Ok(&text[..]), &choices).unwrap_or_else(|question| {
-                assert!(header::is_known_name(&pairs[0].0) && pairs.len() > 1, "{question:?}");
-                assert!(round % 3 > 0, "{question:?}");
+                assert!(
+                    crate::pairs::column_names::is_known_name(&pairs[0].0) && pairs.len() > 1,
+                    "{question:?}"
+                );
+                assert!(round % 3 > 0 && *text != now, "{question:?}");
                 choices.header = Some(false);
                 Reading::of_file(|| Ok(&text[..]), &choices).unwrap()
             });
