@@ -145,9 +145,10 @@ impl Campaign {
             Task::Die => output.status.signal() == Some(SIGABRT),
             _ => output.status.success(),
         };
-        match ended_well {
-            true => Ok(String::from_utf8(output.stdout)?),
-            false => Err(format!("the child ended with {}", output.status).into()),
+        if ended_well {
+            Ok(String::from_utf8(output.stdout)?)
+        } else {
+            Err(format!("the child ended with {}", output.status).into())
         }
     }
 }
@@ -182,9 +183,10 @@ fn link_tables(from: &Path, to: PathBuf) -> Result<PathBuf> {
     let to = empty(to)?;
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
-        match Path::new(&name).extension().is_some_and(|kind| kind == "sst") {
-            true => fs::hard_link(from.join(&name), to.join(&name))?,
-            false => drop(fs::copy(from.join(&name), to.join(&name))?),
+        if Path::new(&name).extension().is_some_and(|kind| kind == "sst") {
+            fs::hard_link(from.join(&name), to.join(&name))?
+        } else {
+            drop(fs::copy(from.join(&name), to.join(&name))?)
         }
     }
     Ok(to)

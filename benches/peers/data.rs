@@ -161,9 +161,10 @@ struct Noise {
 impl Pairs for Noise {
     fn key(&self, number: u64, out: &mut Vec<u8>) {
         let (stride, noise) = (u64::MAX / (self.records + 1), mix(number));
-        let (first, second) = match number < self.records {
-            true => (number * stride + ((u128::from(noise) * u128::from(stride)) >> 64) as u64, mix(noise)),
-            false => (u64::MAX, number),
+        let (first, second) = if number < self.records {
+            (number * stride + ((u128::from(noise) * u128::from(stride)) >> 64) as u64, mix(noise))
+        } else {
+            (u64::MAX, number)
         };
         append(out, [&first.to_be_bytes(), &second.to_be_bytes(), &mix(second).to_be_bytes()]);
     }

@@ -24,9 +24,10 @@ impl<'a> DataBlock<'a> {
     /// Parses a body. `at` is the offset of the block in the file, for errors. All methods fail with `Corruption`.
     #[inline(always)]
     pub(crate) fn parse(body: &'a Slice, at: u64) -> Result<DataBlock<'a>> {
-        let layout = match has_rows(body) {
-            true => Arranged::Rows(Rows::parse(body).ok_or_else(|| malformed_header(at))?),
-            false => Arranged::Columns(Block::parse(body, at)?),
+        let layout = if has_rows(body) {
+            Arranged::Rows(Rows::parse(body).ok_or_else(|| malformed_header(at))?)
+        } else {
+            Arranged::Columns(Block::parse(body, at)?)
         };
         Ok(DataBlock { body, at, layout })
     }

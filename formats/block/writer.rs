@@ -120,9 +120,10 @@ impl<'a> BlockWriter<'a> {
         }
         let then = self.block.estimate_with(user_key, value_len);
         let stretched = self.block_size * VERSIONS_STRETCH;
-        let (is_full, limit) = match new_key {
-            true => (self.packing.is_full(self.block.estimate(), then), self.block_size),
-            false => (then > stretched, stretched),
+        let (is_full, limit) = if new_key {
+            (self.packing.is_full(self.block.estimate(), then), self.block_size)
+        } else {
+            (then > stretched, stretched)
         };
         if is_full
             || then > MAX_ESTIMATE

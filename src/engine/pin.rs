@@ -129,10 +129,11 @@ impl<T> Pinned<T> {
         let loan = claimed.ok().map(|_| Loan(slot));
         order();
         let (now, counted) = (self.current.load(Ordering::SeqCst), &mut None);
-        let value = match loan.is_some() && now == seen {
+        let value = if loan.is_some() && now == seen {
             // SAFETY: see the head of this file. The loan ends after `read`.
-            true => unsafe { &*now },
-            false => &**counted.insert(self.load()),
+            unsafe { &*now }
+        } else {
+            &**counted.insert(self.load())
         };
         read(value)
     }

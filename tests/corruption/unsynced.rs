@@ -252,9 +252,10 @@ fn judge(store: &Store, damage: &Damage, recovery: Recovery) -> Result<Outcome, 
     let report = db.verify().map_err(|error| format!("verify: {error}"))?;
     report.problems.iter().try_for_each(typed)?;
     let Some(content) = read(&db)? else {
-        return match report.is_intact() {
-            true => Err("reading finds damage, and verify none".to_owned()),
-            false => Ok(Outcome::Told),
+        return if report.is_intact() {
+            Err("reading finds damage, and verify none".to_owned())
+        } else {
+            Ok(Outcome::Told)
         };
     };
     // The log was not closed, so nothing records its length: a cut of the newest segment anywhere after the header

@@ -78,7 +78,9 @@ pub fn check(mut calls: Vec<Call>) -> Result<(), String> {
     calls.retain(|call| call.ended.is_some() || call.wrote.iter().any(|pair| seen.contains(pair)));
     calls.sort_by_key(|call| call.began);
     let (mut stack, mut visited, mut furthest) = (vec![Point::default()], HashSet::new(), (0, 0));
-    while let Some(mut point) = stack.pop().filter(|_| visited.len() < MAX_STATES) {
+    while let Some(mut point) = stack.pop()
+        && visited.len() < MAX_STATES
+    {
         let Some(due) = point.advance(&calls) else { return Ok(()) };
         furthest = furthest.max((point.next, due));
         if !visited.insert(point.clone()) {

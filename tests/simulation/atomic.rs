@@ -68,12 +68,13 @@ impl AtomicClients {
         for key in [first].into_iter().chain(others) {
             let mut value = (op * 100 + key as u64).to_le_bytes().to_vec();
             value.resize(if random.chance(200) { 600 } else { 8 }, 0xa5);
-            let change = match random.chance(120) {
-                true => Change::Delete,
-                false => Change::Put {
+            let change = if random.chance(120) {
+                Change::Delete
+            } else {
+                Change::Put {
                     value: Slice::from(value),
                     expires_at: random.chance(100).then(|| wall_millis + random.below(300)),
-                },
+                }
             };
             let holds = Condition::Holds(self.latest.get(&key).copied().flatten());
             keys.push(AtomicKey {
@@ -89,9 +90,10 @@ impl AtomicClients {
     pub(crate) fn plain_operation(&self, op: OpId, key: KeyIndex, writes: bool) -> Operation {
         let (value, key) =
             (Slice::from((op * 100 + key as u64).to_le_bytes().to_vec()), self.keys[key].clone());
-        match writes {
-            true => Operation::Write { key, change: Change::Put { value, expires_at: None }, context: None },
-            false => Operation::Get { key, context: None },
+        if writes {
+            Operation::Write { key, change: Change::Put { value, expires_at: None }, context: None }
+        } else {
+            Operation::Get { key, context: None }
         }
     }
 

@@ -8,10 +8,7 @@ use std::time::Duration;
 impl World {
     /// Asks a machine for another number of copies.
     pub(crate) fn resize(&mut self) {
-        let replicas = match self.healed {
-            true => self.plan.replicas,
-            false => 1 + self.random.below(5) as u8,
-        };
+        let replicas = if self.healed { self.plan.replicas } else { 1 + self.random.below(5) as u8 };
         let machine = self.random.index(self.plan.machines.len());
         if self.machines[machine].process.is_some() && !self.has_copies(replicas) {
             let (life, name) = (self.machines[machine].life, "default".to_owned());

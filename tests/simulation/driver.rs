@@ -320,10 +320,7 @@ impl World {
             .filter(|write| matches!(write.outcome, Outcome::Unknown(_)) && !minted(write.id))
             .map(|write| write.id)
             .collect();
-        match open.is_empty() {
-            true => fitting.iter().map(|write| write.id).collect(),
-            false => open,
-        }
+        if open.is_empty() { fitting.iter().map(|write| write.id).collect() } else { open }
     }
 
     pub(crate) fn stored(&mut self, machine: MachineId, life: u64, ticket: Ticket, outcome: StoreOutcome) {

@@ -121,9 +121,10 @@ impl World {
                 *skew = (*skew + jump).clamp(-3_600_000, 3_600_000);
             }
             FaultKind::WrongClock => {
-                let machines: Vec<MachineId> = match self.random.chance(500) {
-                    true => (0..self.plan.machines.len()).collect(),
-                    false => vec![target],
+                let machines: Vec<MachineId> = if self.random.chance(500) {
+                    (0..self.plan.machines.len()).collect()
+                } else {
+                    vec![target]
                 };
                 let ahead = 50 * 3_600_000;
                 machines.iter().for_each(|id| self.machines[*id].ahead_millis = ahead);

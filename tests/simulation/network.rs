@@ -82,9 +82,10 @@ impl Network {
             arrivals.push(Arrival { at: again, bytes: bytes.clone(), damaged: false });
         }
         let late = self.random.chance(self.plan.late);
-        let at = match late {
-            true => at + self.random.time(Duration::from_millis(5), Duration::from_millis(1500)),
-            false => self.in_order(from, to, at),
+        let at = if late {
+            at + self.random.time(Duration::from_millis(5), Duration::from_millis(1500))
+        } else {
+            self.in_order(from, to, at)
         };
         let mut bytes = bytes;
         let damaged = self.random.chance(self.plan.damaged) && !bytes.is_empty();

@@ -80,9 +80,10 @@ impl World {
         let mut wanted = self.clients.next(client, wall_millis);
         if let Some(atomic) = &self.history.atomic {
             let writes = wanted.request.operation.is_write();
-            wanted.request.operation = match self.knows_planned_mode(machine) {
-                true => atomic.operation(wanted.op, wanted.key, writes, wall_millis, &mut self.random),
-                false => atomic.plain_operation(wanted.op, wanted.key, writes),
+            wanted.request.operation = if self.knows_planned_mode(machine) {
+                atomic.operation(wanted.op, wanted.key, writes, wall_millis, &mut self.random)
+            } else {
+                atomic.plain_operation(wanted.op, wanted.key, writes)
             };
         }
         wanted

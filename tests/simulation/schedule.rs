@@ -42,9 +42,10 @@ pub(crate) fn run(plan: Plan, keep: TraceMode) -> ScheduleResult {
         world.work();
         world.heal();
         if (world.plan.focus != Focus::Recovery || world.recover()) && world.settle() {
-            match world.plan.has_collections {
-                true => world.read_collections(),
-                false => world.end_deletes(),
+            if world.plan.has_collections {
+                world.read_collections()
+            } else {
+                world.end_deletes()
             }
             world.look();
         }

@@ -105,12 +105,11 @@ impl Clients {
         } else {
             let context =
                 if random.chance(plan.blind) && !chains { None } else { Some(known.unwrap_or_default()) };
-            let change = match random.chance(plan.deletes) {
-                true => Change::Delete,
-                false => {
-                    let expires_at = random.chance(60).then(|| wall_millis + 200 + random.below(8_000));
-                    Change::Put { value: value(op, random), expires_at }
-                }
+            let change = if random.chance(plan.deletes) {
+                Change::Delete
+            } else {
+                let expires_at = random.chance(60).then(|| wall_millis + 200 + random.below(8_000));
+                Change::Put { value: value(op, random), expires_at }
             };
             Operation::Write { key: self.keys[key].clone(), change, context }
         };

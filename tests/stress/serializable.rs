@@ -210,7 +210,9 @@ fn is_serializable(history: &HashMap<u64, Record>) -> bool {
         for after in later.remove(&id).unwrap_or_default() {
             let count = waiting.get_mut(&after).unwrap();
             *count -= 1;
-            free.extend((*count == 0).then_some(after));
+            if *count == 0 {
+                free.push(after);
+            }
         }
     }
     ordered == history.len()

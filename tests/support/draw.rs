@@ -365,9 +365,10 @@ impl Draw<'_> {
     fn small_disk(&mut self, crowds: bool) -> Op {
         let (keyspace, len) =
             (self.bytes.pick(&[0, 0, 0, 1]), self.bytes.pick(&[7000, 20_000, 64_000, 64_000]));
-        match crowds {
-            true => Op::Crowd(keyspace, len, self.bytes.pick(&[35, 50, 58])),
-            false => Op::Fill(keyspace, len, self.bytes.one_in(2).then(|| self.reopen()), self.bytes.u8()),
+        if crowds {
+            Op::Crowd(keyspace, len, self.bytes.pick(&[35, 50, 58]))
+        } else {
+            Op::Fill(keyspace, len, self.bytes.one_in(2).then(|| self.reopen()), self.bytes.u8())
         }
     }
 

@@ -106,7 +106,9 @@ pub fn leveldb_table(data: &[u8]) {
 pub fn rocksdb_table(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
     let mut file = rest.to_vec();
-    if let Some(kind_of_checksum) = file.len().checked_sub(53).filter(|_| mode % 2 == 1) {
+    if let Some(kind_of_checksum) = file.len().checked_sub(53)
+        && mode % 2 == 1
+    {
         file[kind_of_checksum] = 0;
     }
     ask_table(&RocksDbFormat::new(), &file, None);

@@ -64,9 +64,10 @@ impl StoreChoice {
             synced: byte & 0x30 == 0x30,
             absolute: byte & 0x40 != 0,
             small: byte & 0x80 != 0,
-            workers: match has_threads {
-                true => bytes.pick(&[Workers::Threads(1), Workers::Threads(3), Workers::Pool]),
-                false => Workers::Stepped,
+            workers: if has_threads {
+                bytes.pick(&[Workers::Threads(1), Workers::Threads(3), Workers::Pool])
+            } else {
+                Workers::Stepped
             },
             restates: byte & 1 != 0,
             paused: bytes.one_in(12),

@@ -69,9 +69,10 @@ fn draw(svg: &mut Svg, curve: &Curve, time: &Axis, series: &[(PeerName, &[Second
     let (top, bottom) = (svg.bottom + 24.0, svg.bottom + 24.0 + HEIGHT);
     svg.text(MARGIN, top - 12.0, Anchor::Start, 12, INK, curve.title);
     let figures = series.iter().flat_map(|(_, seconds)| seconds.iter().filter_map(curve.figure));
-    let axis = match curve.is_latency {
-        true => Axis::logarithmic(figures, bottom, top),
-        false => Axis::linear(figures, bottom, top),
+    let axis = if curve.is_latency {
+        Axis::logarithmic(figures, bottom, top)
+    } else {
+        Axis::linear(figures, bottom, top)
     };
     for mark in axis.marks() {
         let label = match curve.is_latency {

@@ -57,9 +57,10 @@ impl Cursor {
         self.foresight.loads(&handle.range());
         let options = self.options.with_fill_cache(self.options.fill_cache && self.foresight.shall_keep());
         let bytes = file.cached(handle, &options, || {
-            let stored = match options.sequential {
-                true => self.readahead.read(&file.source, &handle.range()),
-                false => self.foresight.read(&file.source, file.source.len()),
+            let stored = if options.sequential {
+                self.readahead.read(&file.source, &handle.range())
+            } else {
+                self.foresight.read(&file.source, file.source.len())
             };
             file.unpack(handle, stored?, true)
         })?;

@@ -84,9 +84,10 @@ impl Index {
         let (mut low, mut high) = (0, self.len);
         while low < high {
             let middle = (low + high) / 2;
-            match self.key(middle).cmp(user_key).then_with(|| seqno.cmp(&self.field(middle, 16))).is_lt() {
-                true => low = middle + 1,
-                false => high = middle,
+            if self.key(middle).cmp(user_key).then_with(|| seqno.cmp(&self.field(middle, 16))).is_lt() {
+                low = middle + 1;
+            } else {
+                high = middle;
             }
         }
         low
@@ -113,9 +114,10 @@ fn unpack(file: &BlockFile, entries: &[u8], shape: IndexShape) -> Option<Slice> 
         if shape.has_first_keys && shape.has_deltas {
             rest.bytes()?;
         }
-        let (user_key, seqno) = match shape.has_user_keys {
-            true => (&key[..], 0),
-            false => file.split(&key).map(|(user_key, trailer)| (user_key, trailer.seqno()))?,
+        let (user_key, seqno) = if shape.has_user_keys {
+            (&key[..], 0)
+        } else {
+            file.split(&key).map(|(user_key, trailer)| (user_key, trailer.seqno()))?
         };
         keys.extend_from_slice(user_key);
         let end = Some(keys.len()).filter(|&end| end <= most_key_bytes(entries.len()))? as u64;

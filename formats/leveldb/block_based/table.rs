@@ -193,12 +193,13 @@ impl Table {
             ranges.push((start, &bytes[end.clone()], trailer.seqno()));
         }
         // No snapshot is older than a table of another engine, so only the newest of its overlapping tombstones matters.
-        Ok(match self.properties.is_partial {
-            true => Fragments::seen_by(ranges, &[MAX_SEQNO]),
-            false => ranges
+        Ok(if self.properties.is_partial {
+            Fragments::seen_by(ranges, &[MAX_SEQNO])
+        } else {
+            ranges
                 .iter()
                 .map(|&(start, end, seqno)| RangeTombstone { start: start.into(), end: end.into(), seqno })
-                .collect(),
+                .collect()
         })
     }
 

@@ -327,9 +327,8 @@ mod tests {
             let source = BlockSource::new(bytes.clone());
             let mut ahead = Readahead::new(3 << 20);
             let block = 8192..12288;
-            let mut bring_in = || match mapped {
-                true => ahead.populate(&source, &block),
-                false => ahead.read(&source, &block).map(drop),
+            let mut bring_in = || {
+                if mapped { ahead.populate(&source, &block) } else { ahead.read(&source, &block).map(drop) }
             };
             bytes.failing.store(true, Ordering::Relaxed);
             bring_in().unwrap_err();

@@ -360,7 +360,9 @@ impl AntiEntropy {
             }
             other => other,
         };
-        if let Some(verification) = self.verification.as_mut().filter(|_| progress == Progress::Done) {
+        if let Some(verification) = self.verification.as_mut()
+            && progress == Progress::Done
+        {
             verification.equal(subject, comparison.equal_up_to(verification.watermark));
         }
         let (keys, unreadable) = comparison.take_findings();

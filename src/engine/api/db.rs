@@ -189,9 +189,10 @@ impl Db {
         let core = self.core();
         let ops = batch.checked(core.id)?;
         let options = options.or_durability(|| self.handle.durability_of(&ops));
-        let committed = match batch.is_empty() {
-            true => core.store.health.check_writable().map(|()| None)?,
-            false => Some(self.run_write(None, &ops, options, Until::Visible)?),
+        let committed = if batch.is_empty() {
+            core.store.health.check_writable().map(|()| None)?
+        } else {
+            Some(self.run_write(None, &ops, options, Until::Visible)?)
         };
         Ok(Commit::submitted(&core.committer, committed, options))
     }

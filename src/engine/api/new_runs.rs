@@ -139,9 +139,8 @@ impl NewRuns<'_> {
                 keyspace.note_expiry(millis);
             }
             let run = core.store.versions.new_file_number();
-            let in_run = |file: &AddedFile| match file.meta.is_value_table() {
-                true => file.clone(),
-                false => AddedFile { run, ..file.clone() },
+            let in_run = |file: &AddedFile| {
+                if file.meta.is_value_table() { file.clone() } else { AddedFile { run, ..file.clone() } }
             };
             KeyspaceEdit {
                 id: keyspace.id,

@@ -80,7 +80,9 @@ impl Spilled {
     ) -> Result<()> {
         sorted.clear();
         let most = core.committer.limits.batch_bytes / 4 / size_of::<SortKey>();
-        while let Some((op, next)) = batch.op_at(*at).filter(|_| sorted.len() < most) {
+        while let Some((op, next)) = batch.op_at(*at)
+            && sorted.len() < most
+        {
             let part = self.part(core, op.keyspace)?;
             part.run.note(&op);
             match op.range_end() {

@@ -181,7 +181,9 @@ impl PoolState {
         let mut active: Vec<_> = stores.iter().map(|core| (core.committer.active_bytes(), core)).collect();
         active.sort_unstable_by_key(|(bytes, _)| *bytes);
         let mut total: usize = active.iter().map(|(bytes, _)| bytes).sum();
-        while let Some((bytes, largest)) = active.pop().filter(|_| total >= self.limits.memtable_bytes) {
+        while let Some((bytes, largest)) = active.pop()
+            && total >= self.limits.memtable_bytes
+        {
             largest.committer.seal_largest_now();
             total -= bytes.saturating_sub(largest.committer.active_bytes());
         }

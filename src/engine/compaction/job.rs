@@ -49,9 +49,10 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let stripes = Stripes::new(&context.snapshots, context.visible);
     let tombstones = Arc::new(input_tombstones(context, merge, &stripes)?);
     let options = &context.options;
-    let below = match context.is_fifo() {
-        true => OlderTables::searched(merge.below.iter().map(Vec::as_slice), context.tables),
-        false => OlderTables::tables(&merge.below),
+    let below = if context.is_fifo() {
+        OlderTables::searched(merge.below.iter().map(Vec::as_slice), context.tables)
+    } else {
+        OlderTables::tables(&merge.below)
     };
     let has_pointers = merge.tables().any(|table| !table.pointers.is_empty());
     let values = has_pointers.then(|| context.old_values(merge.moves.clone())).transpose()?;

@@ -313,7 +313,9 @@ impl<'a> Outputs<'a> {
         }
         let mut collected = vec![Stamp::encode(self.context.keyspace, &self.context.record)];
         let is_tied = share.iter().any(|tombstone| tombstone.seqno == open.newest);
-        collected.extend(is_tied.then(|| (crate::tables::TIED.to_owned(), Vec::new())));
+        if is_tied {
+            collected.push((crate::tables::TIED.to_owned(), Vec::new()));
+        }
         collected.extend(self.ingested_after.map(Stamp::encode_ingested));
         collected.extend(open.expiring.collected().into_iter().chain(open.pointers.collected()));
         if let (Some(collector), Some(factory)) = (open.collector.take(), &self.context.options.collector) {

@@ -89,9 +89,10 @@ impl Spill {
     /// The first key within `bounds`, or the last one if `forward` is false. Its entries may have been rolled back.
     pub(crate) fn next_key(&mut self, bounds: &Bounds, forward: bool) -> Result<Option<Slice>> {
         let searched = &mut self.searched[usize::from(forward)];
-        let still_holds = |(from, found): &&(Bounds, Option<Slice>)| match forward {
-            true => from.lower() <= bounds.lower() && found.as_ref().is_none_or(|key| !bounds.is_below(key)),
-            false => {
+        let still_holds = |(from, found): &&(Bounds, Option<Slice>)| {
+            if forward {
+                from.lower() <= bounds.lower() && found.as_ref().is_none_or(|key| !bounds.is_below(key))
+            } else {
                 from.upper().is_none_or(|end| bounds.is_above(end))
                     && found.as_ref().is_none_or(|key| !bounds.is_above(key))
             }

@@ -32,9 +32,8 @@ fn limit_of(line: &str, mounts: &str, root: &Path) -> Option<u64> {
         names if has_memory(names) => true,
         _ => return None,
     };
-    let mounts = mounts.lines().filter_map(Mount::of).filter(|mount| match is_first {
-        true => mount.kind == "cgroup" && has_memory(mount.options),
-        false => mount.kind == "cgroup2",
+    let mounts = mounts.lines().filter_map(Mount::of).filter(|mount| {
+        if is_first { mount.kind == "cgroup" && has_memory(mount.options) } else { mount.kind == "cgroup2" }
     });
     let limits = mounts.flat_map(|mount| {
         let own = mount.directory_of(Path::new(group));

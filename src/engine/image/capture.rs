@@ -137,13 +137,13 @@ impl Image {
             Some(_) => return Err(Error::replaced(&self.dir)),
             None => {}
         }
-        let bytes = match is_final && self.io == TableIo::Mmap {
+        let bytes = if is_final && self.io == TableIo::Mmap {
             // A map takes no file descriptor. A damaged table may be empty, and then cannot be mapped.
-            true => self
-                .env
+            self.env
                 .file_len(&path)
-                .and_then(|len| if len > 0 { self.env.map(&path, len) } else { self.env.open(&path) }),
-            false => self.env.open(&path),
+                .and_then(|len| if len > 0 { self.env.map(&path, len) } else { self.env.open(&path) })
+        } else {
+            self.env.open(&path)
         };
         let bytes = bytes.map_err(|error| Error::io(&path, "open", error))?;
         std_lock(&self.tables)

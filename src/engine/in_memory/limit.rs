@@ -177,13 +177,11 @@ impl Limit {
     }
 
     fn take_turn(&self, core: &Core, no_stall: bool) -> Result<MutexGuard<'_, Turn>> {
-        let mut turn = match no_stall {
-            false => std_lock(&self.turn),
-            true => {
-                let mut tries =
-                    (0..TRIES).map(|_| std_try_lock(&self.turn).ok_or_else(std::thread::yield_now));
-                tries.find_map(Result::ok).ok_or(Error::Busy { what: "another write is making room" })?
-            }
+        let mut turn = if no_stall {
+            let mut tries = (0..TRIES).map(|_| std_try_lock(&self.turn).ok_or_else(std::thread::yield_now));
+            tries.find_map(Result::ok).ok_or(Error::Busy { what: "another write is making room" })?
+        } else {
+            std_lock(&self.turn)
         };
         let flushes = core.store.metrics.write.flushes.get();
         if turn.caught_up_at != flushes {

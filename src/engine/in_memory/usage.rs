@@ -228,7 +228,9 @@ impl Ledger {
             }
         }
         self.writes -= count;
-        self.by_age.extend((!writes.is_empty()).then_some((keyspace, writes)));
+        if !writes.is_empty() {
+            self.by_age.insert(keyspace, writes);
+        }
         (keys - self.entries.len()) as u64
     }
 

@@ -190,7 +190,9 @@ impl KeyspaceState {
 
     /// Changes the options. Work that has already begun keeps the old ones.
     pub(crate) fn change_options(&self, record: KeyspaceRecord, options: KeyspaceOptions) {
-        if let Some(operator) = options.merge_operator.as_ref().filter(|_| self.operator.get().is_none()) {
+        if let Some(operator) = options.merge_operator.as_ref()
+            && self.operator.get().is_none()
+        {
             // Give readers the operator first, so that they can apply every operand that a writer stores.
             let mut layers = lock(&self.layers);
             layers.context.operator = Some(operator.clone());

@@ -203,9 +203,10 @@ impl std::fmt::Display for AddedFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let m = &self.meta;
         let to = if m.largest_exclusive { ".." } else { "..=" };
-        match m.is_value_table() {
-            true => write!(f, "value table {}", m.number),
-            false => write!(f, "table {} at level {} run {}", m.number, self.level, self.run),
+        if m.is_value_table() {
+            write!(f, "value table {}", m.number)
+        } else {
+            write!(f, "table {} at level {} run {}", m.number, self.level, self.run)
         }?;
         write!(
             f,

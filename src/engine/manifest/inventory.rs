@@ -36,7 +36,9 @@ impl Inventory<'_> {
         for file in state.files() {
             let name = file.name_among(self.names);
             check_len(self.env, self.dir, name, file)?;
-            tmp.extend((name != file.name()).then_some(file));
+            if name != file.name() {
+                tmp.push(file);
+            }
         }
         for (number, which) in [(state.oldest_wal, "oldest"), (state.newest_wal, "newest")] {
             if number != 0 && !self.names.contains(&FileName::Wal(number)) {

@@ -201,12 +201,13 @@ pub(crate) struct Loaded {
 /// names is lost. `Corruption`. `Unsupported`. `Io`.
 pub(crate) fn load(env: &dyn Env, dir: &Path, recovery: Recovery, reclaim: &Arc<Reclaim>) -> Result<Loaded> {
     let Some(number) = read_current(env, dir)? else {
-        return Err(match exists(env, dir)? {
-            true => Error::MissingFile {
+        return Err(if exists(env, dir)? {
+            Error::MissingFile {
                 path: FileName::Current.path(dir),
                 what: "the directory holds other files of a store".to_owned(),
-            },
-            false => Error::NoStore { path: dir.to_owned() },
+            }
+        } else {
+            Error::NoStore { path: dir.to_owned() }
         });
     };
     let path = FileName::Manifest(number).path(dir);

@@ -206,9 +206,12 @@ impl StoreState {
             let Some(before) = self.keyspaces.get(&keyspace.id) else { continue };
             let removed: BTreeSet<u64> = keyspace.removed.iter().map(|&(_, number)| number).collect();
             let goes = |t: &&Arc<FileMeta>| {
-                after.as_ref().is_none_or(|after| match t.is_value_table() {
-                    true => !after.version.values.contains_key(&t.number),
-                    false => removed.contains(&t.number),
+                after.as_ref().is_none_or(|after| {
+                    if t.is_value_table() {
+                        !after.version.values.contains_key(&t.number)
+                    } else {
+                        removed.contains(&t.number)
+                    }
                 })
             };
             // Mark the tables while this state still holds the version. Otherwise the last `FileMeta` of a table could be

@@ -242,7 +242,10 @@ impl Gaps {
         }
         // Writers may have cut the gap. Keep the rest.
         let left = list.unconfirmed.take().filter(|gap| gap.start < gap.end);
-        if let Some(gap) = left.filter(|_| is_empty && is_current(&changing)) {
+        if let Some(gap) = left
+            && is_empty
+            && is_current(&changing)
+        {
             list.add(gap);
         }
         self.change(&mut changing, list);

@@ -86,9 +86,10 @@ impl Bounds {
 
     /// Limits the target of a move in this direction to the bounds.
     pub(crate) fn clamp<'a>(&'a self, to: &'a [u8], forward: bool) -> &'a [u8] {
-        match forward {
-            true => self.upper().map_or(to, |upper| to.min(upper)),
-            false => self.lower().map_or(to, |lower| to.max(lower)),
+        if forward {
+            self.upper().map_or(to, |upper| to.min(upper))
+        } else {
+            self.lower().map_or(to, |lower| to.max(lower))
         }
     }
 

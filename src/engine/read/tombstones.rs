@@ -128,9 +128,10 @@ impl ScanTombstones {
                 let joins = |left: usize, next: usize| {
                     all[left].end == all[left + 1].start && self.is_as_new(&all[next])
                 };
-                let more = match forward {
-                    true => (i + 1..all.len()).take_while(|&j| joins(j - 1, j)).count(),
-                    false => (0..i).rev().take_while(|&j| joins(j, j)).count(),
+                let more = if forward {
+                    (i + 1..all.len()).take_while(|&j| joins(j - 1, j)).count()
+                } else {
+                    (0..i).rev().take_while(|&j| joins(j, j)).count()
                 };
                 let to = if forward { &all.get(i + more)?.end } else { &all.get(i - more)?.start };
                 Some((to.as_slice(), more as u64 + 1))

@@ -216,7 +216,9 @@ impl TtlBuckets {
         snapshots.iter().for_each(|&millis| is_needed[passed(millis)] = true);
         let mut needed = is_needed[1..].iter();
         ended.retain(|_| needed.next() == Some(&true));
-        if let Some(first) = ended.first_mut().filter(|_| !is_needed[0]) {
+        if let Some(first) = ended.first_mut()
+            && !is_needed[0]
+        {
             // It stays expired even if the clock goes back.
             first.millis = 0;
         }

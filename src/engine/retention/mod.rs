@@ -118,9 +118,10 @@ impl Retention {
         // After a repair, new segments may get the numbers of old ones. So this removal must not fail.
         for number in numbers {
             let path = FileName::Wal(number).path(&kept);
-            match self.needs(FileName::Wal(number)) {
-                true => drop(self.set_aside.insert(number)),
-                false => env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error))?,
+            if self.needs(FileName::Wal(number)) {
+                drop(self.set_aside.insert(number))
+            } else {
+                env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error))?
             }
         }
         env.sync_dir(&kept).map_err(|error| Error::io(&kept, "sync", error))
@@ -160,9 +161,10 @@ impl Retention {
         }
         let (env, kept) = (&store.env, store.dir.join(KEPT_LOG));
         // The directory must be durable before a file moves there. The move need not be: readers look in both places.
-        let ready = match self.set_aside.is_empty() {
-            true => env.create_dir_all(&kept).and_then(|()| env.sync_dir(&store.dir)),
-            false => Ok(()),
+        let ready = if self.set_aside.is_empty() {
+            env.create_dir_all(&kept).and_then(|()| env.sync_dir(&store.dir))
+        } else {
+            Ok(())
         };
         match ready.and_then(|()| env.rename(&name.path(&store.dir), &name.path(&kept))) {
             Ok(()) => drop(self.set_aside.insert(number)),
@@ -337,9 +339,10 @@ impl Retention {
             let first =
                 follow(segment).next(end)?.and_then(|record| Some(decode_payload(&record.payload)?.0));
             let (before, after) = candidates.split_at(candidates.len() / 2);
-            match first.is_some_and(|first| first <= since) {
-                true => (found, candidates) = (Some(segment), &after[1..]),
-                false => candidates = before,
+            if first.is_some_and(|first| first <= since) {
+                (found, candidates) = (Some(segment), &after[1..])
+            } else {
+                candidates = before;
             }
         }
         match found {
@@ -365,9 +368,10 @@ impl Retention {
         let (segment, marked) = (self.now(committer).segment, || (first..).zip(keyspaces));
         let marks = marked()
             .map(|(seqno, one)| (seqno, Mark { kind, segment, keyspace: one.id, name: one.name().into() }));
-        match self.keeps_changes() {
-            true => self.add(store, |ledger| ledger.marks.extend(marks))?,
-            false => self.ledger.marks.extend(marks),
+        if self.keeps_changes() {
+            self.add(store, |ledger| ledger.marks.extend(marks))?
+        } else {
+            self.ledger.marks.extend(marks)
         }
         let tell = |()| {
             marked().for_each(|(seqno, one)| committer.tell_watches_of(one.id, seqno, kind == Marked::Drop))

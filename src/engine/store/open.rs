@@ -161,25 +161,23 @@ fn assemble(
     report.repaired = set.with_state(|state| state.repaired);
     let mut retention = Retention::load(env, dir, &set.state(), recovered.last_seqno, &replay)?;
     recovered.begin_ages(&settings, &set);
-    let segment = match settings.read_only {
-        true => None,
-        false => {
-            let debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
-            // Unfinished tables go first, because they may have filled the disk.
-            let (unfinished, mut debris): (Vec<_>, Vec<_>) = debris
-                .into_iter()
-                .partition(|name| matches!(name, FileName::TableTmp(_) | FileName::Spill(_)));
-            if !unfinished.is_empty() {
-                // CURRENT must not fall back to a MANIFEST that names them.
-                env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
-                set.remove_debris(&unfinished)?;
-            }
-            let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
-            debris.retain(|name| !retention.needs(*name));
-            set.remove_debris(&debris)?;
-            report.removed_files = unfinished.len() + debris.len();
-            Some(segment)
+    let segment = if settings.read_only {
+        None
+    } else {
+        let debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
+        // Unfinished tables go first, because they may have filled the disk.
+        let (unfinished, mut debris): (Vec<_>, Vec<_>) =
+            debris.into_iter().partition(|name| matches!(name, FileName::TableTmp(_) | FileName::Spill(_)));
+        if !unfinished.is_empty() {
+            // CURRENT must not fall back to a MANIFEST that names them.
+            env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
+            set.remove_debris(&unfinished)?;
         }
+        let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
+        debris.retain(|name| !retention.needs(*name));
+        set.remove_debris(&debris)?;
+        report.removed_files = unfinished.len() + debris.len();
+        Some(segment)
     };
     let keyspaces: Arc<Keyspaces> = Arc::default();
     let committer =
@@ -230,9 +228,10 @@ fn committer(
 ) -> Result<Committer> {
     let env = settings.env.clone();
     let older_segments = older_segments(&*env, dir, segment.as_ref())?;
-    let (health, threads) = match settings.read_only {
-        true => (Health::read_only("it was opened read-only"), 0),
-        false => (Health::writable(), settings.background_threads),
+    let (health, threads) = if settings.read_only {
+        (Health::read_only("it was opened read-only"), 0)
+    } else {
+        (Health::writable(), settings.background_threads)
     };
     let shared =
         settings.shared.as_ref().filter(|_| !settings.read_only).map(|shared| shared.workers.clone());

@@ -228,7 +228,9 @@ impl Recovered {
                 continue;
             }
             self.needs_mark |= op.needs_mark();
-            if let Some(millis) = millis.filter(|_| keyspace.state.ttl_buckets.has_ttl()) {
+            if let Some(millis) = millis
+                && keyspace.state.ttl_buckets.has_ttl()
+            {
                 keyspace.state.ttl_buckets.note_write(seqno, false, || millis);
                 (self.needs_mark, self.has_times) = (true, true);
             }

@@ -185,9 +185,10 @@ impl Write for BufferedFile {
         if buffer.bytes.len() + bytes.len() > PIECE {
             buffer.write_out()?;
         }
-        match bytes.len() >= PIECE {
-            true => buffer.file.append(bytes)?,
-            false => buffer.bytes.extend_from_slice(bytes),
+        if bytes.len() >= PIECE {
+            buffer.file.append(bytes)?
+        } else {
+            buffer.bytes.extend_from_slice(bytes)
         }
         buffer.len += bytes.len() as u64;
         Ok(bytes.len())

@@ -77,7 +77,9 @@ impl Output<'_> {
             let mut collected = vec![Stamp::encode(keyspace.0, keyspace.1)];
             collected.extend(expiring.collected().into_iter().chain(pointers.collected()));
             let is_tied = tombstones.ranges().any(|(_, _, seqno)| seqno == newest);
-            collected.extend(is_tied.then(|| (crate::tables::TIED.to_owned(), Vec::new())));
+            if is_tied {
+                collected.push((crate::tables::TIED.to_owned(), Vec::new()));
+            }
             let summary = writer.finish(collected).map_err(failed)?;
             if summary.properties.is_empty() {
                 drop(file);

@@ -197,11 +197,10 @@ impl Transaction {
     fn acquire(&self, owner: &mut LockOwner, keyspace: KeyspaceId, key: &[u8]) -> Result<()> {
         let Committer { locks, reservations, .. } = &*self.default.core().committer;
         let mut acquire = |timeout| locks.acquire(owner, keyspace, key, timeout);
-        match reservations.are_in_use() {
-            true => {
-                acquire(Duration::ZERO).or_else(|_| reservations.suspended(|| acquire(self.options.timeout)))
-            }
-            false => acquire(self.options.timeout),
+        if reservations.are_in_use() {
+            acquire(Duration::ZERO).or_else(|_| reservations.suspended(|| acquire(self.options.timeout)))
+        } else {
+            acquire(self.options.timeout)
         }
     }
 

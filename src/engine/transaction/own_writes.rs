@@ -84,7 +84,9 @@ impl OwnWrites {
                     self.by_key.entry(op.keyspace).or_default().entry(op.key.into()).or_default().push(at)
                 }
             }
-            if let Some(empty) = self.empty.get_mut(&op.keyspace).filter(|_| gives_value(&op)) {
+            if let Some(empty) = self.empty.get_mut(&op.keyspace)
+                && gives_value(&op)
+            {
                 empty.remove(&op.bounds());
             }
         }
@@ -150,9 +152,10 @@ impl OwnWrites {
     ) -> Option<&Bounds> {
         let (empty, range) = (self.empty.get(&keyspace)?, range.bounds());
         let reaches_back = |stretch: &Bounds| stretch.upper().is_none_or(|end| range.is_above(end));
-        let (stretch, since) = match forward {
-            true => empty.get(range.lower().unwrap_or_default()),
-            false => empty.last_before(range.upper()).filter(|(stretch, _)| reaches_back(stretch)),
+        let (stretch, since) = if forward {
+            empty.get(range.lower().unwrap_or_default())
+        } else {
+            empty.last_before(range.upper()).filter(|(stretch, _)| reaches_back(stretch))
         }?;
         (*since <= view.number && !range.is_empty()).then_some(stretch)
     }
@@ -166,9 +169,12 @@ impl OwnWrites {
     ) -> Result<Option<Slice>> {
         let (lower, upper) = range.as_bytes();
         // One bound at a time, because a map panics at an inverted range.
-        let next = self.by_key.get(&keyspace).and_then(|keys| match forward {
-            true => keys.range::<[u8], _>((lower, Unbounded)).next(),
-            false => keys.range::<[u8], _>((Unbounded, upper)).next_back(),
+        let next = self.by_key.get(&keyspace).and_then(|keys| {
+            if forward {
+                keys.range::<[u8], _>((lower, Unbounded)).next()
+            } else {
+                keys.range::<[u8], _>((Unbounded, upper)).next_back()
+            }
         });
         let next = next.map(|(key, _)| key).filter(|key| range.contains(key)).cloned();
         if self.spilled.is_empty() {

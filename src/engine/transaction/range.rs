@@ -185,7 +185,9 @@ impl<'a> TransactionRange<'a> {
             }
             passed = passed.saturating_add(1);
         };
-        if let Some(stretch) = stretch.as_mut().filter(|_| passed >= WORTH_NOTING) {
+        if let Some(stretch) = stretch.as_mut()
+            && passed >= WORTH_NOTING
+        {
             if let Some((key, _)) = &found {
                 *if forward { &mut stretch.upper } else { &mut stretch.lower } = Excluded(key.clone());
             }

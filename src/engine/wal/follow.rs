@@ -123,12 +123,11 @@ impl Follower {
 
     fn open_up_to(&mut self, end: LogPlace) -> Result<(LogReader, Option<u64>)> {
         let (number, offset) = self.place;
-        let (len, following) = match number == end.0 {
-            true => (Some(end.1), None),
-            false => {
-                let following = self.following(end)?;
-                (self.end_before(following, end)?, Some(following))
-            }
+        let (len, following) = if number == end.0 {
+            (Some(end.1), None)
+        } else {
+            let following = self.following(end)?;
+            (self.end_before(following, end)?, Some(following))
         };
         let (source, path) = self.open_file(number)?;
         Ok((LogReader::resume(source, &path, expect(number, len.unwrap_or(u64::MAX)), offset)?, following))

@@ -181,9 +181,10 @@ impl Committer {
             Ok(created) => created,
             // The current segment still has space. The writer that fills it tries again and reports the error.
             Err(error) => {
-                match error.is_out_of_space() {
-                    true => self.background_failed(&error),
-                    false => self.store.events.report(&error),
+                if error.is_out_of_space() {
+                    self.background_failed(&error)
+                } else {
+                    self.store.events.report(&error)
                 }
                 return Ok(false);
             }

@@ -86,7 +86,9 @@ impl Transcript {
             Some(cause) if cause.starts_with("UNKNOWN") => "commands with an unknown outcome",
             Some(cause) => {
                 let is_refusal = REFUSALS.iter().any(|code| cause.starts_with(code));
-                self.errors.extend((!is_refusal).then(|| format!("{call:?} got {cause}")));
+                if !is_refusal {
+                    self.errors.push(format!("{call:?} got {cause}"));
+                }
                 *self.counts.entry("commands refused").or_default() += 1;
                 return false;
             }
@@ -94,7 +96,9 @@ impl Transcript {
         *self.counts.entry(what).or_default() += 1;
         let has_succeeded = reply.is_ok();
         call.reply = reply.ok();
-        self.calls.extend((has_succeeded || !call.only_reads()).then_some(call));
+        if has_succeeded || !call.only_reads() {
+            self.calls.push(call);
+        }
         has_succeeded
     }
 
@@ -112,7 +116,9 @@ impl Transcript {
 /// Searches for an order of calls that are sorted by their beginnings.
 fn search(calls: &[Call]) -> Result<(), String> {
     let (mut stack, mut visited, mut furthest) = (vec![Point::default()], HashSet::new(), (0, 0));
-    while let Some(mut point) = stack.pop().filter(|_| visited.len() < MAX_STATES) {
+    while let Some(mut point) = stack.pop()
+        && visited.len() < MAX_STATES
+    {
         let Some(due) = point.advance(calls) else { return Ok(()) };
         furthest = furthest.max((point.next, due));
         if !visited.insert(point.clone()) {
@@ -152,7 +158,9 @@ impl Point {
             else {
                 return due;
             };
-            self.open.extend((!next.only_reads() || next.on(&self.state).is_none()).then_some(self.next));
+            if !next.only_reads() || next.on(&self.state).is_none() {
+                self.open.push(self.next);
+            }
             self.next += 1;
         }
     }

@@ -169,7 +169,9 @@ fn a_range_delete_without_an_end_is_one_short_change_that_covers_all_keys() {
         db.put("a", "").and(add(&db, &mut batch, key)).unwrap();
         let mut feed = db.changes(db.snapshot().seqno() + 1).unwrap();
         let mut expected = vec![ChangeKind::DeleteRange { start: "b".into(), end: high(*end_len).into() }];
-        expected.extend((key.len() == 65_535).then(|| ChangeKind::Delete { key: key.clone().into() }));
+        if key.len() == 65_535 {
+            expected.push(ChangeKind::Delete { key: key.clone().into() });
+        }
         let earlier = batch.len();
         db.delete_range_to(&mut batch, "b"..);
         db.write(batch, Durability::Buffered).unwrap();

@@ -37,9 +37,10 @@ impl World {
             );
         }
         let options = by_name.remove(DEFAULT_KEYSPACE_NAME).unwrap_or_default();
-        let builder = match self.takes_defaults() {
-            true => set!(Builder, self.store.builder(env), keyspace_defaults(options)),
-            false => set!(Builder, self.store.builder(env), keyspace_options(DEFAULT_KEYSPACE_NAME, options)),
+        let builder = if self.takes_defaults() {
+            set!(Builder, self.store.builder(env), keyspace_defaults(options))
+        } else {
+            set!(Builder, self.store.builder(env), keyspace_options(DEFAULT_KEYSPACE_NAME, options))
         };
         // Each is used at most once, at the opening. A keyspace that is created later gets nothing from the builder, even if a crash
         // has taken an earlier one of its name.

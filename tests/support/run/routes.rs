@@ -116,7 +116,9 @@ fn transact(db: &Db, edits: &Edits<'_>, how: How, write: WriteOptions) -> Result
 fn fill(tx: &mut Transaction, edits: &Edits<'_>, how: How) -> Result<()> {
     call!(Transaction::set_savepoint(tx));
     for &(to, edit) in edits {
-        if let Some(key) = edit.key().filter(|_| how.variant & 8 != 0) {
+        if let Some(key) = edit.key()
+            && how.variant & 8 != 0
+        {
             Scoped::get_for_update(&tx.keyspace(to), key)?;
         }
         match how.family {

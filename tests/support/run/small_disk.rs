@@ -106,9 +106,10 @@ impl World {
     /// Deletes the keys, and frees their space.
     fn clear(&mut self, keyspace: usize, keys: usize, variant: Variant) -> Check {
         let has_fold = self.state.trees[keyspace].as_ref().is_some_and(|tree| tree.fold);
-        let deletes = match has_fold || variant.is_multiple_of(2) {
-            true => (0..keys).map(|index| Write(keyspace, Edit::Delete(Key::scattered(index)))).collect(),
-            false => vec![Write(keyspace, Edit::DeletePrefix(Key(PREFIX.into())))],
+        let deletes = if has_fold || variant.is_multiple_of(2) {
+            (0..keys).map(|index| Write(keyspace, Edit::Delete(Key::scattered(index)))).collect()
+        } else {
+            vec![Write(keyspace, Edit::DeletePrefix(Key(PREFIX.into())))]
         };
         ok("delete", self.write(&deletes, How::PLAIN))?;
         self.advance(0)?;

@@ -291,13 +291,14 @@ impl Maker {
 
     fn vote(&mut self) -> Vote {
         let ballot = Ballot(self.number());
-        match self.yes() {
-            true => Vote::Prepare { ballot: self.yes().then_some(ballot), keys: self.list(3, Maker::key) },
-            false => Vote::Accept {
+        if self.yes() {
+            Vote::Prepare { ballot: self.yes().then_some(ballot), keys: self.list(3, Maker::key) }
+        } else {
+            Vote::Accept {
                 ballot,
                 writes: self.list(3, |maker| (maker.key(), maker.change())),
                 expected: None,
-            },
+            }
         }
     }
 

@@ -15,9 +15,10 @@ fn options_apply_to_existing_and_later_keyspaces() {
     let by_name = || BTreeMap::from([("causal".to_owned(), plain())]);
     for is_created_first in [false, true] {
         let env = SimEnv::new();
-        let store = match is_created_first {
-            true => open(&env, 1),
-            false => Store::open("node", config(&env), HERE, 1, NOW).unwrap(),
+        let store = if is_created_first {
+            open(&env, 1)
+        } else {
+            Store::open("node", config(&env), HERE, 1, NOW).unwrap()
         };
         store.set_keyspace_options(by_name()).unwrap();
         let keyspaces = definitions();

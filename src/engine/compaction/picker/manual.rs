@@ -98,9 +98,10 @@ impl ManualPlan {
         let tables: Vec<Arc<FileMeta>> =
             leveled.run(self.level).iter().filter(|t| self.meets(t)).take(TABLES_A_STEP).cloned().collect();
         let (input, to) = (leveled.input(self.level, &tables), self.level + 1);
-        match leveled.is_movable(&input, to) {
-            true => Some(leveled.move_to(vec![input], to)),
-            false => leveled.merge_into(vec![input], to),
+        if leveled.is_movable(&input, to) {
+            Some(leveled.move_to(vec![input], to))
+        } else {
+            leveled.merge_into(vec![input], to)
         }
     }
 

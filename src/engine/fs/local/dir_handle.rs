@@ -239,9 +239,10 @@ impl Env for DirHandleEnv {
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
         // A lock also covers the directory of the locked file. That directory may differ from the store's, for example for
         // backups.
-        match self.0.name_of(path).is_some_and(|name| name.components().count() == 1) {
-            true => lock::take(self.0.clone(), path, mode),
-            false => LocalEnv.lock(path, mode),
+        if self.0.name_of(path).is_some_and(|name| name.components().count() == 1) {
+            lock::take(self.0.clone(), path, mode)
+        } else {
+            LocalEnv.lock(path, mode)
         }
     }
 
@@ -291,9 +292,10 @@ mod tests {
             fs::create_dir(at("v2")).unwrap();
             symlink("v1", at("current")).unwrap();
             let dir = at("current");
-            let env: Arc<dyn Env> = match is_held {
-                true => Arc::new(DirHandleEnv::new(&dir).unwrap()),
-                false => Arc::new(ResolvedEnv::new(&dir).unwrap()),
+            let env: Arc<dyn Env> = if is_held {
+                Arc::new(DirHandleEnv::new(&dir).unwrap())
+            } else {
+                Arc::new(ResolvedEnv::new(&dir).unwrap())
             };
             fs::remove_file(at("current")).unwrap();
             symlink("v2", at("current")).unwrap();

@@ -116,9 +116,12 @@ impl Env for LocalEnv {
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::hard_link(from, to).map_err(|error| match system::is_unsupported(&error) {
-            true => io::Error::new(io::ErrorKind::Unsupported, error),
-            false => error,
+        fs::hard_link(from, to).map_err(|error| {
+            if system::is_unsupported(&error) {
+                io::Error::new(io::ErrorKind::Unsupported, error)
+            } else {
+                error
+            }
         })
     }
 

@@ -84,9 +84,10 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Chosen, DecodeError> {
 }
 
 fn by_level<T>(choices: Vec<T>) -> Result<ByLevel<T>, DecodeError> {
-    match choices.is_empty() {
-        true => Err(damaged("keyspace options: a choice by level has no level")),
-        false => Ok(ByLevel::levels(choices)),
+    if choices.is_empty() {
+        Err(damaged("keyspace options: a choice by level has no level"))
+    } else {
+        Ok(ByLevel::levels(choices))
     }
 }
 

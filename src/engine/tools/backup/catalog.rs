@@ -137,9 +137,10 @@ impl Catalog {
         }
         let Reading { head, stores, .. } = read;
         let has_stores = !stores.is_empty() && stores.values().all(|files| files.contains_key(CURRENT));
-        match head.number == number && has_stores {
-            true => Ok(Some(Catalog::new(head, stores))),
-            false => Err(FORMAT.damaged(&path, 0, "it is not the catalog of this generation")),
+        if head.number == number && has_stores {
+            Ok(Some(Catalog::new(head, stores)))
+        } else {
+            Err(FORMAT.damaged(&path, 0, "it is not the catalog of this generation"))
         }
     }
 
@@ -152,7 +153,9 @@ impl Catalog {
             lines.push(format!("cluster {} {state}", u8::from(*is_partial)));
         }
         for (node, files) in &self.stores {
-            lines.extend((node != NO_NODE).then(|| format!("node {node}")));
+            if node != NO_NODE {
+                lines.push(format!("node {node}"));
+            }
             let line = |Stored { name, len, digest, .. }: &Stored| format!("file {len} {digest} {name}");
             lines.extend(files.values().flatten().map(line));
         }

@@ -163,9 +163,10 @@ impl Run<'_> {
         }
         // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied as it is.
         let dir = if core.read_only { core.store.dir.clone() } else { self.new.incoming.clone() };
-        match core.read_only {
-            true => core.store.versions.verify()?,
-            false => manifest::write_store(self.env, &dir, &state)?,
+        if core.read_only {
+            core.store.versions.verify()?
+        } else {
+            manifest::write_store(self.env, &dir, &state)?
         }
         let current =
             manifest::read_current(self.env, &dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;

@@ -113,9 +113,8 @@ impl<'a> Content<'a> {
                 Source::Open(file) => file.read(offset, len),
                 Source::Node(node, name) => node.read(name, offset, len).map(Slice::from),
             };
-            let bytes = bytes.and_then(|bytes| match bytes.len() == len {
-                true => Ok(bytes),
-                false => Err(io::ErrorKind::UnexpectedEof.into()),
+            let bytes = bytes.and_then(|bytes| {
+                if bytes.len() == len { Ok(bytes) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
             });
             let bytes = bytes.map_err(|error| Error::io(self.path, "read", error))?;
             bytes.chunks(BLOCK).for_each(|block| digest.add(block));

@@ -104,7 +104,9 @@ impl Backups {
     ) -> Result<(Backups, Box<dyn DirLock>)> {
         let names = restore::names_in(&*env, root)?;
         let is_marked = names.iter().any(|name| name == MARK || marks.contains(&name.as_str()));
-        if let Some(stranger) = names.first().filter(|_| !is_marked) {
+        if let Some(stranger) = names.first()
+            && !is_marked
+        {
             foreign::refuse(&*env, root, &names)?;
             let what = format!(
                 "it holds `{stranger}` or other files, and no generations of backups; choose an empty directory"

@@ -74,9 +74,10 @@ impl Env for PooledEnv {
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         // The store's directory has no subdirectories.
-        match path == self.dir {
-            true => Ok(self.files.keys().cloned().collect()),
-            false => Err(io::ErrorKind::NotFound.into()),
+        if path == self.dir {
+            Ok(self.files.keys().cloned().collect())
+        } else {
+            Err(io::ErrorKind::NotFound.into())
         }
     }
 

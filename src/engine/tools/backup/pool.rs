@@ -143,9 +143,10 @@ impl Pool {
     /// `Corruption` if it is missing or damaged. `Io`. Those of `each`.
     pub(super) fn read(&self, file: &Stored, each: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<()> {
         let (source, path) = (self.open(file)?, self.path(file));
-        match Content::of(&*source, &path, file.len).read(each)? == file.digest {
-            true => Ok(()),
-            false => Err(Error::corruption(&path, 0, format!("its checksum is wrong; {ADVICE}"))),
+        if Content::of(&*source, &path, file.len).read(each)? == file.digest {
+            Ok(())
+        } else {
+            Err(Error::corruption(&path, 0, format!("its checksum is wrong; {ADVICE}")))
         }
     }
 

@@ -243,7 +243,9 @@ impl<'a> Repair<'a> {
         for KeyspaceRecord { name, collector, .. } in edit.keyspaces.iter().filter_map(|k| k.record.as_ref())
         {
             self.report.keyspaces.push(name.clone());
-            if let Some(collector) = collector.as_ref().filter(|_| self.report.tables_rewritten > 0) {
+            if let Some(collector) = collector.as_ref()
+                && self.report.tables_rewritten > 0
+            {
                 self.report.notes.push(format!(
                     "tables of `{name}` that were written anew lack what the collector `{collector}` leaves; compact the keyspace"
                 ));

@@ -111,7 +111,9 @@ impl Repair<'_> {
         rewrite.streams.push(Stream::Sorted(entries.into_iter()));
         let is_damaged = !rewrite.damaged.is_empty();
         let (written, kept) = self.write(id, record, rewrite, u64::MAX)?;
-        if let Some(damaged) = self.report.damaged_tables.last_mut().filter(|_| is_damaged) {
+        if let Some(damaged) = self.report.damaged_tables.last_mut()
+            && is_damaged
+        {
             damaged.kept = kept;
         }
         self.report.tables_rewritten += 1;

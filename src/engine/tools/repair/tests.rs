@@ -408,9 +408,10 @@ fn a_damaged_manifest_at_any_byte() {
         for cut in [false, true] {
             let env = copy();
             let mut bad = whole.clone();
-            match cut {
-                true => bad.truncate(at),
-                false => bad[at] ^= 0x41,
+            if cut {
+                bad.truncate(at)
+            } else {
+                bad[at] ^= 0x41
             }
             env.write_file(&path, &bad).unwrap();
             let what = format!("{} at {at}", if cut { "cut" } else { "flip" });
@@ -457,9 +458,10 @@ fn what_a_damaged_table_lost_comes_out_of_the_log() {
             store.write(&[(Kind::RangeDelete, 0, "key00010", "key00020"), (Kind::Delete, 0, "key00200", "")]);
             let number = store.flush(0);
             store.puts(0, 650..655, "memory");
-            match missing {
-                true => store.remove(FileName::Table(number)),
-                false => store.env.flip(file(FileName::Table(number)), 9000, 1).unwrap(),
+            if missing {
+                store.remove(FileName::Table(number))
+            } else {
+                store.env.flip(file(FileName::Table(number)), 9000, 1).unwrap()
             }
             if lose_manifest {
                 store.remove_manifest();
@@ -540,9 +542,10 @@ fn a_cut_table_gives_back_its_blocks_if_the_manifest_knows_it() {
         let left = read(&store.env);
         assert_eq!(left["other"], store.model["other"]);
         // Without the footer and the MANIFEST, the keyspace of these entries is unknown.
-        match lose_manifest {
-            true => assert!(left["default"].is_empty()),
-            false => assert!(left["default"] == store.model["default"], "{report}"),
+        if lose_manifest {
+            assert!(left["default"].is_empty())
+        } else {
+            assert!(left["default"] == store.model["default"], "{report}")
         }
     }
 }

@@ -106,7 +106,9 @@ fn clients_of_all_nodes_share_a_queue_while_one_is_killed() {
                 for n in 0..60 {
                     let job = format!("{client}-{n}-{padding}");
                     let Ok(answer) = connection.say(&format!("LPUSH {{q}}waiting {job}")) else { break };
-                    pushed.extend(matches!(answer, Answer::Integer(_)).then_some(job));
+                    if matches!(answer, Answer::Integer(_)) {
+                        pushed.push(job);
+                    }
                     (n % 2 == 1).then(|| connection.say("LMOVE {q}waiting {q}active RIGHT LEFT"));
                     done.fetch_add(1, Ordering::Relaxed);
                 }

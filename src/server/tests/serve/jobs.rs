@@ -97,7 +97,9 @@ fn a_slow_script_does_not_starve_beside_writers() {
     on_all(|nodes| {
         let done = AtomicBool::new(false);
         let mut writes = vec![request(&words("INCR {a}hot")), request(&words("SET {a}hot 0"))];
-        writes.extend((nodes.len() == 1).then(|| request(&[b"EVAL", hidden.as_bytes(), b"0"])));
+        if nodes.len() == 1 {
+            writes.push(request(&[b"EVAL", hidden.as_bytes(), b"0"]));
+        }
         let replies = std::thread::scope(|scope| {
             for (node, write) in nodes.iter().flat_map(|node| writes.iter().map(move |write| (node, write))) {
                 let (mut writer, done) = (node.client(), &done);
