@@ -119,7 +119,7 @@ impl Retention {
         for number in numbers {
             let path = FileName::Wal(number).path(&kept);
             if self.needs(FileName::Wal(number)) {
-                drop(self.set_aside.insert(number))
+                self.set_aside.insert(number);
             } else {
                 env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error))?
             }
