@@ -500,4 +500,34 @@ mod loom_tests {
         check(&[&[0, 1], &[1, 2], &[2, 0]]);
         check(&[&[0], &[0], &[0]]);
     }
+
+    /// Each reader adds 1 to the number that it has read under its shared lock.
+    #[test]
+    fn loom_two_readers_that_upgrade_lose_no_update() {
+        const SHARED: LockRequest =
+            LockRequest { is_exclusive: false, timeout: Duration::MAX, detects_deadlocks: true };
+        const EXCLUSIVE: LockRequest = LockRequest { is_exclusive: true, ..SHARED };
+        loom::model(|| {
+            let shared = Arc::new((KeyLocks::default(), AtomicUsize::new(0)));
+            let threads = [shared.clone(), shared.clone()].map(|shared| {
+                loom::thread::spawn(move || {
+                    let ((locks, number), mut owner) = (&*shared, LockOwner::default());
+                    locks.acquire_with(&mut owner, 0, b"k", SHARED).unwrap();
+                    let read = number.load(Relaxed);
+                    let upgraded = locks.acquire_with(&mut owner, 0, b"k", EXCLUSIVE);
+                    match upgraded {
+                        Ok(()) => number.store(read + 1, Relaxed),
+                        Err(failure) => assert_eq!(failure, LockFailure::Deadlock),
+                    }
+                    locks.release(&mut owner);
+                    usize::from(upgraded.is_ok())
+                })
+            });
+            let upgrades: usize = threads.into_iter().map(|thread| thread.join().unwrap()).sum();
+            assert!(upgrades > 0, "both readers gave way");
+            assert_eq!(shared.1.load(Relaxed), upgrades);
+            let table = lock(&shared.0.table);
+            assert!(table.locks.is_empty() && table.waiters.is_empty());
+        });
+    }
 }

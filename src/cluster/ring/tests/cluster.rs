@@ -1,33 +1,27 @@
 //! Random clusters and random changes, from a seed.
 
-use crate::NodeId;
-use crate::ring::{Ring, RingMember, scatter};
+use crate::ring::{Ring, RingMember};
+use crate::{NodeId, Random};
 
 /// Random numbers from a seed.
-pub(super) struct Draw {
-    seed: u64,
-    drawn: u64,
-}
+pub(super) struct Draw(Random);
 
 impl Draw {
     pub(super) fn new(seed: u64) -> Draw {
-        Draw { seed, drawn: 0 }
+        Draw(Random::new(seed))
     }
 
     pub(super) fn bits(&mut self) -> u64 {
-        self.drawn += 1;
-        scatter(self.seed ^ 0x5eed, self.drawn)
+        self.0.next_u64()
     }
 
     /// A uniform number from `least` to `most`.
     pub(super) fn number(&mut self, least: usize, most: usize) -> usize {
-        least + (self.bits() % (most - least + 1) as u64) as usize
+        least + self.0.below((most - least + 1) as u64) as usize
     }
 
     pub(super) fn shuffle<T>(&mut self, items: &mut [T]) {
-        for at in (1..items.len()).rev() {
-            items.swap(at, self.number(0, at));
-        }
+        self.0.shuffle(items);
     }
 }
 
