@@ -82,7 +82,7 @@ fn malformed(line: &str) -> io::Error {
 }
 
 impl Connection {
-    /// Connects. No reply may take longer than `patience`.
+    /// Connects. Neither that nor any reply may take longer than `patience`.
     pub(crate) fn open(address: SocketAddr, patience: Duration) -> io::Result<Connection> {
         Ok(Connection::over(Connection::stream(address, patience)?, address))
     }
@@ -104,7 +104,7 @@ impl Connection {
     }
 
     fn stream(address: SocketAddr, patience: Duration) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect_timeout(&address, patience.min(Duration::from_secs(1)))?;
+        let stream = TcpStream::connect_timeout(&address, patience)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(patience))?;
         stream.set_write_timeout(Some(patience))?;

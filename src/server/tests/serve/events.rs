@@ -158,6 +158,25 @@ fn a_tracked_key_is_invalidated_when_it_expires() {
     cache.play("GET k => _");
 }
 
+/// Sets a new key, and checks that each node announces its expiry once. Returns `None` if it expires before all have heard of it.
+fn expires_once(servers: &[Server; 3], client: &mut Client, key: &str, millis: u64) -> Option<()> {
+    let channel = format!("__keyspace@0__:{key}");
+    let mut subscribers =
+        servers.each_ref().map(|server| subscriber(server, &format!("SUBSCRIBE {channel}")));
+    let mut hear = || subscribers.each_mut().map(Client::answer);
+    let thrice = |text: &str| [(); 3].map(|()| format!("[$message, ${channel}, ${text}]"));
+    client.play(&format!("SET {key} v PX {millis} => +OK"));
+    let first = hear();
+    if client.say(&format!("GET {key}")) == "_" {
+        return None;
+    }
+    assert_eq!(first, thrice("set"));
+    assert_eq!(hear(), thrice("expired"));
+    client.play(&format!("SET {key} v => +OK"));
+    assert_eq!(hear(), thrice("set"));
+    Some(())
+}
+
 #[test]
 fn events_cross_nodes_once() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
@@ -172,10 +191,9 @@ fn events_cross_nodes_once() {
             .for_each(|one| assert_eq!(one.answer(), format!("[$pmessage, $*, ${channel}, ${text}]")));
     };
     for client in &mut clients {
-        client.play("PUBLISH c 1 => :1\nSET k v PX 500 => +OK");
+        client.play("PUBLISH c 1 => :1\nSET k v => +OK");
         hear("c", "1");
         hear("__keyspace@0__:k", "set");
-        hear("__keyspace@0__:k", "expired");
         client.play("MULTI => +OK\nINCR n => +QUEUED\nPUBLISH c 2 => +QUEUED\nEXEC => [:...");
         hear("__keyspace@0__:n", "incrby");
         hear("c", "2");
@@ -186,6 +204,11 @@ fn events_cross_nodes_once() {
     clients[0].play("SPUBLISH s m => :0\nPUBLISH c 3 => :1");
     assert_eq!(shard.answer(), "[$smessage, $s, $m]");
     hear("c", "3");
+    for (at, client) in clients.iter_mut().enumerate() {
+        with_enough_lifetime(500, |millis| {
+            expires_once(&servers, client, &format!("k{at}-{millis}"), millis)
+        });
+    }
 
     let _more = [(0, "a"), (1, "a"), (2, "b")]
         .map(|(at, name)| subscriber(&servers[at], &format!("SUBSCRIBE {name}")));
