@@ -106,6 +106,16 @@ fn the_meaning_of_backslashes_and_quotes_is_detected() {
 }
 
 #[test]
+fn a_reverse_export_that_begins_with_the_name_of_a_column_loads_back() {
+    let scratch = Scratch::new();
+    let (db, pairs) = (scratch.db(), "a\t1\nb\t2\nkey\tx\n");
+    assert_eq!(esker_with(&["load", "--db", &db, "-"], pairs.as_bytes()).status, 0);
+    let export = esker(&["scan", "--db", &db, "--reverse"]);
+    assert_eq!(export.text(0), "\\x6bey\tx\nb\t2\na\t1\n");
+    assert_eq!(stored(export.text(0).as_bytes(), &[], "3 pairs"), pairs);
+}
+
+#[test]
 fn dumps_of_databases() {
     let postgres = b"user/1\tAda\nml\ttwo\\nlines\nnul\t\\N\nbs\tC:\\\\new\nbell\ta\\bb\\fc\\vd\n";
     assert_eq!(
