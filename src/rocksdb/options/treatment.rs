@@ -141,7 +141,8 @@ const IGNORED_OF_TABLES: &[&str] = &[
 mod tests {
     use super::*;
 
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/library/rocksdb-options.md");
+    /// A symbolic link, so that the package has the page too.
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/options/treatment.md");
 
     /// The names in the first column of the section that is named after each treatment.
     fn documented(page: &str) -> Vec<(&str, Treatment)> {

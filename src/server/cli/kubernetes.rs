@@ -9,7 +9,8 @@ use std::path::Path;
 
 /// Returns the Kubernetes objects in the example's YAML file `name`.
 fn objects(name: &str) -> Vec<Value> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/kubernetes");
+    // A symbolic link, so that the package has the example too.
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/kubernetes");
     let text = std::fs::read_to_string(folder.join(name)).unwrap();
     yaml_serde::Deserializer::from_str(&text).map(|object| Value::deserialize(object).unwrap()).collect()
 }

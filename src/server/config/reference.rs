@@ -66,7 +66,8 @@ fn reference() -> String {
 
 #[test]
 fn the_reference_matches_the_options() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/server/configuration.md");
+    // A symbolic link, so that the package has the page too.
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("config/reference.md");
     if std::env::var_os("ESKER_WRITE_REFERENCE").is_some() {
         std::fs::write(&path, reference()).unwrap();
     }
