@@ -24,6 +24,7 @@ pub fn ordered_key(i: u64) -> [u8; 16] {
 /// A value that compresses to about half its size.
 pub fn value(i: u64) -> [u8; VALUE_LEN] {
     let mut value = [0; VALUE_LEN];
+    // Not `Random`: the bytes must stay the same, so that timings of different commits can be compared.
     let mut state = i | 1;
     for piece in value[..VALUE_LEN / 2].chunks_mut(8) {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -17,6 +17,7 @@ fn key(number: u64) -> [u8; 16] {
 /// A value, half of which is compressible.
 fn value(number: u64) -> [u8; VALUE_LEN] {
     let mut value = [0; VALUE_LEN];
+    // Not `Random`: the recorded counts hold only for these bytes.
     let mut state = number | 1;
     for piece in value[..VALUE_LEN / 2].chunks_mut(8) {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -103,6 +103,7 @@ impl Run {
             return (next < self.load.keys).then_some(next);
         }
         let end = Duration::from_secs(self.load.warm + self.load.seconds);
+        // Not the engine's `Random`: this client also measures etcd, and depends on no crate of Esker.
         *random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.begun.elapsed() < end).then_some((*random >> 20) % self.load.keys)
     }

@@ -1,6 +1,7 @@
 //! Random generators that choose which record an operation uses. All are deterministic for a given seed.
 
-/// A small and fast generator (xorshift64*). Each thread has its own.
+/// A small and fast generator (xorshift64*). Each thread has its own. It is not the engine's generator, because a seed must
+/// give the same workload in every release.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 

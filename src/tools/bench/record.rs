@@ -84,7 +84,8 @@ pub fn is_value_of(number: u64, value: &[u8]) -> bool {
     rest.is_empty() || rest == &words.next(at).to_le_bytes()[..rest.len()]
 }
 
-/// Generates a value in words of eight bytes.
+/// Generates a value in words of eight bytes. It has its own generator because the bytes must never change: a reader also
+/// validates the values that an earlier release has stored.
 struct Words {
     state: u64,
     word: u64,

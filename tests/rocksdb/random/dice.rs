@@ -2,7 +2,7 @@
 
 use crate::store::{FAMILIES, LIST, SUM};
 
-/// SplitMix64.
+/// SplitMix64, like the engine's `Random`. This program is also built for the real RocksDB, and so cannot depend on Esker.
 pub struct Dice(pub u64);
 
 pub enum Write {
