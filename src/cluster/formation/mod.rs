@@ -479,11 +479,9 @@ impl Formation {
         }
         self.state = Some(state.clone());
         if sealed_now {
-            out.notice(Notice::Info(format!(
-                "the ring is sealed at epoch {} with {} members",
-                state.epoch,
-                state.members.len()
-            )));
+            let (epoch, count) = (state.epoch, state.members.len());
+            let word = if count == 1 { "member" } else { "members" };
+            out.notice(Notice::Info(format!("the ring is sealed at epoch {epoch} with {count} {word}")));
         }
         match change {
             StateChange::Confirm => return None,

@@ -39,7 +39,8 @@ impl Keyspace {
         let failed = |why: Option<&str>| why.unwrap_or(taken_back).to_owned();
         let done = self.login.follow(&path, "changing", |now| text(now, "progress").to_owned(), &failed)?;
         let (replicas, nodes) = (number(&done, "replicas"), number(&done, "nodes"));
-        let few = if nodes < replicas { format!(", of which there are {nodes}") } else { String::new() };
+        let verb = if nodes == 1 { "is" } else { "are" };
+        let few = if nodes < replicas { format!(", of which there {verb} {nodes}") } else { String::new() };
         let word = if replicas == 1 { "node" } else { "nodes" };
         let (name, conflicts) = (&self.name, text(&done, "conflicts"));
         finish_with(format!("{name}: each key on {replicas} {word}{few}; conflicts {conflicts}"))
