@@ -8,7 +8,7 @@ use crate::files::{Family, TableRecord};
 use esker::tools::TablePart;
 use esker::{MAX_KEY_LEN, Result};
 use esker_format_leveldb::LevelDbFormat;
-use esker_format_rocksdb::{Facts, RocksDbFormat, SEQNO_SHIFT, blob_file_len};
+use esker_format_rocksdb::{RocksDbFormat, SEQNO_SHIFT, TableProperties, blob_file_len};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{
     BlockSource, FormatId, LookupKey, Properties, ReadOptions, Run, TableError, TableFormat, TableReader,
@@ -28,10 +28,16 @@ pub(crate) fn rocksdb_in(disk: &Disk, dir: &Path) -> RocksDbFormat {
 }
 
 /// Opens a table. LevelDB's have no facts.
-pub(crate) fn open(disk: &Disk, path: &Path, format: FormatId) -> Result<(Arc<dyn TableReader>, Facts)> {
+pub(crate) fn open(
+    disk: &Disk,
+    path: &Path,
+    format: FormatId,
+) -> Result<(Arc<dyn TableReader>, TableProperties)> {
     let source = BlockSource::new(disk.open(path)?);
     let opened = match format {
-        FormatId::LEVELDB => LevelDbFormat::new().open(source).map(|table| (table, Facts::default())),
+        FormatId::LEVELDB => {
+            LevelDbFormat::new().open(source).map(|table| (table, TableProperties::default()))
+        }
         _ => rocksdb_in(disk, parent(path)).open_with_facts(source),
     };
     opened.map_err(in_file(path))

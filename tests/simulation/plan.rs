@@ -399,13 +399,14 @@ impl Plan {
             thinking: Duration::from_millis(20 + random.below(200)),
             blind: if focus == Focus::BlindWriters { 900 } else { 500 },
             reads: if has_further || focus == Focus::PartialWrites { 600 } else { 400 },
-            quorum: match random.chance(300) {
-                true => 1000,
-                // Other levels promise nothing if copies are removed or lost in between.
-                false if only_quorums => 1000,
+            // With `only_quorums`, copies are removed or lost in between. Other levels promise nothing then.
+            quorum: if random.chance(300) || only_quorums {
+                1000
+            } else if focus == Focus::OlderCopies {
                 // Reads of fewer replicas reveal what a single replica has lost.
-                false if focus == Focus::OlderCopies => 300,
-                false => 800,
+                300
+            } else {
+                800
             },
             deletes: if focus == Focus::Deletes { 600 } else { 150 },
             run_for: Duration::from_secs(match focus {

@@ -295,10 +295,14 @@ impl Handoff {
         let open =
             self.targets.iter().filter(|(node, delivery)| delivery.waiting > 0 && view.is_writable(**node));
         // No timer is needed while the store lists hints: the result arrives as an event.
-        let timer = |delivery: &Delivery| match delivery.sent.is_empty() {
-            true if delivery.listing.is_some() => None,
-            true => Some(delivery.next_try),
-            false => Some(delivery.asked_at + ANSWER_TIMEOUT),
+        let timer = |delivery: &Delivery| {
+            if !delivery.sent.is_empty() {
+                Some(delivery.asked_at + ANSWER_TIMEOUT)
+            } else if delivery.listing.is_some() {
+                None
+            } else {
+                Some(delivery.next_try)
+            }
         };
         open.filter_map(|(_, delivery)| timer(delivery)).min()
     }

@@ -98,10 +98,12 @@ pub(super) fn set(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     context.modify_counting(key, options.answer_old, &|stored, reply| {
         let old = if options.answer_old || options.compared.is_some() { string(stored)? } else { None };
         let is_wanted = options.allows(stored);
-        match is_wanted {
-            _ if options.answer_old => reply.optional(old),
-            true => reply.ok(),
-            false => reply.null(),
+        if options.answer_old {
+            reply.optional(old);
+        } else if is_wanted {
+            reply.ok();
+        } else {
+            reply.null();
         }
         Ok(if is_wanted { Change::Put(Cow::Borrowed(value), expiry) } else { Change::None })
     })

@@ -60,15 +60,15 @@ fn change_text(seen: &NodeView<'_>) -> Option<String> {
     }
     if let Some(resize) = seen.view.resize {
         let name = seen.view.keyspace(resize.keyspace).map_or("", |keyspace| &keyspace.name);
-        return Some(match resize.is_copying {
-            true => format!("the keyspace `{name}` gets more copies, and its new replicas copy it"),
-            false if resize.is_pause() => format!(
+        return Some(if resize.is_copying {
+            format!("the keyspace `{name}` gets more copies, and its new replicas copy it")
+        } else if resize.is_pause() {
+            format!(
                 "the keyspace `{name}` gets another conflict mode, and takes no requests until all nodes have compared it, or \
                  `esker cluster keyspace` asks for the previous mode"
-            ),
-            false => {
-                format!("the keyspace `{name}` gets another number of copies, and its replicas compare it")
-            }
+            )
+        } else {
+            format!("the keyspace `{name}` gets another number of copies, and its replicas compare it")
         });
     }
     match (seen.view.joining, &seen.view.other_ring) {

@@ -74,12 +74,12 @@ fn copies(plan: &Value) -> Vec<String> {
         let (lacking, left) = (per_cent(plan, "lacking_per_mille"), now.saturating_sub(1));
         lines.push(format!("until then, {lacking} of the keys are on {left} of {now} nodes"));
     }
-    lines.push(match then < wanted {
-        true => {
-            format!("each key is on {then} of {wanted} nodes then: add {} to have all copies", wanted - then)
-        }
-        false if then == 1 => "each key is on 1 node then".to_owned(),
-        false => format!("each key is on {then} nodes then"),
+    lines.push(if then < wanted {
+        format!("each key is on {then} of {wanted} nodes then: add {} to have all copies", wanted - then)
+    } else if then == 1 {
+        "each key is on 1 node then".to_owned()
+    } else {
+        format!("each key is on {then} nodes then")
     });
     lines
 }

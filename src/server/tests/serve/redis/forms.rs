@@ -30,10 +30,12 @@ pub(super) fn contents(reply: &[u8]) -> Vec<&[u8]> {
 
 /// The types and counts in a reply.
 pub(super) fn outline(reply: &[u8]) -> Vec<u8> {
-    match is_nested(reply) {
-        true => head(reply).iter().copied().chain(parts(reply).into_iter().flat_map(outline)).collect(),
-        false if reply == b"$-1\r\n" => reply.to_vec(),
-        false => reply[..1].to_vec(),
+    if is_nested(reply) {
+        head(reply).iter().copied().chain(parts(reply).into_iter().flat_map(outline)).collect()
+    } else if reply == b"$-1\r\n" {
+        reply.to_vec()
+    } else {
+        reply[..1].to_vec()
     }
 }
 
