@@ -19,7 +19,8 @@
 //! 4. **Little movement.** Few replicas move when members join, leave or change their weight, provided that the caller
 //!    passes the previous ring. No placement can move fewer replicas than the number of places that members gain. This
 //!    placement moves at most 1.05 times that number. If the previous rows and rules 1 to 3 force more moves, it moves
-//!    at most 1.05 times the forced minimum. Nothing moves if nothing has changed, or if partitions are only split.
+//!    at most 1.05 times the forced minimum. That minimum is for shares within 4.5 %, because the placement keeps a margin
+//!    to rule 3. Nothing moves if nothing has changed, or if partitions are only split.
 //!
 //! The rules can force extra moves if a zone or a node is in nearly every row. Such a zone or node can gain places only in the
 //! few rows that lack it. If the leaving member was not in those rows either, another member must give up its place there. This

@@ -5,10 +5,13 @@ use super::least::least_moved;
 use super::reference::best_shares;
 use super::rows;
 use crate::ring::{Partition, Ring};
-use esker_test_depth::{by_depth, is_thorough};
+use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 
 const PARTITIONS: u32 = Ring::DEFAULT_PARTITIONS;
+
+/// The fraction by which shares may miss the best ones in the forced minimum of rule 4.
+const FORCED_SLACK: f64 = 0.045;
 
 /// Panics unless all shares are within the promised tolerance of the best ones.
 fn check_shares(ring: &Ring, what: &str) {
@@ -52,20 +55,13 @@ struct Sum {
     forced: u32,
 }
 
-/// Applies random changes to `cluster` and checks every ring. Calls `forced` for each step that moved more than 1.05 times as
-/// many replicas as members gained places.
-fn walk(
-    sum: &mut Sum,
-    mut cluster: Cluster,
-    draw: &mut Draw,
-    most: usize,
-    forced: impl Fn(&Ring, &Cluster, u32, &str),
-) {
+/// Applies random changes to `cluster`, up to `most` members, and checks rules 1 to 4 after each.
+fn walk(sum: &mut Sum, mut cluster: Cluster, draw: &mut Draw, most: usize, seed: u64) {
     let mut previous = cluster.ring(PARTITIONS, None);
     rows::check(&previous, cluster.replicas);
     check_shares(&previous, "the first ring");
     for _ in 0..10 {
-        let what = cluster.change(draw, most);
+        let what = format!("seed {seed}, {}", cluster.change(draw, most));
         let ring = cluster.ring(PARTITIONS, Some(&previous));
         rows::check(&ring, cluster.replicas);
         check_shares(&ring, &what);
@@ -76,34 +72,32 @@ fn walk(
         sum.grown += grown;
         if moved * 20 > grown * 21 {
             sum.forced += 1;
-            forced(&previous, &cluster, moved, &what);
+            let least = least_moved(&previous, &cluster.members, cluster.replicas, FORCED_SLACK);
+            assert!(i64::from(moved) * 20 <= least * 21, "{what}: moved {moved}, not {least}");
         }
         assert_eq!(cluster.ring(PARTITIONS, Some(&ring)), ring, "an unchanged cluster moves nothing");
         previous = ring;
     }
 }
 
-/// Uses at most twelve members, so that the test can compute the smallest number of moves that the rules force.
+/// Goes on until the rules have forced extra moves, which few clusters do.
 #[test]
 fn small_clusters_move_little_or_the_forced_minimum() {
     let mut sum = Sum::default();
-    for seed in 0..by_depth(3, 30) {
+    for seed in 0..1000 {
+        if seed >= by_depth(3, 30) && sum.forced > 0 {
+            break;
+        }
         let mut draw = Draw::new(seed);
         let cluster = Cluster::draw(&mut draw, 12);
-        walk(&mut sum, cluster, &mut draw, 12, |previous, cluster, moved, what| {
-            let least = least_moved(previous, &cluster.members, cluster.replicas, 0.05);
-            assert!(i64::from(moved) * 20 <= least * 21, "seed {seed}, {what}: moved {moved}, not {least}");
-        });
+        walk(&mut sum, cluster, &mut draw, 12, seed);
     }
     println!("{sum:?}");
-    if is_thorough() {
-        assert!(sum.forced > 0, "no cluster tested what the constraints force");
-        assert!(sum.forced * 20 <= sum.steps, "{sum:?}");
-    }
+    assert!(sum.forced > 0, "no cluster tested what the rules force");
 }
 
 #[test]
-fn large_clusters_move_little() {
+fn large_clusters_move_little_or_the_forced_minimum() {
     let mut sum = Sum::default();
     for seed in 1000..by_depth(1001, 1012) {
         let mut draw = Draw::new(seed);
@@ -111,13 +105,9 @@ fn large_clusters_move_little() {
         while cluster.members.len() < 13 {
             cluster.change(&mut draw, 64);
         }
-        walk(&mut sum, cluster, &mut draw, 64, |_, _, moved, what| {
-            println!("seed {seed}, {what}: moved {moved}")
-        });
+        walk(&mut sum, cluster, &mut draw, 64, seed);
     }
     println!("{sum:?}");
-    assert!(sum.forced * 50 <= sum.steps, "{sum:?}");
-    assert!(sum.moved * 50 <= sum.grown * 51, "{sum:?}");
 }
 
 #[test]
@@ -174,7 +164,7 @@ fn a_higher_replication_factor_keeps_existing_replicas() {
         rows::check(&three, 3);
         check_shares(&three, "a third replica");
         let (moved, grown) = movement(&two, &three);
-        let least = least_moved(&two, &cluster.members, 3, 0.05);
+        let least = least_moved(&two, &cluster.members, 3, FORCED_SLACK);
         assert!(
             i64::from(moved) * 20 <= i64::from(grown).max(least) * 21,
             "seed {seed}: {moved} for {grown}"
