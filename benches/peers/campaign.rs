@@ -184,9 +184,9 @@ fn link_tables(from: &Path, to: PathBuf) -> Result<PathBuf> {
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
         if Path::new(&name).extension().is_some_and(|kind| kind == "sst") {
-            fs::hard_link(from.join(&name), to.join(&name))?
+            fs::hard_link(from.join(&name), to.join(&name))?;
         } else {
-            drop(fs::copy(from.join(&name), to.join(&name))?)
+            fs::copy(from.join(&name), to.join(&name))?;
         }
     }
     Ok(to)

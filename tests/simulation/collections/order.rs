@@ -159,7 +159,7 @@ impl Point {
                 return due;
             };
             if !next.only_reads() || next.on(&self.state).is_none() {
-                self.open.push(self.next);
+                self.open.insert(self.next);
             }
             self.next += 1;
         }
