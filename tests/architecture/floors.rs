@@ -87,8 +87,8 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/manifest",
-        "ages pointers < file_meta < data_file edit value_table < encoding version < stamp state < \
-         bypassed inventory log < set",
+        "ages pointers < file_meta < data_file edit run_tables value_table < encoding version < stamp state < \
+         bypassed inventory replayed < log < set",
     ),
     ("src/engine/memtable", "block gaps < arena < bloom range_delete_index < range_deletes tree < cursor"),
     ("src/engine/operator", "built_in operands"),

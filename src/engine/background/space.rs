@@ -73,10 +73,7 @@ pub(super) fn seal_for_space(core: &Core) {
     }
     let weight = |keyspace: &Arc<KeyspaceState>| {
         let version = keyspace.version();
-        version
-            .all_tables()
-            .map(|table| table.size / if table.is_value_table() { CHEAPER } else { 1 })
-            .sum::<u64>()
+        version.totals().bytes + version.value_tables().map(|table| table.size / CHEAPER).sum::<u64>()
     };
     let tables: u64 = keyspaces.iter().map(weight).sum();
     if keyspaces.iter().all(|keyspace| keyspace.activity.idle_for(now) >= LOG_IDLE)
@@ -164,7 +161,7 @@ pub(crate) fn deletes_much(keyspace: &KeyspaceState, is_idle: bool) -> bool {
         return false;
     }
     let version = keyspace.version();
-    let (bytes, entries) = (version.bytes(), version.tables().map(|t| t.entries).sum::<u64>());
+    let (bytes, entries) = (version.bytes(), version.totals().entries);
     let (whole, parts) = if ranges > 0 { deleted_by_ranges(&memtable, &version) } else { (0, 0) };
     if !is_idle || is_fifo(keyspace) {
         return whole >= (memtable.bytes_used() as u64).max(LEAST_LOG).saturating_mul(HURRY);

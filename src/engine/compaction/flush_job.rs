@@ -32,7 +32,7 @@ pub(crate) fn flush(
     let tombstones = Arc::new(Fragments::seen_by(ranges, stripes.readers()));
     let has_expiring = memtables.iter().any(|memtable| memtable.has_expiring());
     let version = has_expiring.then(|| context.set.version(context.keyspace)).transpose()?;
-    let runs = version.iter().flat_map(|version| &version.levels).flat_map(|level| &level.runs);
+    let runs = version.iter().flat_map(|version| version.runs());
     let below = if has_expiring && context.is_fifo() && context.options.fold.is_none() {
         OlderTables::searched(runs.clone().map(|run| &run.tables[..]), context.tables)
     } else {
@@ -44,7 +44,7 @@ pub(crate) fn flush(
     let kept = collapse.surviving_tombstones();
     let mut outputs = Outputs::new(context, 0, None, Splitter::never(), kept)?
         .for_entries_that(|| has_expiring)?
-        .above(runs.map(|run| &run.tables))
+        .above(runs.map(|run| run.tables.totals()))
         .without_syncs();
     // It would keep replaced tables on disk.
     drop(version);

@@ -67,7 +67,9 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let mut outputs = Outputs::new(context, to, Some(merge.output_run), splitter, kept)?
         .for_entries_that(|| merge.tables().any(|table| table.half_expired_at.is_some()))?
         .for_pointers_of(merge.tables(), values.as_ref())?
-        .above(merge.below.iter());
+        .above(
+            merge.below.iter().map(|run| run.iter().map(|table| crate::manifest::Totals::of(table)).sum()),
+        );
     outputs.border = merge.border.as_deref();
     let mut merging = InputMerger::new(readers(context, merge, is_repeated)?);
     let mut blocks_copied = 0;

@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::expiry::{Amount, ExpiryTally};
 use crate::fs::filename::FileName;
 use crate::hook::Collector;
-use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp};
+use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp, Totals};
 use crate::tables::{NewFiles, NewTable, UnsyncedTable};
 use crate::value_tables::{LONG, NewValues, OldValues};
 use esker_table::range_tombstone::Fragment;
@@ -127,12 +127,9 @@ impl<'a> Outputs<'a> {
     }
 
     /// Names the older runs, in which an entry that expires may hide a long value. FIFO would not free that value.
-    pub(crate) fn above<'t>(mut self, runs: impl Iterator<Item = &'t Vec<Arc<FileMeta>>>) -> Outputs<'a> {
-        let add = |[bytes, entries]: Amount, table: &Arc<FileMeta>| {
-            [bytes + table.size_with_values(), entries + table.entries]
-        };
+    pub(crate) fn above(mut self, runs: impl Iterator<Item = Totals>) -> Outputs<'a> {
         if !self.context.is_fifo() {
-            self.older = runs.map(|tables| tables.iter().fold([0; 2], add)).collect();
+            self.older = runs.map(|run| [run.bytes_with_values(), run.entries]).collect();
         }
         self
     }

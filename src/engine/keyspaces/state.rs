@@ -16,7 +16,7 @@ use crate::options::{CompactionStrategy, KeyspaceOptions, Lent};
 use crate::pin::Pinned;
 use crate::read::{ReadContext, ReadPoint, ReadState, SnapshotGuard, TtlBuckets};
 use crate::sync::{Mutex, lock};
-use crate::tables::TableCache;
+use crate::tables::{LevelView, TableCache};
 use crate::wal::Lsn;
 use esker_table::SeqNo;
 use std::collections::VecDeque;
@@ -56,8 +56,20 @@ impl Layers {
         self.sealed.iter().rev().map(|sealed| sealed.mem.clone()).collect()
     }
 
-    fn read_state(&self, cache: &TableCache, ttl_buckets: &Arc<TtlBuckets>) -> Arc<ReadState> {
-        let state = ReadState::new(self.mem.clone(), self.sealed_memtables(), self.version.clone(), cache);
+    /// `runs` are the views of the version's runs.
+    fn read_state(
+        &self,
+        runs: Arc<[Arc<LevelView>]>,
+        cache: &TableCache,
+        ttl_buckets: &Arc<TtlBuckets>,
+    ) -> Arc<ReadState> {
+        let state = ReadState::with_runs(
+            self.mem.clone(),
+            self.sealed_memtables(),
+            self.version.clone(),
+            runs,
+            cache,
+        );
         Arc::new(state.within(self.context.clone(), ttl_buckets))
     }
 }
@@ -149,7 +161,8 @@ impl KeyspaceState {
         let context = ReadContext { operator: options.merge_operator.clone(), ..ReadContext::default() };
         let layers = Layers { mem, sealed: VecDeque::new(), version, context };
         let ttl_buckets = Arc::new(TtlBuckets::new(&ages, options.ttl_millis()));
-        let read = layers.read_state(&cache, &ttl_buckets);
+        let read = ReadState::new(layers.mem.clone(), Vec::new(), layers.version.clone(), &cache);
+        let read = Arc::new(read.within(layers.context.clone(), &ttl_buckets));
         KeyspaceState {
             backlog: Backlog::new(&layers.version, &options.compaction),
             old_tables: OldTables::new(&layers.version),
@@ -339,8 +352,9 @@ impl KeyspaceState {
         let newest = {
             let layers = lock(&self.layers);
             // Entries that were ingested, or flushed since the last check, are not in the memtable but in the newest run of L0.
-            let flushed = layers.version.levels[0].runs.first().into_iter().flat_map(|run| &run.tables);
-            flushed.map(|table| table.max_seqno).fold(layers.mem.max_seqno(), SeqNo::max)
+            let flushed =
+                layers.version.levels[0].runs.first().map_or(0, |run| run.tables.extremes().max_seqno);
+            flushed.max(layers.mem.max_seqno())
         };
         self.activity.note_newest(newest, now);
     }
@@ -395,6 +409,9 @@ impl KeyspaceState {
     /// Publishes `version` to readers. Also drops the `flushed` oldest sealed memtables, whose entries are now in the
     /// version's tables.
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
+        // A writer that seals a memtable waits for `layers`. So the new views are built before that lock, and the old ones dropped after it.
+        let previous = self.read_state();
+        let runs = previous.views_for(&version);
         let mut layers = lock(&self.layers);
         self.least_end.note_stored(&self.read_state());
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
@@ -402,12 +419,13 @@ impl KeyspaceState {
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);
         layers.version = version.clone();
         self.backlog.note_version(&version, &self.options().compaction);
-        self.show(&layers);
+        self.read.store(layers.read_state(runs, &self.cache, &self.ttl_buckets));
     }
 
     /// Builds a read state from `layers` and publishes it to readers.
     fn show(&self, layers: &Layers) {
-        self.read.store(layers.read_state(&self.cache, &self.ttl_buckets));
+        let runs = self.read_state().views_for(&layers.version);
+        self.read.store(layers.read_state(runs, &self.cache, &self.ttl_buckets));
     }
 }
 

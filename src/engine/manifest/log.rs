@@ -12,6 +12,7 @@
 use super::edit::VersionEdit;
 use super::encoding::DecodeError;
 use super::file_meta::Reclaim;
+use super::replayed::Replayed;
 use super::state::StoreState;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
@@ -231,7 +232,7 @@ pub(crate) fn replay(
     recovery: Recovery,
     reclaim: &Arc<Reclaim>,
 ) -> Result<Loaded> {
-    let (mut state, mut edits) = (StoreState::default(), 0);
+    let (mut replayed, mut edits, mut last_offset) = (Replayed::default(), 0, 0);
     // If CURRENT names a MANIFEST, the MANIFEST's header is durable.
     let expect = Expect { kind: LogKind::Manifest, number, recovery, synced: HEADER_LEN as u64 };
     let mut reader = LogReader::open(source, path, expect)?;
@@ -243,9 +244,11 @@ pub(crate) fn replay(
             DecodeError::Damaged(what) => Error::corruption(path, record.offset, what),
             DecodeError::Unsupported(what) => Error::Unsupported { path: path.to_owned(), what },
         })?;
-        state.apply(&edit).map_err(|what| Error::corruption(path, record.offset, what))?;
+        replayed.apply(edit).map_err(|what| Error::corruption(path, record.offset, what))?;
         edits += 1;
+        last_offset = record.offset;
     }
+    let state = replayed.finish().map_err(|what| Error::corruption(path, last_offset, what))?;
     let (end, read_only) = (reader.outcome(), reader.is_read_only());
     Ok(Loaded { number, path: path.to_owned(), state, edits, end, read_only })
 }

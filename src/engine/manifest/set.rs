@@ -149,9 +149,6 @@ impl VersionSet {
     ) -> Result<(VersionSet, LoadReport)> {
         let reclaim: Arc<Reclaim> = Arc::default();
         let mut loaded = log::load(&*env, dir, recovery, &reclaim)?;
-        // Replay has queued the tables that were added and later removed. Discard that queue: the state's `obsolete` set lists
-        // the same tables.
-        drop(reclaim.take());
         if loaded.read_only && !read_only {
             return Err(Error::Unsupported {
                 path: loaded.path,
@@ -215,6 +212,9 @@ impl VersionSet {
     /// page cache, and after a power loss the final names would prove that the MANIFEST has lost it.
     pub(crate) fn finish_renames(&self) -> Result<()> {
         let left = std::mem::take(&mut *std_lock(&self.left_tmp));
+        if left.is_empty() {
+            return Ok(());
+        }
         self.state()
             .files()
             .filter(|file| left.contains(&file.number()))

@@ -214,9 +214,13 @@ impl StoreState {
                     }
                 })
             };
+            let is_touched =
+                |level: usize| after.is_none() || keyspace.removed.iter().any(|&(from, _)| from == level);
+            let levels = before.version.levels.iter().enumerate().filter(|&(level, _)| is_touched(level));
+            let tables = levels.flat_map(|(_, level)| level.tables()).chain(before.version.value_tables());
             // Mark the tables while this state still holds the version. Otherwise the last `FileMeta` of a table could be
             // dropped before the mark, and the table's file would stay.
-            for table in before.version.all_tables().filter(goes).filter(|t| !kept.contains(&t.number)) {
+            for table in tables.filter(goes).filter(|t| !kept.contains(&t.number)) {
                 table.guard.mark_obsolete();
                 self.obsolete.insert(table.number);
                 self.live.remove(&table.number);

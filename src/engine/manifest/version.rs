@@ -14,8 +14,10 @@
 use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit};
 use super::file_meta::FileMeta;
+use super::run_tables::{RunTables, Totals};
 use super::value_table::ValueTable;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The number of levels in a keyspace.
@@ -27,17 +29,23 @@ pub(crate) struct SortedRun {
     /// Within a level, a higher id means newer data.
     pub(crate) id: u64,
     /// Never empty.
-    pub(crate) tables: Vec<Arc<FileMeta>>,
+    pub(crate) tables: RunTables,
 }
 
 impl SortedRun {
     pub(crate) fn bytes(&self) -> u64 {
-        self.tables.iter().map(|t| t.size).sum()
+        self.tables.totals().bytes
     }
 
     /// The index of the first table that does not end before `user_key`.
     pub(crate) fn first_not_before(&self, user_key: &[u8]) -> usize {
         self.tables.partition_point(|t| t.ends_before(user_key))
+    }
+
+    /// The indexes of the tables that overlap the range from `start` (inclusive) to `end` (exclusive).
+    pub(crate) fn indexes_in(&self, start: &[u8], end: &[u8]) -> Range<usize> {
+        let from = self.first_not_before(start);
+        from..from + self.tables[from..].partition_point(|table| table.smallest.as_slice() < end)
     }
 
     /// The tables that overlap a range; see [`FileMeta::overlaps`].
@@ -99,12 +107,26 @@ impl Version {
 
     /// The tables in the levels, and the value tables.
     pub(crate) fn all_tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
-        self.tables().chain(self.values.values().map(|values| &values.meta))
+        self.tables().chain(self.value_tables())
+    }
+
+    pub(crate) fn value_tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
+        self.values.values().map(|values| &values.meta)
+    }
+
+    /// All runs, newest first.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &SortedRun> + Clone {
+        self.levels.iter().flat_map(|level| &level.runs)
+    }
+
+    /// The sums over the tables in the levels.
+    pub(crate) fn totals(&self) -> Totals {
+        self.runs().map(|run| run.tables.totals()).sum()
     }
 
     /// The size of all files.
     pub(crate) fn bytes(&self) -> u64 {
-        self.all_tables().map(|table| table.size).sum()
+        self.totals().bytes + self.value_tables().map(|table| table.size).sum::<u64>()
     }
 
     /// The bytes of the values that nothing points to.
@@ -189,7 +211,13 @@ impl Version {
         for (level, mut numbers) in by_level {
             if let Some(slot) = self.levels.get_mut(level) {
                 for run in &mut slot.runs {
-                    for table in run.tables.extract_if(.., |table| numbers.remove(&table.number)) {
+                    if !run.tables.iter().any(|table| numbers.contains(&table.number)) {
+                        continue;
+                    }
+                    let (gone, kept): (Vec<_>, Vec<_>) =
+                        run.tables.iter().cloned().partition(|table| numbers.remove(&table.number));
+                    run.tables = kept.into();
+                    for table in gone {
                         for &(number, bytes) in table.pointers.shares() {
                             self.values.entry(number).and_modify(|values| {
                                 (values.live, values.users) = (values.live - bytes, values.users - 1);
@@ -210,26 +238,24 @@ impl Version {
 impl Level {
     /// Adds tables to their runs, and checks these runs.
     fn add(&mut self, level: usize, added: &[&AddedFile]) -> Result<(), String> {
-        let mut touched = BTreeSet::new();
+        let mut by_run: BTreeMap<u64, Vec<Arc<FileMeta>>> = BTreeMap::new();
         for file in added {
-            touched.insert(file.run);
-            // Runs are sorted by descending id, newest first.
-            let at = self.runs.partition_point(|run| run.id > file.run);
-            if self.runs.get(at).is_none_or(|run| run.id != file.run) {
-                self.runs.insert(at, SortedRun { id: file.run, tables: Vec::new() });
-            }
-            self.runs[at].tables.push(Arc::clone(&file.meta));
+            by_run.entry(file.run).or_default().push(Arc::clone(&file.meta));
         }
-        for run in self.runs.iter_mut().filter(|run| touched.contains(&run.id)) {
-            run.tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
-            for pair in run.tables.windows(2) {
-                if !pair[0].ends_before(&pair[1].smallest) {
-                    return Err(format!(
-                        "tables {} and {} overlap in run {} of level {level}",
-                        pair[0].number, pair[1].number, run.id
-                    ));
-                }
+        for (id, mut tables) in by_run.into_iter().rev() {
+            // Runs are sorted by descending id, newest first.
+            let at = self.runs.partition_point(|run| run.id > id);
+            if self.runs.get(at).is_some_and(|run| run.id == id) {
+                tables.extend_from_slice(&self.runs.remove(at).tables);
             }
+            tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
+            if let Some([a, b]) = tables.windows(2).find(|pair| !pair[0].ends_before(&pair[1].smallest)) {
+                return Err(format!(
+                    "tables {} and {} overlap in run {id} of level {level}",
+                    a.number, b.number
+                ));
+            }
+            self.runs.insert(at, SortedRun { id, tables: tables.into() });
         }
         Ok(())
     }

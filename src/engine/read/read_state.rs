@@ -6,7 +6,7 @@ use super::point::ReadPoint;
 use super::ttl_buckets::TtlBuckets;
 use crate::error::Result;
 use crate::fork::Origin;
-use crate::manifest::Version;
+use crate::manifest::{SortedRun, Version};
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
@@ -60,9 +60,36 @@ impl ReadState {
         version: Arc<Version>,
         cache: &TableCache,
     ) -> ReadState {
-        let runs = version.levels.iter().flat_map(|level| &level.runs);
-        let runs = runs.map(|run| Arc::new(LevelView::new(&run.tables, cache))).collect();
-        let is_timed = version.tables().any(|table| table.half_expired_at.is_some());
+        let runs = version.runs().map(|run| Arc::new(LevelView::new(&run.tables, cache))).collect();
+        ReadState::with_runs(mem, sealed, version, runs, cache)
+    }
+
+    /// Returns the views for the runs of `version`. Those that it shares with this state's version are not built again.
+    pub(crate) fn views_for(&self, version: &Version) -> Arc<[Arc<LevelView>]> {
+        // Runs keep their order, so the search goes on after the last one that was found.
+        let mut known = self.version.runs().zip(&*self.runs);
+        let view = |run: &SortedRun| {
+            let mut rest = known.clone();
+            match rest.find(|(old, _)| old.tables.is_shared_with(&run.tables)) {
+                Some((_, view)) => {
+                    known = rest;
+                    view.clone()
+                }
+                None => Arc::new(LevelView::new(&run.tables, &self.cache)),
+            }
+        };
+        version.runs().map(view).collect()
+    }
+
+    /// Like [`new`](ReadState::new), with the views of the version's runs.
+    pub(crate) fn with_runs(
+        mem: Arc<Memtable>,
+        sealed: Vec<Arc<Memtable>>,
+        version: Arc<Version>,
+        runs: Arc<[Arc<LevelView>]>,
+        cache: &TableCache,
+    ) -> ReadState {
+        let is_timed = version.runs().any(|run| run.tables.extremes().has_expiring);
         ReadState {
             is_timed,
             values: Arc::new(ValueTables::new(&version, cache)),
@@ -139,7 +166,7 @@ impl ReadState {
 
     /// The sequence number of the newest entry. 0 if there is none.
     pub(crate) fn max_seqno(&self) -> SeqNo {
-        let tables = self.version.tables().map(|table| table.max_seqno);
+        let tables = self.version.runs().map(|run| run.tables.extremes().max_seqno);
         self.memtables().map(|memtable| memtable.max_seqno()).chain(tables).max().unwrap_or(0)
     }
 

@@ -141,7 +141,7 @@ impl Core {
     pub(crate) fn note_tables(&self) {
         let _survey = self.survey();
         let versions: Vec<_> = self.all_keyspaces().iter().map(|keyspace| keyspace.version()).collect();
-        self.reserve.note_tables(versions.iter().flat_map(|version| version.all_tables()).map(Arc::as_ref));
+        self.reserve.note_tables(&versions);
         let tables = versions.iter().map(|version| version.bytes()).sum();
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
         mode.set_file_limit(env.file_limit().unwrap_or(FEW_FILES));
@@ -243,7 +243,8 @@ impl Core {
         let idle = states.filter(|state| !state.has_readers());
         // A table is not idle if a reader of an earlier read state still uses it.
         let of_state = |state: Arc<ReadState>| {
-            let slots = state.slots().map(|(_, slot)| slot).chain(state.values().slots());
+            let unshared = state.runs().iter().filter(|view| Arc::strong_count(view) == 1);
+            let slots = unshared.flat_map(|view| view.slots()).chain(state.values().slots());
             slots
                 .filter(|slot| Arc::strong_count(slot) == 1)
                 .map(|slot| slot.meta().number)

@@ -6,11 +6,11 @@
 //!
 //! Writes may use only the *spare* part. Asking the system for each write would be slow, so writers get an allowance between two looks.
 
-use crate::manifest::FileMeta;
+use crate::manifest::Version;
 use crate::write::committer::Committer;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
 
 /// A new table takes at most 1/`TABLE_SHARE` of the space that the store can have, so that the reserve stays a small part of it.
 const TABLE_SHARE: u64 = 32;
@@ -72,15 +72,12 @@ pub(crate) struct Promise<'a> {
 
 impl Reserve {
     /// Takes the sizes of all tables of the store.
-    pub(crate) fn note_tables<'t>(&self, tables: impl Iterator<Item = &'t FileMeta>) {
-        let (mut sum, mut largest) = (0, [0, 0]);
-        for table in tables {
-            sum += table.size;
-            let of_its_kind = &mut largest[usize::from(table.is_value_table())];
-            *of_its_kind = table.size.max(*of_its_kind);
-        }
-        self.table_bytes.store(sum, Relaxed);
-        self.merge_bytes.store(largest.iter().sum(), Relaxed);
+    pub(crate) fn note_tables(&self, versions: &[Arc<Version>]) {
+        let tables =
+            versions.iter().flat_map(|version| version.runs()).map(|run| run.tables.extremes().max_size);
+        let value_tables = versions.iter().flat_map(|version| version.value_tables()).map(|table| table.size);
+        self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
+        self.merge_bytes.store(tables.max().unwrap_or(0) + value_tables.max().unwrap_or(0), Relaxed);
         self.allowed.store(0, Relaxed);
     }
 

@@ -183,7 +183,7 @@ fn a_key_at_an_exclusive_bound_is_in_the_next_table() {
     let t = tables();
     let built = |keys: [&str; 2]| t.build(&keys.map(|k| entry(k, 1, "")).to_vec(), vec![]);
     let until_m = FileMeta { largest: b"m".to_vec(), largest_exclusive: true, ..built(["a", "f"]) };
-    let run = SortedRun { id: 0, tables: vec![Arc::new(until_m), Arc::new(built(["m", "z"]))] };
+    let run = SortedRun { id: 0, tables: vec![Arc::new(until_m), Arc::new(built(["m", "z"]))].into() };
     let view = LevelView::new(&run.tables, &t.cache);
     for key in ["", "a", "g", "l", "lz", "m", "m\0", "z", "zz"] {
         let table = run.tables.iter().find(|table| table.contains(key.as_bytes())).map(|table| table.number);

@@ -39,7 +39,7 @@ fn inline_values(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
 
 /// The bytes that count against the limit.
 pub(crate) fn counted_bytes(version: &Version) -> u64 {
-    version.tables().map(|table| table.size_with_values()).sum()
+    version.totals().bytes_with_values()
 }
 
 /// The limit never takes a keyspace below this size: three quarters of it.

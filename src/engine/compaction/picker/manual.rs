@@ -185,9 +185,9 @@ mod tests {
         let mut sketch = Sketch::default();
         let mut pointing = table(102, "a", "z");
         pointing.pointers.add(crate::entry::ValuePlace { table: 101, bytes: 60 });
-        sketch.put(6, 0, pointing);
         let meta = Arc::new(FileMeta { value_bytes: Some(100), ..table(101, "a", "z") });
-        sketch.version.values.insert(101, ValueTable { meta, live: 60, users: 1 });
+        sketch.version.values.insert(101, ValueTable { meta, live: 0, users: 0 });
+        sketch.put(6, 0, pointing);
         let pick =
             sketch.with_context(|context| ManualPlan::new(None, None, 100).next(&sketch.version, context));
         assert!(matches!(pick.unwrap().choice, Choice::Merge(merge) if merge.moves.out_of.contains(&101)));

@@ -163,7 +163,7 @@ pub(crate) struct InputRun {
 
 impl InputRun {
     fn whole(level: usize, run: &SortedRun) -> InputRun {
-        InputRun { level, run: run.id, tables: run.tables.clone() }
+        InputRun { level, run: run.id, tables: run.tables.to_vec() }
     }
 
     /// Takes `tables` from `run`, unless there are none.

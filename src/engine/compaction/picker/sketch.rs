@@ -2,7 +2,7 @@
 
 use super::{Choice, InputRun, Pick, PickContext};
 use crate::compaction::Expired;
-use crate::manifest::{FileGuard, FileMeta, SortedRun, Version};
+use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Version};
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
 use esker_table::{FormatId, Fragments, Properties, RangeTombstone, SeqNo};
@@ -85,29 +85,20 @@ impl Sketch {
     }
 
     fn put_shared(&mut self, level: usize, run: u64, table: Arc<FileMeta>) {
-        let runs = &mut self.version.levels[level].runs;
-        let at = runs.partition_point(|r| r.id > run);
-        if runs.get(at).is_none_or(|r| r.id != run) {
-            runs.insert(at, SortedRun { id: run, tables: Vec::new() });
-        }
-        let tables = &mut runs[at].tables;
-        let place = tables.partition_point(|t| t.smallest < table.smallest);
-        tables.insert(place, table);
-        for pair in tables.windows(2) {
-            assert!(pair[0].ends_before(&pair[1].smallest), "{pair:?} overlap at L{level}");
-        }
+        self.apply(KeyspaceEdit {
+            added: vec![AddedFile { level, run, meta: table }],
+            ..KeyspaceEdit::default()
+        });
     }
 
     pub(crate) fn remove(&mut self, inputs: &[InputRun]) {
-        for input in inputs {
-            let runs = &mut self.version.levels[input.level].runs;
-            let run = runs.iter_mut().find(|r| r.id == input.run).expect("the input run exists");
-            for table in &input.tables {
-                let at = run.tables.iter().position(|t| t.number == table.number).expect("the input exists");
-                run.tables.remove(at);
-            }
-            runs.retain(|r| !r.tables.is_empty());
-        }
+        let removed =
+            inputs.iter().flat_map(|input| input.tables.iter().map(|table| (input.level, table.number)));
+        self.apply(KeyspaceEdit { removed: removed.collect(), ..KeyspaceEdit::default() });
+    }
+
+    pub(crate) fn apply(&mut self, edit: KeyspaceEdit) {
+        self.version = self.version.apply(&edit).unwrap();
     }
 
     pub(crate) fn pick(&self) -> Option<Pick> {

@@ -153,7 +153,7 @@ fn run(
         }
         metas.push(Arc::new(meta));
     }
-    (!metas.is_empty()).then_some(SortedRun { id, tables: metas })
+    (!metas.is_empty()).then_some(SortedRun { id, tables: metas.into() })
 }
 
 /// Lays out the history: the newest part in memtables, then level 0, then deeper levels.

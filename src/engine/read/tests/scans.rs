@@ -19,7 +19,7 @@ pub(super) fn deep(tables: &TestTables, n: u64) -> SortedRun {
         .map(|i| (format!("{i:08}").into_bytes(), Trailer::new(1 + i, Kind::Put), b"value".to_vec()))
         .collect();
     let metas = entries.chunks(n as usize / 4).map(|c| Arc::new(tables.build(&c.to_vec(), vec![]))).collect();
-    SortedRun { id: 0, tables: metas }
+    SortedRun { id: 0, tables: metas.into() }
 }
 
 pub(super) fn empty_memtable() -> Arc<Memtable> {
@@ -56,12 +56,12 @@ fn scanning_over_a_deleted_range_reads_a_few_blocks() {
                     })
                     .collect();
                 let meta = Arc::new(tables.build(&entries, vec![tombstone.clone()]));
-                version.levels[6].runs = vec![SortedRun { id: 0, tables: vec![meta] }];
+                version.levels[6].runs = vec![SortedRun { id: 0, tables: vec![meta].into() }];
             }
             level => {
                 let meta = Arc::new(tables.build(&vec![kept()], vec![tombstone.clone()]));
                 let i = if level == "level 0" { 0 } else { 5 };
-                version.levels[i].runs.push(SortedRun { id: 9, tables: vec![meta] });
+                version.levels[i].runs.push(SortedRun { id: 9, tables: vec![meta].into() });
             }
         }
         let state = Arc::new(ReadState::new(mem, vec![], Arc::new(version), &tables.cache));
@@ -117,7 +117,7 @@ fn many_versions_of_a_key_are_not_stepped_through() {
     entries.push((b"z".to_vec(), Trailer::new(1, Kind::Put), vec![]));
     let mut version = Version::default();
     let meta = Arc::new(tables.build(&entries, vec![]));
-    version.levels[6].runs.push(SortedRun { id: 0, tables: vec![meta] });
+    version.levels[6].runs.push(SortedRun { id: 0, tables: vec![meta].into() });
     let state = Arc::new(ReadState::new(empty_memtable(), vec![], Arc::new(version), &tables.cache));
     for backwards in [false, true] {
         for snapshot in [1, 2, n / 2, MAX_SEQNO] {
@@ -154,7 +154,7 @@ fn reading_goes_on_while_the_memtable_grows() {
         })
         .collect();
     let meta = Arc::new(tables.build(&shifted, vec![]));
-    version.levels[3].runs.push(SortedRun { id: 0, tables: vec![meta] });
+    version.levels[3].runs.push(SortedRun { id: 0, tables: vec![meta].into() });
     let state = Arc::new(ReadState::new(mem.clone(), vec![], Arc::new(version), &tables.cache));
     for seed in 0..20 {
         let mut random = Random::new(seed);

@@ -313,7 +313,7 @@ const FLUSH: fn(&Store) = |store| {
     }
     assert_eq!(entries, last.seqno, "the table would miss an entry");
     let mut version = Version::default();
-    version.levels[0].runs = vec![SortedRun { id: 1, tables: vec![store.table(last.seqno)] }];
+    version.levels[0].runs = vec![SortedRun { id: 1, tables: vec![store.table(last.seqno)].into() }];
     store.keyspace.install(Arc::new(version), sealed.len());
 };
 

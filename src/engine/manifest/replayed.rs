@@ -1,0 +1,64 @@
+//! [`Replayed`]: applies the edits of a MANIFEST in linear time. It only notes which tables come and go, and builds the versions once,
+//! at the end.
+
+use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
+use super::state::StoreState;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+/// The result of the edits so far. Errors are sentences that name the broken invariant.
+#[derive(Default)]
+pub(super) struct Replayed {
+    /// Its versions are empty.
+    state: StoreState,
+    /// The tables of each keyspace, by number. Includes value tables that nothing points into any more.
+    tables: BTreeMap<KeyspaceId, BTreeMap<u64, AddedFile>>,
+}
+
+impl Replayed {
+    pub(super) fn apply(&mut self, mut edit: VersionEdit) -> Result<(), String> {
+        edit.last_seqno = edit.last_seqno.max(edit.added().map(|added| added.meta.max_seqno).max());
+        let mut gone = BTreeSet::new();
+        for keyspace in &mut edit.keyspaces {
+            let id = keyspace.id;
+            let tables = self.tables.entry(id).or_default();
+            if keyspace.dropped {
+                gone.extend(take(tables).into_keys());
+                continue;
+            }
+            for (level, number) in take(&mut keyspace.removed) {
+                if tables.remove(&number).is_none_or(|table| table.level != level) {
+                    return Err(format!(
+                        "keyspace {id}: table {number} is removed from level {level}, where it is not"
+                    ));
+                }
+                gone.insert(number);
+            }
+            for added in take(&mut keyspace.added) {
+                let number = added.meta.number;
+                gone.remove(&number);
+                if tables.insert(number, added).is_some() {
+                    return Err(format!("table {number} is added, but the number is in use"));
+                }
+            }
+        }
+        edit.obsolete.extend(gone);
+        self.state.apply(&edit)
+    }
+
+    /// Builds the versions, and checks them.
+    pub(super) fn finish(mut self) -> Result<StoreState, String> {
+        let mut edit = VersionEdit::default();
+        for (id, tables) in self.tables.into_iter().filter(|(_, tables)| !tables.is_empty()) {
+            let pointed: BTreeSet<u64> =
+                tables.values().flat_map(|table| table.meta.pointers.tables()).collect();
+            let is_needed =
+                |table: &AddedFile| !table.meta.is_value_table() || pointed.contains(&table.meta.number);
+            let (added, unused): (Vec<_>, Vec<_>) = tables.into_values().partition(is_needed);
+            edit.obsolete.extend(unused.iter().map(|table| table.meta.number));
+            edit.keyspaces.push(KeyspaceEdit { id, added, ..KeyspaceEdit::default() });
+        }
+        self.state.apply(&edit)?;
+        Ok(self.state)
+    }
+}
