@@ -154,7 +154,7 @@ impl Campaign {
 }
 
 /// Creates an empty directory.
-fn empty(dir: PathBuf) -> Result<PathBuf> {
+pub(crate) fn empty(dir: PathBuf) -> Result<PathBuf> {
     if dir.exists() {
         fs::remove_dir_all(&dir)?;
     }

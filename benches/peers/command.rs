@@ -22,6 +22,8 @@ pub(crate) struct Command {
 pub(crate) enum Action {
     /// Run a campaign and print tables of medians.
     Run(Run),
+    /// Load a store that is much larger than memory, read it, and print a table of medians.
+    Large(Large),
     /// Print the tables of earlier measurements, also of an interrupted campaign.
     Table(Table),
     /// Draw plots of earlier measurements.
@@ -176,6 +178,49 @@ impl Run {
             rounds: self.rounds,
         }
     }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Large {
+    /// The directory for the stores. Its contents are overwritten.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) dir: PathBuf,
+    /// Number of pairs, with random keys of 32 bytes and random values of 72.
+    #[arg(long, default_value_t = 60_000_000, value_parser = clap::value_parser!(u64).range(1000..1_000_000_000_000))]
+    pub(crate) pairs: u64,
+    /// Number of keyspaces. The pairs go to them in turn.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    pub(crate) keyspaces: u64,
+    /// End the load with as many skewed overwrites and deletes as there are pairs.
+    #[arg(long)]
+    pub(crate) churn: bool,
+    /// MiB of memory for the process, including the system's cache of its files. This needs control groups, and usually root.
+    #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..1 << 30))]
+    pub(crate) memory_limit: u64,
+    /// MiB for the memtables and caches of a store.
+    #[arg(long, value_name = "MIB", default_value_t = 256)]
+    pub(crate) budget: usize,
+    /// The time of each measurement after the load, in seconds.
+    #[arg(long, value_name = "S", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) seconds: u64,
+    /// Number of rounds. The table shows medians.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: u32,
+    /// The stores: esker, rocksdb, or both.
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "esker,rocksdb",
+        hide_possible_values = true
+    )]
+    pub(crate) peers: Vec<PeerName>,
+    /// Stop after the load, and check only a sample of the pairs.
+    #[arg(long)]
+    pub(crate) only_load: bool,
+    /// Run one round of this store in this process.
+    #[arg(long, value_enum, hide = true)]
+    pub(crate) child: Option<PeerName>,
 }
 
 #[derive(Args, Debug)]

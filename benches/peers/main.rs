@@ -21,6 +21,7 @@
 //! | [`spent`] | its processor time |
 //! | [`device`] | its reads and writes |
 //! | [`campaign`] | rounds, directories and child processes |
+//! | [`large`] | the comparison on a store much larger than memory |
 //! | [`header`] | time, settings and versions |
 //! | [`machine`] | the machine |
 //! | [`date`] | the time in UTC |
@@ -42,6 +43,7 @@ mod device;
 mod example;
 mod files;
 mod header;
+mod large;
 mod latency;
 mod lines;
 mod machine;
@@ -140,6 +142,7 @@ fn child(child: &Child) -> Result<()> {
 fn main() -> ExitCode {
     let result = match Command::parse().action {
         Action::Run(arguments) => run(&arguments),
+        Action::Large(arguments) => large::run(&arguments),
         Action::Table(arguments) => table(&arguments),
         Action::Plot(arguments) => plot(&arguments),
         Action::Child(arguments) => child(&arguments),

@@ -9,7 +9,7 @@ use rocksdb::{
 use std::path::Path;
 
 /// Lets the cache find the size of its entries by itself.
-const ANY_ENTRY_SIZE: usize = 0;
+pub(crate) const ANY_ENTRY_SIZE: usize = 0;
 
 pub(super) struct Rocks {
     db: Opened,
@@ -22,17 +22,21 @@ enum Opened {
     Optimistic(OptimisticTransactionDB),
 }
 
+pub(crate) fn table_options(cache: &Cache) -> BlockBasedOptions {
+    let mut tables = BlockBasedOptions::default();
+    tables.set_block_cache(cache);
+    tables.set_block_size(4 << 10);
+    tables.set_bloom_filter(10.0, false);
+    tables.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
+    tables
+}
+
 impl Rocks {
     pub(super) fn open(dir: &Path, setup: Setup) -> Result<Rocks> {
-        let mut tables = BlockBasedOptions::default();
         let cache = Cache::new_hyper_clock_cache(setup.cache, ANY_ENTRY_SIZE);
-        tables.set_block_cache(&cache);
-        tables.set_block_size(4 << 10);
-        tables.set_bloom_filter(10.0, false);
-        tables.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
         let mut options = Options::default();
         options.create_if_missing(true);
-        options.set_block_based_table_factory(&tables);
+        options.set_block_based_table_factory(&table_options(&cache));
         options.set_write_buffer_size(setup.write_buffer);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_max_background_jobs(2);
@@ -88,7 +92,7 @@ impl Store for Rocks {
     }
 }
 
-fn walk(
+pub(crate) fn walk(
     mut iterator: DBRawIteratorWithThreadMode<'_, impl DBAccess>,
     from: &[u8],
     order: Order,

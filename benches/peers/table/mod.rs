@@ -80,7 +80,7 @@ fn tables(group: &Group<'_>, out: &mut String) {
 }
 
 /// Writes the first two lines of a table.
-fn heading(out: &mut String, first: &str, names: &[String]) {
+pub(crate) fn heading(out: &mut String, first: &str, names: &[String]) {
     let _ = writeln!(out, "| {first} | {} |", names.join(" | "));
     let _ = writeln!(out, "|---|{}", "--:|".repeat(names.len()));
 }
@@ -90,7 +90,7 @@ fn names(peers: &[PeerName]) -> Vec<String> {
 }
 
 /// Writes a row. Missing cells have a dash. A row without any cell is omitted.
-fn row(out: &mut String, first: &str, cells: Vec<Option<String>>) {
+pub(crate) fn row(out: &mut String, first: &str, cells: Vec<Option<String>>) {
     if cells.iter().any(Option::is_some) {
         let cells: Vec<String> = cells.into_iter().map(|cell| cell.unwrap_or("–".to_owned())).collect();
         let _ = writeln!(out, "| {first} | {} |", cells.join(" | "));
