@@ -54,18 +54,19 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/background",
-        "new_tables < flush space < bypass run < fifo outdated replace_damaged slices < scheduler < purge \
-         reclaim < steps < threads < pool",
+        "new_tables simulation < flush space < bypass pick_context run < fifo outdated replace_damaged slices \
+         < scheduler < manual reclaim < purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (
         "src/engine/compaction",
-        "cutoff input older panics split < collapse picker < output < flush_job job spill < trim",
+        "cutoff input layout older panics rate split < collapse hidden_values picker < borders output < \
+         flush_job part spill < job trim",
     ),
     (
         "src/engine/compaction/picker",
-        "delete_only drop_range entry_expiry leveled sketch tiered ttl_drop < l0 < idle level_scores \
-         seek_triggered value_gc < fifo full_disk manual",
+        "region sizes stack < cuts delete_only drop_range entry_expiry sketch small_tables tiered ttl_drop \
+         < leveled < l0 pack < idle level_scores seek_triggered value_gc < fifo full_disk manual",
     ),
     (
         "src/engine/conflicts",
@@ -83,7 +84,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "usage < sizes < limit"),
     (
         "src/engine/keyspaces",
-        "activity droppable least_end old_tables pace unreadable_tables < backlog < state < map",
+        "activity claims droppable least_end old_tables pace unreadable_tables < backlog < state < map",
     ),
     (
         "src/engine/manifest",
@@ -123,6 +124,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/value_tables", "reader repair writer < moves"),
     ("src/engine/wal", "follow replay segment"),
     ("src/engine/watches", "queue < prefixes"),
+    ("src/engine/workers", "load side_by_side"),
     (
         "src/engine/write",
         "limits log options publish_queue < backpressure commit_state < committer < failures group_commit \

@@ -356,8 +356,10 @@ fn dropped_tables_uncover_no_older_value_and_kept_files_stay() {
     let env = SimEnv::new();
     let db = open(&env);
     let small = esker::options::CompactionStrategy::Leveled { l0_trigger: 1, ratio: 2, table_bytes: 4096 };
-    db.set_options(KeyspaceOptions::new().compaction(small).compression(ByLevel::all(Default::default())))
-        .unwrap();
+    db.set_options(
+        KeyspaceOptions::new().compaction(small).compression(ByLevel::all(esker::options::Compression::None)),
+    )
+    .unwrap();
     let newest = |n: u64| if n.is_multiple_of(4) { [2; 100] } else { [1; 100] };
     (0..4000).for_each(|n| db.put(key(n), [1; 100]).unwrap());
     db.compact(..).unwrap();

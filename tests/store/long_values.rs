@@ -309,7 +309,9 @@ fn a_repair_loses_only_the_damaged_value() {
 #[test]
 fn merges_go_on_around_a_damaged_value_table_until_it_is_given_up() {
     let mut store = Store::filled(leveled());
-    let (path, key) = store.damage(leveled().keep_unreadable(true));
+    // Another compression makes the compaction read all values.
+    let recompressed = leveled().compression(ByLevel::all(Compression::None));
+    let (path, key) = store.damage(recompressed.keep_unreadable(true));
     assert!(matches!(store.db.compact(..), Err(Error::Corruption { .. })));
     for number in (0..2 * KEYS).map(|i| i * 7 % KEYS).filter(|n| n % 4 != 0 && n.to_be_bytes()[..] != key) {
         store.put(number);
@@ -375,4 +377,23 @@ fn a_repair_takes_lost_values_from_the_log_and_no_deleted_key() {
     store.env.remove_file(path.as_ref()).unwrap();
     assert_eq!(store.repair().damaged_tables.len(), 1);
     assert!(content(&store.db) == store.content);
+}
+
+#[test]
+fn a_few_long_values_among_many_short_ones_are_freed_at_rest() {
+    for (is_deleted, is_flushed) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut store = Store::new(KeyspaceOptions::new());
+        (0..20_000u32).for_each(|n| store.db.put(n.to_be_bytes(), n.to_le_bytes()).unwrap());
+        (0..40).for_each(|n| store.put(n * 500));
+        store.db.compact(..).unwrap();
+        for key in store.content.keys() {
+            if is_deleted { store.db.delete(key) } else { store.db.put(key, "archived") }.unwrap();
+        }
+        if is_flushed {
+            store.db.flush().unwrap();
+        }
+        assert!(store.value_tables() > 0);
+        store.rest();
+        assert_eq!(store.value_tables(), 0, "deleted: {is_deleted}, flushed: {is_flushed}");
+    }
 }

@@ -7,6 +7,7 @@ mod backup;
 mod bypass;
 mod changes;
 mod checkpoints;
+mod compactions;
 mod controls;
 mod drops;
 mod durability;

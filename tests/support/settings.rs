@@ -65,7 +65,7 @@ impl StoreChoice {
             absolute: byte & 0x40 != 0,
             small: byte & 0x80 != 0,
             workers: if has_threads {
-                bytes.pick(&[Workers::Threads(1), Workers::Threads(3), Workers::Pool])
+                bytes.pick(&[Workers::Threads(1), Workers::Threads(3), Workers::Threads(6), Workers::Pool])
             } else {
                 Workers::Stepped
             },

@@ -4,8 +4,11 @@ use super::{Db, Keyspace};
 use crate::background;
 use crate::error::{Error, Result};
 use crate::read::KeyRange;
-use crate::sync::{std_lock, std_try_lock};
+use crate::sync::std_lock;
 use std::time::{Duration, Instant};
+
+/// The lowest [rate of compactions](Db::set_compaction_rate), in bytes a second. A lower one is probably in the wrong unit.
+const LEAST_RATE: u64 = 64 << 10;
 
 impl Keyspace {
     /// The bytes of the tables that the next compaction takes, if one is due or running. More may be due after it.
@@ -38,7 +41,7 @@ impl Keyspace {
     }
 
     /// Stops the background compactions of this keyspace, until [`resume_compaction`](Keyspace::resume_compaction) or the close of the
-    /// store. Waits for one that is running. Flushes go on, and so does [`compact`](Keyspace::compact). Writers do not wait for
+    /// store. Waits for those that are running. Flushes go on, and so does [`compact`](Keyspace::compact). Writers do not wait for
     /// compactions meanwhile, so each flush adds a run that reads must search. This suits a bulk load. A
     /// [FIFO limit](crate::CompactionStrategy::Fifo) still holds.
     ///
@@ -55,7 +58,7 @@ impl Keyspace {
     /// ```
     pub fn pause_compaction(&self) -> Result<()> {
         self.set_compaction_paused(true)?;
-        drop(std_lock(&self.state.compacting));
+        self.state.claims.wait_for_running();
         Ok(())
     }
 
@@ -100,7 +103,7 @@ impl Db {
         core.all_keyspaces().iter().for_each(|keyspace| keyspace.note_rest(core.store.env.monotonic()));
         let is_running = || {
             let all = core.all_keyspaces();
-            all.iter().any(|one| std_try_lock(&one.compacting).is_none() || !one.sealed().is_empty())
+            all.iter().any(|one| !one.claims.running().is_empty() || !one.sealed().is_empty())
         };
         loop {
             let was_running = is_running();
@@ -114,6 +117,29 @@ impl Db {
                 return Ok(false);
             }
         }
+    }
+
+    /// Limits the bytes a second that all merges of the store write together, until it is closed. That leaves the device to readers.
+    /// Flushes do not count, and [`compact`](Keyspace::compact) does. Writers are slowed if merges fall behind. `None`, the default, is no limit.
+    ///
+    /// # Errors
+    /// `Invalid` below 64 KiB. `Closed`.
+    ///
+    /// ```
+    /// # let db = esker::Db::in_memory()?;
+    /// db.set_compaction_rate(Some(100 << 20))?;
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn set_compaction_rate(&self, bytes_per_second: Option<u64>) -> Result<()> {
+        self.core().store.health.check_open()?;
+        if bytes_per_second.is_some_and(|rate| rate < LEAST_RATE) {
+            return Err(Error::invalid(
+                "set_compaction_rate",
+                format!("give at least {LEAST_RATE} bytes a second, or `None`"),
+            ));
+        }
+        self.core().compaction_rate.set(bytes_per_second);
+        Ok(())
     }
 
     /// [Pauses](Keyspace::pause_compaction) the compactions of all keyspaces that exist now.

@@ -227,7 +227,7 @@ impl Db {
         end(true);
         // Compactions of this keyspace now end early. Wait for them and for flushes, because no tables may be installed after
         // the drop.
-        let _compacting = std_lock(&keyspace.compacting);
+        let _compacting = keyspace.claims.claim_all();
         drop(std_lock(&keyspace.flushing));
         let edit = |_, _| KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() };
         let bypass = Bypass::begin(core, std::slice::from_ref(&keyspace))

@@ -107,7 +107,7 @@ impl Handle {
         }
         core.committer.reservations.wait(ops, options.no_stall)?;
         if let Some(pool) = &self.pool {
-            pool.admit(ops, options.no_stall)?;
+            pool.admit(core, ops, options.no_stall)?;
         }
         let committed = match &self.limit {
             None => core.committer.write(keyspace, ops, reads, options, until, &|| background::step(core)),
@@ -179,7 +179,7 @@ impl Handle {
             // Flushes and compactions on other threads also finish. Later ones find the store closed.
             let keyspaces = core.all_keyspaces();
             // A compaction may run a flush of another keyspace, so compactions end first.
-            let _compacting: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.compacting)).collect();
+            let _compacting: Vec<_> = keyspaces.iter().map(|one| one.claims.claim_all()).collect();
             let _flushing: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.flushing)).collect();
             // Also wait for a running change of the subscriptions.
             let _retention = std_lock(&core.retention);

@@ -185,7 +185,7 @@ impl Keyspace {
             return Err(Error::invalid("ingest", what).into());
         }
         let context = background::job_context(core, &self.state, None);
-        let splitter = Splitter::new(Vec::new(), context.options.compaction.table_bytes(), u64::MAX);
+        let splitter = Splitter::by_size(context.options.compaction.table_bytes());
         let mut outputs =
             Outputs::new(&context, 0, None, splitter, tombstones)?.for_entries_that(|| false)?;
         outputs.mark_ingested();

@@ -403,6 +403,9 @@ impl Keyspace {
     /// replaced tables are removed. A range, a cursor or a copy of the store that still reads them keeps them. Tables of a
     /// keyspace with [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo) are never merged.
     ///
+    /// Writes and other compactions go on meanwhile, and the free background threads help. A table of the last level stays as it is if it
+    /// has nothing to drop, was written with the present options, and the keyspace has neither a filter nor a fold.
+    ///
     /// [Long values](crate#long-values) of the range may lie in many value tables. Each of them that has a dead value is rewritten whole.
     ///
     /// # Errors
@@ -418,9 +421,22 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn compact(&self, range: impl KeyRange) -> Result<()> {
+        self.compact_with_progress(range, |_, _| {})
+    }
+
+    /// Like [`compact`](Keyspace::compact). Calls `progress` at the start and after each step, with the bytes of tables that are done, and
+    /// with those of all.
+    ///
+    /// # Errors
+    /// Those of [`compact`](Keyspace::compact).
+    pub fn compact_with_progress(
+        &self,
+        range: impl KeyRange,
+        mut progress: impl FnMut(u64, u64),
+    ) -> Result<()> {
         self.check_open()?;
         background::flush_keyspace(self.core(), &self.state)?;
-        background::compact_range(self.core(), &self.state, &range.bounds())
+        background::compact_range(self.core(), &self.state, &range.bounds(), &mut progress)
     }
 
     /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody writes. This holds until

@@ -177,7 +177,7 @@ pub(super) fn keyspace_stats(core: &Core, keyspace: &KeyspaceState) -> KeyspaceS
         dead_value_bytes,
         flushes: keyspace.work.flushes.load(Ordering::Relaxed),
         compactions: keyspace.work.compactions.load(Ordering::Relaxed),
-        is_compacting: keyspace.work.is_compacting.load(Ordering::Relaxed),
+        is_compacting: keyspace.work.compacting.load(Ordering::Relaxed) > 0,
         stall: core.committer.backpressure.stall_of(keyspace),
     }
 }

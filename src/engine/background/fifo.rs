@@ -25,7 +25,7 @@ pub(super) fn excess(keyspace: &KeyspaceState) -> Option<u64> {
     (excess > 0 && excess != keyspace.kept_excess.load(Ordering::Relaxed)).then_some(excess)
 }
 
-/// Removes the oldest entries of a keyspace that has an [`excess`]. The caller must hold its lock `compacting`.
+/// Removes the oldest entries of a keyspace that has an [`excess`]. The caller must have claimed all of it.
 pub(super) fn trim(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     let between = || serve_writers(core);
     let context = job_context(core, keyspace, Some(&between));

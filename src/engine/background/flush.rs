@@ -15,19 +15,16 @@ use super::new_tables::{discard, install, job_context};
 use crate::compaction;
 use crate::error::{Error, Result};
 use crate::event::Event;
-use crate::fs::Background;
 use crate::keyspaces::{KeyspaceState, Sealed};
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
 use crate::tables::UnsyncedTable;
-use crate::workers::Duty;
+use crate::workers::{Duty, side_by_side};
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
-use std::panic::resume_unwind;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
-use std::thread;
 use std::time::Duration;
 
 /// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and writers may be waiting
@@ -174,31 +171,7 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
 /// Syncs tables in parallel, each on its own thread. A file system can then make them durable in one step instead of one
 /// step for each.
 fn sync_tables(core: &Core, tables: &[UnsyncedTable]) -> Result<()> {
-    let Some((last, others)) = tables.split_last() else { return Ok(()) };
-    if others.is_empty() || core.store.env.background() == Background::Stepped {
-        return tables.iter().try_for_each(UnsyncedTable::sync);
-    }
-    thread::scope(|scope| {
-        let sync_apart = |table| {
-            let thread = thread::Builder::new().name("esker-sync".to_owned());
-            thread.spawn_scoped(scope, move || UnsyncedTable::sync(table))
-        };
-        let syncs: Vec<_> = others.iter().map(|table| (table, sync_apart(table))).collect();
-        let mut result = last.sync();
-        for (table, thread) in syncs {
-            let synced = match thread {
-                Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-                // The thread could not be started.
-                Err(_) => table.sync(),
-            };
-            result = match (result, synced) {
-                // A full disk must not hide a failure that makes the store read-only.
-                (Err(full), Err(error)) if full.is_out_of_space() => Err(error),
-                (result, synced) => result.and(synced),
-            };
-        }
-        result
-    })
+    side_by_side(core.store.env.background(), "esker-sync", tables, UnsyncedTable::sync).map(drop)
 }
 
 fn sync_names(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<()> {

@@ -1,6 +1,6 @@
 //! What flushes, compactions and ingests share: the context in which they write tables, and the installation of these tables.
 
-use crate::compaction::{JobContext, Panics};
+use crate::compaction::{Between, JobContext, Panics};
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::keyspaces::KeyspaceState;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub(crate) fn job_context<'a>(
     core: &'a Core,
     keyspace: &'a KeyspaceState,
-    between: Option<&'a dyn Fn() -> Result<()>>,
+    between: Option<&'a Between<'a>>,
 ) -> JobContext<'a> {
     // Read `visible` before the list of snapshots: a snapshot that is not in the list yet then sees everything up to
     // `visible`.
@@ -42,6 +42,8 @@ pub(crate) fn job_context<'a>(
         max_table_bytes: core.space().map_or(u64::MAX, |space| space.table_bytes),
         stop: &keyspace.stop,
         between,
+        threads: 1,
+        rate: Some(&core.compaction_rate),
     }
 }
 

@@ -6,11 +6,10 @@ use super::new_tables::panics;
 use super::run::run_pick;
 use super::space::is_fifo;
 use crate::compaction::{Choice, Pick, Reason};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::Core;
-use crate::sync::std_try_lock;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,41 +20,22 @@ const PAUSE: u32 = 3;
 /// A table is rewritten only if the free space on the disk has room for this many copies of it.
 const ROOM: u64 = 8;
 
-/// How long to wait before retrying a rewrite that was skipped for lack of disk space.
-const NO_ROOM_PAUSE: Duration = Duration::from_secs(60);
-
-/// Rewrites the next old table that is foreign or [outdated](crate::CollectorFactory::is_outdated). Returns whether there was one.
-pub(super) fn rewrite_outdated(core: &Core) -> Result<bool> {
-    let (keyspaces, now) = (core.all_keyspaces(), core.store.env.monotonic());
-    if keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)) {
-        return Ok(false);
+/// Proposes to rewrite the next table that is too old, foreign or [outdated](crate::CollectorFactory::is_outdated).
+pub(super) fn pick(core: &Core, keyspace: &KeyspaceState) -> Option<Pick> {
+    if is_fifo(keyspace) {
+        return None;
     }
-    let mut without_room = None;
-    for keyspace in keyspaces.iter().filter(|keyspace| !is_fifo(keyspace)) {
-        let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
-        if keyspace.is_dropped() || keyspace.is_paused() {
-            continue;
-        }
-        if let Some(table) = too_old(core, keyspace).filter(|table| has_room_for(core, table)) {
-            return rewrite(core, keyspace, &table).map(|()| true);
-        }
-        for table in keyspace.old_tables.unchecked(&keyspace.version()) {
-            let is_outdated = is_outdated(core, keyspace, &table);
-            if is_outdated && !has_room_for(core, &table) {
-                without_room = Some(keyspace);
-                continue;
+    let version = keyspace.version();
+    let table = too_old(core, keyspace).filter(|table| has_room_for(core, table)).or_else(|| {
+        keyspace.old_tables.unchecked(&version).into_iter().find(|table| {
+            let is_outdated = is_outdated(core, keyspace, table);
+            if !is_outdated {
+                keyspace.old_tables.note_checked(table.number);
             }
-            // Check each table only once while the store is open. A failed rewrite leaves the old table usable.
-            keyspace.old_tables.note_checked(table.number);
-            if is_outdated {
-                return rewrite(core, keyspace, &table).map(|()| true);
-            }
-        }
-    }
-    if let Some(keyspace) = without_room {
-        keyspace.old_tables.pause_until(now + NO_ROOM_PAUSE);
-    }
-    Ok(false)
+            is_outdated && has_room_for(core, table)
+        })
+    })?;
+    Some(Pick { choice: Choice::rewrite(&version, table.number)?, reason: Reason::Outdated, score: 0.0 })
 }
 
 /// The oldest table, if it has reached the [age](crate::CompactionFilter::max_table_age) at which the filter wants to see it again.
@@ -77,7 +57,7 @@ fn too_old(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>> {
     old.into_iter().find(is_rewritable).cloned()
 }
 
-fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> bool {
+pub(super) fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> bool {
     let collector = keyspace.options.collector.as_ref().filter(|_| table.own);
     if collector.is_none() && table.own {
         return false;
@@ -102,25 +82,13 @@ fn has_room_for(core: &Core, table: &FileMeta) -> bool {
         && free.is_none_or(|free| free / ROOM >= table.size_with_values())
 }
 
-fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, table: &FileMeta) -> Result<()> {
-    let Some(choice) = Choice::rewrite(&keyspace.version(), table.number) else { return Ok(()) };
+/// Runs what [`pick`] has proposed, and begins the pause.
+pub(super) fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) -> Result<()> {
+    // Check each table only once while the store is open. A failed rewrite leaves the old table usable.
+    pick.choice.tables().for_each(|table| keyspace.old_tables.note_checked(table.number));
     let began = core.store.env.monotonic();
-    let done = run_pick(core, keyspace, &Pick { choice, reason: Reason::Outdated, score: 0.0 });
+    let done = run_pick(core, keyspace, pick, 1);
     let now = core.store.env.monotonic();
     keyspace.old_tables.pause_until(now + now.saturating_sub(began) * PAUSE);
-    match done {
-        // The keyspace was dropped, or the store is closing.
-        Err(Error::Closed) => Ok(()),
-        // A damaged table is left out of compactions from now on.
-        Err(_)
-            if table
-                .pointers
-                .tables()
-                .chain([table.number])
-                .any(|number| keyspace.unreadable.has(number)) =>
-        {
-            Ok(())
-        }
-        done => done,
-    }
+    done
 }

@@ -82,7 +82,8 @@ impl Pool {
     /// # Errors
     /// `Invalid` if an argument is out of range. `Io` if a thread cannot be started.
     pub fn new(memory_budget: usize, background_threads: usize) -> Result<Pool> {
-        let settings = Settings { memory_budget, background_threads, ..Settings::default() };
+        let settings =
+            Settings { memory_budget, background_threads: Some(background_threads), ..Settings::default() };
         settings.check()?;
         let blocks = CachedBlocks::new(
             memory_budget as u64 / 4,
@@ -151,18 +152,20 @@ impl Pool {
     ///
     /// # Errors
     /// `Busy` instead of waiting, if `no_stall` is set.
-    pub(crate) fn admit(&self, ops: &Ops<'_>, no_stall: bool) -> Result<()> {
+    pub(crate) fn admit(&self, core: &Core, ops: &Ops<'_>, no_stall: bool) -> Result<()> {
         let (pool, bytes) = (&*self.0, ops.byte_len() + ops.count() as usize * ENTRY_BYTES);
         let is_due = |unchecked: usize| unchecked >= pool.limits.memtable_bytes / 16;
         if !is_due(pool.unchecked.fetch_add(bytes, Relaxed) + bytes) {
             return Ok(());
         }
+        let (why, mut stall) = ("the memtables of the pool wait to be flushed", None);
         // A writer that must not wait checks for itself.
         let _checking = (!no_stall).then(|| std_lock(&pool.checking));
         while is_due(pool.unchecked.load(Relaxed)) && !pool.has_room() {
             if no_stall {
-                return Err(Error::Busy { what: "the memtables of the pool wait to be flushed" });
+                return Err(Error::Busy { what: why });
             }
+            stall.get_or_insert_with(|| core.committer.backpressure.stall(why));
             std::thread::sleep(LOOK_EVERY);
         }
         pool.unchecked.store(0, Relaxed);

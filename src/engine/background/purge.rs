@@ -6,7 +6,7 @@
 //! flushed: its tables are rewritten when half of their bytes have expired.
 
 use super::flush::flush_keyspace;
-use super::scheduler::compact_range;
+use super::manual::compact_range;
 use super::space::is_fifo;
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
@@ -67,7 +67,7 @@ fn purge(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<u64> {
     let bytes = note_stored_expiries(core, keyspace)?;
     flush_keyspace(core, keyspace)?;
     if bytes <= SMALL_BYTES && !keyspace.is_paused() {
-        compact_range(core, keyspace, &Bounds::all())?;
+        compact_range(core, keyspace, &Bounds::all(), &mut |_, _| {})?;
     }
     Ok(bytes)
 }

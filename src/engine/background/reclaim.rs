@@ -10,7 +10,8 @@
 //! | 0 | unlimited writes wait, or fail |
 
 use super::flush::flush_keyspace;
-use super::scheduler::{keep_limit, tolerate, with_pick_context};
+use super::pick_context::with_pick_context;
+use super::scheduler::{keep_limit, tolerate};
 use super::slices::run_within_space;
 use super::space::count_droppable_in;
 use crate::batch::Op;
@@ -19,7 +20,7 @@ use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::store::{Core, Space};
-use crate::sync::{std_lock, std_try_lock};
+use crate::sync::std_lock;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -34,6 +35,8 @@ const FOR_DELETING: u64 = 1;
 
 /// How often the disk is looked at while another thread compacts.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
+
+const FREEING: &str = "disk space is being freed";
 
 /// What a write does to the size of the data.
 #[derive(Clone, Copy, Debug, Default)]
@@ -90,20 +93,16 @@ pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool)
     if !effect.adds {
         if is_worth_trying && !no_stall {
             // Listeners learn of a failure, and the delete may fit all the same.
-            let _ = reclaim(core, bytes);
+            let _ = reclaim_for_writer(core, bytes);
         }
         return Ok(());
     }
     if no_stall {
         // The memtables may hold deletes that the last attempt has not seen.
         let is_hopeless = is_exhausted && (space.unflushed == 0 || core.store.health.table_space.is_short());
-        return Err(if is_hopeless {
-            refusal(core, &space)
-        } else {
-            Error::Busy { what: "disk space is being freed" }
-        });
+        return Err(if is_hopeless { refusal(core, &space) } else { Error::Busy { what: FREEING } });
     }
-    reclaim(core, bytes)?;
+    reclaim_for_writer(core, bytes)?;
     match core.space() {
         Some(space) if reserve.is_exhausted.load(Relaxed) && !fits(core, &space, bytes, effect) => {
             Err(refusal(core, &space))
@@ -148,6 +147,11 @@ pub(super) fn reclaim_wanted(core: &Core) -> Result<()> {
     }
 }
 
+fn reclaim_for_writer(core: &Core, bytes: u64) -> Result<()> {
+    let _stall = core.committer.backpressure.stall(FREEING);
+    reclaim(core, bytes)
+}
+
 /// Frees space until a write of `bytes` bytes would leave the [`GOAL`], or nothing is left to free.
 fn reclaim(core: &Core, bytes: u64) -> Result<()> {
     let _one = std_lock(&core.reserve.reclaiming);
@@ -156,6 +160,10 @@ fn reclaim(core: &Core, bytes: u64) -> Result<()> {
         core.remove_replaced();
         Ok(core.space().is_none_or(|space| leaves(&space, GOAL, bytes)))
     });
+    // Its claims may have kept background work from a compaction.
+    if matches!(reached, Ok(true)) {
+        core.committer.workers.wake();
+    }
     let is_exhausted = !matches!(reached, Ok(true));
     core.reserve.refused.store(bytes, Relaxed);
     let was_exhausted = core.reserve.is_exhausted.swap(is_exhausted, Relaxed);
@@ -205,7 +213,7 @@ fn compact_until(
     let mut waiting: VecDeque<_> = keyspaces.iter().collect();
     while !is_enough()? {
         let Some(keyspace) = waiting.pop_front() else { return Ok(false) };
-        if let Some(_one) = std_try_lock(&keyspace.compacting) {
+        if let Some(_one) = keyspace.claims.try_claim_all() {
             if tolerate(keyspace, || compact_for_space(core, keyspace, effort))? {
                 waiting.push_front(keyspace);
             }
@@ -218,7 +226,7 @@ fn compact_until(
     Ok(true)
 }
 
-/// Runs one compaction that may free space. Returns whether there was one. The caller must hold the lock `compacting`.
+/// Runs one compaction that may free space. Returns whether there was one. The caller must have claimed the keyspace.
 fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort) -> Result<bool> {
     core.store.health.check_writable()?;
     if effort != Effort::Drops && keep_limit(core, keyspace)? {
@@ -229,9 +237,7 @@ fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort)
     }
     count_droppable_in(core, keyspace, usize::MAX);
     let pick = with_pick_context(core, keyspace, |context| {
-        let expired = context.expired.clone();
-        let context =
-            PickContext { is_disk_full: true, is_idle: true, is_filling: false, expired, ..*context };
+        let context = PickContext { is_disk_full: true, is_idle: true, is_filling: false, ..context.clone() };
         let version = keyspace.version();
         match compaction::pick(&version, &context) {
             Some(pick) if effort == Effort::Drops && !matches!(pick.choice, Choice::Drop { .. }) => None,
@@ -240,6 +246,6 @@ fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort)
         }
     });
     let Some(pick) = pick else { return Ok(false) };
-    run_within_space(core, keyspace, pick)?;
+    run_within_space(core, keyspace, pick, 1)?;
     Ok(true)
 }

@@ -8,26 +8,21 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::{FileMeta, KeyspaceEdit};
 use crate::salvage::Salvaged;
 use crate::store::Core;
-use crate::sync::std_try_lock;
 use crate::value_tables::Moves;
 use esker_table::Fragments;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// If the program gave up a damaged table, replaces it by a new table with the intact entries. Returns whether a table was
-/// replaced.
-pub(super) fn replace_damaged(core: &Core) -> Result<bool> {
-    for keyspace in core.all_keyspaces() {
-        let Some(number) = keyspace.unreadable.given_up(core.store.env.monotonic()) else { continue };
-        let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
-        let replace =
-            if keyspace.version().values.contains_key(&number) { move_out_of } else { replace_by_salvaged };
-        if keyspace.is_dropped() || replace(core, &keyspace, number)? {
-            keyspace.unreadable.remove(number);
-            return Ok(true);
-        }
+/// Replaces a table by a new one with its intact entries. Returns `false` if that must be tried again later. The caller must have claimed
+/// the keyspace.
+pub(super) fn replace_damaged(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
+    let replace =
+        if keyspace.version().values.contains_key(&number) { move_out_of } else { replace_by_salvaged };
+    let is_replaced = replace(core, keyspace, number)?;
+    if is_replaced {
+        keyspace.unreadable.remove(number);
     }
-    Ok(false)
+    Ok(is_replaced)
 }
 
 /// Reads the intact entries of a table. Returns `None` if it could not be read, but a later attempt may succeed. If the last allowed
@@ -64,7 +59,7 @@ fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Resul
     let (moves, strategy) =
         (Moves { out_of: [number].into(), given_up: Arc::new(given_up) }, keyspace.options().compaction);
     while let Some(choice) = Choice::moving_out_of(&keyspace.version(), number, moves.clone(), &strategy) {
-        match run_pick(core, keyspace, &Pick { choice, reason: Reason::ValueGc, score: 1.0 }) {
+        match run_pick(core, keyspace, &Pick { choice, reason: Reason::ValueGc, score: 1.0 }, 1) {
             Err(Error::Closed) => return Ok(false),
             // Another table is damaged too, and must be given up first.
             Err(error) if error.damaged_table().is_some() => {

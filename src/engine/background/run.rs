@@ -3,7 +3,7 @@
 use super::flush::flush_pending;
 use super::new_tables::{job_context, replace_tables};
 use super::space::droppable_in;
-use crate::compaction::{self, Choice, Pick, Reason, Report};
+use crate::compaction::{self, Choice, JobContext, Pick, Reason, Report};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::hook::CompactionInfo;
@@ -16,8 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Runs a compaction and installs its result.
-pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) -> Result<()> {
+/// Runs a compaction on up to `threads` threads, and installs its result.
+pub(super) fn run_pick(
+    core: &Core,
+    keyspace: &Arc<KeyspaceState>,
+    pick: &Pick,
+    threads: usize,
+) -> Result<()> {
     let began = core.store.env.monotonic();
     let name = keyspace.name();
     core.store.events.emit(&Event::CompactionBegin {
@@ -28,21 +33,24 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
         reason: pick.reason.words(),
     });
     let between = || serve_writers(core);
-    let mut context = job_context(core, keyspace, Some(&between));
+    let mut context = JobContext { threads, ..job_context(core, keyspace, Some(&between)) };
     if let (Some(filter), Choice::Merge(merge)) = (context.options.filter.clone(), &pick.choice) {
-        let is_full = merge.tables().count() == keyspace.version().tables().count();
+        let is_full =
+            merge.tables().count() == keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();
         let info = CompactionInfo { is_manual: pick.reason == Reason::Manual, is_full };
         if let Some(own) =
             context.panics.call("the compaction filter", None, || filter.for_compaction(&info)).flatten()
         {
             Arc::make_mut(&mut context.options).filter = Some(own.into());
+            // Such a filter may rely on getting the keys in order.
+            context.threads = 1;
         }
     }
     let ended = || pick.choice.tables().map(|table| keyspace.droppable.ended(table)).sum::<u64>();
     let ended_before = ended();
-    keyspace.work.is_compacting.store(true, Ordering::Relaxed);
+    keyspace.work.compacting.fetch_add(1, Ordering::Relaxed);
     let done = compaction::run(&context, &pick.choice);
-    keyspace.work.is_compacting.store(false, Ordering::Relaxed);
+    keyspace.work.compacting.fetch_sub(1, Ordering::Relaxed);
     let done = match done {
         Err(error) if leave_out_unreadable(core, keyspace, &pick.choice, &error) => return Err(error),
         done => core.note_failure(done)?,
@@ -56,14 +64,17 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
     // one and no more entries ended during the merge.
     let could_drop_ended = context.snapshots.is_empty() && ended() == ended_before;
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
+    let is_at_bottom =
+        matches!(&pick.choice, Choice::Merge(merge) if merge.below(&keyspace.version()).is_empty());
+    report.overwrites.into_iter().for_each(|share| keyspace.backlog.note_overwrites(share));
     replace_tables(core, keyspace, done.edit)?;
     if let (Reason::Idle, Choice::Merge(merge)) = (pick.reason, &pick.choice)
-        && merge.border.is_none()
+        && merge.cuts.borders.is_empty()
         && !context.snapshots.first().is_some_and(is_held_back)
     {
         // Do not schedule another merge for the droppable entries that remain. This merge kept them although no snapshot
         // needed them, so another merge would keep them too.
-        let at_bottom = could_drop_ended && merge.below.is_empty();
+        let at_bottom = could_drop_ended && is_at_bottom;
         for table in added {
             let droppable = droppable_in(core, keyspace, &table).after_merge(at_bottom);
             keyspace.droppable.note(&table, droppable);

@@ -1,4 +1,4 @@
-//! Runs a merge in slices of its key range, if the disk has no room for all of its output.
+//! Runs a merge in slices of its key range, if it is very large, or the disk has no room for all of its output.
 //!
 //! A merge frees its inputs only when it ends. So a merge that is too large is halved, again and again: the tables that span the middle
 //! are split there, one at a time. Each slice is then an ordinary merge of whole tables. That writes some data several times, but needs
@@ -10,9 +10,10 @@
 //!   L6   [a──f][g────n][o─────z]        [a──f][g─j] [k─n][o────z]
 //! ```
 
+use super::pick_context::with_pick_context;
 use super::run::run_pick;
-use crate::compaction::picker::{InputRun, Merge};
-use crate::compaction::{Choice, Pick};
+use crate::compaction::picker::{InputRun, Merge, largest_merge};
+use crate::compaction::{Choice, Cuts, Pick, slice_borders};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
@@ -24,10 +25,15 @@ const SHARE: u64 = 3;
 /// Smaller slices would save less than the overhead of their tables takes.
 const LEAST_SLICE: u64 = 128 << 10;
 
-/// Runs a compaction, and removes the tables that it has replaced. The caller must hold the lock `compacting`, and no version.
-pub(super) fn run_within_space(core: &Core, keyspace: &Arc<KeyspaceState>, pick: Pick) -> Result<()> {
+/// Runs a compaction, and removes the tables that it has replaced. The caller must have claimed its region, and hold no version.
+pub(super) fn run_within_space(
+    core: &Core,
+    keyspace: &Arc<KeyspaceState>,
+    pick: Pick,
+    threads: usize,
+) -> Result<()> {
     let Pick { choice, reason, score } = pick;
-    let run = |choice| run_pick(core, keyspace, &Pick { choice, reason, score });
+    let run = |choice| run_pick(core, keyspace, &Pick { choice, reason, score }, threads);
     let done = match choice {
         Choice::Merge(merge) => run_merge(core, keyspace, merge, &run),
         choice => run(choice),
@@ -48,45 +54,20 @@ fn run_merge(
         None => u64::MAX,
     };
     let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
-    let slice = room.max(largest).max(LEAST_SLICE);
-    let _reserve = (merge.bytes() + merge.moved_bytes() > room).then(|| std_lock(&core.reserve.in_use));
+    let most = with_pick_context(core, keyspace, |context| largest_merge(&keyspace.version(), context));
+    let slice = room.min(most).max(largest).max(LEAST_SLICE);
+    let _reserve = (merge.bytes().min(most.max(largest)) + merge.moved_bytes() > room)
+        .then(|| std_lock(&core.reserve.in_use));
     let _promise = core.reserve.promise(merge.bytes().min(slice) + merge.moved_bytes());
     // Without room to split a table, the only hope is that the merge drops most of its input.
     if merge.bytes() <= slice || core.space().is_some_and(|space| space.free < largest) {
         return run(Choice::Merge(merge));
     }
-    let borders = borders(core, &merge, slice);
+    let borders = slice_borders(&core.caches.tables, &merge, slice);
     run_halves(keyspace, merge, slice, &borders, &|choice| {
         core.store.health.check_writable()?;
         run(choice).map(|()| core.remove_replaced())
     })
-}
-
-/// Returns keys that divide the inputs into slices of at most about `slice` bytes.
-fn borders(core: &Core, merge: &Merge, slice: u64) -> Vec<Vec<u8>> {
-    // A slice gets the parts that begin in it, half of its size, and may get the rest of one earlier part from each run.
-    let part = (slice / 2 / merge.inputs.len() as u64).max(1);
-    let mut parts: Vec<(Vec<u8>, u64)> = Vec::new();
-    for meta in merge.tables() {
-        let slot = core.caches.tables.slot(meta);
-        // The merge reports a table that cannot be read.
-        let points = slot.table().and_then(|table| table.split_points(meta.size.div_ceil(part) as usize));
-        let mut starts = points.unwrap_or_default();
-        starts.push(meta.smallest.clone());
-        let bytes = meta.size / starts.len() as u64;
-        parts.extend(starts.into_iter().map(|start| (start, bytes)));
-    }
-    parts.sort_unstable();
-    let (mut borders, mut sum) = (Vec::new(), 0);
-    for (start, bytes) in parts {
-        if sum > 0 && sum + bytes > slice / 2 {
-            borders.push(start);
-            sum = 0;
-        }
-        sum += bytes;
-    }
-    borders.dedup();
-    borders
 }
 
 /// Each step leaves a valid version, so the work may stop anywhere.
@@ -130,7 +111,8 @@ fn split_off(
     if let Some(Choice::Merge(rewrite)) = rewrite {
         let (start, end) = (input.tables[at].smallest.clone(), input.tables[at].end());
         input.tables.remove(at);
-        run(Choice::Merge(Merge { border: Some(border.to_vec()), ..rewrite }))?;
+        let cuts = Cuts { borders: vec![border.to_vec()], hints: Vec::new() };
+        run(Choice::Merge(Merge { cuts, ..rewrite }))?;
         let version = keyspace.version();
         let runs = version.levels[input.level].runs.iter().filter(|run| run.id == input.run);
         let pieces = runs.flat_map(|run| run.overlapping(Some(&start), Some(&end)));

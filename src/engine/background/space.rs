@@ -13,12 +13,14 @@
 //! None of these steps repeats its work without new writes, so a store without writes becomes idle.
 
 use super::new_tables::panics;
+use crate::compaction::{hidden_by_memtable, hidden_by_table};
 use crate::keyspaces::{Droppable, KeyspaceState};
 use crate::manifest::{FileMeta, Version};
 use crate::memtable::Memtable;
 use crate::options::CompactionStrategy;
 use crate::store::{Core, ttl};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A keyspace is idle if nothing was written to it for this long.
@@ -51,7 +53,7 @@ const CHEAPER: u64 = 4;
 const HURRY: u64 = 16;
 
 /// How many tables are checked before a thread looks for more important work.
-const TABLES_AT_ONCE: usize = 64;
+const TABLES_AT_ONCE: usize = 256;
 
 /// How many range deletes are examined to estimate how much they delete.
 const LOOKED_AT: usize = 256;
@@ -67,7 +69,8 @@ pub(super) fn seal_for_space(core: &Core) {
     let keyspaces = core.all_keyspaces();
     for keyspace in &keyspaces {
         keyspace.note_writes(now);
-        if deletes_much(keyspace, is_idle(core, keyspace)) {
+        let is_idle = is_idle(core, keyspace);
+        if deletes_much(keyspace, is_idle) || (is_idle && hides_many_values(core, keyspace)) {
             core.committer.seal(keyspace.id);
         }
     }
@@ -145,7 +148,13 @@ pub(super) fn droppable_in(core: &Core, keyspace: &KeyspaceState, meta: &Arc<Fil
     let properties = table.properties();
     // `user_keys` is 0 if the table format does not count keys.
     let has_keys = properties.user_keys > 0;
-    Droppable::shadowed(if has_keys { properties.entries.saturating_sub(properties.user_keys) } else { 0 })
+    let mut droppable = Droppable::shadowed(if has_keys {
+        properties.entries.saturating_sub(properties.user_keys)
+    } else {
+        0
+    });
+    droppable.hidden_values = hidden_by_table(meta, &keyspace.version(), &core.caches.tables).unwrap_or(0);
+    droppable
 }
 
 /// Whether the strategy only drops whole tables.
@@ -169,6 +178,20 @@ pub(crate) fn deletes_much(keyspace: &KeyspaceState, is_idle: bool) -> bool {
     let by_keys = (bytes as f64 / entries.max(1) as f64 * deletes as f64) as u64;
     let deleted = whole.saturating_add(parts).saturating_add(by_keys).min(bytes);
     deleted >= LEAST && deleted.saturating_mul(WORTH) >= bytes
+}
+
+/// Whether the memtable hides so many long values that it should be flushed. Looks only once after each write.
+fn hides_many_values(core: &Core, keyspace: &KeyspaceState) -> bool {
+    let (memtable, version) = (keyspace.memtable(), keyspace.version());
+    let newest = memtable.max_seqno();
+    if version.values.is_empty()
+        || is_fifo(keyspace)
+        || keyspace.droppable.counted_seqno.swap(newest, Ordering::Relaxed) == newest
+    {
+        return false;
+    }
+    let hidden = hidden_by_memtable(&memtable, &version, &core.caches.tables).unwrap_or(0);
+    hidden >= LEAST.max(version.bytes() / WORTH)
 }
 
 /// Estimates how many table bytes the range deletes in `memtable` delete. Returns two sums: one for fully covered tables, and

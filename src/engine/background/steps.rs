@@ -1,13 +1,13 @@
 //! The order of background work. Threads and waiting writers do it one step at a time.
 
 use super::flush::flush_pending;
-use super::outdated::rewrite_outdated;
 use super::purge::purge_due;
 use super::reclaim::reclaim_wanted;
 use super::scheduler::compact_once;
 use super::space::{count_droppable, seal_expired, seal_for_space};
 use crate::error::Result;
 use crate::store::Core;
+use crate::workers::Duty;
 
 /// Does one piece of background work. Returns whether there was any.
 pub(crate) fn step(core: &Core) -> Result<bool> {
@@ -15,7 +15,7 @@ pub(crate) fn step(core: &Core) -> Result<bool> {
     if core.committer.workers.stepped && core.committer.serve_requests()? {
         return Ok(true);
     }
-    Ok(flush_step(core)? || compact_step(core)?)
+    Ok(flush_step(core)? || compact_step(core, Duty::All)?)
 }
 
 /// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and flushes
@@ -38,8 +38,8 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
 }
 
 /// Purges expired keys, and runs the compactions that are needed most. If there are none, counts the entries that merges could
-/// drop, or rewrites a table that the keyspace's collector reports as outdated. Returns whether there was any work.
-pub(super) fn compact_step(core: &Core) -> Result<bool> {
+/// drop. Returns whether there was any work.
+pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     core.store.health.check_writable()?;
     core.committer.trim_closed_segments();
     reclaim_wanted(core)?;
@@ -47,7 +47,7 @@ pub(super) fn compact_step(core: &Core) -> Result<bool> {
     if !is_paused {
         // Some purge may always be due, so a compaction follows in the same step.
         let has_purged = purge_due(core);
-        if compact_once(core)? || count_droppable(core) || rewrite_outdated(core)? || has_purged {
+        if compact_once(core, duty)? || count_droppable(core) || has_purged {
             return Ok(true);
         }
     }

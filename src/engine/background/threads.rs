@@ -90,7 +90,7 @@ pub(super) fn step_for(core: &Core, duty: Duty) -> bool {
     let done = match duty {
         Duty::All => step(core),
         Duty::Flush => flush_step(core),
-        Duty::Compaction => compact_step(core),
+        Duty::Compaction => compact_step(core, duty),
         Duty::Sync => core.committer.serve_requests(),
     };
     // A failure was reported. The work is repeated later, for example when a full disk has space again.

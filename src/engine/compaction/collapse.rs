@@ -53,7 +53,7 @@ use std::sync::Arc;
 const WORTH_A_LOOKUP: usize = 1024;
 
 /// Returns the value that a key had at a point. `None` if it cannot be read.
-pub(crate) type Lookup<'a> = dyn Fn(&[u8], &ReadPoint) -> Option<Value> + 'a;
+pub(crate) type Lookup<'a> = dyn Fn(&[u8], &ReadPoint) -> Option<Value> + Sync + 'a;
 
 /// Receives the surviving entries, in internal key order.
 pub(crate) trait Sink {

@@ -120,8 +120,11 @@ fn readers_see_the_same_before_and_after() {
             let text = |k: &[u8]| String::from_utf8(k.to_vec()).unwrap();
             vec![Arc::new(table(1, &text(&t.start), &text(&t.end)).with_tombstones(1))]
         }));
-        let below_rule =
-            if random.below(4) == 0 { OlderTables::Unknown } else { OlderTables::tables(&tables) };
+        let below_rule = if random.below(4) == 0 {
+            OlderTables::Unknown
+        } else {
+            OlderTables::tables(tables.iter().map(Vec::as_slice))
+        };
         let mut collapse = Collapse::new(Stripes::new(&snapshots, visible), fragments.clone(), below_rule);
         let after = entries.through(&mut collapse);
         // Cut the output into tables at random keys.
@@ -171,9 +174,12 @@ fn what_expired_may_go_and_nothing_else_changes() {
         let bottom = random.below(2) == 0;
         let below = if bottom { Entries::default() } else { below };
         let tables: Vec<Vec<Arc<FileMeta>>> = below.0.iter().map(run).collect();
-        let mut collapse =
-            Collapse::new(Stripes::new(&snapshots, 40), fragments.clone(), OlderTables::tables(&tables))
-                .with_expired(Expired::at(0, horizon));
+        let mut collapse = Collapse::new(
+            Stripes::new(&snapshots, 40),
+            fragments.clone(),
+            OlderTables::tables(tables.iter().map(Vec::as_slice)),
+        )
+        .with_expired(Expired::at(0, horizon));
         let after = entries.through(&mut collapse);
         let kept = collapse.surviving_tombstones();
         for key in b'a'..=b'i' {
@@ -221,8 +227,8 @@ fn expired_entries_leave_deletes_only_where_something_lies_under_them() {
             Collapse::new(Stripes::new(&[4], 9), Arc::default(), below).with_expired(Expired::at(0, 6));
         entries.through(&mut collapse).text()
     };
-    assert_eq!(run(OlderTables::tables(&[])), ["a@9=lives"]);
-    let below = OlderTables::tables(&[vec![Arc::new(table(1, "b", "b"))]]);
+    assert_eq!(run(OlderTables::Tables(Vec::new())), ["a@9=lives"]);
+    let below = OlderTables::tables([vec![Arc::new(table(1, "b", "b"))]].iter().map(Vec::as_slice));
     assert_eq!(run(below), ["a@9=lives", "b@6-", "b@4-"]);
     assert_eq!(run(OlderTables::Unknown), ["a@9=lives", "b@6-", "b@4-", "c@8-", "c@3-"]);
 }
@@ -239,7 +245,8 @@ fn at_the_bottom_only_live_entries_remain() {
     ]);
     let tombstone = RangeTombstone { start: b"c".to_vec(), end: b"d".to_vec(), seqno: 6 };
     let fragments = Arc::new(Fragments::new([tombstone]));
-    let mut collapse = Collapse::new(Stripes::new(&[], 9), fragments.clone(), OlderTables::tables(&[]));
+    let mut collapse =
+        Collapse::new(Stripes::new(&[], 9), fragments.clone(), OlderTables::Tables(Vec::new()));
     assert_eq!(entries.through(&mut collapse).text(), ["a@9=new", "d@5=kept"]);
     assert!(collapse.surviving_tombstones().is_empty());
     assert_eq!(collapse.fate(), Fate { read: 6, expired: 0 });
@@ -247,7 +254,7 @@ fn at_the_bottom_only_live_entries_remain() {
     let mut collapse = Collapse::new(
         Stripes::new(&[], 9),
         fragments,
-        OlderTables::tables(&[vec![Arc::new(table(1, "b", "b"))]]),
+        OlderTables::tables([vec![Arc::new(table(1, "b", "b"))]].iter().map(Vec::as_slice)),
     );
     assert_eq!(entries.through(&mut collapse).text(), ["a@9=new", "b@8-", "d@5=kept"]);
     assert!(collapse.surviving_tombstones().is_empty());
@@ -266,7 +273,7 @@ fn unknown_kinds_and_all_below_them_pass() {
     let mut entries = Entries::of(&[("a", 9, None), ("a", 5, Some("base")), ("a", 4, None), ("b", 3, None)]);
     entries.0.insert(1, (b"a".to_vec(), Trailer::new(7, Kind::ValuePointer), b"pointer".to_vec()));
     entries.0.insert(2, (b"a".to_vec(), Trailer(6 << 8 | 77), b"from the future".to_vec()));
-    let mut collapse = Collapse::new(Stripes::new(&[], 9), Arc::default(), OlderTables::tables(&[]));
+    let mut collapse = Collapse::new(Stripes::new(&[], 9), Arc::default(), OlderTables::Tables(Vec::new()));
     assert_eq!(entries.through(&mut collapse).text(), ["a@9-", "a@7?", "a@6?", "a@5=base", "a@4-"]);
 }
 
@@ -300,9 +307,9 @@ fn a_filter_sees_the_newest_state_only() {
             .with_hooks(Some(&DropShort), None);
         entries.through(&mut collapse).text()
     };
-    assert_eq!(run(&[], OlderTables::tables(&[])), ["b@8=lon"]);
+    assert_eq!(run(&[], OlderTables::Tables(Vec::new())), ["b@8=lon"]);
     assert_eq!(run(&[], OlderTables::Unknown), ["a@9-", "b@8=lon", "c@5-", "d@9-"]);
-    assert_eq!(run(&[6], OlderTables::tables(&[])), ["a@9-", "a@5=old", "b@8=lon", "c@5=y"]);
+    assert_eq!(run(&[6], OlderTables::Tables(Vec::new())), ["a@9-", "a@5=old", "b@8=lon", "c@5=y"]);
 }
 
 /// A counter. A value is an increment, `=n` sets it, and folded values are sums. Zero may be dropped at the
@@ -355,13 +362,13 @@ fn a_counter_is_folded_stripe_by_stripe() {
         entries.through(&mut collapse).text()
     };
     assert_eq!(run(&[], OlderTables::Unknown), ["a@9==18", "b@8==3", "c@8==0", "d@5-"]);
-    assert_eq!(run(&[], OlderTables::tables(&[])), ["a@9==18", "b@8==3"]);
+    assert_eq!(run(&[], OlderTables::Tables(Vec::new())), ["a@9==18", "b@8==3"]);
     assert_eq!(
-        run(&[4], OlderTables::tables(&[])),
+        run(&[4], OlderTables::Tables(Vec::new())),
         ["a@9=7", "a@4==11", "b@8==3", "b@3=7"],
         "what the snapshot sees is not folded into what it does not see"
     );
-    assert_eq!(run(&[9], OlderTables::tables(&[])), ["a@9==18", "b@8==3", "c@8==0"]);
+    assert_eq!(run(&[9], OlderTables::Tables(Vec::new())), ["a@9==18", "b@8==3", "c@8==0"]);
 }
 
 #[test]

@@ -183,17 +183,18 @@ fn check_rewritable(table: &Table) -> Result<()> {
 const WHOLE_BLOCK: usize = 1 << 20;
 
 impl RunReader {
-    /// Creates a reader positioned on the first entry of `tables`. The tables must be ascending and must not overlap. If `offers`
+    /// Creates a reader positioned on the first entry of `tables` from the key `start` on. The tables must be ascending and must not overlap. If `offers`
     /// is set, the reader may offer whole blocks for copying.
     pub(crate) fn new(
         cache: &TableCache,
         tables: &[Arc<FileMeta>],
+        start: &[u8],
         offers: bool,
         verify: Verify,
     ) -> Result<RunReader> {
         let mut source = RunReader {
             cache: cache.clone(),
-            left: tables.iter().cloned().collect(),
+            left: tables.iter().skip_while(|table| table.ends_before(start)).cloned().collect(),
             open: None,
             run: Run::new(),
             at: 0,
@@ -203,12 +204,12 @@ impl RunReader {
             offers,
             verify,
         };
-        source.next_table()?;
+        source.next_table(start)?;
         Ok(source)
     }
 
-    /// Opens tables until one has an entry.
-    fn next_table(&mut self) -> Result<()> {
+    /// Opens tables until one has an entry from the key `start` on.
+    fn next_table(&mut self, start: &[u8]) -> Result<()> {
         loop {
             self.open = None;
             self.run.clear();
@@ -220,7 +221,11 @@ impl RunReader {
             let options =
                 ReadOptions::default().with_verify(self.verify).with_fill_cache(false).with_sequential(true);
             let mut runs = table.runs(&options);
-            runs.first(&mut self.run, WHOLE_BLOCK)?;
+            if meta.smallest.as_slice() < start {
+                runs.seek(start, Trailer::FIRST, &mut self.run, WHOLE_BLOCK)?;
+            } else {
+                runs.first(&mut self.run, WHOLE_BLOCK)?;
+            }
             self.open = Some(OpenTable { _slot: slot, runs, copied_to: None });
             if !self.run.is_empty() {
                 return Ok(());
@@ -251,7 +256,7 @@ impl RunReader {
                 open.runs.seek(&key, after, &mut self.run, WHOLE_BLOCK)?;
             }
         }
-        if self.run.is_empty() { self.next_table() } else { Ok(()) }
+        if self.run.is_empty() { self.next_table(&[]) } else { Ok(()) }
     }
 
     /// Returns the undecoded block that the reader offers for copying, and its format. While there is an offer, the block replaces

@@ -21,20 +21,25 @@
 //! | [`split`] | decides where one output table ends and the next begins |
 //!
 //! The caller must ensure:
-//! - Each keyspace runs one compaction at a time. Flushes may run at the same time.
+//! - The [regions](picker::Region) of the running compactions do not meet. Flushes may run at the same time.
 //! - All writers of a memtable have finished before its flush.
 //! - [`JobContext::visible`] and then [`JobContext::snapshots`] are read after the inputs were chosen. A
 //!   snapshot taken later sees everything up to `visible`.
 
+mod borders;
 pub(crate) mod collapse;
 mod cutoff;
 mod flush_job;
+mod hidden_values;
 mod input;
 mod job;
+mod layout;
 mod older;
 mod output;
 mod panics;
+mod part;
 pub(crate) mod picker;
+mod rate;
 mod spill;
 pub(crate) mod split;
 mod trim;
@@ -44,15 +49,19 @@ mod trim;
 #[cfg(not(loom))]
 mod tests;
 
+pub(crate) use borders::slice_borders;
 pub(crate) use collapse::{Fate, Lookup, Sink};
 pub(crate) use cutoff::Expired;
 pub(crate) use flush_job::flush;
+pub(crate) use hidden_values::{hidden_by_memtable, hidden_by_table};
 pub(crate) use job::run;
+pub(crate) use layout::has_last_layout;
 pub(crate) use output::Outputs;
 pub(crate) use panics::Panics;
-pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, pick};
+pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, Region, pick};
+pub(crate) use rate::RateLimit;
 pub(crate) use spill::{Spill, merge_spills};
-pub(crate) use split::Splitter;
+pub(crate) use split::{Cuts, Splitter};
 pub(crate) use trim::Trim;
 
 use crate::Result;
@@ -93,8 +102,14 @@ pub(crate) struct JobContext<'a> {
     /// Set to stop a compaction soon, which then fails with `Closed`. Flushes ignore the flag.
     pub(crate) stop: &'a AtomicBool,
     /// A merge calls this function periodically between entries, so that waiting flushes can run. An error ends the merge.
-    pub(crate) between: Option<&'a dyn Fn() -> Result<()>>,
+    pub(crate) between: Option<&'a Between<'a>>,
+    /// How many threads a merge may use.
+    pub(crate) threads: usize,
+    pub(crate) rate: Option<&'a RateLimit>,
 }
+
+/// See [`JobContext::between`].
+pub(crate) type Between<'a> = dyn Fn() -> Result<()> + Sync + 'a;
 
 impl JobContext<'_> {
     /// The files of a new job.
@@ -106,8 +121,8 @@ impl JobContext<'_> {
     fn new_values<'t>(&self) -> Option<NewValues<'t>> {
         // A value stays in its table while its pointer goes down to the last level.
         let compression = *self.options.compression.at(MAX_LEVELS - 1);
-        let new =
-            || NewValues::new(Stamp::encode(self.keyspace, &self.record), compression, self.max_table_bytes);
+        let collected = || vec![Stamp::encode(self.keyspace, &self.record), layout::of_values(&self.options)];
+        let new = || NewValues::new(collected(), compression, self.max_table_bytes);
         self.options.keeps_values_apart().then(new)
     }
 
@@ -142,4 +157,6 @@ pub(crate) struct Report {
     pub(crate) blocks_copied: u64,
     /// What happened to the entries.
     pub(crate) fate: Fate,
+    /// The share of the entries that hide one in an older run, if the merge has measured it.
+    pub(crate) overwrites: Option<f64>,
 }

@@ -2,10 +2,11 @@
 //! keys hide nothing, and are dropped.
 
 use crate::Result;
-use crate::manifest::FileMeta;
-use crate::tables::{LevelView, TableCache};
+use crate::manifest::{FileMeta, SortedRun};
+use crate::tables::{LevelView, TableCache, TableSlot};
 use esker_table::key::MAX_SEQNO;
-use esker_table::{LookupKey, ReadOptions};
+use esker_table::{Found, LookupKey, ReadOptions};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Tells which keys may have older versions in tables outside the merge.
@@ -20,17 +21,28 @@ pub(crate) enum OlderTables {
     Searched(Vec<LevelView>),
 }
 
-/// The tables of an older run, and the stream's position in them.
+/// The key ranges of an older run, and the stream's position in them. To hold its tables would keep them on disk after another merge
+/// has replaced them.
 #[derive(Clone, Debug)]
 pub(crate) struct OlderRun {
-    tables: Vec<Arc<FileMeta>>,
+    ranges: Vec<Range<Vec<u8>>>,
     at: usize,
 }
 
+/// In a longer run, neighbouring tables share a range.
+const MOST_RANGES: usize = 1024;
+
 impl OlderTables {
     /// Takes the tables of the older runs, one list for each run. An empty list means that no older data exists.
-    pub(crate) fn tables(runs: &[Vec<Arc<FileMeta>>]) -> OlderTables {
-        OlderTables::Tables(runs.iter().map(|tables| OlderRun { tables: tables.clone(), at: 0 }).collect())
+    pub(crate) fn tables<'a>(runs: impl Iterator<Item = &'a [Arc<FileMeta>]>) -> OlderTables {
+        let run = |tables: &[Arc<FileMeta>]| {
+            let groups = tables.chunks(tables.len() / MOST_RANGES + 1);
+            OlderRun {
+                ranges: groups.map(|group| group[0].smallest.clone()..group[group.len() - 1].end()).collect(),
+                at: 0,
+            }
+        };
+        OlderTables::Tables(runs.map(run).collect())
     }
 
     /// Like [`tables`](OlderTables::tables), but looks up each key.
@@ -46,15 +58,17 @@ impl OlderTables {
         let runs = match self {
             OlderTables::Unknown => return true,
             OlderTables::Searched(runs) => {
-                return runs.iter().any(|run| holds(run, user_key).unwrap_or(true));
+                return runs.iter().any(|run| {
+                    run.find(user_key).is_some_and(|slot| !matches!(newest_in(slot, user_key), Ok(None)))
+                });
             }
             OlderTables::Tables(runs) => runs,
         };
         runs.iter_mut().any(|run| {
-            while run.tables.get(run.at).is_some_and(|t| t.ends_before(user_key)) {
+            while run.ranges.get(run.at).is_some_and(|range| range.end.as_slice() <= user_key) {
                 run.at += 1;
             }
-            run.tables.get(run.at).is_some_and(|t| t.smallest.as_slice() <= user_key)
+            run.ranges.get(run.at).is_some_and(|range| range.start.as_slice() <= user_key)
         })
     }
 
@@ -62,16 +76,29 @@ impl OlderTables {
     pub(super) fn may_meet(&self, start: &[u8], end: &[u8]) -> bool {
         let OlderTables::Tables(runs) = self else { return true };
         runs.iter().any(|run| {
-            let first = run.tables.partition_point(|t| t.ends_before(start));
-            run.tables.get(first).is_some_and(|t| t.smallest.as_slice() < end)
+            let first = run.ranges.partition_point(|range| range.end.as_slice() <= start);
+            run.ranges.get(first).is_some_and(|range| range.start.as_slice() < end)
         })
     }
 }
 
-/// Whether a run has an entry of the key.
-fn holds(run: &LevelView, user_key: &[u8]) -> Result<bool> {
-    let Some(slot) = run.find(user_key) else { return Ok(false) };
+/// The newest entry of a key in `runs`, which go from the newest to the oldest. Range tombstones do not count.
+pub(crate) fn newest_entry<'v>(
+    runs: impl Iterator<Item = &'v SortedRun>,
+    cache: &TableCache,
+    user_key: &[u8],
+) -> Result<Option<Found>> {
+    let tables = runs.filter_map(|run| run.tables.get(run.first_not_before(user_key)));
+    tables
+        .filter(|table| table.contains(user_key))
+        .find_map(|table| newest_in(&cache.slot(table), user_key).transpose())
+        .transpose()
+}
+
+fn newest_in(slot: &TableSlot, user_key: &[u8]) -> Result<Option<Found>> {
     let (table, key) = (slot.table()?, LookupKey::new(user_key, MAX_SEQNO));
-    Ok(table.may_contain(key.hash)?
-        && table.get(&key, &ReadOptions::default().with_fill_cache(false))?.is_some())
+    if !table.may_contain(key.hash)? {
+        return Ok(None);
+    }
+    table.get(&key, &ReadOptions::default().with_fill_cache(false))
 }

@@ -10,10 +10,10 @@
 //!   tables      1           ┊ 2             ┊ 3: tombstones only
 //! ```
 
-use super::JobContext;
 use super::collapse::Sink;
 use super::split::Splitter;
-use crate::entry::{Entry, is_pointer};
+use super::{JobContext, layout};
+use crate::entry::{Entry, is_operand, is_pointer};
 use crate::error::{Error, Result};
 use crate::expiry::{Amount, ExpiryTally};
 use crate::fs::filename::FileName;
@@ -39,9 +39,7 @@ pub(crate) struct Outputs<'a> {
     run: Option<u64>,
     format: Arc<dyn TableFormat>,
     options: WriteOptions,
-    /// A key before which a table must end, until the tables have reached it.
-    pub(super) border: Option<&'a [u8]>,
-    splitter: Splitter,
+    splitter: Splitter<'a>,
     tombstones: Fragments,
     /// The index in `tombstones` of the first fragment that does not begin before the current key.
     fragment: usize,
@@ -67,6 +65,13 @@ pub(crate) struct Outputs<'a> {
     older: Vec<Amount>,
 }
 
+/// Finished tables. Dropping this removes them.
+pub(super) struct Written<'a> {
+    pub(super) files: NewFiles<'a>,
+    /// Their collected properties, as pairs of name and bytes.
+    pub(super) collected: Vec<(String, Vec<u8>)>,
+}
+
 /// A table that is being written.
 struct TableInProgress<'a> {
     table: NewTable<'a>,
@@ -75,6 +80,7 @@ struct TableInProgress<'a> {
     expiring: ExpiryTally,
     /// The highest sequence number of its entries.
     newest: u64,
+    has_operands: bool,
 }
 
 impl<'a> Outputs<'a> {
@@ -83,7 +89,7 @@ impl<'a> Outputs<'a> {
         context: &'a JobContext<'a>,
         level: usize,
         run: Option<u64>,
-        splitter: Splitter,
+        splitter: Splitter<'a>,
         tombstones: Fragments,
     ) -> Result<Outputs<'a>> {
         let format = context.registry.by_name(context.options.format.at(level))?.clone();
@@ -100,7 +106,6 @@ impl<'a> Outputs<'a> {
             splitter,
             tombstones,
             fragment: 0,
-            border: None,
             tombstone_bytes: 0,
             current: None,
             size: 0,
@@ -175,8 +180,7 @@ impl<'a> Outputs<'a> {
 
     /// Whether the tables can take copied blocks of this format.
     pub(crate) fn takes_blocks_of(&self, format: FormatId) -> bool {
-        self.border.is_none()
-            && self.format.id() == format
+        self.format.id() == format
             && self.format.capabilities().block_copy
             && self.context.options.collector.is_none()
     }
@@ -185,6 +189,9 @@ impl<'a> Outputs<'a> {
     /// one.
     pub(crate) fn block(&mut self, block: &RawBlock) -> Result<bool> {
         self.before(&block.first_key)?;
+        if self.splitter.has_border_up_to(&block.last_key) {
+            return Ok(false);
+        }
         let open = self.open()?;
         let taken = open.table.writer.add_raw_block(block).map_err(|e| Error::table(&open.table.path, e))?;
         if taken {
@@ -198,26 +205,21 @@ impl<'a> Outputs<'a> {
 
     /// Ends the last table and makes all names durable. Returns the tables and their total size in bytes.
     pub(crate) fn finish(self) -> Result<(Vec<AddedFile>, u64)> {
-        self.finish_if(|_| Ok(()))
+        self.finish_part()?.files.hand_over_durably()
     }
 
-    /// Like [`finish`](Self::finish), but passes the collected bytes of all tables to `check` first. If `check` fails, the
-    /// tables are removed.
-    pub(crate) fn finish_if(
-        mut self,
-        check: impl FnOnce(&[(String, Vec<u8>)]) -> Result<()>,
-    ) -> Result<(Vec<AddedFile>, u64)> {
-        if let Some(border) = self.border.take() {
+    /// Ends the last table of one part of a merge.
+    pub(super) fn finish_part(mut self) -> Result<Written<'a>> {
+        while let Some(border) = self.splitter.pass_border(None) {
             self.cut(Some(border))?;
         }
         self.cut(None)?;
-        check(&self.collected)?;
-        if !self.files.done.is_empty() {
-            let dir = self.context.dir;
-            self.context.env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
-        }
-        let bytes = self.files.done.iter().map(|table| table.meta.size).sum();
-        Ok((self.files.hand_over(), bytes))
+        Ok(Written { files: self.files, collected: self.collected })
+    }
+
+    /// The bytes that have gone to files so far.
+    pub(super) fn bytes_written(&self) -> u64 {
+        self.files.bytes_written()
     }
 
     /// Ends the last table. Returns all tables, and a handle to the one that is not synced yet. The caller syncs that
@@ -230,8 +232,9 @@ impl<'a> Outputs<'a> {
     /// Called before each new user key. Ends the current table if the splitter says so, or if the table's range tombstones have
     /// grown too large.
     fn before(&mut self, user_key: &[u8]) -> Result<()> {
-        if let Some(border) = self.border.take_if(|border| *border <= user_key) {
+        while let Some(border) = self.splitter.pass_border(Some(user_key)) {
             self.cut(Some(border))?;
+            self.tombstone_bytes = 0;
         }
         let fragments = self.tombstones.as_slice();
         while let Some(f) = fragments.get(self.fragment).filter(|f| f.start.as_slice() < user_key) {
@@ -239,9 +242,16 @@ impl<'a> Outputs<'a> {
             self.fragment += 1;
         }
         let size = self.current_size();
-        let due = self.splitter.cut_before(user_key, size + self.tombstone_bytes as u64)
-            || size >= self.context.max_table_bytes;
-        if (due && self.current.is_some()) || self.tombstone_bytes > MOST_TOMBSTONE_BYTES {
+        // A copied block may have passed a hint.
+        let end = self
+            .splitter
+            .end_before(user_key, size + self.tombstone_bytes as u64)
+            .map(|end| if end > self.last_key.as_slice() { end } else { user_key });
+        let end = end.or((size >= self.context.max_table_bytes).then_some(user_key));
+        if end.is_some() && self.current.is_some() {
+            self.cut(end)?;
+            self.tombstone_bytes = 0;
+        } else if self.tombstone_bytes > MOST_TOMBSTONE_BYTES {
             self.cut(Some(user_key))?;
             self.tombstone_bytes = 0;
         }
@@ -313,6 +323,9 @@ impl<'a> Outputs<'a> {
         if is_tied {
             collected.push((crate::tables::TIED.to_owned(), Vec::new()));
         }
+        if !open.has_operands {
+            collected.push(layout::of_table(&self.context.options, self.level));
+        }
         collected.extend(self.ingested_after.map(Stamp::encode_ingested));
         collected.extend(open.expiring.collected().into_iter().chain(open.pointers.collected()));
         if let (Some(collector), Some(factory)) = (open.collector.take(), &self.context.options.collector) {
@@ -349,6 +362,7 @@ impl<'a> Outputs<'a> {
                 collector,
                 expiring,
                 newest: 0,
+                has_operands: false,
             });
         }
         self.current.as_mut().ok_or(Error::Closed)
@@ -374,6 +388,7 @@ impl<'a> Outputs<'a> {
         open.table.add(user_key, trailer, stored)?;
         open.expiring.add(user_key, trailer, stored);
         open.newest = open.newest.max(trailer.seqno());
+        open.has_operands |= is_operand(trailer);
         if let Some(collector) = &mut open.collector {
             let value = Entry::decode(trailer, stored).map_or(Some(stored), Entry::bytes);
             let add = || collector.add(user_key, trailer.seqno(), value);

@@ -165,7 +165,7 @@ pub(crate) fn merge_spills<'r>(
     let mut collapse = Collapse::new(stripes, tombstones, OlderTables::Unknown)
         .with_hooks(None, context.options.fold.as_deref())
         .for_job(context);
-    let splitter = Splitter::new(Vec::new(), context.options.compaction.table_bytes(), u64::MAX);
+    let splitter = Splitter::by_size(context.options.compaction.table_bytes());
     let mut outputs = Outputs::new(context, 0, None, splitter, collapse.surviving_tombstones())?
         .for_entries_that(|| has_expiring)?;
     outputs.name_like_spills();

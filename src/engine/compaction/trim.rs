@@ -6,8 +6,8 @@
 use super::JobContext;
 use super::collapse::Sink;
 use super::input::{MergeInput, RunReader};
-use super::job::check_in;
 use super::output::Outputs;
+use super::part::check_in;
 use super::picker::by_age;
 use super::split::Splitter;
 use crate::Result;
@@ -179,7 +179,8 @@ fn each_entry(
     table: &Arc<FileMeta>,
     mut each: impl FnMut(&[u8], Trailer, &[u8]) -> Result<()>,
 ) -> Result<()> {
-    let mut reader = RunReader::new(context.tables, std::slice::from_ref(table), false, Verify::FirstTouch)?;
+    let mut reader =
+        RunReader::new(context.tables, std::slice::from_ref(table), &[], false, Verify::FirstTouch)?;
     let mut steps = 0u32;
     while reader.valid() {
         check_in(context, steps)?;

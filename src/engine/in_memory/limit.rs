@@ -25,6 +25,7 @@ use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
+use crate::workers::Duty;
 use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
 use esker_table::SeqNo;
@@ -211,11 +212,11 @@ impl Limit {
                 core.committer.workers.wake();
                 return Err(Error::Busy { what: "a compaction must free memory first" });
             }
-            // Waits for the compactions that are running.
-            keyspaces.iter().for_each(|keyspace| drop(std_lock(&keyspace.compacting)));
+            let _stall = core.committer.backpressure.stall("a compaction must free memory first");
+            keyspaces.iter().for_each(|keyspace| keyspace.claims.wait_for_running());
             core.store.health.check_writable()?;
             // This does nothing if a background thread was faster. The compaction is then still due.
-            background::compact_once(core)?;
+            background::compact_once(core, Duty::All)?;
         }
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! [`Backlog`]: how far the background work of a keyspace is behind.
 
 use super::pace::{Limits, Pace, Pressure, pace};
-use crate::compaction::picker;
 use crate::manifest::Version;
 use crate::options::CompactionStrategy;
 use crate::sync::std_lock;
@@ -20,8 +19,8 @@ pub(crate) struct Backlog {
     pub(crate) l0_runs: AtomicU64,
     /// The moving average of `l0_runs` over flushes and merges, times [`AVERAGED`].
     l0_average: AtomicU64,
-    /// The bytes that compactions must still rewrite; see [`picker::debt`].
-    pub(crate) debt: AtomicU64,
+    /// The most runs that a level below L0 has.
+    level_runs: AtomicU64,
     /// The speed of flushes, in memtable bytes per second. 0 before the first flush.
     flush_rate: AtomicU64,
     /// How fast merges move data out of L0, in memtable bytes per second (table bytes times `Measured::expansion`). 0
@@ -47,6 +46,8 @@ struct Measured {
     expansion: Ratio,
     /// Seconds spent in merges since the last merge that moved data out of L0. Includes merges within L0.
     merging: f64,
+    /// The share of new entries that hide an older one.
+    overwrites: Option<f64>,
 }
 
 /// The ratio of two decaying sums, in which recent values count most.
@@ -72,21 +73,21 @@ impl Backlog {
         let l0_average = AtomicU64::new(version.levels[0].runs.len() as u64 * AVERAGED);
         let backlog = Backlog { l0_average, ..Backlog::default() };
         backlog.change_strategy(strategy);
-        backlog.note_version(version, strategy);
+        backlog.note_version(version);
         backlog
     }
 
     /// Switches to the limits of `strategy`.
     pub(crate) fn change_strategy(&self, strategy: &CompactionStrategy) {
-        let Limits { l0_runs, debt } = Limits::of(strategy);
-        let numbers = [l0_runs.0, l0_runs.1, debt.0, debt.1];
+        let Limits { l0_runs, level_runs } = Limits::of(strategy);
+        let numbers = [l0_runs.0, l0_runs.1, level_runs.0, level_runs.1];
         self.limits.iter().zip(numbers).for_each(|(limit, number)| limit.store(number, Ordering::Relaxed));
     }
 
     #[inline]
     pub(crate) fn limits(&self) -> Limits {
         let limit = |at: usize| self.limits[at].load(Ordering::Relaxed);
-        Limits { l0_runs: (limit(0), limit(1)), debt: (limit(2), limit(3)) }
+        Limits { l0_runs: (limit(0), limit(1)), level_runs: (limit(2), limit(3)) }
     }
 
     /// The pace of the keyspace's writers.
@@ -96,7 +97,7 @@ impl Backlog {
         let pressure = Pressure {
             l0_runs: self.l0_runs.load(Ordering::Relaxed),
             l0_average: self.l0_average.load(Ordering::Relaxed) / AVERAGED,
-            debt: self.debt.load(Ordering::Relaxed),
+            level_runs: self.level_runs.load(Ordering::Relaxed),
             flush_rate: self.flush_rate.load(Ordering::Relaxed),
             merge_rate: self.merge_rate.load(Ordering::Relaxed),
             sealed_bytes,
@@ -108,12 +109,23 @@ impl Backlog {
     }
 
     /// Records the backlog of a newly installed version.
-    pub(crate) fn note_version(&self, version: &Version, strategy: &CompactionStrategy) {
+    pub(crate) fn note_version(&self, version: &Version) {
         let runs = version.levels[0].runs.len() as u64;
         self.l0_runs.store(runs, Ordering::Relaxed);
         let before = self.l0_average.load(Ordering::Relaxed);
         self.l0_average.store(before - before / 8 + runs * AVERAGED / 8, Ordering::Relaxed);
-        self.debt.store(picker::debt(version, strategy), Ordering::Relaxed);
+        let most = version.levels[1..].iter().map(|level| level.runs.len()).max().unwrap_or(0);
+        self.level_runs.store(most as u64, Ordering::Relaxed);
+    }
+
+    /// The share of the latest entries that hide an older one. All do, until a merge has measured it.
+    pub(crate) fn overwrites(&self) -> f64 {
+        std_lock(&self.measured).overwrites.unwrap_or(1.0)
+    }
+
+    pub(crate) fn note_overwrites(&self, share: f64) {
+        let overwrites = &mut std_lock(&self.measured).overwrites;
+        *overwrites = Some(overwrites.map_or(share, |before| before.midpoint(share)));
     }
 
     /// Records a flush of `memtables` bytes that wrote `tables` bytes.

@@ -7,6 +7,7 @@ use crate::hook::EntryCount;
 use crate::manifest::{FileMeta, Version};
 use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 /// What a merge could drop from one table.
@@ -20,6 +21,8 @@ pub(crate) struct Droppable {
     ended: Option<EntryCount>,
     /// The number of ended entries that survived the merge that wrote this table.
     kept: u64,
+    /// The bytes of the long values in older tables that this one hides.
+    pub(crate) hidden_values: u64,
 }
 
 impl Droppable {
@@ -50,6 +53,8 @@ impl Droppable {
 #[derive(Default)]
 pub(crate) struct DroppableEntries {
     by_table: Mutex<BTreeMap<u64, Droppable>>,
+    /// The newest write of the memtable whose hidden values were counted last.
+    pub(crate) counted_seqno: AtomicU64,
 }
 
 impl DroppableEntries {
@@ -67,6 +72,11 @@ impl DroppableEntries {
             .map_or(0, |droppable| droppable.all_ended().saturating_sub(droppable.kept))
     }
 
+    /// How many bytes of long values a table hides. 0 if it is not known.
+    pub(crate) fn hidden_values(&self, table: &FileMeta) -> u64 {
+        std_lock(&self.by_table).get(&table.number).map_or(0, |droppable| droppable.hidden_values)
+    }
+
     pub(crate) fn note(&self, table: &FileMeta, droppable: Droppable) {
         std_lock(&self.by_table).insert(table.number, droppable);
     }
@@ -74,7 +84,8 @@ impl DroppableEntries {
     /// Up to `most` tables that may have droppable entries and were not counted yet. Also forgets tables that no longer exist.
     pub(crate) fn uncounted(&self, version: &Version, most: usize) -> Vec<Arc<FileMeta>> {
         let mut by_table = std_lock(&self.by_table);
-        let may_have = |t: &&Arc<FileMeta>| t.entries > 1 && t.min_seqno < t.max_seqno;
+        let may_have =
+            |t: &&Arc<FileMeta>| (t.entries > 1 && t.min_seqno < t.max_seqno) || !version.values.is_empty();
         let uncounted = version.tables().filter(may_have).filter(|t| !by_table.contains_key(&t.number));
         let uncounted: Vec<_> = uncounted.take(most).cloned().collect();
         if uncounted.is_empty() && by_table.len() > version.tables().count() {

@@ -4,6 +4,7 @@
 
 mod activity;
 mod backlog;
+mod claims;
 mod droppable;
 mod least_end;
 mod map;
@@ -12,6 +13,8 @@ mod pace;
 mod state;
 mod unreadable_tables;
 
+#[cfg(all(test, not(loom)))]
+pub(crate) use backlog::Backlog;
 pub(crate) use backlog::Memtables;
 pub(crate) use droppable::Droppable;
 pub(crate) use least_end::len_after;

@@ -25,11 +25,16 @@ impl OldTables {
 
     /// The old tables that still exist and were not checked yet.
     pub(crate) fn unchecked(&self, version: &Version) -> Vec<Arc<FileMeta>> {
-        let numbers = std_lock(&self.unchecked);
+        let mut numbers = std_lock(&self.unchecked);
         if numbers.is_empty() {
             return Vec::new();
         }
-        version.tables().filter(|table| numbers.contains(&table.number)).cloned().collect()
+        let tables: Vec<_> =
+            version.tables().filter(|table| numbers.contains(&table.number)).cloned().collect();
+        if tables.is_empty() {
+            numbers.clear();
+        }
+        tables
     }
 
     pub(crate) fn note_checked(&self, number: u64) {

@@ -1,5 +1,6 @@
 //! [`Pace`]: whether writers proceed, slow down or stop. [`Backpressure`](crate::write::backpressure) applies it.
 
+use crate::compaction::picker::{SPARE_RUNS, full_depth};
 use crate::options::CompactionStrategy;
 
 /// The longest delay per byte for a slowed writer. At this delay, a writer still writes one megabyte per second.
@@ -12,33 +13,30 @@ const ASSUMED_RATE: u64 = 64 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
     pub(crate) l0_runs: (u64, u64),
-    pub(crate) debt: (u64, u64),
+    pub(crate) level_runs: (u64, u64),
 }
 
 impl Limits {
     pub(super) fn of(strategy: &CompactionStrategy) -> Limits {
         let never = (u64::MAX - 1, u64::MAX);
         match *strategy {
-            CompactionStrategy::Leveled { l0_trigger, table_bytes, ratio } => {
-                let trigger = l0_trigger.max(1) as u64;
-                let base = table_bytes.max(1).saturating_mul(trigger);
-                // After a merge of L0 into a full base level, the debt is about `ratio` times `base`. This debt must
-                // not slow writers, so large ratios raise the limits.
-                let base = base.max(base.saturating_mul(ratio) / 16);
+            CompactionStrategy::Leveled { l0_trigger, ratio, .. } => {
+                let (trigger, depth, spare) =
+                    (l0_trigger.max(1) as u64, full_depth(ratio), SPARE_RUNS as u64);
                 Limits {
-                    // The limits are far above the compaction trigger, because one merge can take many runs and still
-                    // rewrites the next level only once.
+                    // The limits are far above the compaction trigger, because heavy writes let four times as many runs collect, and
+                    // more arrive during their merge.
                     l0_runs: (trigger.saturating_mul(6), trigger.saturating_mul(12)),
-                    debt: (base.saturating_mul(32).max(2 << 30), base.saturating_mul(256).max(16 << 30)),
+                    level_runs: (depth + depth / 2 + spare, 3 * depth + spare),
                 }
             }
-            // Only the number of L0 runs slows or stops writers. Compaction debt does not. The picker limits the total
+            // Only the number of L0 runs slows or stops writers.  The picker limits the total
             // number of runs.
             CompactionStrategy::Tiered { runs, .. } => {
                 let runs = runs.max(2) as u64;
-                Limits { l0_runs: (runs.saturating_mul(5), runs.saturating_mul(12)), debt: never }
+                Limits { l0_runs: (runs.saturating_mul(5), runs.saturating_mul(12)), level_runs: never }
             }
-            CompactionStrategy::Fifo { .. } => Limits { l0_runs: never, debt: never },
+            CompactionStrategy::Fifo { .. } => Limits { l0_runs: never, level_runs: never },
         }
     }
 }
@@ -71,7 +69,7 @@ pub(super) struct Pressure {
     // The values of one keyspace, from its `Backlog`.
     pub(super) l0_runs: u64,
     pub(super) l0_average: u64,
-    pub(super) debt: u64,
+    pub(super) level_runs: u64,
     pub(super) flush_rate: u64,
     pub(super) merge_rate: u64,
     // The values of the whole store.
@@ -89,13 +87,16 @@ fn beside_limits(active_limit: u64) -> (u64, u64) {
 /// Decides whether writers proceed, slow down or stop, by comparing `pressure` with the limits.
 #[inline]
 pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
-    let &Pressure { l0_runs, l0_average, debt, sealed_bytes, sealed_limit, active_limit, .. } = pressure;
+    let &Pressure { l0_runs, l0_average, level_runs, sealed_bytes, sealed_limit, active_limit, .. } =
+        pressure;
     // Active memtables count only while sealed memtables wait to be flushed, because both use memory then.
     let beside = if sealed_bytes > 0 { pressure.active_bytes } else { 0 };
-    let l0_counts = if l0_runs < limits.l0_runs.1 { l0_runs.min(l0_average) } else { l0_runs };
+    // Near the hard limit the average counts less and less, so that no stop comes without warning.
+    let l0_counts = l0_runs.min(l0_average).max((2 * l0_runs).saturating_sub(limits.l0_runs.1));
     let merges = [
         (l0_counts, limits.l0_runs, f64::MAX, "L0 has too many runs"),
-        (debt, limits.debt, f64::MAX, "compaction is too far behind"),
+        // These never stop writers, because it takes many merges to remove one run from a large level.
+        (level_runs, limits.level_runs, 0.99, "compaction is too far behind"),
     ];
     let flushes = [
         (sealed_bytes, (sealed_limit / 2, sealed_limit), f64::MAX, "memtables wait to be flushed"),
@@ -121,7 +122,7 @@ pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
     let known = |rate: u64, otherwise: u64| if rate == 0 { otherwise } else { rate };
     let flush_rate = known(pressure.flush_rate, ASSUMED_RATE);
     let merge_rate = known(pressure.merge_rate, flush_rate);
-    let for_merges = merged * 2.0 / merge_rate as f64;
+    let for_merges = merged / (1.0 - merged) / merge_rate as f64;
     let for_flushes = flushed * flushed * 4.0 / flush_rate as f64;
     let (seconds, why) =
         if for_merges > for_flushes { (for_merges, why_merge) } else { (for_flushes, why_flush) };
@@ -151,10 +152,10 @@ mod tests {
         assert_eq!(at(Pressure { sealed_bytes: 50, ..calm }), Pace::Free);
         assert_eq!(at(runs(24, 40)), Pace::Free);
         assert!(matches!(at(runs(25, 25)), Pace::Slow { .. } | Pace::Free));
-        assert_eq!((at(runs(40, 30)), at(runs(30, 40))), (at(runs(30, 30)), at(runs(30, 30))));
+        assert_eq!((at(runs(39, 30)), at(runs(30, 40))), (at(runs(30, 30)), at(runs(30, 30))));
         assert!(matches!(at(runs(48, 30)), Pace::Stop { .. }));
         assert!(matches!(at(Pressure { sealed_bytes: 100, ..calm }), Pace::Stop { .. }));
-        assert!(matches!(at(Pressure { debt: u64::MAX, ..calm }), Pace::Stop { .. }));
+        assert!(matches!(at(Pressure { level_runs: u64::MAX, ..calm }), Pace::Slow { .. }));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::activity::Activity;
 use super::backlog::Backlog;
+use super::claims::Claims;
 use super::droppable::DroppableEntries;
 use super::least_end::LeastEnd;
 use super::old_tables::OldTables;
@@ -107,8 +108,7 @@ pub(crate) struct KeyspaceState {
     gaps: Option<Arc<Gaps>>,
     /// Held during a flush of this keyspace.
     pub(crate) flushing: std::sync::Mutex<()>,
-    /// Held during a compaction of this keyspace.
-    pub(crate) compacting: std::sync::Mutex<()>,
+    pub(crate) claims: Claims,
     pub(crate) dropped: AtomicBool,
     /// Set to stop a compaction of this keyspace early.
     pub(crate) stop: AtomicBool,
@@ -139,8 +139,8 @@ pub(crate) struct KeyspaceState {
 pub(crate) struct WorkCounters {
     pub(crate) flushes: AtomicU64,
     pub(crate) compactions: AtomicU64,
-    /// Trying the lock `compacting` would tell as much, but could make the scheduler skip the keyspace.
-    pub(crate) is_compacting: AtomicBool,
+    /// How many compactions are running.
+    pub(crate) compacting: AtomicU64,
 }
 
 impl KeyspaceState {
@@ -188,7 +188,7 @@ impl KeyspaceState {
             read: Pinned::new(read),
             gaps,
             flushing: std::sync::Mutex::new(()),
-            compacting: std::sync::Mutex::new(()),
+            claims: Claims::default(),
             dropped: AtomicBool::new(false),
             stop: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
@@ -219,7 +219,6 @@ impl KeyspaceState {
             let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
             std::mem::replace(&mut *current, (Arc::new(record), Arc::new(options)))
         };
-        self.backlog.note_version(&self.version(), &self.options().compaction);
     }
 
     fn limit_backlog(&self, options: &KeyspaceOptions) {
@@ -365,7 +364,7 @@ impl KeyspaceState {
         layers.mem = Arc::new(Memtable::new(entry_bound(0, 0)));
         layers.sealed.clear();
         layers.version = Arc::default();
-        self.backlog.note_version(&layers.version, &self.options().compaction);
+        self.backlog.note_version(&layers.version);
         let empty = ReadState::new(layers.mem.clone(), Vec::new(), layers.version.clone(), &self.cache);
         self.read.store(Arc::new(empty));
     }
@@ -418,7 +417,7 @@ impl KeyspaceState {
         self.kept_excess.store(0, Ordering::Relaxed);
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);
         layers.version = version.clone();
-        self.backlog.note_version(&version, &self.options().compaction);
+        self.backlog.note_version(&version);
         self.read.store(layers.read_state(runs, &self.cache, &self.ttl_buckets));
     }
 

@@ -132,6 +132,11 @@ impl FileMeta {
         [&self.largest[..], if self.largest_exclusive { &[] } else { &[0] }].concat()
     }
 
+    /// Orders tables by their [ends](FileMeta::end), without a copy.
+    pub(crate) fn reach(&self) -> (&[u8], bool) {
+        (&self.largest, !self.largest_exclusive)
+    }
+
     /// Whether the whole file lies before `user_key`.
     #[inline]
     pub(crate) fn ends_before(&self, user_key: &[u8]) -> bool {

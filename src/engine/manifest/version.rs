@@ -66,10 +66,6 @@ pub(crate) struct Level {
 }
 
 impl Level {
-    pub(crate) fn bytes(&self) -> u64 {
-        self.runs.iter().map(SortedRun::bytes).sum()
-    }
-
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
         self.runs.iter().flat_map(|r| &r.tables)
     }

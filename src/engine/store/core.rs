@@ -5,6 +5,7 @@ use super::reader::Reader;
 use super::recovery::{Recovered, RecoveryReport};
 use super::reserve::{Reserve, Space};
 use super::settings::{Settings, cache_bytes};
+use crate::compaction::RateLimit;
 use crate::context::StoreContext;
 use crate::error::{Error, Result};
 use crate::event::Event;
@@ -39,6 +40,7 @@ pub(crate) struct Core {
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
     pub(crate) reserve: Reserve,
+    pub(crate) compaction_rate: RateLimit,
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
     /// the log.
     pub(crate) retention: Mutex<Retention>,

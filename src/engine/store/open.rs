@@ -18,6 +18,7 @@ use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
+use crate::compaction::RateLimit;
 use crate::context::{Health, StoreContext};
 use crate::error::{Error, Result};
 use crate::event::Events;
@@ -202,6 +203,7 @@ fn assemble(
         caches,
         locks: Locks::default(),
         reserve: Reserve::default(),
+        compaction_rate: RateLimit::default(),
         retention: Mutex::new(retention),
         directory: Directory::new(lock),
         reader,
@@ -231,7 +233,7 @@ fn committer(
     let (health, threads) = if settings.read_only {
         (Health::read_only("it was opened read-only"), 0)
     } else {
-        (Health::writable(), settings.background_threads)
+        (Health::writable(), settings.threads())
     };
     let shared =
         settings.shared.as_ref().filter(|_| !settings.read_only).map(|shared| shared.workers.clone());

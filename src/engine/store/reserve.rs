@@ -39,9 +39,9 @@ pub(crate) struct Reserve {
     pub(crate) is_exhausted: AtomicBool,
     /// The size of the write for which that attempt was made.
     pub(crate) refused: AtomicU64,
-    /// Held during such an attempt. Locked before `compacting`.
+    /// Held during such an attempt. Locked before any claim.
     pub(crate) reclaiming: Mutex<()>,
-    /// Held by a merge that may need the reserve, which has room for only one. Locked after `compacting`.
+    /// Held by a merge that may need the reserve, which has room for only one. Locked after its claim.
     pub(crate) in_use: Mutex<()>,
 }
 

@@ -3,7 +3,7 @@
 use crate::batch::MAX_TIME_HEADER_LEN;
 use crate::error::{Error, Result};
 use crate::event::EventListener;
-use crate::fs::{Env, LocalEnv};
+use crate::fs::{Background, Env, LocalEnv};
 #[cfg(not(loom))]
 use crate::memtable::Memtable;
 use crate::options::{ByLevel, Chosen, Durability, KeyspaceOptions, Recovery, TableIo};
@@ -17,6 +17,10 @@ use std::sync::Arc;
 
 /// The smallest memory budget, in bytes.
 pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
+
+/// By default a store has one merging thread for each core, and for this much of its budget, within `MERGING_THREADS`.
+const BUDGET_A_THREAD: usize = 32 << 20;
+const MERGING_THREADS: (usize, usize) = (2, 32);
 
 /// What a store is opened with. [`Builder`](crate::Builder) explains each field.
 #[derive(Clone)]
@@ -44,7 +48,7 @@ pub(crate) struct Settings {
     pub(crate) formats: Vec<Arc<dyn TableFormat>>,
     pub(crate) listeners: Vec<Arc<dyn EventListener>>,
     pub(crate) segment_bytes: Option<u64>,
-    pub(crate) background_threads: usize,
+    pub(crate) background_threads: Option<usize>,
     pub(crate) keyspace_defaults: KeyspaceOptions,
     pub(crate) keyspace_options: BTreeMap<String, KeyspaceOptions>,
     pub(crate) keyspace_options_by: Option<OptionsBy>,
@@ -85,7 +89,7 @@ impl Default for Settings {
             formats: Vec::new(),
             listeners: Vec::new(),
             segment_bytes: None,
-            background_threads: 2,
+            background_threads: None,
             keyspace_defaults: KeyspaceOptions::default(),
             keyspace_options: BTreeMap::new(),
             keyspace_options_by: None,
@@ -107,10 +111,21 @@ impl Settings {
         if self.segment_bytes.is_some_and(|bytes| !(4096..=1 << 30).contains(&bytes)) {
             return Err(Error::invalid("segment_bytes", "give a length between 4 KiB and 1 GiB"));
         }
-        if !(1..=64).contains(&self.background_threads) {
+        if self.background_threads.is_some_and(|threads| !(1..=64).contains(&threads)) {
             return Err(Error::invalid("background_threads", "give between 1 and 64"));
         }
         self.keyspace_options.values().chain([&self.keyspace_defaults]).try_for_each(KeyspaceOptions::check)
+    }
+
+    /// The number of background threads, including the one that flushes.
+    pub(crate) fn threads(&self) -> usize {
+        self.background_threads.unwrap_or_else(|| {
+            // This respects the affinity of the process, and the quota of its cgroup.
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            // A store without threads does the same on every machine.
+            let cores = if self.env.background() == Background::Stepped { 1 } else { cores };
+            1 + cores.min(self.memory_budget / BUDGET_A_THREAD).clamp(MERGING_THREADS.0, MERGING_THREADS.1)
+        })
     }
 
     pub(crate) fn registry(&self) -> Result<FormatRegistry> {

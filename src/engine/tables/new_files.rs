@@ -12,6 +12,7 @@ use crate::sync::std_lock;
 use esker_table::{FormatId, Properties, TableFormat, TableWriter, Trailer, WriteOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// The size of a table's write buffer.
@@ -30,6 +31,8 @@ pub(crate) struct NewFiles<'a> {
     pub(crate) done: Vec<AddedFile>,
     /// The numbers of files that exist under temporary names.
     written: Vec<u64>,
+    /// The bytes that have gone to all files.
+    bytes: Arc<AtomicU64>,
     /// Gives a file its temporary name.
     pub(crate) name: fn(u64) -> FileName,
     /// Set if the caller syncs the first table.
@@ -81,6 +84,7 @@ impl<'a> NewFiles<'a> {
             origin,
             done: Vec::new(),
             written: Vec::new(),
+            bytes: Arc::default(),
             name: FileName::TableTmp,
             unsynced: None,
         }
@@ -95,7 +99,12 @@ impl<'a> NewFiles<'a> {
         let path = (self.name)(number).path(self.dir);
         let file = self.env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
         self.written.push(number);
-        let file = BufferedFile(Arc::new(Mutex::new(Buffer { file, bytes: Vec::new(), len: 0 })));
+        let file = BufferedFile(Arc::new(Mutex::new(Buffer {
+            file,
+            bytes: Vec::new(),
+            len: 0,
+            of_job: self.bytes.clone(),
+        })));
         let writer = format.writer(Box::new(file.clone()), options).map_err(|e| Error::table(&path, e))?;
         Ok(NewTable { number, path, format: format.id(), file, writer })
     }
@@ -129,6 +138,25 @@ impl<'a> NewFiles<'a> {
         Ok(FileMeta::written(number, format, len, summary.properties, now, guard))
     }
 
+    pub(crate) fn bytes_written(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Takes over the files of another part of the same job.
+    pub(crate) fn append(&mut self, mut other: NewFiles<'_>) {
+        self.done.append(&mut other.done);
+        self.written.append(&mut other.written);
+    }
+
+    /// Like [`hand_over`](NewFiles::hand_over), but makes the names durable first. Also returns the size of all tables.
+    pub(crate) fn hand_over_durably(&mut self) -> Result<(Vec<AddedFile>, u64)> {
+        if !self.done.is_empty() {
+            self.env.sync_dir(self.dir).map_err(|e| Error::io(self.dir, "sync", e))?;
+        }
+        let bytes = self.done.iter().map(|table| table.meta.size).sum();
+        Ok((self.hand_over(), bytes))
+    }
+
     /// Returns the finished tables. From now on the caller must remove them if they are not needed.
     pub(crate) fn hand_over(&mut self) -> Vec<AddedFile> {
         self.written.clear();
@@ -157,6 +185,8 @@ struct Buffer {
     bytes: Vec<u8>,
     /// The length of the file, including `bytes`.
     len: u64,
+    /// The lengths of all files of the job.
+    of_job: Arc<AtomicU64>,
 }
 
 impl Buffer {
@@ -191,6 +221,7 @@ impl Write for BufferedFile {
             buffer.bytes.extend_from_slice(bytes)
         }
         buffer.len += bytes.len() as u64;
+        buffer.of_job.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes.len())
     }
 

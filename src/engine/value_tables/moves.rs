@@ -6,9 +6,9 @@ use crate::error::Result;
 use crate::manifest::FileMeta;
 use crate::salvage;
 use esker_table::{ReadOptions, SeqNo, Slice};
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// What a merge does with the values that its inputs point to.
 #[derive(Clone, Debug, Default)]
@@ -27,14 +27,20 @@ const MOST_TABLES: u64 = 16;
 pub(crate) struct OldValues {
     tables: ValueTables,
     moves: Moves,
-    /// How many more bytes may be moved.
-    left: Cell<u64>,
+    /// How many bytes may be moved, and how many all parts of the merge have moved.
+    most: u64,
+    moved: AtomicU64,
 }
 
 impl OldValues {
     /// `table_bytes` is the size of the tables that the merge writes.
     pub(crate) fn new(tables: ValueTables, moves: Moves, table_bytes: u64) -> OldValues {
-        OldValues { tables, moves, left: Cell::new(table_bytes.saturating_mul(MOST_TABLES).max(1)) }
+        OldValues {
+            tables,
+            moves,
+            most: table_bytes.saturating_mul(MOST_TABLES).max(1),
+            moved: AtomicU64::new(0),
+        }
     }
 
     /// Whether no pointer of these tables will be left.
@@ -42,14 +48,13 @@ impl OldValues {
         let is_moved =
             |table: &FileMeta| table.pointers.tables().all(|number| self.moves.out_of.contains(&number));
         let bytes = tables.map(|table| is_moved(table).then(|| table.pointers.bytes())).sum::<Option<u64>>();
-        bytes.is_some_and(|bytes| bytes <= self.left.get())
+        bytes.is_some_and(|bytes| bytes <= self.most)
     }
 
     /// Decides whether to move a value, and counts it if so.
     pub(crate) fn takes(&self, place: ValuePlace) -> bool {
-        let takes = self.left.get() > 0 && self.moves.out_of.contains(&place.table);
-        self.left.set(self.left.get().saturating_sub(if takes { place.bytes.into() } else { 0 }));
-        takes
+        self.moves.out_of.contains(&place.table)
+            && self.moved.fetch_add(place.bytes.into(), Relaxed) < self.most
     }
 
     /// Reads the value of a pointer. `None` if it is damaged and was given up.

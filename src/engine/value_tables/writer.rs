@@ -18,8 +18,8 @@ pub(crate) const VALUE_TABLE_BYTES: u64 = 64 << 20;
 
 /// The value table that a job is writing.
 pub(crate) struct NewValues<'a> {
-    /// The property that names the keyspace.
-    stamp: (String, Vec<u8>),
+    /// The properties that each table gets.
+    collected: Vec<(String, Vec<u8>)>,
     options: WriteOptions,
     max_bytes: u64,
     table: Option<NewTable<'a>>,
@@ -28,10 +28,14 @@ pub(crate) struct NewValues<'a> {
 }
 
 impl<'a> NewValues<'a> {
-    pub(crate) fn new(stamp: (String, Vec<u8>), compression: Compression, max_bytes: u64) -> NewValues<'a> {
+    pub(crate) fn new(
+        collected: Vec<(String, Vec<u8>)>,
+        compression: Compression,
+        max_bytes: u64,
+    ) -> NewValues<'a> {
         // No lookup comes in vain, so there is no filter.
         let options = WriteOptions::default().with_compression(compression).with_filter_bits(0);
-        NewValues { stamp, options, max_bytes: max_bytes.min(VALUE_TABLE_BYTES), table: None, bytes: 0 }
+        NewValues { collected, options, max_bytes: max_bytes.min(VALUE_TABLE_BYTES), table: None, bytes: 0 }
     }
 
     /// Stores the value of a put. Puts must come in the order of a table.
@@ -62,8 +66,9 @@ impl<'a> NewValues<'a> {
     pub(crate) fn close(&mut self, files: &mut NewFiles<'a>) -> Result<()> {
         let Some(table) = self.table.take() else { return Ok(()) };
         let bytes = std::mem::take(&mut self.bytes);
-        let meta =
-            files.finish(table, vec![self.stamp.clone(), FileMeta::value_bytes_property(bytes)], |_| {})?;
+        let mut collected = self.collected.clone();
+        collected.push(FileMeta::value_bytes_property(bytes));
+        let meta = files.finish(table, collected, |_| {})?;
         files.done.push(AddedFile::value_table(Arc::new(meta)));
         Ok(())
     }

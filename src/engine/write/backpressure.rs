@@ -2,18 +2,8 @@
 //!
 //! Writers are slowed early and gently, so that they seldom have to stop. Each limited resource has a *soft* and a *hard*
 //! limit. Between the two, the delay per byte rises. At the hard limit, writers wait for background work. Half way
-//! between the limits, a writer is as fast as background work:
-//!
-//! ```text
-//!   delay per byte
-//!        │                        ┊  stop
-//!     4d │                      ⟋ ┊           d = the time that background work needs for a byte
-//!     2d │                   ⟋ ─ ─┊
-//!      d │              ⟋ ─       ┊           ⟋   memtables
-//!        │_________⟋─             ┊           ─ ─ L0 runs, compaction debt
-//!        └─────────┴────┴─────────┴──────► L0 runs, compaction debt, sealed memtables
-//!                 soft half      hard
-//! ```
+//! between the limits, a writer is as fast as background work. The resources are the memory of memtables, the runs of L0, and
+//! the runs of the deeper levels.
 //!
 //! One merge takes a long time and removes many runs from L0, so the number of runs varies widely. The delay therefore
 //! depends on the lower of two values: the current number of runs, and its moving average.
@@ -37,7 +27,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 /// The longest delay of one write.
-const MAX_DELAY: Duration = Duration::from_millis(10);
+const MAX_DELAY: Duration = Duration::from_millis(40);
 
 /// The shortest wait. Shorter delays accumulate until they reach this length, because a very short wait costs more than the
 /// delay itself.
@@ -64,8 +54,28 @@ pub(crate) struct Backpressure {
     sealed_bytes: AtomicUsize,
     /// The accumulated delay, in nanoseconds, from writes whose delays were too short to wait for.
     owed: AtomicU64,
+    /// For each writer that waits for something other than its pace, the reason.
+    stopped: Mutex<Vec<&'static str>>,
     pub(crate) progress: Progress,
     pub(crate) counters: StallCounters,
+}
+
+/// See [`Backpressure::stall`].
+pub(crate) struct Stall<'a> {
+    backpressure: &'a Backpressure,
+    why: &'static str,
+    began: Duration,
+}
+
+impl Drop for Stall<'_> {
+    fn drop(&mut self) {
+        let mut stopped = std_lock(&self.backpressure.stopped);
+        if let Some(index) = stopped.iter().position(|why| *why == self.why) {
+            stopped.swap_remove(index);
+        }
+        drop(stopped);
+        self.backpressure.note_stall(self.why, self.began);
+    }
 }
 
 /// Statistics about stalls.
@@ -121,6 +131,7 @@ impl Backpressure {
             taken_bytes: AtomicU64::new(0),
             sealed_bytes: AtomicUsize::new(0),
             owed: AtomicU64::new(0),
+            stopped: Mutex::default(),
             progress: Progress::default(),
             counters: StallCounters::default(),
         }
@@ -162,15 +173,27 @@ impl Backpressure {
 
     /// Whether writers are slowed or stopped now.
     pub(crate) fn is_stalling(&self) -> bool {
-        !matches!(self.pace(None), Pace::Free)
+        !matches!(self.pace(None), Pace::Free) || self.why_stopped().is_some()
     }
 
     /// Why writers of a keyspace are slowed or stopped now, if they are.
     pub(crate) fn stall_of(&self, keyspace: &KeyspaceState) -> Option<&'static str> {
         match self.pace_of(keyspace) {
-            Pace::Free => None,
+            Pace::Free => self.why_stopped(),
             Pace::Slow { why, .. } | Pace::Stop { why } => Some(why),
         }
+    }
+
+    fn why_stopped(&self) -> Option<&'static str> {
+        // A forked child may have inherited the lock while it was held.
+        if self.store.health.origin.is_inherited() { None } else { std_lock(&self.stopped).last().copied() }
+    }
+
+    /// Counts the calling writer as stopped, until the result is dropped. That calls the listeners, so no lock may be held then.
+    pub(crate) fn stall(&self, why: &'static str) -> Stall<'_> {
+        self.counters.stalls.fetch_add(1, Ordering::Relaxed);
+        std_lock(&self.stopped).push(why);
+        Stall { backpressure: self, why, began: self.store.env.monotonic() }
     }
 
     /// Returns the keyspace in `ops` that slows writers most. `None` means that the caller must check all keyspaces.
@@ -269,8 +292,7 @@ impl Backpressure {
     fn check_readable(&self, keyspace: Option<&KeyspaceState>) -> Result<()> {
         let check = |keyspace: &KeyspaceState| {
             let backlog = &keyspace.backlog;
-            let is_full = backlog.l0_runs.load(Ordering::Relaxed) >= backlog.limits().l0_runs.1
-                || backlog.debt.load(Ordering::Relaxed) >= backlog.limits().debt.1;
+            let is_full = backlog.l0_runs.load(Ordering::Relaxed) >= backlog.limits().l0_runs.1;
             if is_full { keyspace.unreadable.check() } else { Ok(()) }
         };
         match keyspace {
@@ -331,6 +353,20 @@ mod tests {
         assert_eq!(backpressure.owe(Duration::from_micros(300)), Some(Duration::from_micros(600)));
         assert_eq!(backpressure.owe(Duration::from_micros(300)), None);
         assert_eq!(backpressure.owe(Duration::from_secs(9)), Some(MAX_DELAY));
+    }
+
+    #[test]
+    fn a_writer_that_a_pause_holds_up_counts_as_stalled() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = crate::Db::open(dir.path()).unwrap();
+        std::thread::scope(|scope| {
+            let _pause = db.core().committer.pause();
+            scope.spawn(|| db.put("key", "value").unwrap());
+            while !db.is_stalled() {
+                std::thread::yield_now();
+            }
+        });
+        assert_eq!((db.is_stalled(), db.stats().stalls), (false, 1));
     }
 
     #[test]

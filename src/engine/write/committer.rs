@@ -262,17 +262,22 @@ impl Committer {
     /// `Busy` instead of waiting, if `no_stall` is set.
     #[cold]
     pub(super) fn wait_unpaused<'a>(
-        &self,
+        &'a self,
         mut state: MutexGuard<'a, CommitState>,
         no_stall: bool,
     ) -> Result<MutexGuard<'a, CommitState>> {
+        let why = "an ingest, a checkpoint or a similar operation holds up writes";
         while state.pauses > 0 {
             if no_stall {
-                return Err(Error::Busy {
-                    what: "an ingest, a checkpoint or a similar operation holds up writes",
-                });
+                return Err(Error::Busy { what: why });
             }
-            state = wait(&self.resumed, state);
+            let stall = self.backpressure.stall(why);
+            while state.pauses > 0 {
+                state = wait(&self.resumed, state);
+            }
+            drop(state);
+            drop(stall);
+            state = lock(&self.state);
         }
         Ok(state)
     }

@@ -26,14 +26,16 @@ impl Compact {
     pub(crate) fn run(&self) -> RunResult {
         let (db, keyspaces) = self.layout.open(&self.location, self.keyspace.as_deref())?;
         let before = disk_bytes(&self.location.db);
-        let spinner = progress::spinner("compacting");
         for keyspace in keyspaces {
-            spinner.set_message(format!("compacting {}", keyspace.name()));
-            keyspace.flush()?;
-            keyspace.compact(..)?;
+            let bar = progress::bytes(&format!("compacting {}", keyspace.name()), Some(0));
+            let compacted = keyspace.compact_with_progress(.., |done, all| {
+                bar.set_length(all);
+                bar.set_position(done);
+            });
+            bar.finish_and_clear();
+            compacted?;
         }
         db.close()?;
-        spinner.finish_and_clear();
         let after = disk_bytes(&self.location.db);
         finish_with(if self.json {
             serde_json::json!({ "disk_bytes_before": before, "disk_bytes_after": after }).to_string()

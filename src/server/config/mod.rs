@@ -56,6 +56,8 @@ pub(crate) struct Config {
     pub(crate) more_databases: bool,
     pub(crate) durability: Durability,
     pub(crate) memory_budget: u64,
+    /// In bytes a second, or 0 for no limit.
+    pub(crate) compaction_rate: u64,
     /// The size limit of the cache in bytes, or 0 if the server is not a cache.
     pub(crate) maxmemory: u64,
     pub(crate) maxmemory_policy: Eviction,
@@ -137,6 +139,7 @@ impl Default for Config {
             more_databases: true,
             durability: Durability::Synced,
             memory_budget: memory::default_budget(),
+            compaction_rate: 0,
             maxmemory: 0,
             maxmemory_policy: Eviction::None,
             max_pair_bytes: DEFAULT_PAIR_BYTES,

@@ -205,6 +205,18 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         show: |c| value::show_size(c.memory_budget),
     },
     OptionInfo {
+        name: "compaction-rate",
+        kind: "size",
+        what: "Unless 0, the most bytes a second that compactions write. That leaves the disk to reads.",
+        set: |c, v| {
+            let text = v.text()?;
+            value::size(text, 0, 0)
+                .or_else(|_| value::size(text, 1 << 20, 1 << 40))
+                .map(|n| c.compaction_rate = n)
+        },
+        show: |c| value::show_size(c.compaction_rate),
+    },
+    OptionInfo {
         name: "maxmemory",
         kind: "size as in Redis",
         what: "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and joins no cluster. `1m` is a million \

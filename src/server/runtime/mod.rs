@@ -250,6 +250,8 @@ fn open_store(config: &Config) -> Result<node::Opened, ServeError> {
     let joins = !config.join.is_empty();
     let store = StoreConfig { memory_budget, wait, joins, ..StoreConfig::default() };
     let opened = node::open(&config.data, store).map_err(ServeError::Store)?;
+    let rate = (config.compaction_rate > 0).then_some(config.compaction_rate);
+    opened.store.db().set_compaction_rate(rate).map_err(|error| error.to_string())?;
     if opened.store.joins_again() {
         tracing::info!(
             "the node had left its cluster: it joins as a new one, and has removed its old copies of the cluster's data"

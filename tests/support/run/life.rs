@@ -176,6 +176,7 @@ impl World {
         };
         let db = ok("open", call!(Builder::open(builder, DIR)))?;
         count("openings", 1);
+        call!(Db::set_compaction_rate(&db, (self.store.switches == 7).then_some(200 << 20)))?;
         let stats = db.stats();
         self.replayed_bytes = stats.memtable_bytes + stats.sealed_bytes;
         let torn = &db.recovery().torn;

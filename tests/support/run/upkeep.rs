@@ -30,7 +30,20 @@ impl World {
 
     pub(super) fn compact(&mut self, keyspace: usize, span: &Span) -> Check {
         let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-        ok("compact", call!(Keyspace::compact(handle, span.bounds())))?;
+        if self.store.switches & 1 == 0 {
+            ok("compact", call!(Keyspace::compact(handle, span.bounds())))?;
+        } else {
+            let mut told = Vec::new();
+            ok(
+                "compact",
+                call!(Keyspace::compact_with_progress(handle, span.bounds(), |done, all| told
+                    .push((done, all)))),
+            )?;
+            ensure!(
+                told.is_sorted() && told.last().is_some_and(|(done, all)| done == all),
+                "the progress of a compaction is {told:?}"
+            );
+        }
         self.history.flushed(keyspace);
         self.look()?;
         if *span == Span::ALL {

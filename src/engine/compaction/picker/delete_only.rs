@@ -14,13 +14,15 @@ use std::sync::Arc;
 /// Picks all tables that range tombstones delete completely.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let mut inputs: Vec<InputRun> = Vec::new();
-    for (level, run) in by_age(version) {
+    for (level, run) in by_age(version).filter(|(_, run)| run.tables.totals().range_tombstones > 0) {
         for holder in run.tables.iter().filter(|t| t.range_tombstones > 0) {
             let Some(fragments) = (context.tombstones)(holder).filter(|f| !f.is_empty()) else { continue };
             let span = TableSpan::of_table(holder);
             for (its_level, older) in by_age(version).filter(|(l, r)| is_older((*l, r.id), (level, run.id))) {
-                let covered =
-                    span.overlapping(older).filter(|t| is_covered(&fragments, t, context.snapshots));
+                let covered = span.tables_in(older).iter().filter(|t| {
+                    is_covered(&fragments, t, context.snapshots)
+                        && context.is_table_free(its_level, older.id, t)
+                });
                 covered.for_each(|table| add(&mut inputs, its_level, older.id, table));
             }
         }
@@ -34,8 +36,7 @@ fn add(inputs: &mut Vec<InputRun>, level: usize, run: u64, table: &Arc<FileMeta>
         inputs.len() - 1
     });
     let tables = &mut inputs[at].tables;
-    if tables.iter().all(|t| t.number != table.number) {
-        let place = tables.partition_point(|t| t.smallest < table.smallest);
+    if let Err(place) = tables.binary_search_by(|t| t.smallest.cmp(&table.smallest)) {
         tables.insert(place, table.clone());
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn tables_within(
         for (level, run) in
             by_age(version).filter(|(level, run)| needs_older || is_older(place, (*level, run.id)))
         {
-            let kept = span.overlapping(run).filter_map(|other| going.remove(&other.number));
+            let kept = span.tables_in(run).iter().filter_map(|other| going.remove(&other.number));
             staying.extend(kept.map(|(_, other)| ((level, run.id), other)));
         }
     }

@@ -9,7 +9,8 @@ use crate::manifest::Version;
 
 /// Picks the deepest such table first. Later rewrites of the tables above it then need to keep fewer deletes.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    let expired = version.tables().filter(|table| {
+    let runs = version.runs().filter(|run| run.tables.extremes().has_expiring);
+    let expired = runs.flat_map(|run| &run.tables).filter(|table| {
         table.half_expired_at.is_some_and(|millis| context.expired.has_passed(table.min_seqno, millis))
             && !(context.is_unreadable)(table)
     });

@@ -23,13 +23,15 @@ fn towards_one_run(version: &Version, context: &PickContext<'_>) -> Option<Choic
     }
     match context.options.compaction {
         CompactionStrategy::Leveled { .. } => {
-            let leveled = Leveled::new(version, context);
-            leveled.reshape().or_else(|| l0::pick(&leveled)).or_else(|| {
-                let (level, index, _) = leveled.tables().next()?;
-                leveled.push_down(level, index, u64::MAX)
-            })
+            let leveled = Leveled::new(version, context)?;
+            Some(
+                l0::first_of_stacks(&leveled, Reason::SpaceAmplification, 1.0, |stack| {
+                    leveled.towards_last(stack)
+                })?
+                .choice,
+            )
         }
-        CompactionStrategy::Tiered { .. } => tiered::everything(version),
+        CompactionStrategy::Tiered { .. } => tiered::everything(version, context),
         CompactionStrategy::Fifo { .. } => None,
     }
 }

@@ -12,9 +12,9 @@
 //! no overwritten entries. Ended entries that a merge at the bottom keeps are not counted again.
 
 use super::leveled::Leveled;
-use super::{Choice, Pick, PickContext, Reason, TableSpan, l0, tiered};
+use super::stack::Stack;
+use super::{Pick, PickContext, Reason, by_age, l0, tiered};
 use crate::manifest::{FileMeta, Version};
-use crate::options::CompactionStrategy;
 
 /// A merge is worth it if it may drop at least 1/`WORTH` of the entries that it reads.
 const WORTH: u64 = 10;
@@ -23,43 +23,44 @@ const WORTH: u64 = 10;
 /// about as many bytes as it holds.
 const OVERWRITTEN: u64 = 4;
 
+const SCORE: f64 = 0.25;
+
 /// See the head of this file.
-pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+pub(super) fn pick_leveled(leveled: &Leveled<'_>) -> Option<Pick> {
+    let Leveled { version, context, .. } = *leveled;
     if !context.is_idle {
         return None;
     }
-    let choice = match context.options.compaction {
-        CompactionStrategy::Leveled { .. } => pick_leveled(version, context),
-        CompactionStrategy::Tiered { .. } => pick_tiered(version, context),
-        CompactionStrategy::Fifo { .. } => None,
-    }?;
-    Some(Pick { choice, reason: Reason::Idle, score: 0.25 })
-}
-
-fn pick_leveled(version: &Version, context: &PickContext<'_>) -> Option<Choice> {
-    let leveled = Leveled::new(version, context);
-    if l0_hides_much(version, context) {
-        return l0::pick(&leveled);
-    }
-    leveled.tables().find_map(|(level, i, table)| {
-        let below = TableSpan::of_table(table).below(version, level).map(|t| t.entries).sum();
-        if below > 0 && is_part(deletes(context, table), below) {
-            leveled.push_down(level, i, 0)
-        } else {
-            is_part(droppable(context, table, below), table.entries)
-                .then(|| leveled.rewrite(level, i..i + 1))?
-        }
+    let above = l0::first_of_stacks(leveled, Reason::Idle, SCORE, |stack| {
+        hides_much(leveled, stack).then(|| leveled.push_down(stack))?
+    });
+    above.or_else(|| {
+        let tables = by_age(version)
+            .flat_map(|(level, run)| run.tables.iter().map(move |table| (level, run.id, table)));
+        let oldest = by_age(version).next_back().map(|(level, run)| (level, run.id));
+        tables
+            .filter(|&(level, run, table)| {
+                is_part(droppable(context, table, oldest == Some((level, run))), table.entries)
+            })
+            .map(|(level, run, table)| Pick {
+                choice: leveled.rewrite(level, run, table),
+                reason: Reason::Idle,
+                score: SCORE,
+            })
+            .find(|pick| context.can_start(pick))
     })
 }
 
 /// Merges everything into one run, if that may drop enough.
-fn pick_tiered(version: &Version, context: &PickContext<'_>) -> Option<Choice> {
-    if !version.tables().all(|table| context.older_than_snapshots(table.max_seqno)) {
+pub(super) fn pick_tiered(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    if !context.is_idle || !version.tables().all(|table| context.older_than_snapshots(table.max_seqno)) {
         return None;
     }
-    let droppable: u64 = version.tables().map(|table| droppable(context, table, 0)).sum();
-    is_part(droppable, version.tables().map(|table| table.entries).sum())
-        .then(|| tiered::everything(version))?
+    let droppable: u64 = version.tables().map(|table| droppable(context, table, true)).sum();
+    if !is_part(droppable, version.totals().entries) {
+        return None;
+    }
+    Some(Pick { choice: tiered::everything(version, context)?, reason: Reason::Idle, score: SCORE })
 }
 
 fn is_part(part: u64, all: u64) -> bool {
@@ -78,14 +79,14 @@ fn ended(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     if is_unseen { (context.ended)(table) } else { 0 }
 }
 
-/// Returns a lower bound on the number of entries that rewriting `table` on its own would drop. `below` is the number of entries
-/// in the deeper tables that this table overlaps.
-fn droppable(context: &PickContext<'_>, table: &FileMeta, below: u64) -> u64 {
+/// Returns a lower bound on the number of entries that rewriting `table` on its own would drop. `is_oldest` says that no
+/// table lies below it.
+fn droppable(context: &PickContext<'_>, table: &FileMeta, is_oldest: bool) -> u64 {
     if !context.older_than_snapshots(table.max_seqno) {
         return 0;
     }
     let deletes = match &context.options.fold {
-        _ if below > 0 => 0,
+        _ if !is_oldest => 0,
         // A fold may keep deletes.
         Some(_) => ended(context, table),
         None => table.deletes,
@@ -93,22 +94,16 @@ fn droppable(context: &PickContext<'_>, table: &FileMeta, below: u64) -> u64 {
     deletes.max((context.shadowed)(table))
 }
 
-/// Whether L0 deletes or replaces much of the data below it or in its own tables.
-fn l0_hides_much(version: &Version, context: &PickContext<'_>) -> bool {
-    let l0 = &version.levels[0];
-    // A table may hold old versions that were kept for a snapshot. They are dropped when the table is merged, either now or after
-    // it has moved down.
-    if l0.tables().any(|t| is_part(droppable(context, t, u64::MAX), t.entries)) {
+/// Whether a stack deletes or replaces much of the data below it or in its own tables. Below L0, the strategy's own limits see to all
+/// but deletes.
+fn hides_much(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack) -> bool {
+    let below = stack.below(version);
+    if is_part(stack.tables().map(|table| deletes(context, table)).sum(), below.entries) {
         return true;
     }
-    let Some(span) = TableSpan::of(l0.tables()) else { return false };
-    let deeper = span.below(version, 0);
-    let (entries, bytes) = deeper.fold((0, 0), |(entries, bytes), t| (entries + t.entries, bytes + t.size));
-    let deletes = l0.tables().map(|t| deletes(context, t)).sum();
-    if l0.tables().any(|t| t.range_tombstones > 0) || is_part(deletes, entries) {
-        return true;
-    }
-    (entries > 0 || l0.runs.len() > 1) && l0.bytes().saturating_mul(OVERWRITTEN) >= bytes
+    let is_large = (below.entries > 0 || stack.depth() > 1)
+        && stack.totals.bytes.saturating_mul(OVERWRITTEN) >= below.bytes;
+    stack.level() == 0 && (is_large || stack.totals.range_tombstones > 0)
 }
 
 #[cfg(test)]
@@ -116,7 +111,8 @@ fn l0_hides_much(version: &Version, context: &PickContext<'_>) -> bool {
 mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;
-    use crate::options::KeyspaceOptions;
+    use crate::compaction::Choice;
+    use crate::options::{CompactionStrategy, KeyspaceOptions};
     use crate::{Fold, Folded, Shadow};
     use std::sync::Arc;
 

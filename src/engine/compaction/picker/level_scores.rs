@@ -1,67 +1,115 @@
-//! Leveled compaction: chooses the level that is furthest above its target, or else a table that holds dead entries.
+//! Leveled compaction: chooses the stack that is most overdue, or else one that holds dead entries.
 
-use super::leveled::{LAST, Leveled, is_dense};
+use super::leveled::{LAST, Leveled, full_depth, is_dense};
+use super::stack::Stack;
 use super::{Choice, Pick, Reason, TableSpan, l0};
+
+/// The score of a stack that has `l0_trigger` runs while writes are not heavy. Readers gain from its merge, but no writer waits for it.
+const FOR_READERS: f64 = 0.9;
+
+/// Dead entries alone make a stack no more urgent than this.
+const MOST_FOR_SPACE: f64 = 1.5;
+
+/// Deletes go down once they may delete 1/`WORTH` of the entries that they meet.
+const WORTH: u64 = 10;
 
 impl Leveled<'_> {
     /// See [`super::pick`].
     pub(super) fn pick(&self) -> Option<Pick> {
-        let can_run = |choice: &Choice| self.context.can_run(choice);
-        if let Some(choice) = self.reshape().filter(can_run) {
-            return Some(Pick { choice, reason: Reason::Reshape, score: 2.0 });
+        let from_l0 = l0::pick(self).filter(|pick| self.context.can_start(pick));
+        let least = from_l0.as_ref().map_or(0.0, |pick| pick.score);
+        let stacks = if self.may_get_thread() { self.stacks() } else { &[] };
+        let mut due: Vec<_> = stacks.iter().filter_map(|stack| Some((self.score(stack)?, stack))).collect();
+        due.retain(|&((score, _), _)| score > least && self.context.has_thread_for(score));
+        // Among equals the upper stack goes first, because its merge may take the lower ones along.
+        due.sort_by(|((a, _), _), ((b, _), _)| b.total_cmp(a));
+        let from_below = due.into_iter().find_map(|((score, reason), stack)| {
+            Some(Pick { choice: self.relieve(stack, reason)?, reason, score })
+        });
+        from_below.or(from_l0).or_else(|| self.pick_expired()).or_else(|| self.pick_dense())
+    }
+
+    /// How urgent the merge of a stack is, and why. `None` if it is not due.
+    fn score(&self, stack: &Stack) -> Option<(f64, Reason)> {
+        if stack.level() == LAST {
+            return Some((1.0, Reason::Reshape));
         }
-        let mut scores: Vec<(f64, usize)> = (self.shape.base..LAST)
-            .map(|l| (self.version.levels[l].bytes() as f64 / self.shape.targets[l] as f64, l))
-            .chain([(l0::score(self), 0)])
-            .filter(|(score, _)| *score >= 1.0)
-            .collect();
-        scores.sort_by(|a, b| b.0.total_cmp(&a.0));
-        for (score, level) in scores {
-            let (choice, reason) = match level {
-                0 => (l0::pick_in_time(self), Reason::Runs),
-                _ => (self.pick_level(level), Reason::Size),
-            };
-            if let Some(choice) = choice.filter(can_run) {
-                return Some(Pick { choice, reason, score });
-            }
+        let (context, below) = (self.context, stack.below(self.version));
+        let by_depth = stack.depth() as f64 / full_depth(self.ratio) as f64;
+        // At rest there is time to merge for the sake of readers too, so all entries count.
+        let overwrites = if context.is_idle { 1.0 } else { context.overwrites };
+        let overwritten = overwrites * stack.totals.bytes as f64 / below.bytes.max(1) as f64;
+        let deleted = stack.totals.deletes as f64 / below.entries.max(1) as f64;
+        let by_space = if below.bytes == 0 { 1.0 } else { overwritten.max(deleted) * self.thrift() };
+        let calm_depth = if context.is_idle { 2 } else { self.l0_trigger.max(2) };
+        if by_space >= 1.0 {
+            let most = if context.is_filling { MOST_FOR_SPACE } else { 1.0 };
+            Some((by_space.min(most).max(by_depth), Reason::Size))
+        } else if by_depth >= 1.0 {
+            Some((by_depth, Reason::Runs))
+        } else if !context.is_filling && stack.depth() >= calm_depth {
+            Some((FOR_READERS, Reason::Runs))
+        } else {
+            None
         }
-        let (choice, reason) = match self.pick_expired().filter(can_run) {
-            Some(choice) => (choice, Reason::Expired),
-            None => (self.pick_dense()?, Reason::Tombstones),
+    }
+
+    /// The merge for a stack that is due, if one can run now.
+    fn relieve(&self, stack: &Stack, reason: Reason) -> Option<Choice> {
+        let context = self.context;
+        if !stack.inputs.iter().all(|input| context.is_free(input)) {
+            return None;
+        }
+        let choice = if stack.tables().any(|table| (context.is_unreadable)(table)) {
+            self.join(stack.inputs.iter().cloned(), 2)?
+        } else if reason == Reason::Runs {
+            self.place(stack)?
+        } else {
+            let down = self.towards_last(stack)?;
+            if context.is_readable(&down) { down } else { self.join(stack.inputs.iter().cloned(), 2)? }
         };
-        Some(Pick { choice, reason, score: 0.5 })
+        context.can_run(&choice).then_some(choice)
     }
 
-    /// Moves or merges a fully expired table one level down. Used when nothing else is due. Such a table could not be dropped
-    /// because it overlaps older tables. This never happens in the last level, because nothing lies below it.
-    fn pick_expired(&self) -> Option<Choice> {
-        if self.version.levels[0].tables().any(|t| self.context.is_expired(t)) {
-            return l0::pick(self);
-        }
-        let (level, index, _) =
-            self.tables().find(|&(level, _, t)| level < LAST && self.context.is_expired(t))?;
-        self.push_down(level, index, 0)
-    }
-
-    /// Moves or merges a table with many deletes or with range tombstones one level down. Used when nothing else is due. If no
-    /// deeper table overlaps the table, it is rewritten in place once no snapshot needs its deletes. A keyspace with a fold skips
-    /// that rewrite.
-    fn pick_dense(&self) -> Option<Choice> {
-        if l0::deletes_much(self) {
-            return l0::pick(self);
-        }
-        self.tables().filter(|(.., t)| is_dense(t) || t.range_tombstones > 0).find_map(|(level, i, table)| {
-            if TableSpan::of_table(table).below(self.version, level).next().is_some() {
-                self.push_down(level, i, 0)
-            } else if self.context.older_than_snapshots(table.max_seqno)
-                && self.context.options.fold.is_none()
-            {
-                // Without a fold, the rewrite removes all deletes, so the table is not picked again. A fold may keep
-                // deletes, and the table would then be picked forever.
-                self.rewrite(level, i..i + 1)
-            } else {
-                None
-            }
+    /// Takes a fully expired table down. It could not be dropped because it overlaps older tables.
+    fn pick_expired(&self) -> Option<Pick> {
+        l0::first_of_stacks(self, Reason::Expired, 0.5, |stack| {
+            stack.tables().any(|table| self.context.is_expired(table)).then(|| self.push_down(stack))?
         })
+    }
+
+    /// Takes many deletes down, and range tombstones too unless writes are heavy. In the last level, their table is rewritten once no
+    /// snapshot needs them.
+    fn pick_dense(&self) -> Option<Pick> {
+        let (context, reason, score) = (self.context, Reason::Tombstones, 0.5);
+        let above = l0::first_of_stacks(self, reason, score, |stack| {
+            let has_ranges = stack.totals.range_tombstones > 0 && stack.level() > 0 && !context.is_filling;
+            (has_ranges || self.deletes_much(stack)).then(|| self.push_down(stack))?
+        });
+        // A fold may keep deletes, and the table would then be picked forever.
+        if above.is_some() || context.options.fold.is_some() {
+            return above;
+        }
+        let run = self.version.levels[LAST].runs.last()?;
+        let totals = run.tables.totals();
+        if totals.deletes + totals.range_tombstones == 0 {
+            return None;
+        }
+        let dense = run.tables.iter().filter(|table| {
+            (is_dense(table) || table.range_tombstones > 0) && context.older_than_snapshots(table.max_seqno)
+        });
+        dense
+            .map(|table| Pick { choice: self.rewrite(LAST, run.id, table), reason, score })
+            .find(|pick| context.can_start(pick))
+    }
+
+    /// Whether the tables of a stack that consist mostly of deletes may delete much of the next level.
+    fn deletes_much(&self, stack: &Stack) -> bool {
+        let dense = || stack.tables().filter(|table| is_dense(table));
+        let Some(span) = TableSpan::of(dense()) else { return false };
+        let met = span
+            .next_level(self.version, stack.level())
+            .map_or(0, |next| span.totals_in(&self.version.levels[next]).entries);
+        dense().map(|table| table.deletes).sum::<u64>().saturating_mul(WORTH) >= met
     }
 }

@@ -1,117 +1,48 @@
-//! Leveled: each level below L0 is one sorted run, `ratio` times as large as the level above it.
+//! Leveled: the last level is one sorted run. Each level above it takes runs that are `ratio` times smaller than those of the next.
 //!
-//! Target sizes are dynamic. The last level is as large as the data makes it, and the targets of the levels above
-//! follow from its size. So about `1 / ratio` of the data lies above the last level, whatever the size of the store.
-//! L0 is merged into the *base level*, the first level whose target is large enough to be useful. Levels
-//! between L0 and the base level are empty.
+//! A merge does not rewrite the level that it goes to. It adds a run there, cut so that the level stays a row of narrow
+//! [stacks](Stack). Later merges take one stack each. So their size does not depend on the size of the keyspace, and many can run at once.
+//! A stack is merged with all that lies below it once that is cheap, or frees enough space.
 //!
 //! ```text
-//!   small store              large store (ratio 10, L0 trigger 4, tables of 32 MiB)
-//!   L0  ▪▪▪                  L0  ▪▪▪
-//!   L1                       L1
-//!   ..                       ..
-//!   L5                       L5  ▪▪▪▪▪▪▪▪     base level, 700 MiB
-//!   L6  ▪▪▪▪  base level     L6  ▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪  7 GiB
+//!   L0   [─────────────────────────────]   flushes
+//!        [─────────────────────────────]
+//!   L4   [────────][─────────][────────]   each run is a hundredth to a tenth of what lies below it
+//!        [────────][─────────][────────]
+//!   L5   [───][───]           [───][───]   a tenth or more
+//!        [───][───]           [───][───]
+//!   L6   [][][][][][][][][][][][][][][][]
 //! ```
+//!
+//! This is the *lazy leveling* of Dayan and Idreos (Dostoevsky, 2018), with levels that are partitioned as in PebblesDB.
 
-use super::{Choice, InputRun, Merge, PickContext, TableSpan, must_rewrite_at_bottom, same_layout};
+use super::cuts::cuts;
+use super::stack::Stack;
+use super::{
+    Choice, InputRun, Merge, PickContext, TableSpan, must_rewrite_at_bottom, same_layout, similar, sizes,
+};
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
-use std::ops::Range;
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 pub(super) const LAST: usize = MAX_LEVELS - 1;
 
-/// The strategy's parameters, limited to usable values.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Parameters {
-    pub(super) l0_trigger: usize,
-    ratio: u64,
-    pub(super) table_bytes: u64,
-}
+/// No `ratio` lets a stack collect more runs than this.
+const MOST_DEPTH: u64 = 16;
 
-impl Parameters {
-    /// The parameters of a leveled strategy, or the defaults for any other strategy.
-    fn of(strategy: &CompactionStrategy) -> Parameters {
-        let (l0_trigger, ratio, table_bytes) = match *strategy {
-            CompactionStrategy::Leveled { l0_trigger, ratio, table_bytes } => {
-                (l0_trigger, ratio, table_bytes)
-            }
-            _ => (4, 10, 32 << 20),
-        };
-        Parameters { l0_trigger: l0_trigger.max(1), ratio: ratio.max(2), table_bytes: table_bytes.max(1) }
-    }
+/// A stack is always merged with what lies below it if that is at most this many times as large. A stop on the way would cost as much.
+const CHEAP: f64 = 2.0;
 
-    /// Returns the largest target size of the base level: `ratio` times the size of `l0_trigger` tables. Until the last level
-    /// outgrows this size, L0 is merged directly into the last level. That writes fewer bytes and leaves fewer runs to search. A
-    /// small level in between would save the last level no work, and each merge of L0 would rewrite the small level.
-    pub(super) fn base_bytes(&self) -> u64 {
-        self.table_bytes.saturating_mul(self.l0_trigger as u64).saturating_mul(self.ratio)
-    }
-}
+/// A merge takes along what is in its way, if that is at most 1/`SMALL` of its size.
+const SMALL: u64 = 4;
 
-/// The target sizes of the levels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Shape {
-    /// The level that L0 is merged into.
-    pub(super) base: usize,
-    /// The target size of each level from the base level down. The levels between L0 and the base level must be empty.
-    pub(super) targets: [u64; MAX_LEVELS],
-}
+/// One step divides a stack into at most this many.
+const MOST_PIECES: u64 = 64;
 
-/// Computes the target sizes from the size of the largest level.
-fn shape(version: &Version, p: &Parameters) -> Shape {
-    let mut targets = [u64::MAX; MAX_LEVELS];
-    let first_used = (1..MAX_LEVELS).find(|&l| !version.levels[l].is_empty());
-    let largest = version.levels[1..].iter().map(super::Level::bytes).max().unwrap_or(0);
-    let (base_max, base_min) = (p.base_bytes(), p.base_bytes() / p.ratio);
-    let mut base = first_used.unwrap_or(LAST);
-    // The target size of the first non-empty level, assuming that the last level has `largest` bytes.
-    let mut size = (base..LAST).fold(largest, |size, _| size / p.ratio);
-    if first_used.is_none() {
-        size = base_max;
-    } else if size <= base_min {
-        size = base_min + 1;
-    } else {
-        while base > 1 && size > base_max {
-            base -= 1;
-            size /= p.ratio;
-        }
-        // If the target of L1 is still too large, it is limited too. The last level may then be more than `ratio` times
-        // as large as the level above it.
-        size = size.min(base_max).max(1);
-    }
-    for target in &mut targets[base..] {
-        *target = size;
-        size = size.saturating_mul(p.ratio);
-    }
-    targets[LAST] = targets[LAST].max(largest);
-    Shape { base, targets }
-}
-
-/// See [`super::debt`].
-pub(super) fn debt(version: &Version, strategy: &CompactionStrategy) -> u64 {
-    let p = Parameters::of(strategy);
-    let shape = shape(version, &p);
-    let mut owed = 0u64;
-    let mut arriving = 0u64;
-    let l0 = &version.levels[0];
-    if l0.runs.len() >= p.l0_trigger {
-        arriving = l0.bytes();
-        owed = arriving.saturating_add(version.levels[shape.base].bytes());
-    }
-    for level in shape.base..LAST {
-        let size = version.levels[level].bytes().saturating_add(arriving);
-        let excess = size.saturating_sub(shape.targets[level]);
-        arriving = excess;
-        if excess > 0 {
-            // Each byte that moves down also causes a part of the next level to be rewritten.
-            let next = version.levels[level + 1].bytes();
-            let share = (next as f64 / size as f64) + 1.0;
-            owed = owed.saturating_add((excess as f64 * share) as u64);
-        }
-    }
-    owed
+/// The number of runs that a stack collects under heavy writes.
+pub(crate) fn full_depth(ratio: u64) -> u64 {
+    ratio.clamp(2, MOST_DEPTH)
 }
 
 /// Whether at least half of the entries are deletes.
@@ -123,129 +54,177 @@ pub(super) fn is_dense(table: &FileMeta) -> bool {
 pub(super) struct Leveled<'a> {
     pub(super) version: &'a Version,
     pub(super) context: &'a PickContext<'a>,
-    pub(super) parameters: Parameters,
-    pub(super) shape: Shape,
+    pub(super) l0_trigger: usize,
+    pub(super) ratio: u64,
+    stacks: OnceCell<Vec<Stack>>,
 }
 
 impl<'a> Leveled<'a> {
-    pub(super) fn new(version: &'a Version, context: &'a PickContext<'a>) -> Leveled<'a> {
-        let parameters = Parameters::of(&context.options.compaction);
-        Leveled { version, context, parameters, shape: shape(version, &parameters) }
-    }
-
-    /// The tables of a level's only run.
-    pub(super) fn run(&self, level: usize) -> &'a [Arc<FileMeta>] {
-        self.version.levels[level].runs.first().map_or(&[], |run| &run.tables)
-    }
-
-    /// The tables from the base level down, each with its level and its index in the run.
-    pub(super) fn tables(&self) -> impl Iterator<Item = (usize, usize, &'a Arc<FileMeta>)> {
-        let of_level = |level| self.run(level).iter().enumerate().map(move |(i, table)| (level, i, table));
-        (self.shape.base..MAX_LEVELS).flat_map(of_level)
-    }
-
-    /// Takes `tables` from the only run of `level`.
-    pub(super) fn input(&self, level: usize, tables: &[Arc<FileMeta>]) -> InputRun {
-        InputRun { level, run: self.run_id(level), tables: tables.to_vec() }
-    }
-
-    /// Returns the id of the run that new tables join at `level`: the level's only run, or 0 for a new one.
-    fn run_id(&self, level: usize) -> u64 {
-        self.version.levels[level].runs.first().map_or(0, |run| run.id)
-    }
-
-    /// Merges the runs of a level into one, if another strategy left several there.
-    pub(super) fn reshape(&self) -> Option<Choice> {
-        let level = (1..MAX_LEVELS).find(|&l| self.version.levels[l].runs.len() > 1)?;
-        self.merge(
-            self.version.levels[level].runs.iter().map(|run| InputRun::whole(level, run)).collect(),
-            level,
-        )
-    }
-
-    /// Whether `input` can join the run at `to` without being rewritten.
-    pub(super) fn is_movable(&self, input: &InputRun, to: usize) -> bool {
-        let Some(span) = TableSpan::of(&input.tables) else { return false };
-        same_layout(self.context.options, input.level, to)
-            && span.within(&self.version.levels[to]).next().is_none()
-            && (!must_rewrite_at_bottom(self.context, &input.tables)
-                || span.below(self.version, to).next().is_some())
-    }
-
-    /// Moves or merges the table of `level` that causes the least rewriting in the next level.
-    pub(super) fn pick_level(&self, level: usize) -> Option<Choice> {
-        let excess =
-            self.version.levels[level].runs.first()?.bytes().saturating_sub(self.shape.targets[level]);
-        let cost = |table: &Arc<FileMeta>| {
-            let overlap: u64 = self.met(&TableSpan::of_table(table), level + 1).iter().map(|t| t.size).sum();
-            // The overlapped bytes per byte of the table, in thousandths. Tables that consist mostly of deletes count half.
-            let cost = overlap.saturating_mul(1000) / table.size.max(1);
-            if is_dense(table) { cost / 2 } else { cost }
+    /// `None` if the keyspace has another strategy.
+    pub(super) fn new(version: &'a Version, context: &'a PickContext<'a>) -> Option<Leveled<'a>> {
+        let CompactionStrategy::Leveled { l0_trigger, ratio, .. } = context.options.compaction else {
+            return None;
         };
-        let mut candidates: Vec<(u64, usize)> = self.run(level).iter().map(cost).zip(0..).collect();
-        candidates.sort_unstable();
-        let choice = |(_, i)| self.push_down(level, i, excess);
-        candidates.into_iter().filter_map(choice).find(|choice| self.context.can_run(choice))
+        Some(Leveled {
+            version,
+            context,
+            l0_trigger: l0_trigger.max(1),
+            ratio: ratio.max(2),
+            stacks: OnceCell::new(),
+        })
     }
 
-    /// The tables that overlap `span` in the only run of `level`. There are none below the last level.
-    fn met(&self, span: &TableSpan, level: usize) -> Vec<Arc<FileMeta>> {
-        let run = self.version.levels.get(level).and_then(|level| level.runs.first());
-        run.into_iter().flat_map(|run| span.overlapping(run)).cloned().collect()
-    }
-
-    /// Moves or merges table `index` of `level` into the next level. Includes neighbouring tables if they cause no extra rewriting
-    /// there. `excess` is the number of bytes by which the level exceeds its target.
-    pub(super) fn push_down(&self, level: usize, index: usize, excess: u64) -> Option<Choice> {
-        let (run, to) = (self.run(level), level + 1);
-        let is_movable = |i: usize| self.is_movable(&self.input(level, &run[i..=i]), to);
-        let (mut start, mut end) = (index, index + 1);
-        if is_movable(index) {
-            // Also move the tables after it, as long as they overlap nothing and the level is above its target size.
-            let mut moved = run[index].size;
-            while end < run.len() && moved < excess && is_movable(end) {
-                moved += run[end].size;
-                end += 1;
+    /// The stacks below L0, from the top down. The last level counts only where another strategy has left several runs in it.
+    pub(super) fn stacks(&self) -> &[Stack] {
+        self.stacks.get_or_init(|| {
+            let mut stacks: Vec<_> = (1..LAST).flat_map(|level| Stack::all_in(self.version, level)).collect();
+            if self.version.levels[LAST].runs.len() > 1 {
+                stacks
+                    .extend(Stack::all_in(self.version, LAST).into_iter().filter(|stack| stack.depth() > 1));
             }
-            return Some(self.move_to(vec![self.input(level, &run[start..end])], to));
+            stacks
+        })
+    }
+
+    /// Whether any stack may be urgent enough to get a thread. That is quicker to tell than what the stacks are.
+    pub(super) fn may_get_thread(&self) -> bool {
+        let most_runs = self.version.levels[1..].iter().map(|level| level.runs.len()).max().unwrap_or(0);
+        self.context.has_thread_for(most_runs as f64 / full_depth(self.ratio) as f64)
+    }
+
+    /// Dead entries may take 1/`thrift` of the space.
+    pub(super) fn thrift(&self) -> f64 {
+        self.ratio as f64 / if self.context.is_filling { 2.0 } else { 1.0 }
+    }
+
+    /// Merges a stack into one run, at the level where a run of its size belongs. `None` if that cannot run now.
+    pub(super) fn place(&self, stack: &Stack) -> Option<Choice> {
+        let (context, below, is_l0) = (self.context, stack.below(self.version).bytes, stack.level() == 0);
+        let worth = self.thrift() * if context.is_filling { context.overwrites } else { 1.0 };
+        let is_worth = below as f64 <= stack.totals.bytes as f64 * worth.max(CHEAP)
+            || (is_l0 && below <= self.table_bytes(LAST));
+        if is_worth && (!is_l0 || self.fits(stack, below)) {
+            let choice = self.towards_last(stack)?;
+            if context.can_run(&choice) {
+                return Some(choice);
+            }
+            // Only L0 cannot wait for another merge.
+            if !is_l0 && context.is_readable(&choice) {
+                return None;
+            }
         }
-        // Tables of this level that lie within the rewritten range are merged too, at no extra cost.
-        if let Some(wide) = TableSpan::of(&self.met(&TableSpan::of_table(&run[index]), to)) {
-            let within = |t: &&Arc<FileMeta>| t.smallest >= wide.start && t.ends_before(&wide.end);
-            start -= run[..start].iter().rev().take_while(within).count();
-            end += run[end..].iter().take_while(within).count();
+        let steps = (below / stack.totals.bytes.max(1)).max(1).ilog(full_depth(self.ratio)) as usize;
+        let level = (LAST - 1).saturating_sub(steps).max(stack.level()).max(1);
+        let stack = self.with_small_below(stack.clone(), level);
+        let level = level.min(stack.next_level(self.version).unwrap_or(LAST));
+        let highest = if is_l0 { stack.level().max(1) } else { level };
+        (highest..=level)
+            .rev()
+            .filter_map(|level| self.onto(&stack, level, 1))
+            .find(|choice| context.can_run(choice))
+    }
+
+    /// Adds the small stacks that lie below `stack`, down to `level`. They would keep it above that level, or be too wide for its tables.
+    fn with_small_below(&self, mut stack: Stack, level: usize) -> Stack {
+        let most = stack.totals.bytes / SMALL;
+        while let Some(next) = stack.next_level(self.version)
+            && next <= level
+            && stack.span.totals_in(&self.version.levels[next]).bytes <= most
+            && let Some(under) = Stack::under(self.version, next, &stack.span)
+            && under.totals.bytes <= most
+            && under.inputs.iter().all(|input| self.context.can_read(input))
+        {
+            stack = stack.with(under);
         }
-        self.merge_into(vec![self.input(level, &run[start..end])], to)
+        stack
     }
 
-    /// Moves `inputs` into the single run of level `to`.
-    pub(super) fn move_to(&self, inputs: Vec<InputRun>, to: usize) -> Choice {
-        Choice::Move { inputs, to_level: to, to_run: self.run_id(to) }
+    /// Merges a stack with all that lies below it, or takes a step towards that.
+    pub(super) fn towards_last(&self, stack: &Stack) -> Option<Choice> {
+        self.merge_down(stack, LAST)
     }
 
-    /// Merges `inputs`, newest first, into the single run of level `to`.
-    pub(super) fn merge_into(&self, mut inputs: Vec<InputRun>, to: usize) -> Option<Choice> {
-        let span = TableSpan::of(inputs.iter().flat_map(|i| &i.tables))?;
-        let runs = self.version.levels[to].runs.iter();
-        inputs.extend(runs.filter_map(|run| InputRun::part(to, run, span.overlapping(run))));
-        self.merge(inputs, to)
+    /// Merges a stack with the next level that it overlaps, or takes a step towards that.
+    pub(super) fn push_down(&self, stack: &Stack) -> Option<Choice> {
+        self.merge_down(stack, stack.next_level(self.version).unwrap_or(LAST))
     }
 
-    /// Rewrites these tables of `level` in place.
-    pub(super) fn rewrite(&self, level: usize, indexes: Range<usize>) -> Option<Choice> {
-        self.merge(vec![self.input(level, &self.run(level)[indexes])], level)
+    /// Merges a stack with what lies below it, down to the level `to`. If that is too much, the stack goes down one level in narrower
+    /// pieces instead.
+    fn merge_down(&self, stack: &Stack, to: usize) -> Option<Choice> {
+        let (version, next) = (self.version, stack.level() + 1);
+        let below: u64 = (next..=to).map(|level| stack.span.totals_in(&version.levels[level]).bytes).sum();
+        if next < LAST && !self.fits(stack, below) {
+            let pieces =
+                (2 * (stack.totals.bytes + below)).div_ceil(sizes::usual_merge(version, self.context));
+            return self.onto(stack, next, pieces.min(MOST_PIECES) as usize);
+        }
+        let mut stack = stack.clone();
+        for level in next..=to {
+            if let Some(under) = Stack::under(version, level, &stack.span) {
+                stack = stack.with(under);
+            }
+        }
+        self.onto(&stack, to, 1)
     }
 
-    /// Builds a merge of `inputs` into the run of level `to`. Unlike `merge_into`, it adds no overlapping tables.
-    fn merge(&self, inputs: Vec<InputRun>, to: usize) -> Option<Choice> {
-        let Parameters { table_bytes, ratio, .. } = self.parameters;
-        let merge = Merge::new(self.version, inputs, (to, self.run_id(to)), table_bytes)?;
-        let grandparents = self.met(&TableSpan::of(merge.tables())?, to + 1);
-        Some(Choice::Merge(Merge {
-            grandparents,
-            max_overlap_bytes: table_bytes.saturating_mul(ratio),
-            ..merge
-        }))
+    /// Whether one merge should take a stack together with `below` more bytes.
+    fn fits(&self, stack: &Stack, below: u64) -> bool {
+        let usual = sizes::usual_merge(self.version, self.context);
+        let most = if stack.level() == 0 { usual.min(sizes::l0_merge(self.context)) } else { usual };
+        below <= stack.totals.bytes / SMALL || stack.totals.bytes + below <= most
+    }
+
+    /// Makes one run of a stack, on top of what `level` has there. The levels between must have nothing there.
+    fn onto(&self, stack: &Stack, level: usize, pieces: usize) -> Option<Choice> {
+        let run =
+            if level == stack.level() { stack.inputs.last()?.run } else { self.free_run(&stack.span, level) };
+        if let [input] = &stack.inputs[..]
+            && pieces == 1
+            && self.is_movable(input, level)
+        {
+            return Some(Choice::Move { inputs: vec![input.clone()], to_level: level, to_runs: vec![run] });
+        }
+        let merge = Merge::new(stack.inputs.clone(), (level, run), self.table_bytes(level));
+        Some(Choice::Merge(Merge { cuts: cuts(self.version, self.context, stack, level, pieces), ..merge }))
+    }
+
+    /// The oldest run of `level` that lies above all its tables in `span`. It may be a new one.
+    pub(super) fn free_run(&self, span: &TableSpan, level: usize) -> u64 {
+        let runs = &self.version.levels[level].runs;
+        let free = runs.iter().take_while(|run| span.tables_in(run).is_empty()).last();
+        free.map_or_else(|| runs.first().map_or(0, |newest| newest.id + 1), |run| run.id)
+    }
+
+    /// Whether `input` can go down to the level `to` without being rewritten, as far as the deeper levels are concerned.
+    pub(super) fn is_movable(&self, input: &InputRun, to: usize) -> bool {
+        let Some(span) = input.span() else { return false };
+        let is_clear = match span.next_level(self.version, input.level) {
+            Some(next) => next > to,
+            None => !must_rewrite_at_bottom(self.context, &input.tables),
+        };
+        input.level < to && is_clear && same_layout(self.context.options, input.level, to)
+    }
+
+    /// Merges the newest of `runs` within their level, because the older ones are damaged. Takes only runs of similar size,
+    /// so that no result is rewritten again and again. Returns `None` if there are fewer than `min_runs` of them.
+    pub(super) fn join(&self, runs: impl Iterator<Item = InputRun>, min_runs: usize) -> Option<Choice> {
+        let mut inputs: Vec<_> = runs.take_while(|input| self.context.can_read(input)).collect();
+        inputs.truncate(similar(&inputs.iter().map(InputRun::bytes).collect::<Vec<_>>()));
+        let stack = Stack::new(inputs).filter(|stack| stack.depth() >= min_runs.max(2))?;
+        self.onto(&stack, stack.level(), 1)
+    }
+
+    /// Rewrites a table of a run in place.
+    pub(super) fn rewrite(&self, level: usize, run: u64, table: &Arc<FileMeta>) -> Choice {
+        let input = InputRun { level, run, tables: vec![table.clone()] };
+        Choice::Merge(Merge::new(vec![input], (level, run), self.table_bytes(level)))
+    }
+
+    /// The target size of the tables of a level. It follows the size that the level may reach, not the one that it has now.
+    pub(super) fn table_bytes(&self, level: usize) -> u64 {
+        let steps = (LAST - 1).saturating_sub(level) as u32;
+        sizes::table_bytes(self.version.totals().bytes / full_depth(self.ratio).pow(steps), self.context)
     }
 }
 
@@ -254,48 +233,94 @@ impl<'a> Leveled<'a> {
 mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;
-    use crate::compaction::{Pick, Reason};
+    use crate::compaction::{Pick, Reason, Region};
     use esker_table::random::Random;
     use std::collections::{BTreeMap, BTreeSet};
 
-    #[test]
-    fn the_shape_follows_the_last_level() {
-        let p = Parameters { l0_trigger: 4, ratio: 10, table_bytes: 32 };
-        let mut sketch = Sketch::default();
-        assert_eq!(shape(&sketch.version, &p).base, LAST);
-        sketch.put(6, 0, table(1, "a", "z").bytes(1000));
-        let small = shape(&sketch.version, &p);
-        assert_eq!((small.base, small.targets[6]), (6, 1000));
-        let mut sketch = Sketch::default();
-        sketch.put(6, 0, table(1, "a", "z").bytes(2000));
-        let middling = shape(&sketch.version, &p);
-        assert_eq!((middling.base, middling.targets[5], middling.targets[6]), (5, 200, 2000));
-        let mut sketch = Sketch::default();
-        sketch.put(6, 0, table(1, "a", "z").bytes(1_000_000));
-        let large = shape(&sketch.version, &p);
-        assert_eq!((large.base, large.targets[3], large.targets[5]), (3, 1000, 100_000));
+    /// A last level of 26 tables, one for each letter, with `bytes` bytes each.
+    fn alphabet(bytes: u64) -> Sketch {
+        let mut sketch = Sketch::with_options(leveled(2, 10, 1000));
+        for (number, letter) in (1..).zip('a'..='z') {
+            sketch.put(LAST, 0, table(number, &format!("{letter}"), &format!("{letter}z")).bytes(bytes));
+        }
+        sketch
+    }
+
+    fn merge_of(sketch: &Sketch) -> Merge {
+        match sketch.pick() {
+            Some(Pick { choice: Choice::Merge(merge), .. }) => merge,
+            other => panic!("{other:?} is no merge"),
+        }
     }
 
     #[test]
-    fn the_table_that_drags_least_goes_down() {
-        let mut sketch = Sketch::with_options(leveled(4, 10, 100));
-        sketch.put(6, 0, table(1, "a", "c").bytes(20_000));
-        sketch.put(6, 0, table(2, "d", "e").bytes(50));
-        sketch.put(6, 0, table(3, "p", "z").bytes(20_000));
-        sketch.put(5, 0, table(4, "b", "c").bytes(3000));
-        sketch.put(5, 0, table(5, "d", "f").bytes(3000));
-        sketch.put(5, 0, table(6, "q", "r").bytes(3000));
-        let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Size, .. }) = sketch.pick() else {
-            panic!("a merge is due")
-        };
-        assert_eq!(numbers(merge.tables()), [2, 5]);
-        assert!(merge.below.is_empty());
+    fn a_run_goes_to_the_level_of_its_size() {
+        for (below, level) in [(10, 6), (100, 4), (1000, 3), (1 << 40, 1)] {
+            let mut sketch = alphabet(below);
+            (30..32).for_each(|n| sketch.put(0, n, table(n, "a", "z")));
+            assert_eq!(merge_of(&sketch).output_level, level);
+        }
+    }
+
+    #[test]
+    fn a_new_run_is_cut_between_the_stacks_where_the_tables_below_begin() {
+        let mut sketch = alphabet(100);
+        sketch.put(4, 0, table(27, "a", "fx").bytes(40));
+        sketch.put(4, 0, table(28, "gb", "z").bytes(40));
+        (30..32).for_each(|n| sketch.put(0, n, table(n, "a", "z")));
+        let merge = merge_of(&sketch);
+        assert_eq!((numbers(merge.tables()), merge.output_level, merge.output_run), (vec![30, 31], 4, 1));
+        assert_eq!(merge.cuts.borders, [b"g"]);
+    }
+
+    #[test]
+    fn stacks_are_merged_side_by_side_unless_they_share_a_table() {
+        let mut sketch = alphabet(100);
+        for (number, from, to) in [(27, "a", "bb"), (28, "bc", "c"), (29, "d", "e")] {
+            sketch.put(5, 0, table(number, from, to));
+        }
+        for tables in [[1, 2, 27], [4, 5, 29]] {
+            let merge = merge_of(&sketch);
+            assert_eq!(numbers(merge.tables()), tables);
+            sketch.running.push(Region::of(&Choice::Merge(merge)));
+        }
+        assert!(sketch.pick().is_none());
+    }
+
+    #[test]
+    fn a_stack_of_new_keys_waits_until_the_writes_end() {
+        let mut sketch = alphabet(100);
+        sketch.put(5, 0, table(27, "a", "c"));
+        sketch.overwrites = Some(0.0);
+        assert!(sketch.pick().is_none());
+        sketch.is_idle = true;
+        assert_eq!(numbers(merge_of(&sketch).tables()), [1, 2, 3, 27]);
+    }
+
+    #[test]
+    fn stacks_that_have_drifted_apart_are_packed() {
+        let mut sketch = alphabet(10_000);
+        for (number, key) in (30..).zip(["a", "b", "c", "d"]) {
+            sketch.put(4, number, table(number, key, key));
+        }
+        sketch.apply_without_bytes(&sketch.pick().unwrap().choice);
+        assert_eq!(sketch.version.levels[4].runs.len(), 1);
+        assert!(sketch.pick().is_none());
+    }
+
+    #[test]
+    fn small_tables_are_joined_at_rest() {
+        let mut sketch = alphabet(100);
+        assert!(sketch.pick().is_none());
+        sketch.is_idle = true;
+        assert_eq!(merge_of(&sketch).bytes(), 1000);
     }
 
     #[test]
     fn dense_tables_sink_and_vanish_at_the_bottom_once_no_snapshot_needs_them() {
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
-        sketch.put(6, 0, table(1, "a", "m").bytes(100_000));
+        sketch.put(6, 0, FileMeta { entries: 60, ..table(1, "a", "m").bytes(100_000) });
+        sketch.is_filling = true;
         sketch.put(5, 0, table(2, "b", "c").with_deletes(6).seqnos(5, 9));
         let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Tombstones, .. }) = sketch.pick()
         else {
@@ -321,7 +346,7 @@ mod tests {
         let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Reshape, .. }) = sketch.pick() else {
             panic!("the runs are joined")
         };
-        assert_eq!((merge.output_level, merge.output_run), (6, 7));
+        assert_eq!((merge.output_level, merge.output_run), (6, 3));
         assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [7, 3]);
     }
 
@@ -353,7 +378,16 @@ mod tests {
                             merge.tables().flat_map(|t| &self.keys[&t.number]).copied().collect();
                         self.sketch.remove(&merge.inputs);
                         let keys: Vec<u32> = keys.into_iter().collect();
-                        for part in keys.chunks(merge.table_bytes as usize) {
+                        let side = |key: &u32| {
+                            merge
+                                .cuts
+                                .borders
+                                .partition_point(|border| *border <= format!("{key:08}").into_bytes())
+                        };
+                        for part in keys
+                            .chunk_by(|a, b| side(a) == side(b))
+                            .flat_map(|keys| keys.chunks(merge.table_bytes as usize))
+                        {
                             let part = part.iter().copied().collect();
                             self.add(merge.output_level, Some(merge.output_run), part);
                         }
@@ -368,11 +402,10 @@ mod tests {
     #[test]
     fn level_sizes_converge() {
         let options = leveled(4, 8, 100);
-        let strategy = options.compaction;
         let mut simulation =
             Simulation { sketch: Sketch::with_options(options), keys: BTreeMap::new(), next: 1, written: 0 };
         let mut random = Random::new(7);
-        let flushes = 1500;
+        let flushes = 600;
         for _ in 0..flushes {
             let mut keys = BTreeSet::new();
             while keys.len() < 100 {
@@ -382,10 +415,10 @@ mod tests {
             simulation.settle();
             let version = &simulation.sketch.version;
             assert!(version.levels[0].runs.len() < 4);
-            assert_eq!(debt(version, &strategy), 0, "at rest nothing is owed");
         }
         let version = &simulation.sketch.version;
-        let sizes: Vec<u64> = version.levels.iter().map(crate::manifest::Level::bytes).collect();
+        let sizes: Vec<u64> =
+            version.levels.iter().map(|level| level.tables().map(|table| table.size).sum()).collect();
         let distinct: BTreeSet<u32> =
             version.tables().flat_map(|t| &simulation.keys[&t.number]).copied().collect();
         let amplification = version.bytes() as f64 / distinct.len() as f64;

@@ -1,32 +1,41 @@
-//! [`ManualPlan`]: compacts a key range down to the bottom and rewrites all of it.
+//! [`ManualPlan`]: compacts a key range down to the last level, in steps of bounded size.
 //!
-//! The tiered strategy merges everything in one step. The FIFO strategy does only what is due anyway. The
-//! leveled strategy takes many steps, so that the compaction can stop and disk space is freed between steps. The plan
-//! stores only the range and its position. It chooses each step from the current version:
+//! Other compactions go on between the steps and beside them. So the plan stores only the range and its position, and chooses each
+//! step from the current version. The FIFO strategy does only what is due anyway.
 //!
 //! ```text
-//!   L0 ──► base level ──► ... ──► last used level ──► remaining old tables of the last level, in place
+//!   L0 and the stacks, from the top down ──► old tables of the last level, in place ──► value tables
 //! ```
 
-use super::leveled::Leveled;
+use super::leveled::{LAST, Leveled};
+use super::stack::Stack;
 use super::value_gc::ValueGc;
-use super::{Choice, Pick, PickContext, Reason, l0, tiered};
-use crate::manifest::{FileMeta, ValueTable, Version};
+use super::{Choice, InputRun, Merge, Pick, PickContext, Reason, l0, sizes, tiered};
+use crate::manifest::{FileMeta, SortedRun, ValueTable, Version};
 use crate::options::CompactionStrategy;
+use esker_table::SeqNo;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How many tables a step takes from a level below L0.
-const TABLES_A_STEP: usize = 8;
+/// The most tables that a step rewrites in place.
+const TABLES_A_STEP: usize = 1024;
+
+/// A table that is this many times its target size is divided.
+const TOO_LARGE: u64 = 4;
+
+/// Returns whether a rewrite of a table in the last level, or of a value table, would change nothing.
+pub(crate) type IsDone<'a> = &'a dyn Fn(&Arc<FileMeta>) -> bool;
 
 /// A manual compaction and its progress.
 #[derive(Clone, Debug)]
 pub(crate) struct ManualPlan {
-    /// Inclusive. `None` for no lower bound.
-    start: Option<Vec<u8>>,
+    /// Inclusive. It advances once all tables are in the last level.
+    start: Vec<u8>,
     /// Exclusive. `None` for no upper bound.
     end: Option<Vec<u8>>,
-    level: usize,
+    is_whole: bool,
+    /// Newer entries were written after the plan began, and need not go down.
+    seqno: SeqNo,
     /// Tables with this number or a higher one were written after the plan began and need not be rewritten.
     fresh: u64,
     /// The value tables that had values of the range when the plan began.
@@ -36,81 +45,145 @@ pub(crate) struct ManualPlan {
 }
 
 impl ManualPlan {
-    /// Creates a plan to compact the range from `start` to `end`. `next_file` is the number of the next new table.
-    pub(crate) fn new(start: Option<Vec<u8>>, end: Option<Vec<u8>>, next_file: u64) -> ManualPlan {
-        ManualPlan { start, end, level: 0, fresh: next_file, values: BTreeSet::new(), has_merged: false }
+    /// Creates a plan to compact the range from `start` to `end` of `version`. `next_file` is the number of the next new table.
+    pub(crate) fn new(
+        version: &Version,
+        start: Option<&[u8]>,
+        end: Option<&[u8]>,
+        next_file: u64,
+    ) -> ManualPlan {
+        ManualPlan {
+            start: start.unwrap_or_default().to_vec(),
+            end: end.map(<[u8]>::to_vec),
+            is_whole: start.is_none() && end.is_none(),
+            seqno: version.runs().map(|run| run.tables.extremes().max_seqno).max().unwrap_or(0),
+            fresh: next_file,
+            values: BTreeSet::new(),
+            has_merged: false,
+        }
     }
 
-    /// Returns the next step, or `None` when the range is done. The previous step must have ended or failed.
-    pub(crate) fn next(&mut self, version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-        if self.start.is_some() && self.end.is_some() && self.start >= self.end {
-            return None;
+    /// Returns the next step, or `None` when the range is done. It may meet a running compaction.
+    pub(crate) fn next(
+        &mut self,
+        version: &Version,
+        context: &PickContext<'_>,
+        is_done: IsDone<'_>,
+    ) -> Option<Pick> {
+        if let CompactionStrategy::Fifo { .. } = context.options.compaction {
+            return super::pick(version, context);
         }
-        let choice = match context.options.compaction {
-            CompactionStrategy::Leveled { .. } => self.next_leveled(&Leveled::new(version, context)),
-            CompactionStrategy::Tiered { .. } if version.tables().any(|t| self.is_stale(t)) => {
-                tiered::everything(version)
-            }
-            CompactionStrategy::Tiered { .. } => None,
-            CompactionStrategy::Fifo { .. } => return super::pick(version, context),
-        };
-        if choice.is_none() && !std::mem::replace(&mut self.has_merged, true) {
-            // One step may have written a value, as the result of operands or of a filter, that a later step has dropped.
-            let written = version.values.range(self.fresh..).filter(|(_, values)| values.dead() > 0);
-            self.values.extend(written.map(|(number, _)| number));
-        }
-        // Only now is it known which values are dead. All values are rewritten for the whole keyspace, whose compression may have changed.
-        let is_whole = self.start.is_none() && self.end.is_none();
-        let takes_all = is_whole || !context.options.keeps_values_apart();
-        let wanted = |values: &ValueTable| {
-            self.values.contains(&values.meta.number) && (takes_all || values.dead() > 0)
-        };
-        let choice = choice.or_else(|| ValueGc::of(version, context).empty(wanted))?;
+        let choice =
+            (self.next_merge(version, context).or_else(|| self.next_rewrite(version, context, is_done)))
+                .or_else(|| self.next_values(version, context, is_done))?;
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
     }
 
-    fn next_leveled(&mut self, leveled: &Leveled<'_>) -> Option<Choice> {
-        if let Some(reshape) = leveled.reshape() {
-            return Some(reshape);
-        }
-        if self.level == 0 {
-            // Tables that are flushed meanwhile do not belong to the plan.
-            if leveled.version.levels[0].tables().any(|t| self.is_stale(t)) {
-                return l0::pick(leveled);
-            }
-            self.level = 1;
-        }
-        let bottom = leveled.version.bottom().filter(|&bottom| bottom > 0)?;
-        while self.level < bottom {
-            if let Some(choice) = self.push_down(leveled) {
-                return Some(choice);
-            }
-            self.level += 1;
-        }
-        // The tables of the last level that are older than the plan are rewritten in place.
-        let first = leveled.run(bottom).iter().position(|t| self.is_stale(t))?;
-        let stale = leveled.run(bottom)[first..].iter().take_while(|t| self.is_stale(t));
-        leveled.rewrite(bottom, first..first + stale.take(TABLES_A_STEP).count())
+    /// The size of the files that the plan has not reached yet.
+    pub(crate) fn bytes_left(&self, version: &Version) -> u64 {
+        let tables =
+            version.runs().flat_map(|run| self.tables_in(run)).filter(|table| table.number < self.fresh);
+        let values = version.value_tables().filter(|table| self.values.contains(&table.number));
+        tables.chain(values).map(|table| table.size).sum()
     }
 
-    /// Moves or merges the next tables of the plan's level that overlap the range into the level below. `None` if there are none.
-    fn push_down(&self, leveled: &Leveled<'_>) -> Option<Choice> {
-        let tables: Vec<Arc<FileMeta>> =
-            leveled.run(self.level).iter().filter(|t| self.meets(t)).take(TABLES_A_STEP).cloned().collect();
-        let (input, to) = (leveled.input(self.level, &tables), self.level + 1);
-        if leveled.is_movable(&input, to) {
-            Some(leveled.move_to(vec![input], to))
-        } else {
-            leveled.merge_into(vec![input], to)
+    /// Takes old entries towards the last level.
+    fn next_merge(&self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
+        let Some(leveled) = Leveled::new(version, context) else {
+            let upper_runs = version.runs().count() - usize::from(!version.levels[LAST].is_empty());
+            return version
+                .runs()
+                .take(upper_runs)
+                .any(|run| self.has_old(run))
+                .then(|| tiered::everything(version, context))?;
+        };
+        if let Some(newest) = version.levels[0].runs.iter().position(|run| self.has_old(run)) {
+            let stack = l0::stack(&leveled)?;
+            // Otherwise each part of a long L0 would rewrite the last level.
+            let is_part = stack.depth() < version.levels[0].runs.len() - newest;
+            return (l0::move_down(&leveled).or_else(|| is_part.then(|| leveled.place(&stack))?))
+                .or_else(|| leveled.towards_last(&stack));
         }
+        let has_old = |stack: &&Stack| stack.tables().any(|table| self.is_old(table));
+        leveled.towards_last(leveled.stacks().iter().find(has_old)?)
+    }
+
+    /// Rewrites the next tables of the last level that are older than the plan.
+    fn next_rewrite(
+        &mut self,
+        version: &Version,
+        context: &PickContext<'_>,
+        is_done: IsDone<'_>,
+    ) -> Option<Choice> {
+        let table_bytes = sizes::table_bytes(version.totals().bytes, context);
+        let is_large = |table: &FileMeta| table.size / TOO_LARGE > table_bytes && table.entries > TOO_LARGE;
+        let is_stale =
+            |table: &&Arc<FileMeta>| table.number < self.fresh && (is_large(table) || !is_done(table));
+        let first_stale = |run| Some((run, self.tables_in(run).find(is_stale)?));
+        let first =
+            version.levels[LAST].runs.iter().filter_map(first_stale).min_by_key(|(_, table)| &table.smallest);
+        let Some((run, first)) = first else {
+            self.end = Some(self.start.clone());
+            return None;
+        };
+        let (most, mut bytes) = (sizes::usual_merge(version, context), 0);
+        let stale = run
+            .overlapping(Some(&first.smallest), self.end.as_deref())
+            .take(TABLES_A_STEP)
+            .take_while(is_stale);
+        let input = InputRun::part(
+            LAST,
+            run,
+            stale.take_while(|table| {
+                bytes += table.size;
+                bytes <= most || table.number == first.number
+            }),
+        )?;
+        if first.smallest > self.start {
+            self.start.clone_from(&first.smallest);
+        }
+        Some(Choice::Merge(Merge::new(vec![input], (LAST, run.id), table_bytes)))
+    }
+
+    /// Empties value tables. Only after the merges is it known which values are dead.
+    fn next_values(
+        &mut self,
+        version: &Version,
+        context: &PickContext<'_>,
+        is_done: IsDone<'_>,
+    ) -> Option<Choice> {
+        if !std::mem::replace(&mut self.has_merged, true) {
+            let is_wanted = |values: &&ValueTable| {
+                // A step may also have written a value, as the result of operands or of a filter, that a later step has dropped.
+                if values.meta.number >= self.fresh {
+                    return values.dead() > 0;
+                }
+                self.values.contains(&values.meta.number)
+                    && (values.dead() > 0
+                        || !context.options.keeps_values_apart()
+                        || (self.is_whole && !is_done(&values.meta)))
+            };
+            self.values =
+                version.values.values().filter(is_wanted).map(|values| values.meta.number).collect();
+        }
+        ValueGc::of(version, context).empty(|values| self.values.contains(&values.meta.number))
+    }
+
+    fn tables_in<'v>(&self, run: &'v SortedRun) -> impl Iterator<Item = &'v Arc<FileMeta>> {
+        run.tables[run.first_not_before(&self.start)..].iter().take_while(|table| self.meets(table))
     }
 
     fn meets(&self, table: &FileMeta) -> bool {
-        table.overlaps(self.start.as_deref(), self.end.as_deref())
+        self.end.as_ref().is_none_or(|end| self.start < *end)
+            && table.overlaps(Some(&self.start), self.end.as_deref())
     }
 
-    fn is_stale(&self, table: &FileMeta) -> bool {
-        table.number < self.fresh && self.meets(table)
+    fn is_old(&self, table: &FileMeta) -> bool {
+        table.min_seqno <= self.seqno && self.meets(table)
+    }
+
+    fn has_old(&self, run: &SortedRun) -> bool {
+        self.tables_in(run).any(|table| self.is_old(table))
     }
 }
 
@@ -123,11 +196,13 @@ mod tests {
 
     /// Runs a plan. Replaces the inputs of each merge by one table that spans them. Returns the numbers of the original
     /// tables that were rewritten.
-    fn run(sketch: &mut Sketch, mut plan: ManualPlan) -> Vec<u64> {
+    fn run(sketch: &mut Sketch, start: Option<&[u8]>, end: Option<&[u8]>) -> Vec<u64> {
+        let mut plan = ManualPlan::new(&sketch.version, start, end, 100);
         let mut next = 100;
         let mut rewritten = Vec::new();
         for _ in 0..100 {
-            let Some(pick) = sketch.with_context(|context| plan.next(&sketch.version, context)) else {
+            let Some(pick) = sketch.with_context(|context| plan.next(&sketch.version, context, &|_| false))
+            else {
                 rewritten.sort_unstable();
                 return rewritten;
             };
@@ -166,7 +241,7 @@ mod tests {
     #[test]
     fn everything_is_rewritten_and_ends_at_the_bottom() {
         let mut sketch = sketch(KeyspaceOptions::new());
-        assert_eq!(run(&mut sketch, ManualPlan::new(None, None, 100)), [1, 2, 3, 4, 5, 10, 11]);
+        assert_eq!(run(&mut sketch, None, None), [1, 2, 3, 4, 5, 10, 11]);
         assert!(sketch.version.levels[..6].iter().all(crate::manifest::Level::is_empty));
     }
 
@@ -174,10 +249,8 @@ mod tests {
     fn a_range_leaves_the_rest_alone() {
         let mut sketch = sketch(KeyspaceOptions::new());
         sketch.version.levels[0].runs.clear();
-        let plan = ManualPlan::new(Some(b"q".to_vec()), Some(b"r".to_vec()), 100);
-        assert_eq!(run(&mut sketch, plan), [3]);
-        let plan = ManualPlan::new(Some(b"r".to_vec()), Some(b"q".to_vec()), 200);
-        assert_eq!(run(&mut sketch, plan), [0u64; 0]);
+        assert_eq!(run(&mut sketch, Some(b"r"), Some(b"q")), [0u64; 0]);
+        assert_eq!(run(&mut sketch, Some(b"q"), Some(b"r")), [3]);
     }
 
     #[test]
@@ -188,15 +261,16 @@ mod tests {
         let meta = Arc::new(FileMeta { value_bytes: Some(100), ..table(101, "a", "z") });
         sketch.version.values.insert(101, ValueTable { meta, live: 0, users: 0 });
         sketch.put(6, 0, pointing);
-        let pick =
-            sketch.with_context(|context| ManualPlan::new(None, None, 100).next(&sketch.version, context));
+        let pick = sketch.with_context(|context| {
+            ManualPlan::new(&sketch.version, None, None, 100).next(&sketch.version, context, &|_| false)
+        });
         assert!(matches!(pick.unwrap().choice, Choice::Merge(merge) if merge.moves.out_of.contains(&101)));
     }
 
     #[test]
     fn tiered_becomes_one_run() {
         let mut sketch = sketch(KeyspaceOptions::new().compaction(CompactionStrategy::tiered()));
-        assert_eq!(run(&mut sketch, ManualPlan::new(None, None, 100)), [1, 2, 3, 4, 5, 10, 11]);
+        assert_eq!(run(&mut sketch, None, None), [1, 2, 3, 4, 5, 10, 11]);
         assert_eq!(sketch.version.tables().count(), 1);
     }
 }

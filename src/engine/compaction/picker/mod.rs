@@ -5,15 +5,12 @@
 //! Only [`PickContext::tombstones`], which returns the range tombstones of a table, may have to read a file.
 //!
 //! Every choice keeps these invariants:
-//! - The inputs of a merge are adjacent in age. If a table overlaps the inputs and its run lies between the newest and the oldest
-//!   input run, the table is an input too. So the output can take the position of an input run.
+//! - If a table overlaps a newer input, and lies above the output, it is an input too. So no entry passes an older one of its key.
 //! - All tables of the output run that overlap the range of the inputs are inputs themselves. So the output run
 //!   stays sorted.
-//!
-//! The caller runs one compaction of a keyspace at a time, while any number of flushes may run. A second
-//! compaction would have to know the range that the first one's outputs will cover, including gaps between its
-//! inputs.
+//! - It stays out of the [regions](Region) of the compactions that are running.
 
+mod cuts;
 mod delete_only;
 mod drop_range;
 mod entry_expiry;
@@ -24,29 +21,55 @@ mod l0;
 mod level_scores;
 mod leveled;
 mod manual;
+mod pack;
+mod region;
 mod seek_triggered;
+mod sizes;
 #[cfg(test)]
 pub(crate) mod sketch;
+mod small_tables;
+mod stack;
 mod tiered;
 mod ttl_drop;
 mod value_gc;
 
 pub(crate) use drop_range::tables_within;
 pub(crate) use full_disk::last_resort;
+pub(crate) use leveled::full_depth;
 pub(crate) use manual::ManualPlan;
+pub(crate) use pack::SPARE_RUNS;
+pub(crate) use region::Region;
+pub(crate) use sizes::largest_merge;
 
-use super::Expired;
-use crate::manifest::{FileMeta, Level, SortedRun, Version};
+use super::{Cuts, Expired};
+use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, Level, SortedRun, Totals, Version};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::value_tables::Moves;
+use crate::workers::Lane;
 use esker_table::{Fragments, SeqNo};
+use leveled::Leveled;
+use region::Age;
+use std::cmp::{Reverse, max_by_key, min_by_key};
+use std::ops::Range;
 use std::sync::Arc;
 use value_gc::ValueGc;
 
+/// From this score on, a merge may take a thread that is kept for L0.
+const OVERDUE: f64 = 3.0;
+
 /// The inputs of a picker, apart from the version.
+#[derive(Clone)]
 pub(crate) struct PickContext<'a> {
     /// The keyspace's options: strategy, formats and compression by level, hooks.
     pub(crate) options: &'a KeyspaceOptions,
+    /// The size at which a memtable is sealed.
+    pub(crate) memtable_bytes: u64,
+    /// The regions of the compactions that are running.
+    pub(crate) running: &'a [Region],
+    /// Whether a thread is free for a merge below L0.
+    pub(crate) has_spare_thread: bool,
+    /// The share of the latest entries that hide an older one, from 0 to 1.
+    pub(crate) overwrites: f64,
     /// Whether the keyspace is under heavy writes, so that its memtables fill up in quick succession.
     pub(crate) is_filling: bool,
     /// Whether nobody has written to the keyspace for a while. Freeing space is then worth more.
@@ -66,6 +89,8 @@ pub(crate) struct PickContext<'a> {
     pub(crate) shadowed: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many entries of a table the fold is known to drop at the bottom; see `Fold::drop_at_bottom`.
     pub(crate) ended: &'a dyn Fn(&FileMeta) -> u64,
+    /// Returns how many bytes of long values a table is known to hide.
+    pub(crate) hidden_values: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many seeks have read a table although a deeper one also covers their key.
     pub(crate) seeks: &'a dyn Fn(&Arc<FileMeta>) -> u64,
     /// Whether a table must not be merged, or a value table not be read, because of damage.
@@ -73,8 +98,56 @@ pub(crate) struct PickContext<'a> {
 }
 
 impl PickContext<'_> {
-    /// Returns `false` if `choice` would merge a damaged table. Moves and drops do not read tables.
+    /// Whether a pick can run, and has a thread.
+    fn can_start(&self, pick: &Pick) -> bool {
+        (pick.choice.lane() == Lane::L0 || self.has_thread_for(pick.score)) && self.can_run(&pick.choice)
+    }
+
+    /// Whether a merge below L0 with this score gets a thread.
+    fn has_thread_for(&self, score: f64) -> bool {
+        self.has_spare_thread || score >= OVERDUE
+    }
+
+    /// Whether neither damage nor another compaction is in the way of `choice`.
     fn can_run(&self, choice: &Choice) -> bool {
+        match choice {
+            Choice::Merge(_) => self.is_unclaimed(&Region::of(choice)) && self.is_readable(choice),
+            Choice::Move { inputs, to_level, to_runs } => {
+                inputs.iter().zip(to_runs).all(|(input, &run)| self.can_move(input, *to_level, run))
+            }
+            Choice::Drop { inputs } => inputs.iter().all(|input| {
+                input.tables.iter().all(|table| self.is_table_free(input.level, input.run, table))
+            }),
+        }
+    }
+
+    fn can_move(&self, input: &InputRun, level: usize, run: u64) -> bool {
+        self.running.is_empty()
+            || input
+                .span()
+                .is_none_or(|span| self.is_unclaimed(&Region::new(span, input.age(), (level, Reverse(run)))))
+    }
+
+    /// Whether a merge could take these tables now.
+    fn can_read(&self, input: &InputRun) -> bool {
+        self.is_free(input) && !input.tables.iter().any(|table| (self.is_unreadable)(table))
+    }
+
+    /// Whether no running compaction has these tables in its region.
+    fn is_free(&self, input: &InputRun) -> bool {
+        self.can_move(input, input.level, input.run)
+    }
+
+    fn is_table_free(&self, level: usize, run: u64, table: &Arc<FileMeta>) -> bool {
+        self.is_free(&InputRun { level, run, tables: vec![table.clone()] })
+    }
+
+    fn is_unclaimed(&self, region: &Region) -> bool {
+        !self.running.iter().any(|running| running.meets(region))
+    }
+
+    /// Returns `false` if `choice` would merge a damaged table. Moves and drops do not read tables.
+    fn is_readable(&self, choice: &Choice) -> bool {
         !matches!(choice, Choice::Merge(merge) if merge.tables().any(|table| (self.is_unreadable)(table)))
     }
 
@@ -127,6 +200,8 @@ pub(crate) enum Reason {
     ValueGc,
     /// The collector considers a table's collected data outdated.
     Outdated,
+    /// Many small tables lie side by side.
+    SmallTables,
     /// A caller asked for the compaction.
     Manual,
 }
@@ -147,6 +222,7 @@ impl Reason {
             Reason::Seeks => "many seeks that meet several runs",
             Reason::ValueGc => "long values that were overwritten or deleted",
             Reason::Outdated => "a table without current collected data",
+            Reason::SmallTables => "many small tables",
             Reason::Manual => "asked for",
         }
     }
@@ -176,6 +252,14 @@ impl InputRun {
         (!tables.is_empty()).then_some(InputRun { level, run: run.id, tables })
     }
 
+    fn age(&self) -> Age {
+        (self.level, Reverse(self.run))
+    }
+
+    fn span(&self) -> Option<TableSpan> {
+        TableSpan::of_inputs(std::slice::from_ref(self))
+    }
+
     fn bytes(&self) -> u64 {
         self.tables.iter().map(|t| t.size).sum()
     }
@@ -189,36 +273,41 @@ pub(crate) struct Merge {
     pub(crate) output_level: usize,
     /// The run that the output tables join or form.
     pub(crate) output_run: u64,
-    /// The older tables that overlap the inputs but are not merged, grouped by run. The merge must keep a delete if one of these
-    /// tables may hold its key.
-    pub(crate) below: Vec<Vec<Arc<FileMeta>>>,
-    /// The tables one level below the output level that overlap the inputs, ascending. The output is split so that no output
-    /// table overlaps too many of them.
-    pub(crate) grandparents: Vec<Arc<FileMeta>>,
     /// The target size of an output table.
     pub(crate) table_bytes: u64,
-    /// The most bytes of grandparents that an output table may overlap.
-    pub(crate) max_overlap_bytes: u64,
+    pub(crate) cuts: Cuts,
     pub(crate) moves: Moves,
-    /// No output table has keys on both sides of this one.
-    pub(crate) border: Option<Vec<u8>>,
 }
 
 impl Merge {
-    /// A merge of `inputs` into a level and a run, without grandparents. `None` if there are no tables.
-    fn new(version: &Version, inputs: Vec<InputRun>, to: (usize, u64), table_bytes: u64) -> Option<Merge> {
-        let span = TableSpan::of(inputs.iter().flat_map(|input| &input.tables))?;
-        Some(Merge {
-            below: below(version, &inputs, &span),
-            output_level: to.0,
-            output_run: to.1,
-            grandparents: Vec::new(),
-            table_bytes,
-            max_overlap_bytes: u64::MAX,
-            moves: Moves::default(),
-            border: None,
+    /// A merge of `inputs` into a level and a run.
+    fn new(inputs: Vec<InputRun>, (output_level, output_run): (usize, u64), table_bytes: u64) -> Merge {
+        Merge {
             inputs,
-        })
+            output_level,
+            output_run,
+            table_bytes,
+            cuts: Cuts::default(),
+            moves: Moves::default(),
+        }
+    }
+
+    /// The runs of `version` that are older than the inputs, each with the indexes of the tables that overlap them. The merge must keep a
+    /// delete if one of these tables may hold its key.
+    pub(crate) fn below<'v>(&self, version: &'v Version) -> Vec<(&'v SortedRun, Range<usize>)> {
+        let (Some(oldest), Some(span)) = (self.inputs.last(), TableSpan::of_inputs(&self.inputs)) else {
+            return Vec::new();
+        };
+        by_age(version)
+            .filter(|(level, run)| is_older((*level, run.id), (oldest.level, oldest.run)))
+            .map(|(_, run)| (run, run.indexes_in(&span.start, &span.end)))
+            .filter(|(_, indexes)| !indexes.is_empty())
+            .collect()
+    }
+
+    /// The most threads that the merge can keep busy. Each should write at least two tables.
+    pub(crate) fn most_parts(&self) -> usize {
+        (self.bytes() / self.table_bytes / 2).max(1) as usize
     }
 
     /// All input tables.
@@ -241,8 +330,8 @@ impl Merge {
 /// A compaction that a picker chose.
 #[derive(Clone, Debug)]
 pub(crate) enum Choice {
-    /// The tables move to another level. Nothing is read or written.
-    Move { inputs: Vec<InputRun>, to_level: usize, to_run: u64 },
+    /// Each input moves to the run with its index in `to_runs`. Nothing is read or written.
+    Move { inputs: Vec<InputRun>, to_level: usize, to_runs: Vec<u64> },
     /// The tables are merged.
     Merge(Merge),
     /// The tables are dropped. Nothing is read or written.
@@ -254,7 +343,7 @@ impl Choice {
     pub(crate) fn rewrite(version: &Version, number: u64) -> Option<Choice> {
         let (level, run, table) = version.find(number)?;
         let inputs = vec![InputRun { level, run, tables: vec![table.clone()] }];
-        Merge::new(version, inputs, (level, run), u64::MAX).map(Choice::Merge)
+        Some(Choice::Merge(Merge::new(inputs, (level, run), u64::MAX)))
     }
 
     /// Returns a merge that rewrites a table which points into the value table `number`, with these `moves`. Values may come back into
@@ -267,7 +356,11 @@ impl Choice {
     ) -> Option<Choice> {
         let table = version.tables().find(|table| table.pointers.has(number))?;
         let Choice::Merge(merge) = Choice::rewrite(version, table.number)? else { return None };
-        Some(Choice::Merge(Merge { moves, table_bytes: strategy.table_bytes(), ..merge }))
+        Some(Choice::Merge(Merge {
+            moves,
+            table_bytes: strategy.table_bytes().max(table.size).max(1),
+            ..merge
+        }))
     }
 
     fn with_moves(self, moves: Moves) -> Choice {
@@ -295,13 +388,48 @@ impl Choice {
         }
     }
 
-    /// All tables that the choice uses.
-    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
-        let inputs = match self {
+    /// The edit that replaces the inputs by the moved tables, or by those that a merge has `written`.
+    pub(crate) fn edit(&self, id: KeyspaceId, written: Vec<AddedFile>) -> KeyspaceEdit {
+        let mut added = written;
+        if let Choice::Move { inputs, to_level, to_runs } = self {
+            for (input, &run) in inputs.iter().zip(to_runs) {
+                added.extend(input.tables.iter().map(|meta| AddedFile {
+                    level: *to_level,
+                    run,
+                    meta: meta.clone(),
+                }));
+            }
+        }
+        let removed = self
+            .inputs()
+            .iter()
+            .flat_map(|input| input.tables.iter().map(|table| (input.level, table.number)));
+        KeyspaceEdit { id, removed: removed.collect(), added, ..KeyspaceEdit::default() }
+    }
+
+    /// Moves and drops take no time, so they wait for no thread either.
+    pub(crate) fn lane(&self) -> Lane {
+        match self {
+            Choice::Merge(merge) if merge.inputs.iter().all(|input| input.level > 0) => Lane::Deeper,
+            _ => Lane::L0,
+        }
+    }
+
+    /// The most threads that the choice can keep busy.
+    pub(crate) fn most_threads(&self) -> usize {
+        if let Choice::Merge(merge) = self { merge.most_parts() } else { 1 }
+    }
+
+    pub(crate) fn inputs(&self) -> &[InputRun] {
+        match self {
             Choice::Move { inputs, .. } | Choice::Drop { inputs } => inputs,
             Choice::Merge(merge) => &merge.inputs,
-        };
-        inputs.iter().flat_map(|r| &r.tables)
+        }
+    }
+
+    /// All tables that the choice uses.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
+        self.inputs().iter().flat_map(|r| &r.tables)
     }
 }
 
@@ -333,25 +461,19 @@ fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     if let Some(drop) = delete_only::pick(version, context).or_else(|| ttl_drop::pick(version, context)) {
         return Some(drop);
     }
-    let pick = match context.options.compaction {
-        CompactionStrategy::Leveled { .. } => leveled::Leveled::new(version, context).pick(),
-        CompactionStrategy::Tiered { .. } => tiered::pick(version, context),
-        CompactionStrategy::Fifo { .. } => return fifo::pick(version, context),
+    let can_start = |pick: &Pick| context.can_start(pick);
+    let expired_entries = || entry_expiry::pick(version, context).filter(can_start);
+    let pick = if let Some(leveled) = Leveled::new(version, context) {
+        (pack::pick(&leveled).or_else(|| leveled.pick()).or_else(expired_entries))
+            .or_else(|| seek_triggered::pick(&leveled))
+            .or_else(|| idle::pick_leveled(&leveled))
+    } else if let CompactionStrategy::Fifo { .. } = context.options.compaction {
+        return fifo::pick(version, context).filter(can_start);
+    } else {
+        (tiered::pick(version, context).filter(can_start).or_else(expired_entries))
+            .or_else(|| idle::pick_tiered(version, context).filter(can_start))
     };
-    let can_run = |pick: &Pick| context.can_run(&pick.choice);
-    (pick.filter(can_run).or_else(|| entry_expiry::pick(version, context)))
-        .or_else(|| seek_triggered::pick(version, context))
-        .or_else(|| idle::pick(version, context).filter(can_run))
-}
-
-/// Returns the compaction debt: how many bytes must be rewritten before the levels meet the strategy's targets. A large debt
-/// slows down writers.
-pub(crate) fn debt(version: &Version, strategy: &CompactionStrategy) -> u64 {
-    match strategy {
-        CompactionStrategy::Leveled { .. } => leveled::debt(version, strategy),
-        CompactionStrategy::Tiered { .. } => tiered::debt(version, strategy),
-        CompactionStrategy::Fifo { .. } => 0,
-    }
+    pick.or_else(|| small_tables::pick(version, context))
 }
 
 /// The key range that some tables cover. `end` is exclusive.
@@ -364,26 +486,45 @@ struct TableSpan {
 impl TableSpan {
     /// `None` if there are no tables.
     fn of<'t>(tables: impl IntoIterator<Item = &'t Arc<FileMeta>>) -> Option<TableSpan> {
-        let spans = tables.into_iter().map(|table| TableSpan::of_table(table));
-        spans.reduce(|a, b| TableSpan { start: a.start.min(b.start), end: a.end.max(b.end) })
+        let ends = tables.into_iter().map(|table| (table, table));
+        let (first, last) = ends.reduce(|a, b| {
+            (min_by_key(a.0, b.0, |table| &table.smallest), max_by_key(a.1, b.1, |table| table.reach()))
+        })?;
+        Some(TableSpan { start: first.smallest.clone(), end: last.end() })
+    }
+
+    fn of_inputs(inputs: &[InputRun]) -> Option<TableSpan> {
+        TableSpan::of(
+            inputs.iter().flat_map(|input| input.tables.first().into_iter().chain(input.tables.last())),
+        )
     }
 
     fn of_table(table: &FileMeta) -> TableSpan {
         TableSpan { start: table.smallest.clone(), end: table.end() }
     }
 
-    fn overlapping<'a>(&'a self, run: &'a SortedRun) -> impl Iterator<Item = &'a Arc<FileMeta>> {
-        run.overlapping(Some(&self.start), Some(&self.end))
+    fn union(self, other: &TableSpan) -> TableSpan {
+        TableSpan { start: self.start.min(other.start.clone()), end: self.end.max(other.end.clone()) }
     }
 
-    /// The tables of a level that overlap the span.
-    fn within<'a>(&'a self, level: &'a Level) -> impl Iterator<Item = &'a Arc<FileMeta>> {
-        level.runs.iter().flat_map(|run| self.overlapping(run))
+    fn meets(&self, other: &TableSpan) -> bool {
+        self.start < other.end && other.start < self.end
     }
 
-    /// The tables below `level` that overlap the span.
-    fn below<'a>(&'a self, version: &'a Version, level: usize) -> impl Iterator<Item = &'a Arc<FileMeta>> {
-        version.levels[level + 1..].iter().flat_map(|deeper| self.within(deeper))
+    /// The tables of a run that overlap the span.
+    fn tables_in<'a>(&self, run: &'a SortedRun) -> &'a [Arc<FileMeta>] {
+        &run.tables[run.indexes_in(&self.start, &self.end)]
+    }
+
+    /// The sums over the tables of a level that overlap the span.
+    fn totals_in(&self, level: &Level) -> Totals {
+        level.runs.iter().map(|run| run.tables.totals_of(run.indexes_in(&self.start, &self.end))).sum()
+    }
+
+    /// The first level below `level` that overlaps the span.
+    fn next_level(&self, version: &Version, level: usize) -> Option<usize> {
+        (level + 1..version.levels.len())
+            .find(|&next| version.levels[next].runs.iter().any(|run| !self.tables_in(run).is_empty()))
     }
 }
 
@@ -395,17 +536,6 @@ pub(super) fn by_age(version: &Version) -> impl DoubleEndedIterator<Item = (usiz
 /// Whether run `a` is older than run `b`. Each is given as (level, id).
 fn is_older(a: (usize, u64), b: (usize, u64)) -> bool {
     a.0 > b.0 || (a.0 == b.0 && a.1 < b.1)
-}
-
-/// Returns the tables that overlap `span` and are older than the newest of `inputs`, grouped by run. Skips the input runs
-/// themselves.
-fn below(version: &Version, inputs: &[InputRun], span: &TableSpan) -> Vec<Vec<Arc<FileMeta>>> {
-    let Some(newest) = inputs.first().map(|r| (r.level, r.run)) else { return Vec::new() };
-    by_age(version)
-        .filter(|(level, run)| is_older((*level, run.id), newest))
-        .filter(|(level, run)| !inputs.iter().any(|i| (i.level, i.run) == (*level, run.id)))
-        .filter_map(|(level, run)| Some(InputRun::part(level, run, span.overlapping(run))?.tables))
-        .collect()
 }
 
 /// A run is *similar* in size to a group of newer runs if it is at most this many times their average size.

@@ -5,9 +5,7 @@
 //! read and not written thus soon lies in one run, and a range that nobody scans costs nothing. LevelDB does the same for lookups.
 
 use super::leveled::Leveled;
-use super::{Choice, Pick, PickContext, Reason, l0};
-use crate::manifest::Version;
-use crate::options::CompactionStrategy;
+use super::{Pick, Reason, l0};
 
 /// One seek pays for merging this many bytes. A merge of them takes longer than the seek, but no reader waits for it.
 const BYTES_FOR_A_SEEK: u64 = 1 << 10;
@@ -15,34 +13,32 @@ const BYTES_FOR_A_SEEK: u64 = 1 << 10;
 /// Fewer seeks than this are not worth the syncs of a merge.
 const LEAST: u64 = 4096;
 
-/// See the head of this file. The other strategies are chosen to write less, and heavy writes would soon undo the merge.
-pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    if context.is_filling
-        || context.is_disk_full
-        || !matches!(context.options.compaction, CompactionStrategy::Leveled { .. })
-    {
+/// See the head of this file.
+pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
+    let Leveled { version, context, .. } = *leveled;
+    if context.is_disk_full {
         return None;
     }
-    let leveled = Leveled::new(version, context);
-    if leveled.reshape().is_some() {
-        return None;
-    }
-    let if_paid = |seeks: u64, choice: &dyn Fn() -> Option<Choice>| {
-        let is_paid = |choice: &Choice| {
-            choice.tables().map(|table| table.size).sum::<u64>() / BYTES_FOR_A_SEEK <= seeks
-        };
-        (seeks >= LEAST).then(choice)?.filter(|choice| is_paid(choice) && context.can_run(choice))
-    };
-    let in_l0 = version.levels[0].tables().map(context.seeks).sum();
-    let choice = if_paid(in_l0, &|| l0::pick(&leveled)).or_else(|| {
-        // A table may have lost the tables below it since its seeks were counted.
-        let mut above = leveled
-            .tables()
-            .filter(|(level, ..)| version.levels[level + 1..].iter().any(|below| !below.is_empty()));
-        above
-            .find_map(|(level, i, table)| if_paid((context.seeks)(table), &|| leveled.push_down(level, i, 0)))
-    })?;
-    Some(Pick { choice, reason: Reason::Seeks, score: 0.4 })
+    l0::first_of_stacks(leveled, Reason::Seeks, 0.4, |stack| {
+        // Heavy writes would soon fill L0 again.
+        if context.is_filling && stack.level() == 0 {
+            return None;
+        }
+        let seeks = stack.tables().map(context.seeks).fold(0, u64::saturating_add);
+        if seeks < LEAST {
+            return None;
+        }
+        let pays_for = |more: u64| (stack.totals.bytes + more) / BYTES_FOR_A_SEEK <= seeks;
+        let next =
+            stack.next_level(version).map_or(0, |next| stack.span.totals_in(&version.levels[next]).bytes);
+        if pays_for(next) {
+            leveled.push_down(stack)
+        } else if stack.depth() > 1 && pays_for(0) {
+            leveled.place(stack)
+        } else {
+            None
+        }
+    })
 }
 
 #[cfg(test)]
@@ -74,6 +70,7 @@ mod tests {
         sketch.damaged = Some(3);
         assert_eq!(picked(&mut sketch, &[(9, LEAST), (4, 32 * 1024)]), [2, 4]);
         sketch.is_filling = true;
-        assert_eq!(picked(&mut sketch, &[(4, 32 * 1024)]), [0u64; 0]);
+        sketch.damaged = None;
+        assert_eq!(picked(&mut sketch, &[(9, LEAST)]), [0u64; 0]);
     }
 }

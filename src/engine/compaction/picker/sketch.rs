@@ -1,6 +1,6 @@
 //! For tests: hand-made versions (lists of tables), and choices applied to them.
 
-use super::{Choice, InputRun, Pick, PickContext};
+use super::{Choice, InputRun, Pick, PickContext, Region};
 use crate::compaction::Expired;
 use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Version};
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
@@ -59,6 +59,10 @@ impl FileMeta {
 pub(crate) struct Sketch {
     pub(crate) version: Version,
     pub(crate) options: KeyspaceOptions,
+    pub(crate) memtable_bytes: Option<u64>,
+    pub(crate) running: Vec<Region>,
+    pub(crate) lacks_thread: bool,
+    pub(crate) overwrites: Option<f64>,
     pub(crate) is_filling: bool,
     pub(crate) is_idle: bool,
     /// By table number.
@@ -105,9 +109,14 @@ impl Sketch {
         self.with_context(|context| super::pick(&self.version, context))
     }
 
-    pub(crate) fn with_context(&self, pick: impl FnOnce(&PickContext<'_>) -> Option<Pick>) -> Option<Pick> {
+    pub(crate) fn with_context<T>(&self, pick: impl FnOnce(&PickContext<'_>) -> T) -> T {
         pick(&PickContext {
             options: &self.options,
+            memtable_bytes: self.memtable_bytes.unwrap_or(32 << 20),
+            running: &self.running,
+            has_spare_thread: !self.lacks_thread,
+            overwrites: self.overwrites.unwrap_or(1.0),
+            hidden_values: &|_| 0,
             is_filling: self.is_filling,
             is_idle: self.is_idle,
             is_disk_full: false,
@@ -124,15 +133,7 @@ impl Sketch {
 
     /// Applies a move or a drop to the version. Panics for a merge.
     pub(crate) fn apply_without_bytes(&mut self, choice: &Choice) {
-        match choice {
-            Choice::Move { inputs, to_level, to_run } => {
-                self.remove(inputs);
-                for table in inputs.iter().flat_map(|i| &i.tables) {
-                    self.put_shared(*to_level, *to_run, table.clone());
-                }
-            }
-            Choice::Drop { inputs } => self.remove(inputs),
-            Choice::Merge(_) => panic!("a merge needs bytes"),
-        }
+        assert!(!matches!(choice, Choice::Merge(_)), "a merge needs bytes");
+        self.apply(choice.edit(0, Vec::new()));
     }
 }

@@ -17,39 +17,34 @@
 
 use super::{
     Choice, InputRun, Merge, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom, same_layout, similar,
+    sizes,
 };
-use crate::manifest::{FileMeta, MAX_LEVELS, Version};
+use crate::manifest::{FileMeta, MAX_LEVELS, Totals, Version};
 use crate::options::CompactionStrategy;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The target size of output tables. Small enough that a range delete can drop whole tables.
-const TABLE_BYTES: u64 = 64 << 20;
-
 /// If the number of runs exceeds `MOST_RUNS` times the trigger, some adjacent runs are merged even if their sizes differ.
 const MOST_RUNS: usize = 4;
-
-/// See [`super::debt`].
-pub(super) fn debt(version: &Version, strategy: &CompactionStrategy) -> u64 {
-    let sizes: Vec<u64> = by_age(version).map(|(_, r)| r.bytes()).collect();
-    window(&sizes, strategy).map_or(0, |(range, ..)| sizes[range].iter().sum())
-}
 
 /// See [`super::pick`].
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let runs = inputs_by_age(version);
-    let sizes: Vec<u64> = runs.iter().map(InputRun::bytes).collect();
-    let (range, reason, score) = window(&sizes, &context.options.compaction)
+    // A running merge keeps its runs and all older ones.
+    let free =
+        runs.iter().take_while(|run| context.running.iter().all(|region| region.lies_below(run.age())));
+    let sizes: Vec<u64> = free.map(InputRun::bytes).collect();
+    let (range, reason, score) = window(&sizes, sizes.len() == runs.len(), &context.options.compaction)
         .or_else(|| expired(&runs, context).map(|start| (start..runs.len(), Reason::Expired, 0.5)))
-        .or_else(|| deletes_much(&runs).then_some((0..runs.len(), Reason::Tombstones, 0.5)))?;
+        .or_else(|| deletes_much(version).then_some((0..runs.len(), Reason::Tombstones, 0.5)))?;
     let choice = combine(version, context, &runs, range)?;
     Some(Pick { choice, reason, score })
 }
 
 /// Merges everything into one run at the bottom.
-pub(super) fn everything(version: &Version) -> Option<Choice> {
+pub(super) fn everything(version: &Version, context: &PickContext<'_>) -> Option<Choice> {
     let runs = inputs_by_age(version);
-    if runs.is_empty() { None } else { merge(version, &runs, 0..runs.len()) }
+    if runs.is_empty() { None } else { Some(merge(version, context, &runs, 0..runs.len())) }
 }
 
 fn inputs_by_age(version: &Version) -> Vec<InputRun> {
@@ -58,10 +53,9 @@ fn inputs_by_age(version: &Version) -> Vec<InputRun> {
 
 /// Whether there is at least one delete for every two puts, so that a merge may drop about half of the data.
 /// Requires several runs, so that deletes needed by a snapshot are not rewritten again and again.
-fn deletes_much(runs: &[InputRun]) -> bool {
-    let tables = || runs.iter().flat_map(|r| &r.tables);
-    let (deletes, entries) = tables().fold((0, 0), |(d, e), t| (d + t.deletes, e + t.entries));
-    runs.len() > 1 && deletes > 0 && deletes.saturating_mul(3) >= entries
+fn deletes_much(version: &Version) -> bool {
+    let Totals { deletes, entries, .. } = version.totals();
+    version.runs().count() > 1 && deletes > 0 && deletes.saturating_mul(3) >= entries
 }
 
 /// Returns the index of the newest run that has a fully expired table. Such a table could not be dropped because it overlaps
@@ -71,8 +65,12 @@ fn expired(runs: &[InputRun], context: &PickContext<'_>) -> Option<usize> {
 }
 
 /// Chooses adjacent runs to merge. Returns their indexes, the reason and the score. `sizes` goes from the newest run to the
-/// oldest.
-fn window(sizes: &[u64], strategy: &CompactionStrategy) -> Option<(Range<usize>, Reason, f64)> {
+/// oldest. `are_all` says that no run lies below them.
+fn window(
+    sizes: &[u64],
+    are_all: bool,
+    strategy: &CompactionStrategy,
+) -> Option<(Range<usize>, Reason, f64)> {
     let CompactionStrategy::Tiered { runs, max_space_amp_percent } = *strategy else { return None };
     let (count, trigger, max_amplification) = (sizes.len(), runs.max(2), max_space_amp_percent.max(1));
     if count < trigger {
@@ -81,7 +79,7 @@ fn window(sizes: &[u64], strategy: &CompactionStrategy) -> Option<(Range<usize>,
     let (oldest, newer) = sizes.split_last()?;
     let extra: u64 = newer.iter().sum();
     let amplification = extra.saturating_mul(100) / (*oldest).max(1);
-    if amplification >= max_amplification {
+    if are_all && amplification >= max_amplification {
         let score = amplification as f64 / max_amplification as f64;
         return Some((0..count, Reason::SpaceAmplification, score.min(1000.0)));
     }
@@ -117,14 +115,14 @@ fn combine(
         same_layout(context.options, input.level, to_level) && !must_rewrite_at_bottom(context, &input.tables)
     };
     if apart && inputs.iter().all(is_movable) {
-        return Some(Choice::Move { inputs: inputs.to_vec(), to_level, to_run });
+        return Some(Choice::Move { inputs: inputs.to_vec(), to_level, to_runs: vec![to_run; inputs.len()] });
     }
-    merge(version, runs, range)
+    Some(merge(version, context, runs, range))
 }
 
-fn merge(version: &Version, runs: &[InputRun], range: Range<usize>) -> Option<Choice> {
+fn merge(version: &Version, context: &PickContext<'_>, runs: &[InputRun], range: Range<usize>) -> Choice {
     let to = place(runs, &range);
-    Merge::new(version, runs[range].to_vec(), to, TABLE_BYTES).map(Choice::Merge)
+    Choice::Merge(Merge::new(runs[range].to_vec(), to, sizes::table_bytes(version.totals().bytes, context)))
 }
 
 /// The level and run id of the output. See the head of this file.
@@ -167,8 +165,10 @@ mod tests {
             panic!("a merge is due")
         };
         assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [13, 12, 11, 10]);
-        assert_eq!((merge.output_level, merge.output_run, merge.below.is_empty()), (4, 13, false));
-        assert_eq!(debt(&sketch.version, &sketch.options.compaction), 400);
+        assert_eq!(
+            (merge.output_level, merge.output_run, merge.below(&sketch.version).is_empty()),
+            (4, 13, false)
+        );
     }
 
     #[test]
@@ -184,7 +184,7 @@ mod tests {
             panic!("a merge is due")
         };
         assert_eq!((merge.inputs.len(), merge.output_level, merge.output_run), (4, 6, 13));
-        assert!(merge.below.is_empty());
+        assert!(merge.below(&sketch.version).is_empty());
     }
 
     #[test]
@@ -194,7 +194,10 @@ mod tests {
             sketch.put(0, run as u64, table(run as u64, from, to));
         }
         let pick = sketch.pick().unwrap();
-        assert!(matches!(pick.choice, Choice::Move { to_level: 6, to_run: 3, .. }), "{pick:?}");
+        assert!(
+            matches!(&pick.choice, Choice::Move { to_level: 6, to_runs, .. } if to_runs.iter().all(|&run| run == 3)),
+            "{pick:?}"
+        );
         sketch.apply_without_bytes(&pick.choice);
         assert_eq!(sketch.version.levels[6].runs[0].tables.len(), 4);
     }

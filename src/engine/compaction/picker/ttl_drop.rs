@@ -8,10 +8,11 @@
 use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age};
 use crate::manifest::{FileMeta, Version};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Picks all expired tables that can be dropped now. Every expired table that remains overlaps an older table that must stay.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    if !version.tables().any(|t| context.is_expired(t)) {
+    if context.expired.horizon() == 0 || !version.tables().any(|t| context.is_expired(t)) {
         return None;
     }
     let mut inputs: Vec<InputRun> = Vec::new();
@@ -19,10 +20,11 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     for (level, run) in by_age(version).rev() {
         let older = by_age(version).rev().take_while(|&(l, r)| (l, r.id) != (level, run.id));
         let older: Vec<_> = older.map(|(_, run)| run).collect();
-        let may_go = |table: &FileMeta| {
+        let may_go = |table: &Arc<FileMeta>| {
             let span = TableSpan::of_table(table);
             context.is_expired(table)
-                && older.iter().all(|run| span.overlapping(run).all(|t| going.contains(&t.number)))
+                && context.is_table_free(level, run.id, table)
+                && older.iter().all(|run| span.tables_in(run).iter().all(|t| going.contains(&t.number)))
         };
         if let Some(input) = InputRun::part(level, run, run.tables.iter().filter(|t| may_go(t))) {
             going.extend(input.tables.iter().map(|t| t.number));

@@ -13,12 +13,12 @@
 //! early if that may find many dead values.
 
 use super::leveled::Leveled;
-use super::{Choice, Merge, Pick, PickContext, Reason, l0, tiered};
-use crate::manifest::{FileMeta, ValueTable, Version};
+use super::stack::Stack;
+use super::{Choice, InputRun, Pick, PickContext, Reason, l0, tiered};
+use crate::manifest::{Totals, ValueTable, Version};
 use crate::options::CompactionStrategy;
 use crate::value_tables::{Moves, VALUE_TABLE_BYTES};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The limit for dead bytes, as a share of all other bytes of the keyspace. Under random overwrites, about one byte is moved for every two
 /// that are written.
@@ -70,8 +70,9 @@ impl<'a> ValueGc<'a> {
         let score = if victims.is_empty() { 0.3 } else { (dead / (live * WHILE_WRITTEN)).max(0.3) };
         let own = || {
             // Values that an upper run hides would be moved in vain.
-            let choice = self.uncover(!victims.is_empty()).or_else(|| self.rewrite(&victims))?;
-            Some(Pick { choice, reason: Reason::ValueGc, score })
+            self.uncover(!victims.is_empty(), score)
+                .or_else(|| Some(Pick { choice: self.rewrite(&victims)?, reason: Reason::ValueGc, score }))
+                .filter(|pick| self.context.can_start(pick))
         };
         let pick = if due.as_ref().is_some_and(|due| due.score >= score) { due } else { own().or(due) }?;
         // Moving a thin table's values frees nothing, needs room, and would use up what a merge may move of the victims.
@@ -135,44 +136,39 @@ impl<'a> ValueGc<'a> {
         Choice::moving_out_of(self.version, *victims.first()?, moves, &self.context.options.compaction)
     }
 
-    /// Returns a merge that may find many dead values for what it costs, or a move on the way to one.
-    fn uncover(&self, has_victims: bool) -> Option<Choice> {
-        let (version, context) = (self.version, self.context);
-        let pays = |choice: &Choice| match choice {
-            Choice::Merge(merge) => context.can_run(choice) && self.pays(merge),
-            _ => true,
-        };
-        match context.options.compaction {
-            CompactionStrategy::Leveled { .. } => {}
-            CompactionStrategy::Tiered { .. } => {
-                return context.is_idle.then(|| tiered::everything(version))?.filter(pays);
-            }
-            CompactionStrategy::Fifo { .. } => return None,
+    /// Returns a merge that may find many dead values for what it costs, or a step on the way to one.
+    fn uncover(&self, has_victims: bool, score: f64) -> Option<Pick> {
+        let (version, context, reason) = (self.version, self.context, Reason::ValueGc);
+        if let Some(leveled) = Leveled::new(version, context) {
+            let is_time = context.is_idle || has_victims || l0::score(&leveled) >= 1.0;
+            let propose = |stack: &Stack| {
+                self.pays(stack, stack.below(version)).then(|| leveled.towards_last(stack))?
+            };
+            return is_time.then(|| l0::first_of_stacks(&leveled, reason, score, propose))?;
         }
-        let leveled = Leveled::new(version, context);
-        if leveled.reshape().is_some() {
+        if !context.is_idle || matches!(context.options.compaction, CompactionStrategy::Fifo { .. }) {
             return None;
         }
-        let is_time = context.is_idle || has_victims || l0::score(&leveled) >= 1.0;
-        let has_runs = version.levels.iter().map(|level| level.runs.len()).sum::<usize>() > 1;
-        (is_time && has_runs).then(|| l0::pick(&leveled)).flatten().filter(pays).or_else(|| {
-            let bottom = version.bottom().filter(|_| context.is_idle)?;
-            let above = leveled.tables().take_while(|&(level, ..)| level < bottom);
-            above.filter_map(|(level, i, _)| leveled.push_down(level, i, 0)).find(pays)
+        let choice = tiered::everything(version, context).filter(|choice| context.can_run(choice))?;
+        self.pays(&Stack::new(choice.inputs().to_vec())?, Totals::default()).then_some(Pick {
+            choice,
+            reason,
+            score,
         })
     }
 
-    /// Compares the values that a merge may drop with the bytes that it rewrites. Assumes that each entry hides an average older one.
-    fn pays(&self, merge: &Merge) -> bool {
-        let sum = |runs: &[super::InputRun], of: fn(&Arc<FileMeta>) -> u64| {
-            runs.iter().flat_map(|run| &run.tables).map(|table| of(table) as f64).sum::<f64>()
+    /// Compares the values that the merge of a stack with the tables `below` it may drop with the bytes that it rewrites. Assumes that
+    /// each entry hides an average older one, unless more is known.
+    fn pays(&self, stack: &Stack, below: Totals) -> bool {
+        let sum = |runs: &[InputRun]| {
+            runs.iter().flat_map(|run| &run.tables).map(|table| Totals::of(table)).sum::<Totals>()
         };
-        let (Some((_, older)), Some((_, newer))) = (merge.inputs.split_first(), merge.inputs.split_last())
-        else {
-            return false;
-        };
-        let share = (sum(newer, |t| t.entries) / sum(older, |t| t.entries).max(1.0)).min(1.0);
-        let cost = merge.bytes() as f64;
-        sum(older, |t| t.pointers.bytes()) * share >= cost * if self.context.is_idle { 0.125 } else { 4.0 }
+        let newer = &stack.inputs[..stack.depth() - usize::from(below.bytes == 0)];
+        let older = sum(&stack.inputs[1..]) + below;
+        let share = (sum(newer).entries as f64 / older.entries.max(1) as f64).min(1.0);
+        let known: u64 =
+            newer.iter().flat_map(|run| &run.tables).map(|table| (self.context.hidden_values)(table)).sum();
+        let hidden = (older.pointed_bytes as f64 * share).max(known.min(older.pointed_bytes) as f64);
+        hidden >= (stack.totals.bytes + below.bytes) as f64 * if self.context.is_idle { 0.125 } else { 4.0 }
     }
 }

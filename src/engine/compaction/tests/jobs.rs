@@ -15,6 +15,7 @@ use esker_table::{
 };
 use esker_test_depth::by_depth;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 fn leveled(table_bytes: u64) -> KeyspaceOptions {
@@ -80,6 +81,44 @@ fn against_the_model(options: &KeyspaceOptions, seeds: std::ops::Range<u64>) {
             "seed {seed}"
         );
     }
+}
+
+#[test]
+fn compactions_that_end_in_any_order_keep_every_answer() {
+    let mut most_at_once = 0;
+    for seed in 0..by_depth(4, 24) {
+        let (mut random, mut running) = (Random::new(seed), Vec::new());
+        let mut store = Store::new(if seed % 4 == 3 {
+            leveled(0).compaction(CompactionStrategy::tiered())
+        } else {
+            leveled(800)
+        });
+        (0..1500).for_each(|n| store.put(&format!("key{n:04}"), "the first value"));
+        for round in 0..120 {
+            let width = [20, 200, 1500][random.below(3) as usize];
+            let from = random.below(1501 - width);
+            for _ in 0..random.below(60) {
+                let n = from + random.below(width);
+                let key = format!("key{n:04}");
+                match random.below(100) {
+                    0 => store.delete_range(&key, &format!("key{:04}", n + 1 + random.below(60))),
+                    1..=25 => store.delete(&key),
+                    _ => store.put(&key, &format!("of round {round}")),
+                }
+            }
+            if round % 50 == 10 {
+                store.snapshots = vec![store.seqno];
+            }
+            store.is_filling = round % 60 >= 30;
+            store.flush().unwrap();
+            most_at_once = most_at_once.max(store.run_side_by_side(&mut running, &mut random));
+            if round % 40 == 39 {
+                while store.run_side_by_side(&mut running, &mut random) > 0 {}
+                store.check(&format!("seed {seed}, round {round}"));
+            }
+        }
+    }
+    assert!(most_at_once >= 3, "{most_at_once}");
 }
 
 #[test]
@@ -312,15 +351,15 @@ fn a_failure_at_any_call_leaves_nothing() {
 #[test]
 fn flushes_get_their_turn() {
     let (store, choice) = before_a_merge();
-    let turns = std::cell::Cell::new(0);
+    let turns = AtomicU32::new(0);
     let between = || {
-        turns.set(turns.get() + 1);
+        turns.fetch_add(1, Ordering::Relaxed);
         Ok(())
     };
     let mut job = store.job();
     job.between = Some(&between);
     crate::compaction::run(&job, &choice).unwrap();
-    assert!(turns.get() >= 2, "{}", turns.get());
+    assert!(turns.load(Ordering::Relaxed) >= 2, "{turns:?}");
     let refuse = || Err(Error::Closed);
     let mut job = store.job();
     job.between = Some(&refuse);

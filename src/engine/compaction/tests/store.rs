@@ -2,6 +2,7 @@
 
 use crate::Result;
 use crate::compaction::Expired;
+use crate::compaction::Region;
 use crate::compaction::{Choice, Done, JobContext, ManualPlan, Pick, PickContext, flush, pick, run};
 use crate::fs::Env;
 use crate::fs::filename::FileName;
@@ -12,6 +13,7 @@ use crate::manifest::{
 use crate::memtable::{Memtable, entry_bound};
 use crate::metrics::Metrics;
 use crate::options::{KeyspaceOptions, TableIo};
+use crate::random::Random;
 use crate::read::TtlBuckets;
 use crate::tables::UnsyncedTable;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
@@ -175,6 +177,8 @@ impl Store {
             expired: self.expired(),
             stop: &self.stop,
             between: None,
+            threads: 1 + self.seqno as usize % 3,
+            rate: None,
         }
     }
 
@@ -206,9 +210,9 @@ impl Store {
 
     /// Runs the compaction `choice`, and flushes the memtable in the middle of it.
     pub(super) fn run_around_a_flush(&mut self, choice: &Choice) -> Result<()> {
-        let flushed = std::cell::Cell::new(false);
+        let flushed = AtomicBool::new(false);
         let between = || {
-            if flushed.replace(true) {
+            if flushed.swap(true, Ordering::Relaxed) {
                 return Ok(());
             }
             let (added, unsynced) = flush(&self.job(), std::slice::from_ref(&self.mem))?;
@@ -220,7 +224,7 @@ impl Store {
         let done = run(&job, choice)?;
         drop(job);
         self.install(done.edit)?;
-        if flushed.get() {
+        if flushed.into_inner() {
             self.mem = Arc::new(Memtable::new(8 << 20));
         }
         Ok(())
@@ -232,15 +236,38 @@ impl Store {
     }
 
     pub(super) fn next(&self) -> Option<Pick> {
-        self.with_context(pick)
+        self.with_context(&[], pick)
     }
 
-    fn with_context<T>(&self, choose: impl FnOnce(&Version, &PickContext<'_>) -> T) -> T {
+    /// Begins every compaction that can run beside the `running` ones, and installs some of them all in a random order.
+    pub(super) fn run_side_by_side(
+        &mut self,
+        running: &mut Vec<(Region, KeyspaceEdit)>,
+        random: &mut Random,
+    ) -> usize {
+        let regions =
+            |running: &[(Region, _)]| running.iter().map(|(region, _)| region.clone()).collect::<Vec<_>>();
+        while let Some(next) = self.with_context(&regions(running), pick) {
+            running.push((Region::of(&next.choice), run(&self.job(), &next.choice).unwrap().edit));
+        }
+        let most = running.len();
+        for _ in 0..random.below(most as u64 + 1) {
+            self.install(running.swap_remove(random.below(running.len() as u64) as usize).1).unwrap();
+        }
+        most
+    }
+
+    fn with_context<T>(&self, running: &[Region], choose: impl FnOnce(&Version, &PickContext<'_>) -> T) -> T {
         let tombstones = |meta: &Arc<FileMeta>| -> Option<Arc<Fragments>> {
             self.tables.slot(meta).table().ok()?.fragments().ok()?.cloned()
         };
         let context = PickContext {
             options: &self.options,
+            memtable_bytes: 8 << 20,
+            running,
+            has_spare_thread: true,
+            overwrites: (self.seqno % 2) as f64,
+            hidden_values: &|_| 0,
             is_filling: self.is_filling,
             is_idle: false,
             is_disk_full: false,
@@ -274,9 +301,11 @@ impl Store {
 
     /// Compacts everything with a manual plan.
     pub(super) fn compact(&mut self) {
-        let mut plan = ManualPlan::new(None, None, self.set.new_file_number());
+        let mut plan = ManualPlan::new(&self.version(), None, None, self.set.new_file_number());
         for _ in 0..1000 {
-            let Some(pick) = self.with_context(|version, context| plan.next(version, context)) else {
+            let Some(pick) =
+                self.with_context(&[], |version, context| plan.next(version, context, &|_| false))
+            else {
                 return;
             };
             self.run(&pick.choice).unwrap();

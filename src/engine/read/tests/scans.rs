@@ -18,7 +18,8 @@ pub(super) fn deep(tables: &TestTables, n: u64) -> SortedRun {
     let entries: Entries = (0..n)
         .map(|i| (format!("{i:08}").into_bytes(), Trailer::new(1 + i, Kind::Put), b"value".to_vec()))
         .collect();
-    let metas: Vec<_> = entries.chunks(n as usize / 4).map(|c| Arc::new(tables.build(&c.to_vec(), vec![]))).collect();
+    let metas: Vec<_> =
+        entries.chunks(n as usize / 4).map(|c| Arc::new(tables.build(&c.to_vec(), vec![]))).collect();
     SortedRun { id: 0, tables: metas.into() }
 }
 

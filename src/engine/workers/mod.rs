@@ -1,5 +1,11 @@
 //! [`Workers`]: the background threads of a store. Defines what each thread does and wakes the threads.
 
+mod load;
+mod side_by_side;
+
+pub(crate) use load::{Lane, Load};
+pub(crate) use side_by_side::side_by_side;
+
 use crate::fs::Background;
 use crate::sync::std_lock;
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -35,8 +41,22 @@ pub(crate) struct Workers {
     pub(crate) stepped: bool,
     /// Whether the threads belong to a pool, and outlive the store.
     pub(crate) are_shared: bool,
+    load: Mutex<Load>,
     work: Mutex<Work>,
     changed: Condvar,
+}
+
+/// The threads of one merge.
+pub(crate) struct Taken<'a> {
+    workers: &'a Workers,
+    lane: Lane,
+    pub(crate) threads: usize,
+}
+
+impl Drop for Taken<'_> {
+    fn drop(&mut self) {
+        std_lock(&self.workers.load).give_back(self.lane, self.threads);
+    }
 }
 
 /// The wake-up flags that no thread has consumed yet.
@@ -68,7 +88,14 @@ impl Workers {
             1 => vec![Duty::All],
             _ => (0..threads).map(|n| if n == 0 { Duty::Flush } else { Duty::Compaction }).collect(),
         };
-        Workers { duties, stepped, are_shared: false, work: Mutex::default(), changed: Condvar::new() }
+        Workers {
+            duties,
+            stepped,
+            are_shared: false,
+            load: Mutex::new(Load::new(threads)),
+            work: Mutex::default(),
+            changed: Condvar::new(),
+        }
     }
 
     /// The threads of a pool: `threads` for flushes and compactions, and one for syncs.
@@ -76,6 +103,16 @@ impl Workers {
         let mut workers = Workers { are_shared: true, ..Workers::new(Background::Threads, threads) };
         workers.duties.push(Duty::Sync);
         workers
+    }
+
+    /// What the merges are using now.
+    pub(crate) fn load(&self) -> Load {
+        *std_lock(&self.load)
+    }
+
+    /// [Takes](Load::take) threads for a merge, until the result is dropped.
+    pub(crate) fn take(&self, lane: Lane, wanted: usize, is_filling: bool) -> Taken<'_> {
+        Taken { workers: self, lane, threads: std_lock(&self.load).take(lane, wanted, is_filling) }
     }
 
     /// Whether one thread is dedicated to flushes.

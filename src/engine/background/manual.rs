@@ -1,0 +1,129 @@
+//! The compactions that a program asks for. They run on its thread.
+
+use super::bypass::Bypass;
+use super::fifo;
+use super::new_tables::forget_removed_tables;
+use super::outdated::is_outdated;
+use super::pick_context::with_pick_context;
+use super::scheduler::keep_limit;
+use super::slices::run_within_space;
+use crate::compaction::{self, ManualPlan, Pick, PickContext, Region};
+use crate::error::Result;
+use crate::keyspaces::KeyspaceState;
+use crate::manifest::{FileMeta, KeyspaceEdit};
+use crate::read::Bounds;
+use crate::retention::Marked;
+use crate::store::Core;
+use crate::sync::std_lock;
+use crate::workers::{Duty, Lane};
+use std::sync::Arc;
+
+/// Drops the tables that lie within a range.
+pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
+    // A running compaction may take long, and other keyspaces need `ddl` meanwhile.
+    keyspace.claims.wait_for_running();
+    let _ddl = std_lock(&core.locks.ddl);
+    let _one = keyspace.claims.claim_all();
+    core.store.health.check_writable()?;
+    let has_operands = keyspace.record_and_options().0.merge_operator.is_some();
+    let within =
+        || compaction::picker::tables_within(&keyspace.version(), has_operands, |key| bounds.contains(key));
+    if within().is_empty() {
+        return Ok(());
+    }
+    let bypass = Bypass::begin(core, std::slice::from_ref(keyspace))?;
+    // The flush may have put operands above some of the tables.
+    let removed = within();
+    if !removed.is_empty() {
+        let edit = KeyspaceEdit { id: keyspace.id, removed, ..KeyspaceEdit::default() };
+        bypass.commit(Marked::Ingest, 0, |_, _| edit.clone())?;
+    }
+    drop(bypass);
+    forget_removed_tables(keyspace);
+    core.committer.backpressure.progress.signal();
+    core.remove_replaced();
+    Ok(())
+}
+
+/// Merges the tables of a range down to the last level. Tells `progress` the bytes that are done, and all.
+pub(crate) fn compact_range(
+    core: &Core,
+    keyspace: &Arc<KeyspaceState>,
+    bounds: &Bounds,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<()> {
+    // The plan trusts all newer tables. But a merge that has begun may have older options, and snapshots that are released since.
+    keyspace.claims.wait_for_running();
+    let mut plan = ManualPlan::new(
+        &keyspace.version(),
+        bounds.lower(),
+        bounds.upper(),
+        core.store.versions.new_file_number(),
+    );
+    plan.values = keyspace.read_state().values().with_keys_in(bounds.lower(), bounds.upper());
+    let all = plan.bytes_left(&keyspace.version());
+    let mut done = 0;
+    loop {
+        progress(done, all);
+        let has_worked = step(core, keyspace, &mut plan);
+        // Background work may have waited for the claim or for the threads.
+        core.committer.workers.wake_for(Duty::Compaction);
+        if !has_worked? {
+            break;
+        }
+        done = done.max(all.saturating_sub(plan.bytes_left(&keyspace.version())));
+    }
+    // A merge that has done a part of the work still holds the tables that it has replaced.
+    keyspace.claims.wait_for_running();
+    core.remove_replaced();
+    progress(all, all);
+    Ok(())
+}
+
+/// Runs the next step of a plan, or waits for the compactions in its way. Returns `false` at the end.
+fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Result<bool> {
+    core.store.health.check_writable()?;
+    if fifo::excess(keyspace).is_some() {
+        let _all = keyspace.claims.claim_all();
+        return keep_limit(core, keyspace).map(|_| !keyspace.is_dropped());
+    }
+    let Some(region) = next(core, keyspace, plan).map(|pick| Region::of(&pick.choice)) else {
+        return Ok(false);
+    };
+    let _claim = keyspace.claims.claim(&region);
+    core.store.health.check_writable()?;
+    if let Some(pick) = next(core, keyspace, plan)
+        && Region::of(&pick.choice) == region
+    {
+        let is_filling = keyspace.activity.is_filling(core.store.env.monotonic());
+        let taken = core.committer.workers.take(Lane::Manual, pick.choice.most_threads(), is_filling);
+        run_within_space(core, keyspace, pick, taken.threads)?;
+    }
+    Ok(true)
+}
+
+fn next(core: &Core, keyspace: &KeyspaceState, plan: &mut ManualPlan) -> Option<Pick> {
+    with_pick_context(core, keyspace, |context| {
+        plan.next(&keyspace.version(), context, &|table| is_done(core, keyspace, context, table))
+    })
+}
+
+/// Whether a rewrite would change nothing in a value table, or in a table of the last level.
+fn is_done(core: &Core, keyspace: &KeyspaceState, context: &PickContext<'_>, meta: &Arc<FileMeta>) -> bool {
+    let (options, slot) = (context.options, core.caches.tables.slot(meta));
+    // The merge reports a table that cannot be read.
+    let Ok(table) = slot.table() else { return false };
+    let lacks_collected = options.collector.as_ref().is_some_and(|by| table.collected(by.name()).is_none());
+    let may_lose_entries = || {
+        options.filter.is_some()
+            || options.fold.is_some()
+            || meta.deletes + meta.range_tombstones > 0
+            || meta.clipped
+            || meta.half_expired_at.is_some()
+            || meta.min_seqno <= context.expired.horizon()
+            || table.properties().user_keys < meta.entries
+    };
+    compaction::has_last_layout(table, options)
+        && (meta.is_value_table()
+            || !(may_lose_entries() || lacks_collected || is_outdated(core, keyspace, meta)))
+}

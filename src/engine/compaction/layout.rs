@@ -1,0 +1,32 @@
+//! The *layout* of a table: the options that it was written with. A manual compaction need not rewrite a table that has today's.
+
+use crate::manifest::MAX_LEVELS;
+use crate::options::KeyspaceOptions;
+use crate::tables::Table;
+
+/// The name of the collected property. A table with operands has none, because a merge may still apply them.
+const LAYOUT: &str = "esker.layout";
+
+/// The property for a table of this level. Its text is only ever compared.
+pub(super) fn of_table(options: &KeyspaceOptions, level: usize) -> (String, Vec<u8>) {
+    let (format, compression, filter_bits) =
+        (options.format.at(level), options.compression.at(level), options.filter_bits.at(level));
+    let text = format!(
+        "{format} {compression:?} {filter_bits} {} {}",
+        options.block_bytes,
+        options.keeps_values_apart()
+    );
+    (LAYOUT.to_owned(), text.into_bytes())
+}
+
+/// The property for a value table.
+pub(super) fn of_values(options: &KeyspaceOptions) -> (String, Vec<u8>) {
+    (LAYOUT.to_owned(), format!("{:?}", options.compression.at(MAX_LEVELS - 1)).into_bytes())
+}
+
+/// Whether a merge into the last level would write a table, or a value table, with the layout that it has.
+pub(crate) fn has_last_layout(table: &Table, options: &KeyspaceOptions) -> bool {
+    let (_, layout) =
+        if table.meta().is_value_table() { of_values(options) } else { of_table(options, MAX_LEVELS - 1) };
+    table.collected(LAYOUT) == Some(&layout)
+}

@@ -1,0 +1,59 @@
+//! Chooses where the tables of a leveled merge end, so that later merges stay small.
+
+use super::stack::Stack;
+use super::{PickContext, TableSpan};
+use crate::compaction::Cuts;
+use crate::manifest::Version;
+
+/// Above this many tables in the next level, only some of their borders are used. Each new table then spans many of them anyway.
+const MOST_HINTS: usize = 2048;
+
+/// Returns the cuts for writing `stack` to `level`, in about `pieces` tables or more. The new tables end between the stacks of `level`, so
+/// that they join no two of them. Where possible, they also end between the stacks below.
+pub(super) fn cuts(
+    version: &Version,
+    context: &PickContext<'_>,
+    stack: &Stack,
+    level: usize,
+    pieces: usize,
+) -> Cuts {
+    let mut staying = Vec::new();
+    if level > stack.level()
+        && let Some(under) = Stack::under(version, level, &stack.span)
+    {
+        staying = under.divide();
+        // These are about to go. To keep their borders would never let the stacks of a busy level change their widths.
+        staying.retain(|other| other.inputs.last().is_some_and(|oldest| context.is_free(oldest)));
+    }
+    let is_between_stacks = |key: &Vec<u8>| {
+        let next = staying.partition_point(|other| other.span.end <= *key);
+        staying.get(next).is_none_or(|other| *key <= other.span.start)
+    };
+    let mut hints = starts_below(version, &stack.span, level);
+    hints.retain(|hint| *hint > stack.span.start && is_between_stacks(hint));
+    let step = (hints.len() + 1).div_ceil(pieces);
+    let mut borders: Vec<_> = hints.iter().skip(step - 1).step_by(step).cloned().collect();
+    for pair in staying.windows(2) {
+        let (end, start) = (&pair[0].span.end, &pair[1].span.start);
+        let hint = hints[..hints.partition_point(|hint| hint <= start)].last().filter(|hint| *hint >= end);
+        borders.push(hint.unwrap_or(start).clone());
+    }
+    borders.sort_unstable();
+    borders.dedup();
+    Cuts { borders, hints }
+}
+
+/// The first keys of the stacks that `span` overlaps in the next level below `level`.
+fn starts_below(version: &Version, span: &TableSpan, level: usize) -> Vec<Vec<u8>> {
+    let Some(next) = span.next_level(version, level) else { return Vec::new() };
+    let runs = version.levels[next].runs.iter().map(|run| span.tables_in(run));
+    let longest = runs.max_by_key(|tables| tables.len()).unwrap_or_default();
+    if longest.len() > MOST_HINTS {
+        return longest
+            .iter()
+            .step_by(longest.len().div_ceil(MOST_HINTS))
+            .map(|table| table.smallest.clone())
+            .collect();
+    }
+    Stack::under(version, next, span).iter().flat_map(Stack::divide).map(|stack| stack.span.start).collect()
+}

@@ -1,0 +1,56 @@
+//! The sizes of tables and merges. They follow the memory budget in a small keyspace, and grow up to a fixed limit in a large one.
+
+use super::PickContext;
+use crate::manifest::Version;
+use crate::options::CompactionStrategy;
+
+/// Tables are about as large as a memtable until a level has this many. Then they grow to the size that the strategy names. So
+/// with a small budget a merge takes a small part of the keyspace.
+const FEW_TABLES: u64 = 256;
+
+/// A small budget does not make tables smaller than this.
+const LEAST_TABLE_BYTES: u64 = 2 << 20;
+
+/// From this many tables in a level on, they grow further, up to `MOST_GROWTH` times that size.
+const MANY_TABLES: u64 = 1024;
+const MOST_GROWTH: u64 = 8;
+
+/// They stop growing at the size of this many memtables, because their writers keep a hash of each key.
+const MOST_MEMTABLES_A_TABLE: u64 = 4;
+
+/// The size of tables under the tiered strategy. Small enough that a range delete can drop whole tables.
+const TIERED_TABLE_BYTES: u64 = 64 << 20;
+
+/// Pickers aim at merges of at most this many tables.
+const TABLES_A_MERGE: u64 = 32;
+
+/// A merge may always take as many bytes as this many memtables have. Flushed tables span all keys, so slicing them is expensive.
+const MEMTABLES_A_MERGE: u64 = 32;
+
+/// The target size of tables in a level of `level_bytes` bytes.
+pub(super) fn table_bytes(level_bytes: u64, context: &PickContext<'_>) -> u64 {
+    let (named, usual) = match context.options.compaction {
+        CompactionStrategy::Leveled { table_bytes, .. } => {
+            let small = context.memtable_bytes.max(LEAST_TABLE_BYTES).max(level_bytes / FEW_TABLES);
+            (table_bytes, table_bytes.min(small))
+        }
+        _ => (TIERED_TABLE_BYTES, TIERED_TABLE_BYTES),
+    };
+    let most = named.saturating_mul(MOST_GROWTH).min(context.memtable_bytes * MOST_MEMTABLES_A_TABLE);
+    (level_bytes / MANY_TABLES).min(most).max(usual).max(1)
+}
+
+/// The size of a merge that pickers try not to exceed.
+pub(super) fn usual_merge(version: &Version, context: &PickContext<'_>) -> u64 {
+    table_bytes(version.totals().bytes, context).saturating_mul(TABLES_A_MERGE)
+}
+
+/// The same for a merge that takes L0. Newer runs cannot leave L0 meanwhile.
+pub(super) fn l0_merge(context: &PickContext<'_>) -> u64 {
+    context.memtable_bytes.max(LEAST_TABLE_BYTES) * MEMTABLES_A_MERGE
+}
+
+/// A merge that is larger than this runs in slices.
+pub(crate) fn largest_merge(version: &Version, context: &PickContext<'_>) -> u64 {
+    usual_merge(version, context).saturating_mul(2).max(context.memtable_bytes * MEMTABLES_A_MERGE)
+}

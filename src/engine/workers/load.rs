@@ -1,0 +1,72 @@
+//! [`Load`]: how many threads the merges use, and how many the next one may take.
+
+/// What a merge is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    L0,
+    Deeper,
+    /// The program has asked for it, and brings one thread of its own.
+    Manual,
+}
+
+/// See the head of this file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    /// All background threads. If there are several, one only flushes.
+    threads: usize,
+    in_l0: usize,
+    deeper: usize,
+}
+
+impl Load {
+    pub(crate) fn new(threads: usize) -> Load {
+        Load { threads: threads.max(1), in_l0: 0, deeper: 0 }
+    }
+
+    /// How many threads a merge may take. `is_filling` says that writes are heavy.
+    pub(crate) fn spare(&self, lane: Lane, is_filling: bool) -> usize {
+        let merging = (self.threads - 1).max(1);
+        if lane == Lane::L0 {
+            // Writers would soon wait for L0. So its merge shares the cores with the deeper ones that are running, and no others begin.
+            return merging.saturating_sub(self.in_l0);
+        }
+        // One thread stays free to begin the next merge of L0.
+        let kept = usize::from(is_filling && merging > 1);
+        merging.saturating_sub(self.deeper + self.in_l0.max(kept))
+    }
+
+    /// Counts threads for a merge that could use `wanted` of them. Returns how many it gets, at least one.
+    pub(crate) fn take(&mut self, lane: Lane, wanted: usize, is_filling: bool) -> usize {
+        let own = usize::from(lane == Lane::Manual);
+        let threads = wanted.min(self.spare(lane, is_filling) + own).clamp(1, self.threads);
+        *self.count_of(lane) += threads - own;
+        threads
+    }
+
+    pub(crate) fn give_back(&mut self, lane: Lane, threads: usize) {
+        *self.count_of(lane) -= threads - usize::from(lane == Lane::Manual);
+    }
+
+    fn count_of(&mut self, lane: Lane) -> &mut usize {
+        if lane == Lane::L0 { &mut self.in_l0 } else { &mut self.deeper }
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heavy_writes_keep_threads_for_l0() {
+        let mut load = Load::new(9);
+        assert_eq!((load.spare(Lane::Deeper, false), load.take(Lane::Deeper, 99, true)), (8, 7));
+        assert_eq!((load.spare(Lane::Deeper, true), load.take(Lane::L0, 5, true)), (0, 5));
+        load.give_back(Lane::Deeper, 7);
+        assert_eq!(load.spare(Lane::Deeper, true), 3);
+    }
+
+    #[test]
+    fn a_manual_merge_has_as_many_threads_as_the_store() {
+        assert_eq!([1, 2, 3].map(|threads| Load::new(threads).take(Lane::Manual, 99, false)), [1, 2, 3]);
+    }
+}

@@ -1,0 +1,175 @@
+//! Compactions: their size, what runs beside them, and the shape that they leave.
+
+use crate::ordered_key as key;
+use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::options::{ByLevel, CompactionStrategy, Compression};
+use esker::random::Random;
+use esker::testing::SimEnv;
+use esker::{Db, Error, Event, KeyspaceOptions};
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
+use std::time::{Duration, Instant};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn small_tables() -> KeyspaceOptions {
+    KeyspaceOptions::new().compaction(CompactionStrategy::Leveled {
+        l0_trigger: 2,
+        ratio: 4,
+        table_bytes: 16 << 10,
+    })
+}
+
+fn builder() -> esker::Builder {
+    Db::builder().memory_budget(1 << 20).keyspace_defaults(small_tables())
+}
+
+fn simulated() -> esker::Builder {
+    builder().env(Arc::new(SimEnv::new()))
+}
+
+/// Writes about this many KiB, to random keys below `keys`.
+fn write(db: &Db, random: &mut Random, kib: u64, keys: u64) {
+    (0..kib).for_each(|_| db.put(key(random.below(keys)), random.bytes(1000)).unwrap());
+}
+
+/// Calls a function for each entry that a merge passes on.
+struct Calls<F>(F);
+
+impl<F: Fn() + Send + Sync + 'static> CompactionFilter for Calls<F> {
+    fn name(&self) -> &str {
+        "calls"
+    }
+
+    fn filter(&self, _: &[u8], _: &[u8]) -> FilterDecision {
+        self.0();
+        FilterDecision::Keep
+    }
+}
+
+#[test]
+fn no_merge_grows_with_the_store() {
+    let largest = Arc::new(AtomicU64::new(0));
+    let seen = largest.clone();
+    let listener = move |event: &Event| {
+        if let Event::CompactionEnd { bytes, .. } = event {
+            seen.fetch_max(*bytes, Relaxed);
+        }
+    };
+    let (db, mut random) = (simulated().listener(Arc::new(listener)).open("/db").unwrap(), Random::new(1));
+    for _ in 0..200 {
+        write(&db, &mut random, 100, u64::MAX);
+        while db.step_background().unwrap() {}
+    }
+    db.compact(..).unwrap();
+    assert_eq!(db.keyspace_stats().unwrap().entries, 20_000);
+    assert!(largest.load(Relaxed) < 2 << 20, "{largest:?}");
+}
+
+#[test]
+fn overwrites_after_a_load_take_bounded_space() {
+    let (db, mut random) = (simulated().open("/db").unwrap(), Random::new(2));
+    const KEYS: u64 = 10_000;
+    for n in 0..4 * KEYS {
+        db.put(key(n * 7919 % KEYS), random.bytes(1000)).unwrap();
+        if n % 100 == 0 {
+            while db.step_background().unwrap() {}
+            let entries = db.keyspace_stats().unwrap().entries;
+            assert!(entries < 2 * KEYS, "{entries} after {n} puts");
+        }
+    }
+}
+
+#[test]
+fn compact_rewrites_only_what_is_not_done() {
+    for strategy in [CompactionStrategy::default(), CompactionStrategy::tiered()] {
+        let (db, mut random) = (simulated().open("/db").unwrap(), Random::new(3));
+        db.set_options(KeyspaceOptions::new().compaction(strategy)).unwrap();
+        let writes = || {
+            let before = db.stats().compaction_bytes;
+            db.compact(..).unwrap();
+            db.stats().compaction_bytes > before
+        };
+        write(&db, &mut random, 500, 500);
+        db.put("long", random.bytes(50_000)).unwrap();
+        assert_eq!([writes(), writes()], [true, false]);
+        db.set_options(KeyspaceOptions::new().compression(ByLevel::all(Compression::None))).unwrap();
+        assert_eq!([writes(), writes()], [true, false]);
+        let snapshot = db.snapshot();
+        write(&db, &mut random, 50, 500);
+        assert!(writes());
+        drop(snapshot);
+        assert_eq!([writes(), writes()], [true, false]);
+    }
+}
+
+#[test]
+fn writers_and_other_merges_go_on_while_compact_is_stuck() {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, mut random) = (builder().background_threads(2).open(dir.path()).unwrap(), Random::new(4));
+    write(&db, &mut random, 300, 300);
+    db.compact(..).unwrap();
+    let (gate, (arrive, arrival)) = (Arc::new(Mutex::new(())), std::sync::mpsc::channel());
+    let (in_filter, closed) = (gate.clone(), gate.lock().unwrap());
+    let wait = move || {
+        if thread::current().name() == Some("manual") {
+            arrive.send(()).unwrap();
+            drop(in_filter.lock());
+        }
+    };
+    db.set_options(KeyspaceOptions::new().filter(Arc::new(Calls(wait)))).unwrap();
+    thread::scope(|scope| {
+        thread::Builder::new().name("manual".into()).spawn_scoped(scope, || db.compact(..).unwrap()).unwrap();
+        arrival.recv().unwrap();
+        // More runs than L0 may have.
+        for _ in 0..40 {
+            write(&db, &mut random, 10, 300);
+            db.flush().unwrap();
+        }
+        assert!(db.keyspace_stats().unwrap().is_compacting);
+        drop(closed);
+    });
+}
+
+#[test]
+fn a_large_merge_is_divided_among_the_threads() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = builder().background_threads(3).open(dir.path()).unwrap();
+    db.pause_compaction().unwrap();
+    write(&db, &mut Random::new(5), 300, u64::MAX);
+    db.flush().unwrap();
+    assert!(db.wait_for_compaction(HOUR).unwrap());
+    let threads: Arc<Mutex<HashSet<ThreadId>>> = Arc::default();
+    let seen = threads.clone();
+    let note = move || _ = seen.lock().unwrap().insert(thread::current().id());
+    db.set_options(KeyspaceOptions::new().filter(Arc::new(Calls(note)))).unwrap();
+    db.compact(..).unwrap();
+    assert_eq!((threads.lock().unwrap().len(), db.range(..).count()), (3, 300));
+}
+
+#[test]
+fn merges_keep_to_the_rate() {
+    let db = simulated().open("/db").unwrap();
+    assert!(matches!(db.set_compaction_rate(Some(100)), Err(Error::Invalid { .. })));
+    db.set_compaction_rate(Some(500_000)).unwrap();
+    write(&db, &mut Random::new(6), 500, u64::MAX);
+    // A slow machine only makes it longer.
+    let began = Instant::now();
+    db.compact(..).unwrap();
+    assert!(began.elapsed() > Duration::from_millis(700));
+}
+
+#[test]
+fn many_small_flushes_end_in_few_tables() {
+    let db = Db::builder().env(Arc::new(SimEnv::new())).open("/db").unwrap();
+    for n in 0..200 {
+        db.put(key(n), "value").unwrap();
+        db.flush().unwrap();
+        while db.step_background().unwrap() {}
+    }
+    assert!(db.wait_for_compaction(HOUR).unwrap());
+    let levels = db.keyspace_stats().unwrap().levels;
+    assert_eq!((levels.iter().map(|level| level.tables).sum::<u64>(), db.range(..).count()), (1, 200));
+}
