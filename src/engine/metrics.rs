@@ -82,6 +82,8 @@ pub(crate) fn step() {
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) read: Box<Striped<ReadMetrics, 128>>,
+    /// Answers found in the cache of pairs. The cache line of `read` has no room for them.
+    pub(crate) pair_hits: Box<Striped<AtomicU64, 32>>,
     pub(crate) write: WriteMetrics,
 }
 

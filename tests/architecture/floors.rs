@@ -110,7 +110,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/tables",
-        "admission new_files read_mode registry table < block_cache < table_cache < level_view",
+        "admission new_files read_mode registry sharded table < pair_cache < block_cache < table_cache < level_view",
     ),
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (

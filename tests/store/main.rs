@@ -17,6 +17,7 @@ mod fifo;
 #[cfg(unix)]
 mod forks;
 mod going_back;
+mod hot_pairs;
 mod in_memory;
 mod instants;
 mod keyspaces;

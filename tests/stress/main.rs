@@ -24,6 +24,7 @@ const EVENTS: &[&str] = &[
     "crowded disks",
     "failed operations",
     "filled disks",
+    "hits of cached pairs",
     "kills",
     "large commits",
     "lost MANIFESTs",

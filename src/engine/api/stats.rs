@@ -63,8 +63,12 @@ pub struct Stats {
     pub cache_hits: u64,
     /// Blocks that were not in the block cache.
     pub cache_misses: u64,
-    /// Bytes that the block cache holds.
+    /// Bytes that the block cache holds, including [`pair_cache_bytes`](Stats::pair_cache_bytes).
     pub cache_bytes: u64,
+    /// How many times the cache of pairs answered in place of a table. Only a store that is larger than memory uses it.
+    pub pair_cache_hits: u64,
+    /// Bytes of the block cache that hold hot pairs. In a pool, those of all its stores.
+    pub pair_cache_bytes: u64,
     /// Heap memory of the block cache's own tables, in bytes.
     pub cache_overhead_bytes: u64,
     /// The capacity of the block cache in bytes.
@@ -224,6 +228,8 @@ pub(super) fn stats(core: &Core) -> Stats {
         cache_hits: read.sum(|read| &read.cache_hits),
         cache_misses: read.sum(|read| &read.cache_misses),
         cache_bytes: core.caches.blocks.bytes_used(),
+        pair_cache_hits: core.store.metrics.pair_hits.sum(|hits| hits),
+        pair_cache_bytes: core.caches.blocks.pair_bytes(),
         cache_overhead_bytes: core.caches.blocks.overhead(),
         cache_capacity: core.caches.blocks.capacity(),
         open_tables: open_tables as u64,
@@ -295,6 +301,13 @@ impl fmt::Display for Stats {
             self.open_tables,
             self.open_table_bytes
         )?;
+        if self.pair_cache_bytes > 0 {
+            writeln!(
+                f,
+                "hot pairs: {} bytes of the block cache, {} hits",
+                self.pair_cache_bytes, self.pair_cache_hits
+            )?;
+        }
         write!(
             f,
             "memtables: {} bytes active, {} bytes sealed; {} log segments; {} snapshots",

@@ -10,7 +10,7 @@ use super::ttl_buckets::UNCOMMITTED;
 use crate::entry::{Entry, is_delete, is_lasting, place_of};
 use crate::error::{Error, Result};
 use crate::metrics::add;
-use crate::tables::{LevelView, TableSlot};
+use crate::tables::{Asker, LevelView, Table, TableSlot};
 use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::path::Path;
 
@@ -99,6 +99,21 @@ impl ReadState {
         Lookup { state: self, key, point: None, options, validity: Validity::Lasting, seqno: 0 }.run()
     }
 
+    /// [`Table::get`], through the cache of pairs if the store is larger than memory.
+    #[inline(always)]
+    pub(super) fn entry_in(
+        &self,
+        table: &Table,
+        key: &LookupKey<'_>,
+        options: &ReadOptions,
+        asker: Asker,
+    ) -> Result<Option<Found>> {
+        if self.is_larger_than_memory() {
+            return self.cache.blocks().get_pair(table, key, options, asker);
+        }
+        table.get(key, options)
+    }
+
     /// The value of `put`, a value or a pointer with the sequence number `seqno`. `None` if it has expired at `point`.
     pub(super) fn value_of_put(
         &self,
@@ -153,21 +168,29 @@ impl ReadState {
     /// Starts to load the block that probably ends the lookup of `key`. Ignores errors, which the lookup reports.
     #[inline]
     fn prefetch(&self, key: &LookupKey<'_>, options: &ReadOptions) {
-        if self.memtables().all(|memtable| memtable.get(key).is_none()) {
-            let mut tables = self
-                .runs()
-                .iter()
-                .map_while(|view| table_for(view, key).map(TableSlot::table).transpose().ok())
-                .flatten();
-            if let Some(table) = tables.find(|table| table.may_contain(key.hash).unwrap_or(true)) {
-                // A table of pointers is small, so it is probably in memory.
-                let is_small = table.meta().points_to_most();
-                let found = is_small.then(|| table.get(key, options).ok()).flatten().flatten();
-                match found.and_then(|found| place_of(found.trailer, &found.value)) {
-                    Some(place) => self.values().prefetch(key, place, options),
-                    None => table.prefetch(key, options),
-                }
+        if self.memtables().any(|memtable| memtable.get(key).is_some()) {
+            return;
+        }
+        for slot in self.runs().iter().filter_map(|view| table_for(view, key)) {
+            let Ok(table) = slot.table() else { return };
+            if !table.may_contain(key.hash).unwrap_or(true) {
+                continue;
             }
+            let cached = self.cache.blocks().cached_pair(table, key);
+            let is_cached = cached.is_some();
+            let found = match cached {
+                Some(None) => continue,
+                Some(found) => found,
+                // A table of pointers is small, so it is probably in memory.
+                None if table.meta().points_to_most() => table.get(key, options).ok().flatten(),
+                None => None,
+            };
+            match found.and_then(|found| place_of(found.trailer, &found.value)) {
+                Some(place) => self.values().prefetch(key, place, options),
+                None if is_cached => {}
+                None => table.prefetch(key, options),
+            }
+            return;
         }
     }
 }
@@ -221,7 +244,7 @@ impl Lookup<'_> {
             counts.probes += 1;
             if !table.may_contain(key.hash)? {
                 counts.filter_negatives += 1;
-            } else if let Some(found) = table.get(key, self.options)? {
+            } else if let Some(found) = state.entry_in(table, key, self.options, Asker::Get)? {
                 return self.value_of(found, cover, Some(table.path()));
             }
             if cover.is_some() {
@@ -250,7 +273,9 @@ impl Lookup<'_> {
         let (point, trailer) =
             (&self.point.copied().unwrap_or(ReadPoint::timeless(self.key.snapshot)), found.trailer);
         let value = match Entry::shared(found) {
-            Some(Entry::Operand { .. }) => self.state.merged(self.key.user_key, point, self.options)?,
+            Some(Entry::Operand { .. }) => {
+                self.state.merged_for(Asker::Operands, self.key.user_key, point, self.options)?
+            }
             Some(put @ (Entry::Value { .. } | Entry::Pointer { .. })) => {
                 self.state.value_of_put(self.key.user_key, trailer.seqno(), put, point, self.options)?
             }

@@ -11,6 +11,7 @@ use super::read_state::ReadState;
 use crate::entry::{Entry, is_operand};
 use crate::error::{Error, Result};
 use crate::operator::{MergeOperator, Operands};
+use crate::tables::Asker;
 use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -23,6 +24,7 @@ struct Descent<'a> {
     key: &'a LookupKey<'a>,
     point: &'a ReadPoint,
     options: &'a ReadOptions,
+    asker: Asker,
     operands: Operands,
     /// A cached result that the snapshot sees. Looked up once the operands weigh [`WORTH_KEEPING`].
     kept: Option<Option<(SeqNo, Slice)>>,
@@ -98,7 +100,12 @@ impl Descent<'_> {
             let cover = table.covering_tombstone(self.key.user_key, self.key.snapshot)?;
             let mut older = table.may_contain(self.key.hash)?.then_some(self.key.snapshot);
             while let Some(snapshot) = older
-                && let Some(found) = table.get(&LookupKey { snapshot, ..*self.key }, self.options)?
+                && let Some(found) = self.state.entry_in(
+                    table,
+                    &LookupKey { snapshot, ..*self.key },
+                    self.options,
+                    self.asker,
+                )?
                 && cover.is_none_or(|cover| cover <= found.trailer.seqno())
             {
                 older = found.trailer.seqno().min(snapshot).checked_sub(1);
@@ -119,9 +126,20 @@ impl ReadState {
     ///
     /// # Errors
     /// Those of [`value_at`](ReadState::value_at). `Unmergeable`.
-    #[cold]
     pub(crate) fn merged(
         &self,
+        key: &[u8],
+        point: &ReadPoint,
+        options: &ReadOptions,
+    ) -> Result<Option<Value>> {
+        self.merged_for(Asker::Scan, key, point, options)
+    }
+
+    /// Like [`merged`](ReadState::merged). The asker decides whether the entries may enter the cache of pairs.
+    #[cold]
+    pub(super) fn merged_for(
+        &self,
+        asker: Asker,
         key: &[u8],
         point: &ReadPoint,
         options: &ReadOptions,
@@ -132,6 +150,7 @@ impl ReadState {
             key,
             point,
             options,
+            asker,
             operands: Operands::default(),
             kept: None,
             expires: false,

@@ -148,6 +148,9 @@ impl Core {
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
         mode.set_file_limit(env.file_limit().unwrap_or(FEW_FILES));
         mode.choose(tables, self.settings.memory_budget as u64, env.memory_limit());
+        if !mode.is_pread() {
+            self.caches.blocks.forget_pairs();
+        }
     }
 
     /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack of disk space for

@@ -1,45 +1,72 @@
-//! [`AdmissionFilter`]: which blocks were offered to the block cache lately. A reader offers a block that it had to read
-//! from a table, and the cache may refuse it.
+//! [`AdmissionFilter`]: which blocks or pairs were offered to a cache lately. A reader offers what it had to read from a table, and
+//! the cache may refuse it.
 //!
-//! This matters while the tables are larger than memory. Readers then load blocks by pread instead of through the memory map, and
-//! the system's page cache holds each of these blocks too. So the block cache takes a block only when it is offered a second
-//! time. Most blocks are read only once, and the memory to cache them is better left to the page cache.
+//! This matters while the tables are larger than memory. Most blocks and pairs are then read only once, and the memory to cache
+//! them is better left to the page cache. So a cache takes one only when it is offered a second time.
 //!
-//! Each block hashes to one slot (*place*) of an array. The slot stores 16 bits of the block's hash as a fingerprint (*mark*).
-//! Newer blocks overwrite older ones. One block in 65,535 is mistaken for the previous block in its slot.
+//! Each offer hashes to one word of an array. The word holds the fingerprints (*marks*) of its last four offers, 16 bits each.
+//! One offer in 16,384 is mistaken for an earlier one.
 
-use std::sync::atomic::{AtomicU16, Ordering};
+use crate::random::Random;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The array has one slot for this many bytes of cache capacity. That gives about half as many slots as cached blocks. With more
-/// slots, the cache would admit more blocks that never get a hit.
-const BYTES: u64 = 4096;
+/// The marks in a word.
+const WAYS: u32 = u64::BITS / u16::BITS;
 
-/// The smallest and the largest number of slots.
-const PLACES: std::ops::RangeInclusive<u64> = 1 << 12..=1 << 24;
+/// The bits of a word that hold its oldest mark.
+const OLDEST: u64 = !(u64::MAX >> u16::BITS);
 
-/// The blocks that were offered lately, by their hashes.
+/// One time in this many, a full word drops its second oldest mark instead. Otherwise five keys that are read in turn would push
+/// each other out for ever.
+const SPARED_OF: u64 = 4;
+
+/// The smallest and the largest number of marks.
+const MARKS: std::ops::RangeInclusive<u64> = 1 << 12..=1 << 24;
+
+/// What was offered lately, by its hashes.
 pub(super) struct AdmissionFilter {
-    /// For each slot, the fingerprint of the last block that was offered. 0 if there was none.
-    marks: Box<[AtomicU16]>,
+    /// The newest mark of a word is in its lowest bits. 0 is no mark.
+    words: Box<[AtomicU64]>,
+    /// How many marks were dropped. It seeds the choice of the next.
+    dropped: AtomicU64,
 }
 
 impl AdmissionFilter {
-    /// Remembers about half as many blocks as a cache of `bytes` bytes holds.
-    pub(super) fn new(bytes: u64) -> AdmissionFilter {
-        let places = (bytes / BYTES).clamp(*PLACES.start(), *PLACES.end()).next_power_of_two();
-        AdmissionFilter { marks: (0..places).map(|_| AtomicU16::new(0)).collect() }
+    /// Remembers about the last `offers` offers.
+    pub(super) fn new(offers: u64) -> AdmissionFilter {
+        let marks = offers.clamp(*MARKS.start(), *MARKS.end()).next_power_of_two();
+        AdmissionFilter {
+            words: (0..marks / u64::from(WAYS)).map(|_| AtomicU64::new(0)).collect(),
+            dropped: AtomicU64::new(0),
+        }
     }
 
-    /// Records an offer. Returns whether the block was offered lately.
+    /// Records an offer. Returns whether the same was offered lately.
     pub(super) fn again(&self, hash: u64) -> bool {
         let mark = ((hash >> 48) as u16).max(1);
-        let place = &self.marks[hash as usize & (self.marks.len() - 1)];
-        // If two threads offer blocks at once, one of the offers may be lost.
-        let is_again = place.load(Ordering::Relaxed) == mark;
+        let word = &self.words[hash as usize & (self.words.len() - 1)];
+        // If two threads make offers at once, one of them may be lost.
+        let marks = word.load(Ordering::Relaxed);
+        let is_again = (0..WAYS).any(|way| (marks >> (way * u16::BITS)) as u16 == mark);
         if !is_again {
-            place.store(mark, Ordering::Relaxed);
+            word.store(self.aged(marks) | u64::from(mark), Ordering::Relaxed);
         }
         is_again
+    }
+
+    /// The marks of a word, with room for a new one.
+    fn aged(&self, marks: u64) -> u64 {
+        let (oldest, shifted) = (marks & OLDEST, marks << u16::BITS);
+        if oldest == 0 {
+            return shifted;
+        }
+        let choice = Random::new(self.dropped.fetch_add(1, Ordering::Relaxed)).next_u64();
+        if choice.is_multiple_of(SPARED_OF) { oldest | (shifted & !OLDEST) } else { shifted }
+    }
+
+    /// The heap memory in bytes.
+    pub(super) fn heap_bytes(&self) -> usize {
+        size_of_val(&*self.words)
     }
 }
 

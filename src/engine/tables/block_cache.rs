@@ -1,22 +1,28 @@
 //! [`CachedBlocks`]: the block cache. All tables of a store or of a pool share it, and its size is counted in bytes.
+//!
+//! It also owns the [cache of pairs](super::pair_cache), because both live in the same memory. Pairs take what they need, up to a
+//! limit, and blocks get the rest. So no scan evicts a pair, and a store without cached pairs has all the memory for blocks.
 
 use super::admission::AdmissionFilter;
+use super::pair_cache::{Asker, PairCache, PairId};
+use super::sharded::{Mix, sharded};
+use super::table::Table;
+use crate::error::Result;
+use crate::fork::Origin;
 use crate::metrics::{Metrics, add};
-use esker_table::{BlockCache, CachedBlock, Slice};
-use quick_cache::sync::{Cache, DefaultLifecycle};
-use quick_cache::{OptionsBuilder, Weighter};
-use std::hash::{BuildHasher, Hasher};
-use std::sync::Arc;
+use crate::sync::std_lock;
+use esker_table::{BlockCache, CachedBlock, Found, LookupKey, ReadOptions, Slice, Verify};
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// The id of a store, a table's number, and the offset of a block in it.
 type BlockId = (u64, u64, u64);
 
 /// The memory of a cache entry besides the block's bytes.
 const OVERHEAD: u64 = 128;
-
-/// The cache has about one shard for this many bytes, and at most 16. Smaller shards would hold only a few large blocks.
-const SHARD_BYTES: u64 = 4 << 20;
 
 #[derive(Clone)]
 struct ByBytes;
@@ -27,39 +33,6 @@ impl Weighter<BlockId, CachedBlock> for ByBytes {
     }
 }
 
-/// Hashes a [`BlockId`]. The store itself makes the keys, so nobody can choose them to collide. The fixed seed
-/// makes runs of a program repeatable.
-#[derive(Clone, Copy, Default)]
-struct Mix(u64);
-
-impl BuildHasher for Mix {
-    type Hasher = Mix;
-    fn build_hasher(&self) -> Mix {
-        Mix(0x9e37_79b9_7f4a_7c15)
-    }
-}
-
-impl Hasher for Mix {
-    fn write(&mut self, bytes: &[u8]) {
-        for &b in bytes {
-            self.write_u64(u64::from(b));
-        }
-    }
-
-    #[inline]
-    fn write_u64(&mut self, n: u64) {
-        let wide = u128::from(self.0 ^ n) * 0xff51_afd7_ed55_8ccd_u128;
-        self.0 = (wide as u64) ^ ((wide >> 64) as u64).rotate_left(29) ^ n;
-    }
-
-    #[inline]
-    fn finish(&self) -> u64 {
-        let mut h = self.0;
-        h = (h ^ (h >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
-        h ^ (h >> 32)
-    }
-}
-
 /// A full cache admits only one in `KEPT_OF` of the blocks that readers offer to it. So a frequently read block soon gets in,
 /// while a block that is read once rarely evicts another.
 const KEPT_OF: u64 = 4;
@@ -67,14 +40,80 @@ const KEPT_OF: u64 = 4;
 /// The cache checks whether it is full once every `LOOK` offered blocks.
 const LOOK: u64 = 64;
 
-/// A cache of blocks, decoded or as they are stored.
+/// The admission filter remembers one block for this many bytes of capacity. If it remembered more, the cache would admit more
+/// blocks that never get a hit.
+const BYTES_PER_OFFER: u64 = 4096;
+
+/// Memory goes from blocks to pairs in this many steps, because each step locks all shards.
+const STEPS: u64 = 64;
+
+/// Pairs take at most this many of the steps. Blocks need little then, because the page cache holds them too.
+const STEPS_FOR_PAIRS: u64 = 56;
+
+/// What the stores of a pool share.
+struct Shared {
+    blocks: Cache<BlockId, CachedBlock, ByBytes, Mix>,
+    /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its second offer.
+    seen: AdmissionFilter,
+    /// Made by the first get in a store that is larger than memory.
+    pairs: OnceLock<PairCache>,
+    /// The capacity at the start, which is the largest.
+    most_bytes: u64,
+    division: Mutex<Division>,
+}
+
+/// How the memory is divided. All numbers are bytes.
+struct Division {
+    /// The capacity for blocks and pairs together.
+    total: u64,
+    /// The capacity for blocks.
+    blocks: u64,
+    /// The most that pairs may take.
+    pairs: u64,
+    /// How much may be added to the pairs before the memory is divided again.
+    credit: u64,
+}
+
+impl Shared {
+    /// Gives the blocks what the pairs leave, once these have used their credit.
+    fn divide(&self, division: &mut Division) {
+        let mut blocks = division.total;
+        if let Some(pairs) = self.pairs.get() {
+            let step = (division.total / STEPS).max(1);
+            let most = step * STEPS_FOR_PAIRS;
+            if most != division.pairs {
+                division.pairs = most;
+                pairs.resize(most);
+            }
+            let taken = (pairs.bytes_used() + division.credit).next_multiple_of(step).min(most);
+            blocks = blocks.saturating_sub(taken);
+        }
+        if blocks != division.blocks {
+            division.blocks = blocks;
+            self.blocks.set_capacity(blocks);
+        }
+    }
+
+    /// Makes room for a pair of `bytes` bytes.
+    fn make_room(&self, bytes: u64) {
+        let mut division = std_lock(&self.division);
+        if division.credit < bytes {
+            division.credit = (division.total / STEPS).max(bytes);
+            self.divide(&mut division);
+        }
+        division.credit -= bytes;
+    }
+}
+
+/// A cache of blocks, decoded or as they are stored, and of hot pairs.
 pub(crate) struct CachedBlocks {
-    cache: Arc<Cache<BlockId, CachedBlock, ByBytes, Mix>>,
+    shared: Arc<Shared>,
     store: u64,
     offers: AtomicU64,
     is_full: AtomicBool,
-    /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its second offer.
-    seen: Arc<AdmissionFilter>,
+    /// Whether pairs of this store may be cached.
+    has_pairs: AtomicBool,
+    origin: Origin,
     metrics: Arc<Metrics>,
 }
 
@@ -82,50 +121,109 @@ impl CachedBlocks {
     /// Makes a cache of about `bytes` bytes for blocks of about `block_bytes` bytes.
     pub(crate) fn new(bytes: u64, block_bytes: usize, metrics: Arc<Metrics>) -> CachedBlocks {
         let items = (bytes / (block_bytes.max(256) as u64 + OVERHEAD)).clamp(16, 1 << 24);
-        let shards = (bytes / SHARD_BYTES).clamp(1, 16).next_power_of_two() as usize;
-        let mut options = OptionsBuilder::new();
-        options.estimated_items_capacity(items as usize).weight_capacity(bytes).shards(shards);
-        let cache = match options.build() {
-            Ok(options) => Cache::with_options(options, ByBytes, Mix::default(), DefaultLifecycle::default()),
-            // Not reached: every option without a default is set above.
-            Err(_) => {
-                Cache::with(items as usize, bytes, ByBytes, Mix::default(), DefaultLifecycle::default())
-            }
+        let shared = Shared {
+            blocks: sharded(bytes, items, ByBytes),
+            seen: AdmissionFilter::new(bytes / BYTES_PER_OFFER),
+            pairs: OnceLock::new(),
+            most_bytes: bytes,
+            division: Mutex::new(Division { total: bytes, blocks: bytes, pairs: 0, credit: 0 }),
         };
-        CachedBlocks {
-            cache: Arc::new(cache),
-            store: 0,
-            offers: AtomicU64::new(0),
-            is_full: AtomicBool::new(false),
-            seen: Arc::new(AdmissionFilter::new(bytes)),
-            metrics,
-        }
+        CachedBlocks::of_store(Arc::new(shared), 0, metrics)
     }
 
     /// The same cache for another store, which has its own counters.
     pub(crate) fn shared_with(&self, store: u64, metrics: Arc<Metrics>) -> CachedBlocks {
-        let (offers, is_full) = Default::default();
-        CachedBlocks { cache: self.cache.clone(), store, offers, is_full, seen: self.seen.clone(), metrics }
+        CachedBlocks::of_store(self.shared.clone(), store, metrics)
     }
 
-    /// Sets the capacity in bytes. Evicts blocks at once if it shrinks.
+    fn of_store(shared: Arc<Shared>, store: u64, metrics: Arc<Metrics>) -> CachedBlocks {
+        let (offers, is_full, has_pairs, origin) = Default::default();
+        CachedBlocks { shared, store, offers, is_full, has_pairs, origin, metrics }
+    }
+
+    /// Sets the capacity in bytes. Evicts at once if it shrinks.
     pub(crate) fn resize(&self, bytes: u64) {
-        self.cache.set_capacity(bytes);
+        let mut division = std_lock(&self.shared.division);
+        division.total = bytes;
+        self.shared.divide(&mut division);
     }
 
-    /// The memory of the cached blocks in bytes.
+    /// The memory of the cached blocks and pairs in bytes.
     pub(crate) fn bytes_used(&self) -> u64 {
-        self.cache.weight()
+        self.shared.blocks.weight() + self.pair_bytes()
+    }
+
+    /// The memory of the cached pairs in bytes.
+    pub(crate) fn pair_bytes(&self) -> u64 {
+        self.shared.pairs.get().map_or(0, PairCache::bytes_used)
     }
 
     /// The heap memory of the cache itself, in bytes.
     pub(crate) fn overhead(&self) -> u64 {
-        (self.cache.memory_used().total() + size_of_val(&*self.cache)) as u64
+        let of_pairs = self.shared.pairs.get().map_or(0, PairCache::overhead);
+        (self.shared.blocks.memory_used().total() + size_of::<Shared>()) as u64 + of_pairs
     }
 
-    /// The capacity in bytes.
+    /// The capacity for blocks and pairs together, in bytes.
     pub(crate) fn capacity(&self) -> u64 {
-        self.cache.capacity()
+        std_lock(&self.shared.division).total
+    }
+
+    /// [`Table::get`] through the cache of pairs. The key must be within the table's bounds.
+    #[inline(never)]
+    pub(crate) fn get_pair(
+        &self,
+        table: &Table,
+        key: &LookupKey<'_>,
+        options: &ReadOptions,
+        asker: Asker,
+    ) -> Result<Option<Found>> {
+        if options.verify == Verify::Always {
+            return table.get(key, options);
+        }
+        let pairs = self.shared.pairs.get_or_init(|| PairCache::new(self.shared.most_bytes));
+        let id = PairId::new(self.store, table.meta(), key);
+        if let Some(answer) = pairs.get(&id, key.user_key) {
+            add(self.metrics.pair_hits.mine(), 1);
+            return Ok(answer.into_found());
+        }
+        let found = table.get(key, options)?;
+        if options.fill_cache
+            && let Some(answer) = pairs.offer(&id, asker, key.user_key, found.as_ref())
+        {
+            self.shared.make_room(answer.weight());
+            pairs.insert(id, answer);
+            self.has_pairs.store(true, Ordering::Relaxed);
+        }
+        Ok(found)
+    }
+
+    /// The result of [`Table::get`], if the cache of pairs knows it.
+    pub(crate) fn cached_pair(&self, table: &Table, key: &LookupKey<'_>) -> Option<Option<Found>> {
+        let answer =
+            self.shared.pairs.get()?.get(&PairId::new(self.store, table.meta(), key), key.user_key)?;
+        Some(answer.into_found())
+    }
+
+    /// Gives the memory of this store's pairs back to the blocks, which cannot evict them.
+    pub(crate) fn forget_pairs(&self) {
+        if self.has_pairs.swap(false, Ordering::Relaxed)
+            && let Some(pairs) = self.shared.pairs.get()
+        {
+            pairs.forget(self.store);
+            let mut division = std_lock(&self.shared.division);
+            division.credit = 0;
+            self.shared.divide(&mut division);
+        }
+    }
+}
+
+impl Drop for CachedBlocks {
+    fn drop(&mut self) {
+        // The cache of a pool outlives the store. In a forked child, its locks may be held for ever.
+        if Arc::strong_count(&self.shared) > 1 && !self.origin.is_inherited() {
+            self.forget_pairs();
+        }
     }
 }
 
@@ -142,24 +240,24 @@ impl BlockCache for CachedBlocks {
     }
 
     fn get_block(&self, table: u64, offset: u64) -> Option<CachedBlock> {
-        let found = self.cache.get(&(self.store, table, offset));
+        let found = self.shared.blocks.get(&(self.store, table, offset));
         let read = self.metrics.read.mine();
         add(if found.is_some() { &read.cache_hits } else { &read.cache_misses }, 1);
         found
     }
 
     fn contains(&self, table: u64, offset: u64) -> bool {
-        self.cache.contains_key(&(self.store, table, offset))
+        self.shared.blocks.contains_key(&(self.store, table, offset))
     }
 
     fn insert_block(&self, table: u64, offset: u64, block: CachedBlock) {
-        self.cache.insert((self.store, table, offset), block);
+        self.shared.blocks.insert((self.store, table, offset), block);
     }
 
     fn wants(&self) -> bool {
         let offer = self.offers.fetch_add(1, Ordering::Relaxed);
         if offer.is_multiple_of(LOOK) {
-            let is_full = self.cache.weight() >= self.cache.capacity() / 16 * 15;
+            let is_full = self.shared.blocks.weight() >= self.shared.blocks.capacity() / 16 * 15;
             self.is_full.store(is_full, Ordering::Relaxed);
         }
         // Choose by a hash. If exactly every fourth offer were admitted, a regular pattern of lookups could make that the same
@@ -169,7 +267,7 @@ impl BlockCache for CachedBlocks {
     }
 
     fn wants_too(&self, table: u64, offset: u64) -> bool {
-        self.seen.again(Mix::default().hash_one((self.store, table, offset)))
+        self.shared.seen.again(Mix::default().hash_one((self.store, table, offset)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The files of tables: the format registry, the table cache, the block cache, views of sorted runs, and new files.
+//! The files of tables: the format registry, the table cache, the caches of blocks and pairs, views of sorted runs, and new files.
 //!
 //! ```text
 //!   FileMeta ──► TableSlot ──► Table ──► dyn TableReader          opened at first use, shared by all versions
@@ -11,14 +11,17 @@ mod admission;
 mod block_cache;
 mod level_view;
 mod new_files;
+mod pair_cache;
 mod read_mode;
 mod registry;
+mod sharded;
 mod table;
 mod table_cache;
 
 pub(crate) use block_cache::CachedBlocks;
 pub(crate) use level_view::LevelView;
 pub(crate) use new_files::{NewFiles, NewTable, UnsyncedTable};
+pub(crate) use pair_cache::Asker;
 pub(crate) use registry::FormatRegistry;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{TableCache, TableSlot};

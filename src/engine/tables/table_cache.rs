@@ -147,6 +147,11 @@ impl TableCache {
         &self.shared.read_mode
     }
 
+    /// The cache of blocks and pairs.
+    pub(crate) fn blocks(&self) -> &CachedBlocks {
+        &self.shared.blocks
+    }
+
     /// Returns the store's counters.
     pub(crate) fn metrics(&self) -> &Arc<Metrics> {
         &self.shared.metrics

@@ -192,6 +192,7 @@ impl World {
     /// Counts what the store has done since it was opened.
     pub(super) fn note_stats(&self) {
         let Some(stats) = self.db.as_ref().map(|db| db.stats()) else { return };
+        count("hits of cached pairs", stats.pair_cache_hits);
         count("flushes", stats.flushes);
         count("compactions", stats.compactions);
         count("value tables", stats.keyspaces.iter().map(|keyspace| keyspace.value_tables).sum());

@@ -8,7 +8,7 @@ use crate::hooks::Carried;
 use crate::model::{Map, short};
 use crate::op::{Op, Reopen};
 use crate::settings::StoreChoice;
-use esker::{Db, Keyspace};
+use esker::{Db, Keyspace, ReadOptions, Readable};
 use esker_table::codec::checksum::crc32c;
 use std::collections::BTreeMap;
 
@@ -69,10 +69,21 @@ impl World {
                 continue;
             };
             ok(format_args!("keyspace {number}"), content(handle, &tree.map))?;
+            if self.store.small {
+                // The second get of a key puts it into the cache of pairs, and the third finds it there.
+                for _ in 0..2 {
+                    ok(format_args!("keyspace {number} read again"), gets(handle, &tree.map))?;
+                }
+            }
             for (snapshot, state) in &self.held.snapshots {
                 let map = state.map_of(number, tree.id);
                 let range = snapshot.range_in(handle, ..);
                 ok(format_args!("keyspace {number} at a snapshot"), scan(range, &map))?;
+                if self.store.small {
+                    // Reads at different moments must not get each other's answers from the cache of pairs.
+                    let then = handle.with(ReadOptions::new().snapshot(snapshot));
+                    ok(format_args!("keyspace {number} at a snapshot"), gets(&then, &map))?;
+                }
             }
             self.view(number)?;
         }
@@ -206,6 +217,10 @@ pub(super) fn content(handle: &Keyspace, map: &Map) -> Check {
     if let Some(more) = ok("scan backwards", back.next().transpose())? {
         return wrong!("backwards there also is {}", short(&more.0));
     }
+    gets(handle, map)
+}
+
+fn gets(handle: &impl Readable, map: &Map) -> Check {
     for (key, value) in map {
         match ok("get", handle.get(key))? {
             Some(got) if got[..] == value.bytes()[..] => {}
