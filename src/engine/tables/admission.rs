@@ -7,7 +7,7 @@
 //! Each offer hashes to one word of an array. The word holds the fingerprints (*marks*) of its last four offers, 16 bits each.
 //! One offer in 16,384 is mistaken for an earlier one.
 
-use crate::random::Random;
+use esker_table::random::Random;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The marks in a word.
