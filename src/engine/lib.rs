@@ -90,7 +90,7 @@ pub use write::{Commit, WriteOptions};
 
 /// The environment of a store: its files, its clock and its threads. Implement [`Env`] to replace them.
 pub mod env {
-    pub use crate::fs::{Background, DirLock, Env, LocalEnv, LockMode, LockState, WritableFile};
+    pub use crate::fs::{Background, DirLock, Env, LocalEnv, LockMode, LockState, TableQuota, WritableFile};
 }
 
 /// Code that runs in flushes and compactions, and the views of a keyspace that such code needs.

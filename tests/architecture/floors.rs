@@ -75,8 +75,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/context", "table_space < health < store_context"),
     (
         "src/engine/fs",
-        "cgroup filename lock_owner polling simulated system < foreign lock mmap positioned < local_file \
-         < mapped_log < local < memory_env",
+        "cgroup eviction filename lock_owner polling system < lazy_file quota < held_file simulated \
+         < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
     ("src/engine/fs/simulated", "call disk < crash open_files"),
@@ -110,7 +110,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/tables",
-        "admission new_files read_mode registry sharded table < pair_cache < block_cache < table_cache < level_view",
+        "admission new_files read_mode registry sharded table < pair_cache < block_cache table_file < table_cache < level_view",
     ),
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (

@@ -24,6 +24,7 @@ mod keyspaces;
 mod kinds;
 mod long_commits;
 mod long_values;
+mod many_tables;
 mod old_tables;
 mod operators;
 mod own_formats;

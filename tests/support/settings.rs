@@ -27,6 +27,9 @@ pub enum Workers {
     Pool,
 }
 
+/// A quota of open tables that no case reaches.
+pub(crate) const AMPLE_TABLES: usize = 100_000;
+
 /// The settings of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreChoice {
@@ -42,6 +45,8 @@ pub struct StoreChoice {
     pub absolute: bool,
     /// Whether the store assumes that tables are larger than the available memory.
     pub small: bool,
+    /// How many tables are resident. As many more are open until they are evicted, and as many have a descriptor.
+    pub open_tables: usize,
     /// Who does the background work.
     pub workers: Workers,
     /// Whether the builder repeats the options that the store has recorded.
@@ -73,6 +78,7 @@ impl StoreChoice {
             paused: bytes.one_in(12),
             reserves: !bytes.one_in(3),
             switches: bytes.u8() % 8,
+            open_tables: bytes.pick(&[AMPLE_TABLES, 1, 3]),
         }
     }
 
@@ -81,6 +87,7 @@ impl StoreChoice {
         let background =
             if self.workers == Workers::Stepped { Background::Stepped } else { Background::Threads };
         let env = env.clone().with_memory_limit(self.small.then_some(0)).with_background(background);
+        let env = env.with_table_quota(self.open_tables, usize::MAX);
         set!(
             Builder,
             Builder::new(),

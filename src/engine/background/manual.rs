@@ -123,7 +123,7 @@ fn is_done(core: &Core, keyspace: &KeyspaceState, context: &PickContext<'_>, met
             || meta.min_seqno <= context.expired.horizon()
             || table.properties().user_keys < meta.entries
     };
-    compaction::has_last_layout(table, options)
+    compaction::has_last_layout(&table, options)
         && (meta.is_value_table()
             || !(may_lose_entries() || lacks_collected || is_outdated(core, keyspace, meta)))
 }

@@ -216,8 +216,8 @@ impl RunReader {
             self.at = 0;
             let Some(meta) = self.left.pop_front() else { return Ok(()) };
             let slot = self.cache.slot(&meta);
-            let table = slot.table()?;
-            check_rewritable(table)?;
+            let table = slot.table()?.into_owned();
+            check_rewritable(&table)?;
             let options =
                 ReadOptions::default().with_verify(self.verify).with_fill_cache(false).with_sequential(true);
             let mut runs = table.runs(&options);

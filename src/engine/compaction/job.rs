@@ -97,10 +97,12 @@ fn check_collected(
     if removes || merge.tables().any(|t| t.range_tombstones > 0 || t.clipped || t.half_expired_at.is_some()) {
         return Ok(());
     }
-    let tables = merge.tables().map(|meta| context.tables.slot(meta).table().cloned());
-    let tables = tables.collect::<Result<Vec<_>>>()?;
-    let read: Option<Vec<&[u8]>> = tables.iter().map(|table| table.collected(factory.name())).collect();
-    let Some(read) = read else { return Ok(()) };
+    let collected =
+        |meta| Ok(context.tables.slot(meta).table()?.collected(factory.name()).map(<[u8]>::to_vec));
+    let Some(read) = merge.tables().map(collected).collect::<Result<Option<Vec<_>>>>()? else {
+        return Ok(());
+    };
+    let read: Vec<&[u8]> = read.iter().map(Vec::as_slice).collect();
     let written = written.iter().filter(|(name, _)| name == factory.name());
     let written: Vec<&[u8]> = written.map(|(_, bytes)| bytes.as_slice()).collect();
     let checked = context.panics.call("the collector", None, || factory.check(&read, &written, is_repeated));

@@ -1,8 +1,8 @@
 //! [`Spill`]: a part of a commit that is too large for memory, sorted into a temporary table. [`merge_spills`] makes real tables of them.
 //!
 //! In a spill, the sequence number of an entry is its *position*: the number of operations up to and including it. The file loses its
-//! name as soon as it is open. The merged tables are named like spills until the commit, so that a repair never takes them. The next opening
-//! removes what a killed process has left.
+//! name as soon as it is open, if the quota lets it stay open. The merged tables are named like spills until the commit, so that a
+//! repair never takes them. The next opening removes what a killed process has left.
 
 use super::JobContext;
 use super::collapse::{Collapse, Stripes};
@@ -15,7 +15,7 @@ use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, FileMeta};
 use crate::read::Bounds;
 use crate::tables::NewTable;
-use crate::tables::{Table, TableRuns};
+use crate::tables::{Table, TableRuns, UnlistedFile};
 use esker_table::codec::Compression;
 use esker_table::{
     BlockSource, Found, Fragments, LookupKey, ReadOptions, Run, SeqNo, Slice, Trailer, WriteOptions,
@@ -25,6 +25,7 @@ use std::sync::Arc;
 /// Some operations of one keyspace.
 pub(crate) struct Spill {
     table: Arc<Table>,
+    _file: UnlistedFile,
     /// The entries above this position were rolled back.
     pub(crate) last: SeqNo,
     /// How often its entries have been [joined](Spill::join).
@@ -62,12 +63,15 @@ impl Spill {
         fill(&mut table)?;
         let path = table.path.clone();
         let meta = files.finish(table, Vec::new(), |_| ())?;
-        let bytes =
-            context.tables.open_unlisted(&path, meta.size).map_err(|e| Error::io(&path, "open", e))?;
-        let reader = format.open(BlockSource::new(bytes)).map_err(|e| Error::table(&path, e))?;
+        let file = context.tables.open_unlisted(&path, meta.size).map_err(|e| Error::io(&path, "open", e))?;
+        if file.needs_name() {
+            files.hand_over();
+        }
+        let reader = format.open(BlockSource::new(file.bytes.clone())).map_err(|e| Error::table(&path, e))?;
         let last = meta.max_seqno;
         Ok(Spill {
             table: Arc::new(Table::new(Arc::new(meta), path, reader)),
+            _file: file,
             last,
             depth: 0,
             searched: Default::default(),

@@ -4,7 +4,7 @@
 //! Each file is an anonymous memory map, so its memory returns to the operating system as soon as the file and its last reader
 //! are gone.
 
-use super::{DirLock, Env, LocalEnv, LockMode, WritableFile, within};
+use super::{DirLock, Env, LocalEnv, LockMode, TableQuota, WritableFile, within};
 use crate::sync::std_lock;
 use esker_table::{BlockSource, ByteSource, Slice};
 use memmap2::MmapMut;
@@ -23,6 +23,7 @@ const LEAST_MAP: usize = 1 << 20;
 /// See the head of this file.
 pub(crate) struct MemoryEnv {
     outside: Arc<dyn Env>,
+    quota: Arc<TableQuota>,
     files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
 }
 
@@ -125,7 +126,7 @@ impl Default for MemoryEnv {
 impl MemoryEnv {
     /// An empty directory in memory. `outside` has all other paths, and the clock.
     pub(crate) fn within(outside: Arc<dyn Env>) -> MemoryEnv {
-        MemoryEnv { outside, files: Mutex::default() }
+        MemoryEnv { quota: TableQuota::unlimited(), outside, files: Mutex::default() }
     }
 
     fn file(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
@@ -229,6 +230,11 @@ impl Env for MemoryEnv {
         } else {
             Err(io::ErrorKind::Unsupported.into())
         }
+    }
+
+    fn table_quota(&self) -> Arc<TableQuota> {
+        // A map of a file in memory takes nothing from the system.
+        self.quota.clone()
     }
 
     fn file_limit(&self) -> Option<u64> {

@@ -6,8 +6,11 @@
 
 #[cfg(target_os = "linux")]
 mod cgroup;
+mod eviction;
 pub(crate) mod filename;
 pub(crate) mod foreign;
+mod held_file;
+mod lazy_file;
 mod local;
 mod local_file;
 mod lock;
@@ -19,6 +22,7 @@ mod mmap;
 #[cfg(target_os = "linux")]
 mod polling;
 mod positioned;
+mod quota;
 #[cfg(any(test, feature = "testing"))]
 #[cfg_attr(
     not(feature = "testing"),
@@ -27,7 +31,11 @@ mod positioned;
 pub(crate) mod simulated;
 mod system;
 
+pub(crate) use eviction::{Evictable, Permit};
+pub(crate) use held_file::{HeldFile, Hold};
+pub(crate) use lazy_file::{LazyFile, Opened};
 pub use local::LocalEnv;
+pub use quota::TableQuota;
 
 use crate::error::{Error, Result};
 use esker_table::ByteSource;
@@ -364,6 +372,12 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// How many files the process may have open. `None` if unknown.
     fn file_limit(&self) -> Option<u64> {
         None
+    }
+
+    /// The quota that open tables count against. By default all stores of the process share one, which follows the system's limit
+    /// of maps. An environment that wraps another returns the quota of that one.
+    fn table_quota(&self) -> Arc<TableQuota> {
+        TableQuota::of_process()
     }
 
     /// How background work runs.

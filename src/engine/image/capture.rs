@@ -8,9 +8,10 @@
 //! Each attempt keeps what the one before has opened and scanned, so the attempts get shorter than the time between two edits.
 
 use super::frozen::{Frozen, end_before, freeze_segment};
-use super::{HeldTable, Image, is_changing};
+use super::{Image, is_changing};
 use crate::error::{Error, Result};
 use crate::fs::filename::{CHANGES, FileName};
+use crate::fs::{HeldFile, Hold};
 use crate::manifest::read_current;
 use crate::options::TableIo;
 use crate::record::HEADER_LEN;
@@ -72,7 +73,7 @@ impl Image {
                 Ok(Some(loaded)) => return Ok(loaded),
                 Ok(None) => {}
                 // A listing can miss a file that is being renamed, and a segment can lose its zeros while it is read.
-                Err(error) if error.is_corruption() || is_short_read(&error) => {
+                Err(error) if error.is_corruption() || is_overtaken(&error) => {
                     failures.retain(|other| *other == error.to_string());
                     failures.push(error.to_string());
                     if failures.len() == SAME_ERRORS {
@@ -126,8 +127,10 @@ impl Image {
     fn hold_table(&self, number: u64, is_final: bool, is_same_writer: bool) -> Result<()> {
         let path =
             if is_final { FileName::Table(number) } else { FileName::TableTmp(number) }.path(&self.dir);
-        let held =
-            std_lock(&self.tables).get(&number).filter(|held| held.is_final).map(|held| held.fingerprint);
+        let held = std_lock(&self.tables)
+            .get(&number)
+            .filter(|held| held.next_path.is_none())
+            .map(|held| held.fingerprint);
         match held {
             Some(held)
                 if is_same_writer || self.env.fingerprint(&path).is_none_or(|now| Some(now) == held) =>
@@ -137,17 +140,16 @@ impl Image {
             Some(_) => return Err(Error::replaced(&self.dir)),
             None => {}
         }
-        let bytes = if is_final && self.io == TableIo::Mmap {
-            // A map takes no file descriptor. A damaged table may be empty, and then cannot be mapped.
-            self.env
-                .file_len(&path)
-                .and_then(|len| if len > 0 { self.env.map(&path, len) } else { self.env.open(&path) })
-        } else {
-            self.env.open(&path)
+        let hold = match self.io {
+            // Only the final name proves that a table is complete.
+            _ if !is_final => Hold::Descriptor,
+            TableIo::Mmap => Hold::Map,
+            _ => Hold::DescriptorOrMap,
         };
-        let bytes = bytes.map_err(|error| Error::io(&path, "open", error))?;
-        std_lock(&self.tables)
-            .insert(number, HeldTable { bytes, is_final, fingerprint: self.env.fingerprint(&path) });
+        let mut file =
+            HeldFile::new(&self.env, &path, hold).map_err(|error| Error::io(&path, "open", error))?;
+        file.next_path = (!is_final).then(|| FileName::Table(number).path(&self.dir));
+        std_lock(&self.tables).insert(number, Arc::new(file));
         Ok(())
     }
 
@@ -185,6 +187,7 @@ impl Image {
     }
 }
 
-fn is_short_read(error: &Error) -> bool {
-    matches!(error, Error::Io { source, .. } if source.kind() == io::ErrorKind::UnexpectedEof)
+/// Whether the writer may have cut or removed a file that was being read.
+fn is_overtaken(error: &Error) -> bool {
+    matches!(error, Error::Io { source, .. } if matches!(source.kind(), io::ErrorKind::UnexpectedEof | HeldFile::GONE))
 }

@@ -2,7 +2,8 @@
 //!
 //! An image is what a copy of the directory would hold if the writer had been killed at that moment. So the ordinary recovery can
 //! read it, and finds a prefix of the writes. Nothing is copied: the image keeps the files open, which keeps them readable after the
-//! writer has removed them, and it remembers their lengths. The writer never learns of it.
+//! writer has removed them, and it remembers their lengths. The writer never learns of it. [`HeldFile`] says what happens if
+//! the tables are too many for that.
 //!
 //! [`capture`] finds such a moment. This file shows it to the engine as an [`Env`].
 
@@ -13,7 +14,7 @@ pub(crate) use capture::Listing;
 
 use crate::error::{Error, Result};
 use crate::fs::filename::{CHANGES, FileName};
-use crate::fs::{Background, DirLock, Env, LockMode, WritableFile};
+use crate::fs::{Background, DirLock, Env, HeldFile, LockMode, Opened, TableQuota, WritableFile};
 use crate::options::TableIo;
 use crate::sync::std_lock;
 use esker_table::ByteSource;
@@ -32,15 +33,7 @@ pub(crate) struct Image {
     io: TableIo,
     listing: Mutex<Arc<Listing>>,
     /// The tables of the listing, and those of earlier ones until they are [released](Image::keep_only).
-    tables: Mutex<BTreeMap<u64, HeldTable>>,
-}
-
-#[derive(Clone)]
-struct HeldTable {
-    bytes: Arc<dyn ByteSource>,
-    /// Whether it had its final name, which proves that it is complete.
-    is_final: bool,
-    fingerprint: Option<u64>,
+    tables: Mutex<BTreeMap<u64, Arc<HeldFile>>>,
 }
 
 impl Image {
@@ -93,8 +86,9 @@ impl Image {
         path.strip_prefix(&self.dir).ok()?.to_str()
     }
 
-    fn table(&self, path: &Path) -> Option<Arc<dyn ByteSource>> {
-        self.held(path).map(|held| held.bytes)
+    /// The file of the table with this number.
+    pub(crate) fn table(&self, number: u64) -> Option<Arc<HeldFile>> {
+        std_lock(&self.tables).get(&number).cloned()
     }
 
     fn table_number(&self, path: &Path) -> Option<u64> {
@@ -104,8 +98,8 @@ impl Image {
         }
     }
 
-    fn held(&self, path: &Path) -> Option<HeldTable> {
-        std_lock(&self.tables).get(&self.table_number(path)?).cloned()
+    fn held(&self, path: &Path) -> Option<Arc<HeldFile>> {
+        self.table(self.table_number(path)?)
     }
 
     /// The file at `path`, if it is one that changes: a log, or a file that is replaced.
@@ -114,18 +108,11 @@ impl Image {
         Some(self.listing().files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into()))
     }
 
-    /// Opens a file by `open`, unless the image has it. A table that is still there is opened anew, because the caller wants no map.
-    fn opened(
-        &self,
-        path: &Path,
-        open: impl Fn() -> io::Result<Arc<dyn ByteSource>>,
-    ) -> io::Result<Arc<dyn ByteSource>> {
-        match self.table(path) {
-            Some(held) if held.is_mapped() => {
-                Ok(open().ok().filter(|file| file.len() == held.len()).unwrap_or(held))
-            }
-            Some(held) => Ok(held),
-            None => self.changing(path).unwrap_or_else(open),
+    /// Opens a file by `open`, unless the image has it.
+    fn opened(&self, path: &Path, open: impl Fn(&dyn Env, &Path) -> Opened) -> Opened {
+        match self.held(path) {
+            Some(held) => held.open(open),
+            None => self.changing(path).unwrap_or_else(|| open(&*self.env, path)),
         }
     }
 }
@@ -146,19 +133,24 @@ macro_rules! unchanged {
 
 impl Env for Image {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        self.opened(path, || self.env.open(path))
+        self.opened(path, |env, path| env.open(path))
     }
 
     fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        self.opened(path, || self.env.open_hurried(path))
+        self.opened(path, |env, path| env.open_hurried(path))
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
-        self.table(path).filter(|held| held.len() == len).map_or_else(|| self.env.map(path, len), Ok)
+        self.held(path)
+            .filter(|held| held.len == len)
+            .map_or_else(|| self.env.map(path, len), |held| held.map())
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
-        match self.table(path).map(Ok).or_else(|| self.changing(path)) {
+        if let Some(held) = self.held(path) {
+            return Ok(held.len);
+        }
+        match self.changing(path) {
             Some(file) => file.map(|file| file.len()),
             // A listing can miss a table that is being renamed. Recovery must miss it too, because nothing keeps that file.
             None if self.table_number(path).is_some() => Err(io::ErrorKind::NotFound.into()),
@@ -195,6 +187,7 @@ impl Env for Image {
         fn free_space(dir: &Path) -> Option<u64>;
         fn memory_limit() -> Option<u64>;
         fn file_limit() -> Option<u64>;
+        fn table_quota() -> Arc<TableQuota>;
         fn background() -> Background;
     }
 }

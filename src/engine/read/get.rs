@@ -176,7 +176,7 @@ impl ReadState {
             if !table.may_contain(key.hash).unwrap_or(true) {
                 continue;
             }
-            let cached = self.cache.blocks().cached_pair(table, key);
+            let cached = self.cache.blocks().cached_pair(&table, key);
             let is_cached = cached.is_some();
             let found = match cached {
                 Some(None) => continue,
@@ -244,7 +244,7 @@ impl Lookup<'_> {
             counts.probes += 1;
             if !table.may_contain(key.hash)? {
                 counts.filter_negatives += 1;
-            } else if let Some(found) = state.entry_in(table, key, self.options, Asker::Get)? {
+            } else if let Some(found) = state.entry_in(&table, key, self.options, Asker::Get)? {
                 return self.value_of(found, cover, Some(table.path()));
             }
             if cover.is_some() {

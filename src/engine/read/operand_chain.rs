@@ -101,7 +101,7 @@ impl Descent<'_> {
             let mut older = table.may_contain(self.key.hash)?.then_some(self.key.snapshot);
             while let Some(snapshot) = older
                 && let Some(found) = self.state.entry_in(
-                    table,
+                    &table,
                     &LookupKey { snapshot, ..*self.key },
                     self.options,
                     self.asker,

@@ -217,5 +217,5 @@ fn table_fragments<'a>(
     if let Some(&next) = with.get(at + 1) {
         span.end_at_most(&view.meta(next).smallest);
     }
-    view.slot(i).table()?.fragments()
+    view.slot(i).fragments()
 }

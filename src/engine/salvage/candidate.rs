@@ -2,8 +2,8 @@
 
 use super::entries::{Entry, TableEntries};
 use crate::entry::{is_pointer, oldest_seqno};
-use crate::fs::Env;
 use crate::fs::filename::FileName;
+use crate::fs::{Env, LazyFile};
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp};
 use crate::tables::FormatRegistry;
 use crate::{Error, Result};
@@ -46,7 +46,7 @@ impl Candidate {
     /// # Errors
     /// `Unsupported` if the table needs a newer version or a format that was not given. `Io`. Damage is not an error here.
     pub(crate) fn examine(
-        env: &dyn Env,
+        env: &Arc<dyn Env>,
         dir: &Path,
         name: FileName,
         number: u64,
@@ -54,7 +54,7 @@ impl Candidate {
         known: Option<Arc<FileMeta>>,
     ) -> Result<Candidate> {
         let path = name.path(dir);
-        let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
+        let source = LazyFile::open(env, &path).map_err(|e| Error::io(&path, "open", e))?;
         let len = source.len();
         let tail_len = len.min(FOOTER_LEN as u64);
         let tail = source.read(len - tail_len, tail_len as usize).map_err(|e| Error::io(&path, "read", e))?;

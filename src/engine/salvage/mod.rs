@@ -42,7 +42,7 @@ impl Salvaged {
     /// # Errors
     /// `Unsupported` if the table needs a newer version or a format that is not in `formats`. `Io`.
     pub(crate) fn of(
-        env: &dyn Env,
+        env: &Arc<dyn Env>,
         dir: &Path,
         table: &Arc<FileMeta>,
         formats: &FormatRegistry,

@@ -130,11 +130,11 @@ fn publish(core: &Core, reader: &Reader, seqno: SeqNo) -> Result<()> {
     Ok(())
 }
 
-/// Lets the image release the files that the store does not need. Older reads open their tables first.
+/// Lets the image release the files that the store does not need. Older reads take theirs over first.
 pub(super) fn release_files(core: &Core, reader: &Reader) {
     let state = core.store.versions.state();
     let tables: BTreeSet<u64> = state.files().map(|file| file.number()).collect();
-    core.caches.tables.open_all_but(&tables);
+    core.caches.tables.take_over_files(&tables, |number| reader.image.table(number));
     let retention = std_lock(&core.retention);
     reader
         .image

@@ -83,9 +83,6 @@ pub(crate) struct Locks {
     pub(crate) has_left: AtomicBool,
 }
 
-/// The assumed limit of open files if the environment does not know it.
-const FEW_FILES: u64 = 1024;
-
 impl Core {
     pub(crate) fn keyspace(&self, name: &str) -> Result<Arc<KeyspaceState>> {
         let found = self.keyspaces.read().by_name.get(name).cloned();
@@ -146,7 +143,6 @@ impl Core {
         self.reserve.note_tables(&versions);
         let tables = versions.iter().map(|version| version.bytes()).sum();
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
-        mode.set_file_limit(env.file_limit().unwrap_or(FEW_FILES));
         mode.choose(tables, self.settings.memory_budget as u64, env.memory_limit());
         if !mode.is_pread() {
             self.caches.blocks.forget_pairs();
@@ -241,7 +237,7 @@ impl Core {
         removed.inspect_err(|error| self.store.events.report(error)).ok()
     }
 
-    /// Opens the tables that remaining readers need, because the next process that opens the store may remove their
+    /// Holds the tables that remaining readers need, because the next process that opens the store may remove their
     /// files.
     pub(crate) fn leave_tables_to_readers(&self) {
         let states = self.all_keyspaces().into_iter().map(|keyspace| keyspace.read_state());
@@ -255,11 +251,12 @@ impl Core {
                 .map(|slot| slot.meta().number)
                 .collect::<Vec<_>>()
         };
-        let idle = idle.flat_map(of_state);
-        self.caches.tables.close(&idle.collect());
+        let idle = idle.flat_map(of_state).collect();
         if let Some(reader) = &self.reader {
+            self.caches.tables.take_over_files(&idle, |number| reader.image.table(number));
             reader.image.keep_only(&Default::default(), |_| false);
         }
+        self.caches.tables.close(&idle);
     }
 }
 

@@ -17,6 +17,7 @@ mod registry;
 mod sharded;
 mod table;
 mod table_cache;
+mod table_file;
 
 pub(crate) use block_cache::CachedBlocks;
 pub(crate) use level_view::LevelView;
@@ -25,6 +26,7 @@ pub(crate) use pair_cache::Asker;
 pub(crate) use registry::FormatRegistry;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{TableCache, TableSlot};
+pub(crate) use table_file::UnlistedFile;
 
 /// The collected property of a table whose newest entries have the sequence number of a range tombstone. An ingest makes such entries,
 /// and the tombstone does not cover them.

@@ -3,24 +3,29 @@
 //!
 //! Each table has a [`TableSlot`], and the cache holds only weak references to the slots. So a table is closed when the
 //! last version, read or cursor that uses it is gone.
+//!
+//! As far as the [quota](crate::fs::TableQuota) goes, tables are *resident*: they stay open until then, so a read only borrows them.
+//! Further tables are evicted when they are not in demand, and a read counts a reference to them.
 
 use super::block_cache::CachedBlocks;
-use super::read_mode::{ReadMode, TableFile, UnmappedFile};
+use super::read_mode::ReadMode;
 use super::registry::FormatRegistry;
 use super::table::Table;
+use super::table_file::{TableDir, TableFile, UnlistedFile};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
-use crate::fs::Env;
 use crate::fs::filename::FileName;
+use crate::fs::{Env, Evictable, HeldFile, Permit};
 use crate::manifest::FileMeta;
 use crate::metrics::Metrics;
 use crate::options::TableIo;
 use crate::sync::std_lock;
-use esker_table::{BlockSource, TableFormat};
+use esker_table::{BlockSource, Fragments, TableFormat};
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 /// The tables of one store.
@@ -30,18 +35,11 @@ pub(crate) struct TableCache {
 }
 
 struct TableCacheInner {
-    origin: Origin,
-    env: Arc<dyn Env>,
-    dir: PathBuf,
-    io: TableIo,
+    dir: Arc<TableDir>,
     formats: Arc<FormatRegistry>,
     blocks: Arc<CachedBlocks>,
     metrics: Arc<Metrics>,
-    read_mode: Arc<ReadMode>,
     slots: Mutex<HashMap<u64, Weak<TableSlot>>>,
-    /// Whether the store is closed. A missing table is then not corruption: the next process that opens the store removes
-    /// obsolete tables, even if readers of this handle still need them.
-    closed: AtomicBool,
 }
 
 impl TableCache {
@@ -55,48 +53,52 @@ impl TableCache {
         metrics: Arc<Metrics>,
     ) -> TableCache {
         let (read_mode, slots, closed) = Default::default();
-        let shared = TableCacheInner {
+        let dir = Arc::new(TableDir {
             origin: Origin::default(),
             env,
-            dir: dir.to_owned(),
+            path: dir.to_owned(),
             io,
-            formats,
-            blocks,
-            metrics,
             read_mode,
-            slots,
             closed,
-        };
+        });
+        let shared = TableCacheInner { dir, formats, blocks, metrics, slots };
         TableCache { shared: Arc::new(shared) }
     }
 
-    /// Marks the store as closed, and opens the tables that remaining readers need. The next process that opens the store
-    /// may remove the files, and then only open tables can be read. `idle` lists tables without readers.
+    /// Marks the store as closed, and holds the files that remaining readers need, because the next process that opens the store
+    /// may remove them. `idle` lists tables without readers.
     pub(crate) fn close(&self, idle: &BTreeSet<u64>) {
-        self.shared.closed.store(true, Ordering::Release);
-        self.open_all_but(idle);
-    }
-
-    /// Opens the tables that readers still use, apart from `listed`, because their files are about to go.
-    pub(crate) fn open_all_but(&self, listed: &BTreeSet<u64>) {
-        let slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
-        for slot in slots.iter().filter(|slot| !listed.contains(&slot.meta.number)) {
-            // An error is reported when the table is read.
-            let _ = slot.table();
+        for slot in self.slots_but(idle) {
+            let is_mapped = slot.resident.get().is_some() && slot.file.may_be_mapped();
+            if !is_mapped {
+                slot.file.hold();
+            }
         }
+        self.shared.dir.closed.store(true, Ordering::Release);
     }
 
-    /// The bytes of a table that is in no version.
-    pub(crate) fn open_unlisted(
+    /// Lets the tables that are still in use, apart from `listed`, take over their files from an image that will release them.
+    pub(crate) fn take_over_files(
         &self,
-        path: &Path,
-        len: u64,
-    ) -> io::Result<Arc<dyn esker_table::ByteSource>> {
-        if self.shared.io == TableIo::Mmap {
-            self.shared.env.map(path, len)
-        } else {
-            self.shared.env.open(path)
+        listed: &BTreeSet<u64>,
+        file: impl Fn(u64) -> Option<Arc<HeldFile>>,
+    ) {
+        for slot in self.slots_but(listed) {
+            slot.file.hold_by(|| file(slot.meta.number));
         }
+    }
+
+    /// The slots of all other tables, in the order of their numbers.
+    fn slots_but(&self, numbers: &BTreeSet<u64>) -> Vec<Arc<TableSlot>> {
+        let mut slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
+        slots.retain(|slot| !numbers.contains(&slot.meta.number));
+        slots.sort_unstable_by_key(|slot| slot.meta.number);
+        slots
+    }
+
+    /// Opens the file of a table that is in no version.
+    pub(crate) fn open_unlisted(&self, path: &Path, len: u64) -> io::Result<UnlistedFile> {
+        UnlistedFile::open(&self.shared.dir, path, len)
     }
 
     /// The slot of this table. Opens no file.
@@ -110,7 +112,10 @@ impl TableCache {
         }
         let slot = Arc::new(TableSlot {
             meta: meta.clone(),
-            opened: OnceLock::new(),
+            file: TableFile::new(&self.shared.dir, meta),
+            resident: OnceLock::new(),
+            cached: Arc::default(),
+            fragments: OnceLock::new(),
             opening: Mutex::default(),
             seeks: AtomicU64::new(0),
             shared: self.shared.clone(),
@@ -129,22 +134,22 @@ impl TableCache {
 
     /// The path of a table under its final name.
     pub(crate) fn path(&self, number: u64) -> PathBuf {
-        FileName::Table(number).path(&self.shared.dir)
+        FileName::Table(number).path(&self.shared.dir.path)
     }
 
     /// The process that has opened the store.
     pub(crate) fn origin(&self) -> Origin {
-        self.shared.origin
+        self.shared.dir.origin
     }
 
     /// The environment of the store.
     pub(crate) fn env(&self) -> &dyn Env {
-        &*self.shared.env
+        &*self.shared.dir.env
     }
 
     /// Whether mapped tables are read by mmap or by pread.
     pub(crate) fn read_mode(&self) -> &ReadMode {
-        &self.shared.read_mode
+        &self.shared.dir.read_mode
     }
 
     /// The cache of blocks and pairs.
@@ -160,7 +165,7 @@ impl TableCache {
     /// The number of open tables, and their heap memory in bytes.
     pub(crate) fn open_tables(&self) -> (usize, usize) {
         let slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
-        let open = slots.iter().filter_map(|s| s.opened.get());
+        let open = slots.iter().filter_map(|slot| slot.resident().cloned().or_else(|| slot.cached.peek()));
         open.fold((0, 0), |(count, bytes), table| (count + 1, bytes + table.heap_bytes()))
     }
 }
@@ -175,50 +180,17 @@ impl TableCacheInner {
             Error::Unsupported { path: path.to_owned(), what }
         })
     }
-
-    fn open(&self, path: PathBuf, meta: &Arc<FileMeta>) -> Result<Table> {
-        let format = self.format(&path, meta)?;
-        let bytes = self.bytes(&path, meta)?;
-        let source = BlockSource::with_cache(bytes, self.blocks.clone(), meta.number);
-        let reader = format.open(source).map_err(|e| Error::table(&path, e))?;
-        Ok(Table::new(meta.clone(), path, reader))
-    }
-
-    /// The file's bytes. The file is mapped if the engine wrote it and maps are allowed. A file whose length
-    /// differs from the MANIFEST's record is damaged and is not mapped.
-    fn bytes(&self, path: &Path, meta: &FileMeta) -> Result<Arc<dyn esker_table::ByteSource>> {
-        let fail = |e: io::Error| match e.kind() {
-            io::ErrorKind::NotFound => {
-                Error::MissingFile { path: path.to_owned(), what: "the MANIFEST names this table".to_owned() }
-            }
-            io::ErrorKind::UnexpectedEof => Error::corruption(
-                path,
-                meta.size,
-                format!("the file is shorter than the {} bytes that the MANIFEST says", meta.size),
-            ),
-            _ => Error::io(path, "open", e),
-        };
-        let len = self.env.file_len(path).map_err(fail)?;
-        if len != meta.size {
-            let what = format!("the file has {len} bytes, but the MANIFEST says {}", meta.size);
-            return Err(Error::corruption(path, len.min(meta.size), what));
-        }
-        if !meta.own {
-            Ok(Arc::new(UnmappedFile::open(&self.read_mode, &self.env, path).map_err(fail)?))
-        } else if self.io == TableIo::Mmap {
-            let map = self.env.map(path, meta.size).map_err(fail)?;
-            let (read_mode, env, path) = (self.read_mode.clone(), self.env.clone(), path.to_owned());
-            Ok(Arc::new(TableFile { map, read_mode, env, path, file: OnceLock::new() }))
-        } else {
-            self.read_mode.open(&*self.env, path).map_err(fail)
-        }
-    }
 }
 
 /// A table that is opened on demand.
 pub(crate) struct TableSlot {
     meta: Arc<FileMeta>,
-    opened: OnceLock<Arc<Table>>,
+    file: Arc<TableFile>,
+    resident: OnceLock<(Arc<Table>, Permit)>,
+    /// The open table, if it is not resident.
+    cached: Arc<Evictable<Table>>,
+    /// The range tombstones. Scans borrow them, so they outlast an eviction.
+    fragments: OnceLock<Option<Arc<Fragments>>>,
     /// Held while the table is opened, so that two readers do not open it twice. A failure is not stored: the
     /// next reader tries again.
     opening: Mutex<()>,
@@ -239,35 +211,45 @@ impl TableSlot {
     /// # Errors
     /// `MissingFile`, `Corruption`, `Unsupported` or `Io`. `Closed` if the file was removed after the store was closed.
     #[inline]
-    pub(crate) fn table(&self) -> Result<&Arc<Table>> {
-        match self.opened.get() {
-            Some(table) => Ok(table),
-            None => self.open(),
+    pub(crate) fn table(&self) -> Result<Cow<'_, Arc<Table>>> {
+        match self.resident() {
+            Some(table) => Ok(Cow::Borrowed(table)),
+            None => self.open().map(Cow::Owned),
         }
     }
 
+    /// See [`Table::fragments`].
+    pub(crate) fn fragments(&self) -> Result<Option<&Arc<Fragments>>> {
+        if let Some(known) = self.fragments.get() {
+            return Ok(known.as_ref());
+        }
+        let fragments = self.table()?.fragments()?.cloned();
+        Ok(self.fragments.get_or_init(|| fragments).as_ref())
+    }
+
+    #[inline]
+    fn resident(&self) -> Option<&Arc<Table>> {
+        self.resident.get().map(|(table, _)| table)
+    }
+
     #[cold]
-    fn open(&self) -> Result<&Arc<Table>> {
+    fn open(&self) -> Result<Arc<Table>> {
         let _one_at_a_time = std_lock(&self.opening);
-        if let Some(table) = self.opened.get() {
+        if let Some(table) = self.resident().cloned().or_else(|| self.cached.get()) {
             return Ok(table);
         }
-        let inside = || FileName::Table(self.meta.number).path(&self.shared.dir);
-        let path = self.meta.outside.as_deref().map_or_else(inside, Path::to_path_buf);
-        let table = match self.shared.open(path, &self.meta) {
-            // After a crash a table may still have its temporary name. A read-only store does not rename it.
-            Err(missing @ Error::MissingFile { .. }) => {
-                let path = FileName::TableTmp(self.meta.number).path(&self.shared.dir);
-                self.shared.open(path, &self.meta).map_err(|error| match error {
-                    Error::MissingFile { .. } if self.shared.closed.load(Ordering::Acquire) => Error::Closed,
-                    Error::MissingFile { .. } => missing,
-                    other => other,
-                })
-            }
-            opened => opened,
-        };
-        let table = Arc::new(table?);
-        Ok(self.opened.get_or_init(|| table))
+        let (path, quota) = (self.file.path(), self.shared.dir.env.table_quota());
+        let (format, permit) = (self.shared.format(&path, &self.meta)?, quota.resident());
+        let bytes = self.file.bytes(permit.is_some())?;
+        let source = BlockSource::with_cache(bytes, self.shared.blocks.clone(), self.meta.number);
+        let reader = format.open(source).map_err(|e| Error::table(&path, e))?;
+        let table = Arc::new(Table::new(self.meta.clone(), path, reader));
+        if let Some(permit) = permit {
+            self.resident.get_or_init(|| (table.clone(), permit));
+        } else {
+            quota.cache_table(&self.cached, table.clone());
+        }
+        Ok(table)
     }
 
     /// Whether this slot can be used for `meta`, which may be another record of the same file. Both records must look the
@@ -288,7 +270,7 @@ impl TableSlot {
 
 impl Drop for TableSlot {
     fn drop(&mut self) {
-        if self.shared.origin.is_inherited() {
+        if self.shared.dir.origin.is_inherited() {
             return;
         }
         let mut slots = std_lock(&self.shared.slots);

@@ -88,8 +88,8 @@ fn bounds_and_sequence_numbers_of_the_manifest_count() {
         let expected: Vec<_> =
             (7..=last).map(|i| (format!("k{i:02}").into_bytes(), Trailer::new(50, Kind::Put))).collect();
         for want in [1, 3, 64] {
-            assert_eq!(all(table, true, want), expected);
-            assert_eq!(all(table, false, want), expected);
+            assert_eq!(all(&table, true, want), expected);
+            assert_eq!(all(&table, false, want), expected);
         }
         for i in 0..40u8 {
             let key = format!("k{i:02}");

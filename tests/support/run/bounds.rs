@@ -4,7 +4,7 @@ use super::halt::{Check, ensure};
 use super::writes::stored_size;
 use super::{DIR, World};
 use crate::model::short;
-use crate::settings::Workers;
+use crate::settings::{AMPLE_TABLES, Workers};
 use crate::tally::count;
 use esker::Keyspace;
 use esker::stats::KeyspaceStats;
@@ -63,11 +63,17 @@ impl World {
             stats.snapshots
         );
         if self.is_undisturbed() && self.reader.is_none() {
-            let of_tables = if self.store.pread || self.store.small {
-                stats.keyspaces.iter().map(tables).sum()
-            } else {
-                0
-            };
+            let (live, quota) =
+                (stats.keyspaces.iter().map(tables).sum::<u64>(), self.store.open_tables as u64);
+            ensure!(
+                stats.open_tables <= 2 * quota,
+                "{} tables are open, with a quota of {quota}",
+                stats.open_tables
+            );
+            // With a small quota, even few tables may have been opened while none could be resident.
+            let are_all_mapped =
+                !self.store.pread && !self.store.small && self.store.open_tables == AMPLE_TABLES;
+            let of_tables = if are_all_mapped { 0 } else { live.min(quota) };
             let (open, most) = (
                 self.env.descriptors() as u64,
                 of_tables

@@ -14,7 +14,7 @@ pub use call::{Call, Fault, Op, PowerLoss};
 pub use crash::CrashMode;
 pub use open_files::HeldSyncs;
 
-use super::{Background, DirLock, Env, LockMode, WritableFile};
+use super::{Background, DirLock, Env, LockMode, TableQuota, WritableFile};
 use crate::sync::std_lock;
 #[cfg(test)]
 use disk::SECTOR;
@@ -49,6 +49,7 @@ pub struct SimEnv {
     shared: Arc<SimShared>,
     background: Background,
     memory_limit: Option<u64>,
+    quota: Arc<TableQuota>,
 }
 
 #[derive(Debug)]
@@ -105,7 +106,7 @@ impl SimEnv {
     /// An empty disk. The clock stands at a fixed time in 2024, and background work is [stepped](Background::Stepped).
     pub fn new() -> SimEnv {
         let shared = SimShared::new(Disk::default(), Duration::from_secs(1_704_067_200));
-        SimEnv { shared, background: Background::Stepped, memory_limit: None }
+        SimEnv { shared, background: Background::Stepped, memory_limit: None, quota: TableQuota::unlimited() }
     }
 
     /// Sets how background work runs. The disk stays the same.
@@ -119,6 +120,14 @@ impl SimEnv {
     #[must_use]
     pub fn with_memory_limit(mut self, bytes: Option<u64>) -> SimEnv {
         self.memory_limit = bytes;
+        self
+    }
+
+    /// Gives this handle and its clones a new [quota](Env::table_quota), as if they were a process. `open` tables may stay open, as
+    /// many more until they are evicted, and as many have a descriptor. `held` maps and as many descriptors may keep removed files.
+    #[must_use]
+    pub fn with_table_quota(mut self, open: usize, held: usize) -> SimEnv {
+        self.quota = TableQuota::new(open, held);
         self
     }
 
@@ -192,7 +201,10 @@ impl SimEnv {
     #[must_use]
     pub fn power_loss(&self, mode: CrashMode) -> SimEnv {
         let state = self.state();
-        SimEnv { shared: SimShared::new(crash::after_power_loss(&state.disk, mode), state.clock), ..*self }
+        SimEnv {
+            shared: SimShared::new(crash::after_power_loss(&state.disk, mode), state.clock),
+            ..self.clone()
+        }
     }
 
     /// The machine after the process was killed: written data is readable, but no more durable than before.
@@ -200,7 +212,7 @@ impl SimEnv {
     #[must_use]
     pub fn kill(&self) -> SimEnv {
         let state = self.state();
-        SimEnv { shared: SimShared::new(crash::after_kill(&state.disk), state.clock), ..*self }
+        SimEnv { shared: SimShared::new(crash::after_kill(&state.disk), state.clock), ..self.clone() }
     }
 
     /// Advances the clock.
@@ -466,6 +478,10 @@ impl Env for SimEnv {
 
     fn memory_limit(&self) -> Option<u64> {
         self.memory_limit
+    }
+
+    fn table_quota(&self) -> Arc<TableQuota> {
+        self.quota.clone()
     }
 
     fn background(&self) -> Background {

@@ -4,7 +4,7 @@ use super::catalog::Files;
 use super::pool::{Pool, Stored};
 use crate::api::{Builder, Db};
 use crate::error::Result;
-use crate::fs::{DirLock, Env, LockMode, WritableFile};
+use crate::fs::{DirLock, Env, LockMode, TableQuota, WritableFile};
 use esker_table::{ByteSource, Slice};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -95,6 +95,10 @@ impl Env for PooledEnv {
 
     fn memory_limit(&self) -> Option<u64> {
         self.pool.env.memory_limit()
+    }
+
+    fn table_quota(&self) -> Arc<TableQuota> {
+        self.pool.env.table_quota()
     }
 
     fn file_limit(&self) -> Option<u64> {

@@ -178,7 +178,7 @@ impl<'a> Repair<'a> {
             // If a table exists under both names, the file with the final name is used. It comes first in `names`.
             if wanted && !candidates.contains_key(&number) {
                 let meta = known.tables.get(&number).map(|(_, meta)| Arc::clone(meta));
-                candidates.insert(number, Candidate::examine(env, dir, name, number, formats, meta)?);
+                candidates.insert(number, Candidate::examine(shared, dir, name, number, formats, meta)?);
             }
         }
         let listed = known.tables.values().map(|(_, meta)| meta);
