@@ -15,7 +15,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const VALUE: [u8; 512] = [7; 512];
 /// So many pairs fill a table of the smallest size.
-const PAIRS_PER_TABLE: u64 = 8;
+const PAIRS_PER_TABLE: u64 = 7;
 /// The tables of the store that flushes are compared with.
 const FEW_TABLES: u64 = 100;
 const FLUSHES: usize = 15;

@@ -1,8 +1,8 @@
-//! [`Permits`] count what stays open. A [`Clock`] closes what has not been used lately.
+//! [`Permits`] count what stays open. An [`Lru`] closes what has not been used lately.
 
 use crate::sync::std_lock;
-use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 
 /// Counts the [`Permit`]s that exist.
@@ -30,86 +30,94 @@ impl Drop for Permit {
     }
 }
 
-/// The place of a value that a [`Clock`] may take away. Whoever is using the value then keeps it alive.
+/// The place of a value that an [`Lru`] may take away. Whoever is using the value then keeps it alive.
 pub(crate) struct Evictable<T: ?Sized> {
-    value: Mutex<Option<(Arc<T>, Permit)>>,
-    /// Whether the value was used since it came, or since the clock last passed it.
-    is_used: AtomicBool,
+    entry: Mutex<Option<Entry<T>>>,
+}
+
+struct Entry<T: ?Sized> {
+    value: Arc<T>,
+    last_use: u64,
+    now: Arc<AtomicU64>,
+    _permit: Permit,
 }
 
 impl<T: ?Sized> Default for Evictable<T> {
     fn default() -> Self {
-        Evictable { value: Mutex::new(None), is_used: AtomicBool::new(false) }
+        Evictable { entry: Mutex::new(None) }
     }
 }
 
 impl<T: ?Sized> Evictable<T> {
     /// The value. Counts as a use.
     pub(crate) fn get(&self) -> Option<Arc<T>> {
-        self.peek().inspect(|_| self.is_used.store(true, Relaxed))
+        let mut entry = std_lock(&self.entry);
+        let entry = entry.as_mut()?;
+        entry.last_use = entry.now.load(Relaxed);
+        Some(entry.value.clone())
     }
 
     /// The value. Does not count as a use.
     pub(crate) fn peek(&self) -> Option<Arc<T>> {
-        std_lock(&self.value).as_ref().map(|(value, _)| value.clone())
+        std_lock(&self.entry).as_ref().map(|entry| entry.value.clone())
     }
 }
 
 /// An [`Evictable`] of any type.
 trait Place: Send + Sync {
-    fn take_use(&self) -> bool;
-    fn evict(&self);
+    /// Evicts the value, or returns the time of its last use if that is after `time`.
+    fn evict_unless_used_after(&self, time: u64) -> Option<u64>;
 }
 
 impl<T: ?Sized + Send + Sync> Place for Evictable<T> {
-    fn take_use(&self) -> bool {
-        self.is_used.swap(false, Relaxed)
-    }
-
-    fn evict(&self) {
+    fn evict_unless_used_after(&self, time: u64) -> Option<u64> {
         // The value is closed after the lock is released.
-        let _value = std_lock(&self.value).take();
+        let _evicted;
+        let mut entry = std_lock(&self.entry);
+        _evicted = entry.take_if(|entry| entry.last_use <= time);
+        entry.as_ref().map(|entry| entry.last_use)
     }
 }
 
-/// Evicts the oldest value, but gives those that were used a second chance.
+/// Places by their last known use, and then by their arrival, which is unique.
+type Queue = BTreeMap<(u64, u64), Weak<dyn Place>>;
+
+/// Evicts the least recently used value. A use only notes the time in its own place, so readers of different values share no lock.
 #[derive(Debug, Default)]
-pub(super) struct Clock {
+pub(super) struct Lru {
     /// The places that have a value, and some that were dropped.
-    queue: Mutex<VecDeque<Weak<dyn Place>>>,
+    queue: Mutex<Queue>,
+    /// The time, counted in insertions.
+    now: Arc<AtomicU64>,
     filled: Permits,
 }
 
-impl Clock {
+impl Lru {
     /// Puts `value` into `place` if that is empty, and evicts until at most `limit` places have a value.
     pub(super) fn insert<T>(&self, place: &Arc<Evictable<T>>, value: Arc<T>, limit: usize)
     where
         T: ?Sized + Send + Sync + 'static,
     {
-        match &mut *std_lock(&place.value) {
+        let arrival = self.now.fetch_add(1, Relaxed);
+        let entry = |permit| Entry { value, last_use: arrival, now: self.now.clone(), _permit: permit };
+        match &mut *std_lock(&place.entry) {
             Some(_) => return,
-            empty => *empty = self.filled.take(usize::MAX).map(|permit| (value, permit)),
+            empty => *empty = self.filled.take(usize::MAX).map(entry),
         }
-        // The new place joins the queue afterwards, or it would be the first to go among places that are all in use.
-        self.evict_to(limit);
         let mut queue = std_lock(&self.queue);
         if queue.len() > 2 * self.filled.count() {
-            queue.retain(|place| place.strong_count() > 0);
+            queue.retain(|_, place| place.strong_count() > 0);
         }
-        queue.push_back(Arc::<Evictable<T>>::downgrade(place));
+        queue.insert((arrival, arrival), Arc::<Evictable<T>>::downgrade(place));
+        drop(queue);
+        self.evict_to(limit);
     }
 
     fn evict_to(&self, limit: usize) {
-        // One round of chances, so that busy readers cannot keep this thread here.
-        let mut chances = self.filled.count();
         while self.filled.count() > limit {
-            let Some(oldest) = std_lock(&self.queue).pop_front() else { return };
-            let Some(place) = oldest.upgrade() else { continue };
-            if place.take_use() && chances > 0 {
-                chances -= 1;
-                std_lock(&self.queue).push_back(oldest);
-            } else {
-                place.evict();
+            let Some(((known, arrival), place)) = std_lock(&self.queue).pop_first() else { return };
+            if let Some(last_use) = place.upgrade().and_then(|place| place.evict_unless_used_after(known)) {
+                std_lock(&self.queue).insert((last_use, arrival), place);
             }
         }
     }

@@ -8,7 +8,7 @@
 //!
 //! The rest is for logs, new tables and the program.
 
-use super::eviction::{Clock, Evictable, Permit, Permits};
+use super::eviction::{Evictable, Lru, Permit, Permits};
 use crate::fork::Origin;
 use esker_table::ByteSource;
 use std::sync::{Arc, OnceLock};
@@ -30,8 +30,8 @@ pub struct TableQuota {
     /// The limit for each of `held_maps` and `held_descriptors`.
     most_held: usize,
     resident: Permits,
-    tables: Clock,
-    descriptors: Clock,
+    tables: Lru,
+    descriptors: Lru,
     held_maps: Permits,
     held_descriptors: Permits,
 }
