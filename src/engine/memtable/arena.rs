@@ -101,6 +101,19 @@ fn is_linked(trailer: Trailer) -> bool {
     trailer == Trailer::FIRST || crate::entry::is_range_delete(trailer)
 }
 
+/// Starts to load `lines` lines from `start` on into the processor's cache. Does nothing where Rust has no stable intrinsic for it.
+#[inline(always)]
+pub(super) fn prefetch<T>(start: *const T, lines: usize) {
+    #[cfg(target_arch = "x86_64")]
+    for line in 0..lines {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+        // SAFETY: a prefetch reads nothing, so it may have any address.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(start.cast::<i8>().wrapping_add(64 * line)) };
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = (start, lines);
+}
+
 /// The size of a node in bytes.
 pub(super) fn node_bytes(linked: bool, key_len: usize, value_len: usize) -> usize {
     let before = usize::from(linked) + HEADER_UNITS + usize::from(is_long(value_len));
@@ -372,22 +385,10 @@ mod native {
             Trailer(unsafe { self.header(node).cast::<u64>().read_unaligned() })
         }
 
-        /// Starts to load the beginning of a node into the processor's cache. Does nothing where Rust has no
-        /// stable intrinsic for it.
+        /// Starts to load the beginning of a node into the processor's cache.
         #[inline]
         pub(crate) fn prefetch(&self, node: Node) {
-            #[cfg(target_arch = "x86_64")]
-            {
-                use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-                let header = self.header(node).cast::<i8>();
-                // SAFETY: a prefetch reads nothing, so the second cache line may lie outside of the map.
-                unsafe {
-                    _mm_prefetch::<_MM_HINT_T0>(header);
-                    _mm_prefetch::<_MM_HINT_T0>(header.wrapping_add(64));
-                }
-            }
-            #[cfg(not(target_arch = "x86_64"))]
-            let _ = node;
+            super::prefetch(self.header(node), 3);
         }
 
         /// Returns the key length and the value length from the header. The value length may be the marker [`LONG`].

@@ -20,7 +20,7 @@
 //! Relaxed accesses are enough. A writer sets the bits and marks the part as used before its insert returns, and thus
 //! before the entry is published. Any reader that must see the entry starts after that.
 
-use super::arena::Arena;
+use super::arena::{Arena, prefetch};
 use crate::sync::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::Arc;
 
@@ -86,6 +86,12 @@ impl Filter {
         }
         let word = self.word(last, hash);
         PreparedKey { word, bits: bits_of(hash), seen: word.load(Ordering::Relaxed) }
+    }
+
+    /// Starts to load the word that a new key with this hash probably gets.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch(self.word(self.last.load(Ordering::Relaxed), hash), 1);
     }
 
     /// Whether a key with this hash may have been added.

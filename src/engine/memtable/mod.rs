@@ -181,6 +181,16 @@ impl Memtable {
         }
     }
 
+    /// Starts to load what the inserts of `keys` will need. Does nothing if the memtable is small enough for the processor's cache, or if
+    /// the keys ascend, and so probably share their leaves.
+    pub(crate) fn prefetch_for<const N: usize>(&self, keys: &[&[u8]; N]) {
+        const CACHED_ENTRIES: u64 = 16 << 10;
+        if self.arena.nodes() > CACHED_ENTRIES && !keys.is_sorted() {
+            keys.iter().for_each(|key| self.filter.prefetch(esker_table::key::filter_hash(key)));
+            self.tree.prefetch_leaves(keys);
+        }
+    }
+
     /// The newest entry of the key that the lookup's snapshot sees. The entry may be a delete. Range deletes
     /// are not applied. The value shares the memtable's memory.
     #[inline(always)]

@@ -35,7 +35,7 @@
 //!   not changed. It is split too, and its halves receive the two new blocks.)
 //! - Readers take no lock. They retry a block at most once for each of its slots. Writers wait only for a thread that splits.
 
-use super::arena::{Arena, Node};
+use super::arena::{Arena, Node, prefetch};
 use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, common, head, link, link_head};
 use super::bloom::Filter;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock};
@@ -328,6 +328,22 @@ impl EntryTree {
         prepared.add();
         while !self.add(position, node, target) && !self.add_by_splitting(node, target) {
             position = self.insert_position(target);
+        }
+    }
+
+    /// Starts to load the leaves of `keys`. All keys descend together, one level at a time, so that their cache misses overlap. A split
+    /// in progress may lead to another leaf, which does no harm.
+    pub(super) fn prefetch_leaves<const N: usize>(&self, keys: &[&[u8]; N]) {
+        let root = self.root.load(Ordering::Acquire);
+        let mut blocks = [Block::from_word(root); N];
+        for level in (1..=(root >> 32) as usize).rev() {
+            for (block, key) in blocks.iter_mut().zip(keys) {
+                let Some(words) = block.map(|block| self.arena.block(block)) else { continue };
+                let order = SlotOrder(words.order.load(Ordering::Acquire));
+                let rank = self.rank(words, order, level, SearchKey { key, trailer: Trailer::FIRST });
+                *block = self.below(words, order, rank.saturating_sub(1)).and_then(Block::from_word);
+                block.inspect(|&below| prefetch(self.arena.block(below), 2));
+            }
         }
     }
 

@@ -52,6 +52,9 @@ const RANGE_DELETE_BYTES: usize = 128;
 /// If a range delete covers more entries of the active memtable than this, the memtable is sealed first.
 const COVERED_ENTRIES: u64 = 16 << 10;
 
+/// The number of operations in a [group](insert_groups).
+const GROUP: usize = 16;
+
 /// The estimated memory of an operation.
 #[inline]
 fn memory_of(op: &Op<'_>) -> usize {
@@ -80,7 +83,13 @@ impl Reserved {
     /// Inserts the operations and ends the reservations.
     #[inline]
     pub(super) fn insert(self, ops: &Ops<'_>, first_seqno: SeqNo) {
-        for (op, seqno) in ops.iter().zip(first_seqno..) {
+        let mut rest = ops.iter().zip(first_seqno..);
+        if let Reserved::Many(shares) = &self
+            && let [share] = &shares[..]
+        {
+            insert_groups(&share.mem, &mut rest, ops.count() as usize / GROUP);
+        }
+        for (op, seqno) in rest {
             let trailer = op.trailer(seqno);
             match &self {
                 Reserved::One(mem, _) => mem.insert(op.key, trailer, op.value),
@@ -95,6 +104,16 @@ impl Reserved {
             Reserved::One(mem, bound) => mem.release(*bound),
             Reserved::Many(shares) => shares.iter().for_each(|share| share.mem.release(share.bound)),
         }
+    }
+}
+
+/// Inserts so many groups of operations. The memtable prefetches for a whole group, because an insert mostly waits for memory.
+#[inline(never)]
+fn insert_groups<'a>(mem: &Memtable, ops: &mut impl Iterator<Item = (Op<'a>, SeqNo)>, groups: usize) {
+    for _ in 0..groups {
+        let group: [_; GROUP] = std::array::from_fn(|_| ops.next());
+        mem.prefetch_for(&group.map(|next| next.map_or(&[][..], |(op, _)| op.key)));
+        group.iter().flatten().for_each(|(op, seqno)| mem.insert(op.key, op.trailer(*seqno), op.value));
     }
 }
 
