@@ -81,6 +81,11 @@ impl WritableFile for LocalFile {
         system::sync(&self.file, File::sync_data)
     }
 
+    #[cfg(target_os = "linux")]
+    fn start_writeback(&self, offset: u64, len: u64) -> io::Result<()> {
+        system::start_writeback(&self.file, offset, len)
+    }
+
     // Write real zeros instead of only allocating space. With space that is only allocated, the first sync after a write would
     // also have to journal that the space is now in use.
     #[cfg(unix)]

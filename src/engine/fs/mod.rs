@@ -117,6 +117,15 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. Do not retry: data may be lost even if a later sync succeeds.
     fn sync(&self) -> io::Result<()>;
 
+    /// Asks the system to begin writing `len` appended bytes from `offset` on to the device, so that a later sync is short. It makes
+    /// nothing durable, and an environment may ignore it.
+    ///
+    /// # Errors
+    /// An error of the device, or a lack of space.
+    fn start_writeback(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Preallocates space by writing zeros from `from` up to `end`. The range must lie after the appended data. Later appends
     /// overwrite the zeros. Once the zeros are synced, syncing such an append need not update the file's length or block
     /// addresses. Nobody may append during the call. An environment that gains nothing from this may write fewer zeros, or none.

@@ -35,6 +35,25 @@ pub(super) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<
     }
 }
 
+/// See [`super::WritableFile::start_writeback`]. Without a flag to wait, sync_file_range(2) takes no error away from a later sync.
+#[cfg(target_os = "linux")]
+pub(super) fn start_writeback(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    use std::os::fd::AsRawFd as _;
+    // SAFETY: the call takes only numbers.
+    if unsafe { libc::sync_file_range(file.as_raw_fd(), offset as _, len as _, libc::SYNC_FILE_RANGE_WRITE) }
+        == 0
+    {
+        return Ok(());
+    }
+    // Other errors mean that the system lacks the call, or forbids it.
+    let error = io::Error::last_os_error();
+    if matches!(error.raw_os_error(), Some(libc::EIO | libc::ENOSPC | libc::EDQUOT)) {
+        Err(error)
+    } else {
+        Ok(())
+    }
+}
+
 /// Makes the names in a directory durable.
 #[cfg(unix)]
 pub(super) fn sync_dir(path: &Path) -> io::Result<()> {

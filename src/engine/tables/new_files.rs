@@ -18,6 +18,9 @@ use std::sync::{Arc, Mutex};
 /// The size of a table's write buffer.
 const PIECE: usize = 512 << 10;
 
+/// A table goes to the device in steps of this size. Otherwise its sync would fill the device's queue, and the log and readers would wait.
+const WRITEBACK: u64 = 2 << 20;
+
 /// The files that a job has created. Dropping this removes them, unless they were [handed over](NewFiles::hand_over).
 pub(crate) struct NewFiles<'a> {
     env: &'a Arc<dyn Env>,
@@ -103,6 +106,7 @@ impl<'a> NewFiles<'a> {
             file,
             bytes: Vec::new(),
             len: 0,
+            written_back: 0,
             of_job: self.bytes.clone(),
         })));
         let writer = format.writer(Box::new(file.clone()), options).map_err(|e| Error::table(&path, e))?;
@@ -185,6 +189,8 @@ struct Buffer {
     bytes: Vec<u8>,
     /// The length of the file, including `bytes`.
     len: u64,
+    /// The system was asked to write the file up to here.
+    written_back: u64,
     /// The lengths of all files of the job.
     of_job: Arc<AtomicU64>,
 }
@@ -194,6 +200,11 @@ impl Buffer {
         if !self.bytes.is_empty() {
             self.file.append(&self.bytes)?;
             self.bytes.clear();
+        }
+        let whole = self.len - self.len % WRITEBACK;
+        if whole > self.written_back {
+            self.file.start_writeback(self.written_back, whole - self.written_back)?;
+            self.written_back = whole;
         }
         Ok(())
     }
