@@ -78,15 +78,17 @@ pub enum Recovery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CompactionStrategy {
-    /// Each level below L0 is one sorted run, `ratio` times the size of the level above. Reads search few runs, and little space
-    /// is wasted. The default.
+    /// The last level is one sorted run. Each level above it collects a few runs, which are `ratio` times smaller than those of the next.
+    /// Little space is wasted, and a range that is often scanned ends up in one run. The default.
     Leveled {
-        /// The number of L0 runs that starts a compaction. Under heavy writes, when a memtable fills up every few seconds, L0 may
-        /// collect up to four times as many runs first. Default 4.
+        /// The number of runs in a level that starts a compaction. Under heavy writes, when a memtable fills up every few seconds, L0
+        /// collects up to four times as many first, and the other levels `ratio`, but at most 16. Default 4.
         l0_trigger: usize,
-        /// The target size of a level, divided by that of the level above. Default 10.
+        /// The size of the runs of a level, divided by that of the level above. A level is merged down once it hides 1/`ratio` of what
+        /// lies below it, or twice that under heavy writes. Default 10.
         ratio: u64,
-        /// The target size of a table, in bytes. Default 32 MiB.
+        /// The usual size of a table, in bytes. Tables are smaller while the keyspace and the budget are small, and up to eight times as
+        /// large in a level of more than a thousand. Default 32 MiB.
         table_bytes: u64,
     },
     /// Runs of similar size are merged together. This writes fewer bytes than `Leveled`, but reads search more runs.

@@ -118,11 +118,17 @@ pub(super) fn tell_compacted(
 
 /// Does the work that writers may be waiting for, in the middle of a long merge.
 pub(super) fn serve_writers(core: &Core) -> Result<()> {
-    if core.committer.log.wants_rotation.load(Ordering::Relaxed) {
-        core.committer.rotate_early()?;
-    }
+    serve_log(core)?;
     if !core.committer.workers.flushes_are_apart() && core.committer.backpressure.sealed_bytes() > 0 {
         flush_pending(core)?;
+    }
+    Ok(())
+}
+
+/// Begins the next segment of the log, before a writer has to.
+pub(super) fn serve_log(core: &Core) -> Result<()> {
+    if core.committer.log.wants_rotation.load(Ordering::Relaxed) {
+        core.committer.rotate_early()?;
     }
     Ok(())
 }

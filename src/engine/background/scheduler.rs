@@ -2,7 +2,7 @@
 
 use super::pick_context::with_pick_context;
 use super::replace_damaged::replace_damaged;
-use super::slices::run_within_space;
+use super::slices::{is_crowded, run_within_space};
 use super::{fifo, outdated};
 use crate::compaction::{self, Pick, PickContext, Reason, Region};
 use crate::error::{Error, Result};
@@ -42,6 +42,8 @@ struct Scheduler<'a> {
     duty: Duty,
     /// Whether any keyspace is under heavy writes.
     is_filling: bool,
+    /// Whether the disk has room for another merge beside those that are running.
+    has_room: bool,
     /// Whether the pause after the last rewrite of an outdated table is over.
     may_rewrite: bool,
 }
@@ -54,6 +56,7 @@ pub(crate) fn compact_once(core: &Core, duty: Duty) -> Result<bool> {
         core,
         duty,
         is_filling: keyspaces.iter().any(|keyspace| keyspace.activity.is_filling(now)),
+        has_room: duty != Duty::Compaction || !is_crowded(core),
         may_rewrite: !keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)),
     };
     let mut ranked: Vec<_> =
@@ -104,7 +107,7 @@ impl Scheduler<'_> {
             return None;
         }
         let has_spare_thread = self.duty != Duty::Compaction
-            || self.core.committer.workers.load().spare(Lane::Deeper, self.is_filling) > 0;
+            || (self.has_room && self.core.committer.workers.load().spare(Lane::Deeper, self.is_filling) > 0);
         let pick = with_pick_context(self.core, keyspace, |context| {
             compaction::pick(
                 &keyspace.version(),

@@ -41,6 +41,11 @@ pub(super) fn run_within_space(
     done.map(|()| core.remove_obsolete())
 }
 
+/// Whether the running merges have taken half of their share of the disk. Another one should then wait, rather than run in slices.
+pub(super) fn is_crowded(core: &Core) -> bool {
+    core.space().is_some_and(|space| space.promised > (space.unpromised + space.promised) / SHARE / 2)
+}
+
 fn run_merge(
     core: &Core,
     keyspace: &KeyspaceState,

@@ -3,6 +3,7 @@
 use super::flush::flush_pending;
 use super::purge::purge_due;
 use super::reclaim::reclaim_wanted;
+use super::run::serve_log;
 use super::scheduler::compact_once;
 use super::space::{count_droppable, seal_expired, seal_for_space};
 use crate::error::Result;
@@ -41,6 +42,8 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
 /// drop. Returns whether there was any work.
 pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     core.store.health.check_writable()?;
+    // The thread that flushes may be busy.
+    serve_log(core)?;
     core.committer.trim_closed_segments();
     reclaim_wanted(core)?;
     let is_paused = core.store.health.table_space.is_paused(core.store.env.monotonic());

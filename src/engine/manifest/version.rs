@@ -3,8 +3,8 @@
 //! ```text
 //!   L0   run 9  [a────────z]              usually one table a run, newest run first, runs overlap
 //!        run 8     [c──────────x]
-//!   L1   run 0  [a──f][g──m][n────z]      leveled: one run a level, tables do not overlap
-//!   L2   run 7  [a─────k][l──────z]       tiered: several runs a level, newest first
+//!   L1   run 0  [a──f][g──m][n────z]      the tables of a run do not overlap
+//!   L2   run 7  [a─────k][l──────z]       any level may have several runs, newest first
 //!        run 3  [a──h][i─────────z]
 //! ```
 //!
