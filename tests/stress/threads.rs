@@ -317,9 +317,9 @@ fn builder() -> Builder {
     let options = KeyspaceOptions::new().block_bytes(512).compaction(CompactionStrategy::Leveled {
         l0_trigger: 2,
         ratio: 3,
-        table_bytes: 64 << 10,
+        table_bytes: 16 << 10,
     });
-    Db::builder().memory_budget(esker::MIN_MEMORY_BUDGET).segment_bytes(100_000).keyspace_defaults(options)
+    Db::builder().memory_budget(esker::MIN_MEMORY_BUDGET).background_threads(5).segment_bytes(100_000).keyspace_defaults(options)
 }
 
 fn check_all(db: &Db, model: &Model, what: &str) {

@@ -77,7 +77,7 @@ struct Simulation {
 }
 
 fn number_of(key: &[u8]) -> u64 {
-    u64::from_be_bytes(key.try_into().unwrap())
+    esker_table::key::head(key)
 }
 
 impl Simulation {
