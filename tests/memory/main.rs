@@ -45,6 +45,8 @@ fn rewrite(pairs: u64, table_io: TableIo) -> Rewritten {
     let strategy = CompactionStrategy::Leveled { l0_trigger: 1000, ratio: 10, table_bytes: TABLE_BYTES };
     let db = Db::builder()
         .memory_budget(16 << 20)
+        // Each thread has its own buffers, and only a large merge is divided among several.
+        .background_threads(1)
         .table_io(table_io)
         .keyspace_defaults(KeyspaceOptions::new().compaction(strategy))
         .open(dir.path())

@@ -10,7 +10,7 @@ use crate::sync::std_lock;
 use crate::workers::{Duty, Workers};
 use crate::write::committer::Committer;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -25,9 +25,12 @@ const LOOK_AT_REST: Duration = Duration::from_secs(8);
 const FLUSHES: u8 = 3;
 const MERGES: u8 = 6;
 
+/// So many threads for flushes and merges start with the store. The others start once those have had work, as far as the system allows.
+const AT_THE_START: usize = 2;
+
 /// The threads that nobody has waited for yet.
-#[derive(Default)]
-pub(crate) struct Threads(Mutex<Vec<JoinHandle<()>>>);
+#[derive(Clone, Default)]
+pub(crate) struct Threads(Arc<Mutex<Vec<JoinHandle<()>>>>);
 
 impl Threads {
     /// Starts the background threads. There are none if the store is read-only or in a pool, or if the environment leaves background
@@ -37,25 +40,43 @@ impl Threads {
         if duties.is_empty() || core.committer.workers.are_shared {
             return Ok(Threads::default());
         }
-        let spawn = |name: &str, work: Box<dyn FnOnce() + Send>| {
-            let committer = core.committer.clone();
-            let thread = core.store.env.spawn(name, Box::new(move || supervise(&committer, work)));
-            thread.map_err(|error| Error::io(&core.store.dir, "start a thread for", error))
-        };
-        let mut threads = Vec::new();
-        for &duty in duties {
-            let core = core.clone();
+        let (threads, others) = (Threads::default(), Arc::new(Once::new()));
+        for &duty in duties.iter().take(AT_THE_START) {
             let name = if duty == Duty::Flush { "esker-flush" } else { "esker-background" };
-            threads.push(spawn(name, Box::new(move || run(&core, duty)))?);
+            let (all, others) = (threads.clone(), others.clone());
+            threads.spawn(core, name, move |core| {
+                run(core, duty, || others.call_once(|| all.start_others(core)))
+            })?;
         }
-        let committer = core.committer.clone();
-        threads.push(spawn("esker-sync", Box::new(move || committer.run_sync_thread()))?);
-        Ok(Threads(Mutex::new(threads)))
+        threads.spawn(core, "esker-sync", |core| core.committer.run_sync_thread())?;
+        Ok(threads)
+    }
+
+    fn start_others(&self, core: &Arc<Core>) {
+        for &duty in core.committer.workers.duties.iter().skip(AT_THE_START) {
+            if self.spawn(core, "esker-background", move |core| run(core, duty, || {})).is_err() {
+                break;
+            }
+        }
+    }
+
+    fn spawn(
+        &self,
+        core: &Arc<Core>,
+        name: &str,
+        work: impl FnOnce(&Arc<Core>) + Send + 'static,
+    ) -> Result<()> {
+        let own = core.clone();
+        let thread = core.store.env.spawn(name, Box::new(move || supervise(&own.committer, || work(&own))));
+        std_lock(&self.0)
+            .push(thread.map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?);
+        Ok(())
     }
 
     /// Waits for the threads, which must have been told to stop.
     pub(crate) fn join(&self) {
-        for thread in std::mem::take(&mut *std_lock(&self.0)) {
+        // A thread may start others before it ends.
+        for thread in std::iter::from_fn(|| std_lock(&self.0).pop()) {
             // A callback on one of these threads may have dropped the last handle. A thread cannot wait for its own end.
             if thread.thread().id() != thread::current().id() {
                 let _ = thread.join();
@@ -75,13 +96,19 @@ fn supervise(committer: &Committer, body: impl FnOnce()) {
 }
 
 /// The body of a background thread of one store.
-fn run(core: &Arc<Core>, duty: Duty) {
+fn run(core: &Arc<Core>, duty: Duty, after_work: impl Fn()) {
     serve(
         &core.committer.workers,
         &*core.store.env,
         duty,
         || vec![core.clone()],
-        |core| step_for(core, duty),
+        |core| {
+            let has_worked = step_for(core, duty);
+            if has_worked {
+                after_work();
+            }
+            has_worked
+        },
     );
 }
 
