@@ -309,9 +309,7 @@ fn a_repair_loses_only_the_damaged_value() {
 #[test]
 fn merges_go_on_around_a_damaged_value_table_until_it_is_given_up() {
     let mut store = Store::filled(leveled());
-    // Another compression makes the compaction read all values.
-    let recompressed = leveled().compression(ByLevel::all(Compression::None));
-    let (path, key) = store.damage(recompressed.keep_unreadable(true));
+    let (path, key) = store.damage(leveled().keep_unreadable(true));
     assert!(matches!(store.db.compact(..), Err(Error::Corruption { .. })));
     for number in (0..2 * KEYS).map(|i| i * 7 % KEYS).filter(|n| n % 4 != 0 && n.to_be_bytes()[..] != key) {
         store.put(number);

@@ -319,7 +319,11 @@ fn builder() -> Builder {
         ratio: 3,
         table_bytes: 16 << 10,
     });
-    Db::builder().memory_budget(esker::MIN_MEMORY_BUDGET).background_threads(5).segment_bytes(100_000).keyspace_defaults(options)
+    Db::builder()
+        .memory_budget(esker::MIN_MEMORY_BUDGET)
+        .background_threads(5)
+        .segment_bytes(100_000)
+        .keyspace_defaults(options)
 }
 
 fn check_all(db: &Db, model: &Model, what: &str) {

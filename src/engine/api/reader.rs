@@ -17,8 +17,8 @@ impl Db {
     /// writer's. Its writes and commits fail with `ReadOnly`.
     ///
     /// A reader takes no lock and writes nothing, so it needs no right to write. Writers come and go without regard to it. It keeps
-    /// the files of its moment open, so their space is free only when it catches up or ends. With
-    /// [`TableIo::Pread`](crate::TableIo::Pread), each table takes a file descriptor. Reader and writer must be on one machine,
+    /// the files of its moment open, so their space is free only when it catches up or ends. It can keep 5/8 of
+    /// `vm.max_map_count` tables. A read of a further one that the writer has removed fails with `Io`. Reader and writer must be on one machine,
     /// because a network file system does not keep a removed file for its readers.
     ///
     /// # Errors

@@ -126,4 +126,6 @@ fn is_done(core: &Core, keyspace: &KeyspaceState, context: &PickContext<'_>, met
     compaction::has_last_layout(&table, options)
         && (meta.is_value_table()
             || !(may_lose_entries() || lacks_collected || is_outdated(core, keyspace, meta)))
+// Such a keyspace learns of its damaged tables from compactions.
+&& (!options.keep_unreadable || table.verify().is_ok())
 }

@@ -50,7 +50,7 @@ pub(super) fn run_pick(
     let ended_before = ended();
     keyspace.work.compacting.fetch_add(1, Ordering::Relaxed);
     let done = compaction::run(&context, &pick.choice);
-    keyspace.work.compacting.fetch_sub(1, Ordering::Relaxed);
+    let at_once = keyspace.work.compacting.fetch_sub(1, Ordering::Relaxed);
     let done = match done {
         Err(error) if leave_out_unreadable(core, keyspace, &pick.choice, &error) => return Err(error),
         done => core.note_failure(done)?,
@@ -84,7 +84,8 @@ pub(super) fn run_pick(
     if report.bytes_read > 0
         && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::ExpiredEntries)
     {
-        keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took);
+        // Merges that run side by side share their time.
+        keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took / at_once as u32);
     }
     tell_compacted(core, keyspace, pick.choice.output_level(), tables, &report, began);
     Ok(())

@@ -220,7 +220,10 @@ impl Simulation {
         let written = self.write(merge).into_iter().map(place).collect();
         self.install(job.choice.edit(0, written));
         self.load.give_back(job.choice.lane(), job.threads);
-        self.backlog.note_merge(job.choice.bytes_out_of_l0(), Duration::from_secs_f64(self.now - job.began));
+        self.backlog.note_merge(
+            job.choice.bytes_out_of_l0(),
+            Duration::from_secs_f64((self.now - job.began) / (self.jobs.len() + 1) as f64),
+        );
     }
 
     /// The tables that a merge writes. The keys of each input are spread evenly.

@@ -2,7 +2,7 @@
 
 use super::leveled::{LAST, Leveled, is_dense};
 use super::stack::Stack;
-use super::{Choice, InputRun, Pick, Reason, TableSpan, sizes};
+use super::{Choice, InputRun, Pick, Reason, TableSpan, same_layout, sizes};
 use crate::manifest::SortedRun;
 
 /// While memtables fill up quickly, L0 collects `PATIENCE` times as many runs as the trigger, or as many bytes as a merge should have.
@@ -39,13 +39,18 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
     Some(Pick { choice, reason: Reason::Runs, score: score.max(1.0) })
 }
 
-/// The oldest runs of L0, as many as one merge should take.
+/// The oldest runs of L0, as many as one merge should take. That may be only a part of one.
 pub(super) fn stack(leveled: &Leveled<'_>) -> Option<Stack> {
     let (mut inputs, mut bytes) = (Vec::new(), 0);
     let most = sizes::largest_merge(leveled.version, leveled.context);
     for run in leveled.version.levels[0].runs.iter().rev().take(MOST_RUNS) {
         bytes += run.bytes();
-        if bytes > most && !inputs.is_empty() {
+        if bytes > most {
+            if inputs.is_empty() {
+                let fits = |&count: &usize| run.tables.totals_of(0..count).bytes <= most;
+                let count = (2..run.tables.len()).take_while(fits).last().unwrap_or(1);
+                inputs.extend(InputRun::part(0, run, run.tables.iter().take(count)));
+            }
             break;
         }
         inputs.insert(0, InputRun::whole(0, run));
@@ -78,7 +83,8 @@ fn move_large(leveled: &Leveled<'_>) -> Option<Choice> {
     let most = sizes::largest_merge(leveled.version, leveled.context);
     let input = InputRun::whole(0, leveled.version.levels[0].runs.last().filter(|run| run.bytes() > most)?);
     let span = input.span()?;
-    let to_level = (span.next_level(leveled.version, 0).unwrap_or(LAST) - 1).max(1);
+    let deepest = (span.next_level(leveled.version, 0).unwrap_or(LAST) - 1).max(1);
+    let to_level = (1..=deepest).rfind(|&level| same_layout(leveled.context.options, 0, level))?;
     Some(Choice::Move { inputs: vec![input], to_level, to_runs: vec![leveled.free_run(&span, to_level)] })
 }
 
@@ -168,6 +174,12 @@ mod tests {
         sketch.put(6, 0, table(1, "a", "z"));
         sketch.put(0, 10, table(10, "a", "z").bytes(1 << 40));
         assert!(matches!(sketch.pick().unwrap().choice, Choice::Move { to_level: 5, .. }));
+        sketch.options = sketch.options.compression(crate::options::ByLevel::levels([
+            Compression::None,
+            Compression::None,
+            Compression::Lz4,
+        ]));
+        assert!(matches!(sketch.pick().unwrap().choice, Choice::Move { to_level: 1, .. }));
     }
 
     #[test]

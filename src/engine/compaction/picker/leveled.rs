@@ -149,23 +149,45 @@ impl<'a> Leveled<'a> {
         self.merge_down(stack, stack.next_level(self.version).unwrap_or(LAST))
     }
 
-    /// Merges a stack with what lies below it, down to the level `to`. If that is too much, the stack goes down one level in narrower
-    /// pieces instead.
+    /// Merges a stack with what lies below it, down to the level `to`. If that is too much, it takes a smaller step instead.
     fn merge_down(&self, stack: &Stack, to: usize) -> Option<Choice> {
-        let (version, next) = (self.version, stack.level() + 1);
-        let below: u64 = (next..=to).map(|level| stack.span.totals_in(&version.levels[level]).bytes).sum();
-        if next < LAST && !self.fits(stack, below) {
-            let pieces =
-                (2 * (stack.totals.bytes + below)).div_ceil(sizes::usual_merge(version, self.context));
-            return self.onto(stack, next, pieces.min(MOST_PIECES) as usize);
+        let (version, usual) = (self.version, sizes::usual_merge(self.version, self.context));
+        let bytes_below = |stack: &Stack| {
+            (stack.level() + 1..=to)
+                .map(|level| stack.span.totals_in(&version.levels[level]).bytes)
+                .sum::<u64>()
+        };
+        let below = bytes_below(stack);
+        if !self.fits(stack, below)
+            && let Some(step) = self.narrow(stack, below)
+        {
+            return Some(step);
         }
+        let most = usual.max(2 * (stack.totals.bytes + below));
         let mut stack = stack.clone();
-        for level in next..=to {
-            if let Some(under) = Stack::under(version, level, &stack.span) {
-                stack = stack.with(under);
+        for level in stack.level() + 1..=to {
+            let Some(under) = Stack::under(version, level, &stack.span) else { continue };
+            let wider = stack.clone().with(under);
+            // A much wider stack on the way would bring along all that lies below it.
+            if level < LAST && wider.totals.bytes + bytes_below(&wider) > most {
+                return self.onto(&stack, level, 1);
             }
+            stack = wider;
         }
         self.onto(&stack, to, 1)
+    }
+
+    /// Divides a stack that lies above `below` bytes into narrower ones, a level further down. Just above the last level it stays where it
+    /// is, and the result is `None` if that gains little.
+    fn narrow(&self, stack: &Stack, below: u64) -> Option<Choice> {
+        let usual = sizes::usual_merge(self.version, self.context);
+        let pieces = (2 * (stack.totals.bytes + below)).div_ceil(usual).min(MOST_PIECES) as usize;
+        if stack.level() + 1 < LAST {
+            return self.onto(stack, stack.level() + 1, pieces);
+        }
+        let divides =
+            |choice: &Choice| matches!(choice, Choice::Merge(merge) if !merge.cuts.borders.is_empty());
+        if below > usual { self.onto(stack, stack.level(), pieces).filter(divides) } else { None }
     }
 
     /// Whether one merge should take a stack together with `below` more bytes.
@@ -285,6 +307,20 @@ mod tests {
             sketch.running.push(Region::of(&Choice::Merge(merge)));
         }
         assert!(sketch.pick().is_none());
+    }
+
+    #[test]
+    fn a_wide_table_takes_no_merge_across_the_keyspace() {
+        let mut sketch = alphabet(10_000);
+        sketch.put(1, 0, table(27, "a", "z"));
+        (30..32).for_each(|n| sketch.put(0, n, table(n, "c", "cc").bytes(5000)));
+        assert_eq!(numbers(merge_of(&sketch).tables()), [30, 31]);
+
+        let mut sketch = alphabet(10_000);
+        sketch.put(5, 0, table(27, "a", "z").with_tombstones(1));
+        let merge = merge_of(&sketch);
+        assert_eq!((numbers(merge.tables()), merge.output_level), (vec![27], 5));
+        assert!(merge.cuts.borders.len() >= 8, "{:?}", merge.cuts);
     }
 
     #[test]

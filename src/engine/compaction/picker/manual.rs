@@ -91,11 +91,9 @@ impl ManualPlan {
     fn next_merge(&self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
         let Some(leveled) = Leveled::new(version, context) else {
             let upper_runs = version.runs().count() - usize::from(!version.levels[LAST].is_empty());
-            return version
-                .runs()
-                .take(upper_runs)
-                .any(|run| self.has_old(run))
-                .then(|| tiered::everything(version, context))?;
+            // Runs that are flushed meanwhile stay out, or the step would change whenever it has waited for its claim.
+            let newer = version.runs().take(upper_runs).position(|run| self.has_old(run))?;
+            return tiered::down_from(version, context, newer);
         };
         if let Some(newest) = version.levels[0].runs.iter().position(|run| self.has_old(run)) {
             let stack = l0::stack(&leveled)?;

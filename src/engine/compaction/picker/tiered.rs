@@ -43,8 +43,13 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
 
 /// Merges everything into one run at the bottom.
 pub(super) fn everything(version: &Version, context: &PickContext<'_>) -> Option<Choice> {
+    down_from(version, context, 0)
+}
+
+/// The same, without the `newer` newest runs.
+pub(super) fn down_from(version: &Version, context: &PickContext<'_>, newer: usize) -> Option<Choice> {
     let runs = inputs_by_age(version);
-    if runs.is_empty() { None } else { Some(merge(version, context, &runs, 0..runs.len())) }
+    (newer < runs.len()).then(|| merge(version, context, &runs, newer..runs.len()))
 }
 
 fn inputs_by_age(version: &Version) -> Vec<InputRun> {
