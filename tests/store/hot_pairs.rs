@@ -89,7 +89,7 @@ fn two_reads_make_a_pair_hot_and_neither_scans_nor_single_gets_evict_it() {
     let before = store.db.stats();
     assert_eq!(store.pass(HOT), 0);
     assert_eq!(store.db.stats().pair_cache_hits - before.pair_cache_hits, HOT.end);
-    assert_eq!(store.reads(|| drop(store.db.multi_get(&Vec::from_iter(HOT.map(key))))), 0);
+    assert_eq!(store.reads(|| drop(store.db.multi_get(Vec::from_iter(HOT.map(key))))), 0);
     assert!(before.pair_cache_bytes < 220 * HOT.end, "{before}");
     assert!(before.cache_bytes <= before.cache_capacity, "{before}");
 }

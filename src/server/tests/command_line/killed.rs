@@ -80,8 +80,8 @@ fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
             }
             acks
         });
-        // About a third of the kills may happen while the store is opened and recovers. The others happen during the load.
-        if random.below(3) > 0 {
+        // About a third of the kills may happen while the store is opened and recovers. The others, and the last, happen during the load.
+        if random.below(3) > 0 || round + 1 == kills {
             first_seen.recv_timeout(Duration::from_secs(60)).unwrap();
         }
         std::thread::sleep(Duration::from_micros(random.below(300_000)));
