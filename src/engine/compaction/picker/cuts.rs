@@ -8,14 +8,22 @@ use crate::manifest::Version;
 /// Above this many tables in the next level, only some of their borders are used. Each new table then spans many of them anyway.
 const MOST_HINTS: usize = 2048;
 
+/// Neighbouring stacks grow together until they have 1/`SMALL` of the size of a table. Otherwise each would make every later run
+/// leave a tiny table on it. A stack that has only just begun may well have a tenth.
+const SMALL: u64 = 16;
+
+/// A border may add a file, however little lies there. So there is at most one for this much free space.
+const ROOM_A_BORDER: u64 = 64 << 10;
+
 /// Returns the cuts for writing `stack` to `level`, in about `pieces` tables or more. The new tables end between the stacks of `level`, so
-/// that they join no two of them. Where possible, they also end between the stacks below.
+/// that they join only small ones. Where possible, they also end between the stacks below.
 pub(super) fn cuts(
     version: &Version,
     context: &PickContext<'_>,
     stack: &Stack,
     level: usize,
     pieces: usize,
+    table_bytes: u64,
 ) -> Cuts {
     let mut staying = Vec::new();
     if level > stack.level()
@@ -31,9 +39,17 @@ pub(super) fn cuts(
     };
     let mut hints = starts_below(version, &stack.span, level);
     hints.retain(|hint| *hint > stack.span.start && is_between_stacks(hint));
-    let step = (hints.len() + 1).div_ceil(pieces);
+    let most = ((context.free_bytes)() / ROOM_A_BORDER).clamp(1, u32::MAX.into());
+    let step = (hints.len() + 1).div_ceil(pieces.min(most as usize));
     let mut borders: Vec<_> = hints.iter().skip(step - 1).step_by(step).cloned().collect();
+    let least = (table_bytes / SMALL).max(staying.iter().map(|other| other.totals.bytes).sum::<u64>() / most);
+    let mut bytes = 0;
     for pair in staying.windows(2) {
+        bytes += pair[0].totals.bytes;
+        if bytes < least {
+            continue;
+        }
+        bytes = 0;
         let (end, start) = (&pair[0].span.end, &pair[1].span.start);
         let hint = hints[..hints.partition_point(|hint| hint <= start)].last().filter(|hint| *hint >= end);
         borders.push(hint.unwrap_or(start).clone());

@@ -208,7 +208,10 @@ impl<'a> Leveled<'a> {
             return Some(Choice::Move { inputs: vec![input.clone()], to_level: level, to_runs: vec![run] });
         }
         let merge = Merge::new(stack.inputs.clone(), (level, run), self.table_bytes(level));
-        Some(Choice::Merge(Merge { cuts: cuts(self.version, self.context, stack, level, pieces), ..merge }))
+        Some(Choice::Merge(Merge {
+            cuts: cuts(self.version, self.context, stack, level, pieces, merge.table_bytes),
+            ..merge
+        }))
     }
 
     /// The oldest run of `level` that lies above all its tables in `span`. It may be a new one.
@@ -287,8 +290,10 @@ mod tests {
     #[test]
     fn a_new_run_is_cut_between_the_stacks_where_the_tables_below_begin() {
         let mut sketch = alphabet(100);
-        sketch.put(4, 0, table(27, "a", "fx").bytes(40));
-        sketch.put(4, 0, table(28, "gb", "z").bytes(40));
+        sketch.put(4, 0, table(27, "a", "fx").bytes(250));
+        sketch.put(4, 0, table(28, "gb", "k").bytes(40));
+        // The stack before this one is too small for a border of its own.
+        sketch.put(4, 0, table(29, "m", "z").bytes(40));
         (30..32).for_each(|n| sketch.put(0, n, table(n, "a", "z")));
         let merge = merge_of(&sketch);
         assert_eq!((numbers(merge.tables()), merge.output_level, merge.output_run), (vec![30, 31], 4, 1));
