@@ -153,7 +153,7 @@ pub(crate) fn replay(
     let mut report = Replay::default();
     let chain = follow(env, dir, segments, mode, known, &mut report)?;
     for (at, segment) in chain.iter().enumerate() {
-        if let Some(torn) = read_segment(env, segment, mode, &mut report, each)? {
+        if let Some(torn) = read_segment(env, segment, at + 1 == chain.len(), mode, &mut report, each)? {
             drop_behind(env, &chain[at..], torn, mode, &mut report)?;
             break;
         }
@@ -165,6 +165,7 @@ pub(crate) fn replay(
 fn read_segment(
     env: &dyn Env,
     segment: &ChainSegment,
+    is_last: bool,
     mode: Recovery,
     report: &mut Replay,
     each: &mut EachRecord<'_>,
@@ -202,7 +203,8 @@ fn read_segment(
         _ if segment.is_settled() => {}
         // A closing record proves that everything before it was synced. But the closing record itself may exist only in the
         // page cache, if its own sync failed. So end the log where the closing record begins.
-        Some(seal) if torn.is_none() && segment.end.is_none() => end = seal,
+        // Only the header of a new segment can say so. If an empty segment follows already, the record must be made durable.
+        Some(seal) if is_last && torn.is_none() && segment.end.is_none() => end = seal,
         _ => report.unsettled.push(Unsettled { number: segment.number, synced: synced.min(end), end }),
     }
     report.last = Some((segment.number, end));

@@ -557,6 +557,17 @@ fn a_closing_record_that_was_never_synced_is_not_counted_upon() {
     }
 }
 
+/// No header says where such a segment ends, so a torn closing record would count as corruption.
+#[test]
+fn a_closing_record_before_an_empty_segment_is_made_durable() {
+    let log = Log::new();
+    let segment = log.write(1, 0, &["first"], true);
+    fill(&segment, &[""], false);
+    log.write(2, 1, &[], true);
+    let (_, report) = log.replay(Recovery::Absolute).unwrap();
+    assert!(report.unsettled.iter().any(|unsettled| (unsettled.number, unsettled.end) == (1, segment.len())));
+}
+
 #[test]
 fn room_behind_the_records_is_no_part_of_the_log() {
     for env in [Arc::new(LocalEnv) as Arc<dyn Env>, Arc::new(SimEnv::new())] {
