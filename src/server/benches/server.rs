@@ -7,6 +7,8 @@
 mod cluster;
 #[path = "../tests/cluster/connection.rs"]
 mod connection;
+#[path = "../tests/cluster/ports.rs"]
+mod ports;
 #[path = "../tests/cluster/process.rs"]
 mod process;
 

@@ -36,6 +36,7 @@ mod names;
 mod network;
 mod pipelines;
 mod places;
+mod ports;
 mod process;
 mod refusals;
 mod repair;

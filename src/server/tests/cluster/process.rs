@@ -1,11 +1,11 @@
 //! [`Process`]: a process of `esker serve`, which can receive signals.
 
 use super::connection::{Answer, Connection};
+use super::ports::free_address;
 use std::io::{BufRead as _, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 /// The timeout for every wait in these tests. It is long because the machine may be busy.
@@ -17,23 +17,6 @@ pub(crate) struct Addresses {
     pub(crate) resp: SocketAddr,
     pub(crate) peer: SocketAddr,
     pub(crate) http: SocketAddr,
-}
-
-/// Returns the next port to try. These ports lie below the system's ephemeral range, so an outgoing connection cannot take the
-/// port of a node that is down.
-fn next_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let begin = 10_000 + (std::process::id() % 200) as u16 * 100;
-    begin + NEXT.fetch_add(1, Ordering::Relaxed)
-}
-
-fn free_address() -> SocketAddr {
-    loop {
-        let address = SocketAddr::from(([127, 0, 0, 1], next_port()));
-        if TcpListener::bind(address).is_ok() {
-            return address;
-        }
-    }
 }
 
 impl Addresses {

@@ -18,6 +18,8 @@ mod node;
 mod operations;
 mod other_engines;
 mod pairs;
+#[path = "../cluster/ports.rs"]
+mod ports;
 mod process;
 mod trouble;
 mod usage;

@@ -19,9 +19,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node on ports that the system chooses.
+    /// Starts a node on free ports.
     pub(crate) fn start(dir: &str, arguments: &[&str]) -> Node {
-        Node::start_at(dir, &["127.0.0.1:0"; 3], arguments)
+        let [resp, peer, http] = [(); 3].map(|()| crate::ports::free_address().to_string());
+        Node::start_at(dir, &[&resp, &peer, &http], arguments)
     }
 
     /// Starts a node at these addresses for RESP, other nodes and HTTP, and waits until it has printed them.

@@ -4,5 +4,7 @@ mod client;
 mod codes;
 mod leaving;
 mod members;
+#[path = "../cluster/ports.rs"]
+mod ports;
 mod quorum;
 mod trouble;

@@ -1,5 +1,6 @@
 //! [`Member`]: a node with its listener.
 
+use crate::ports::free_address;
 use esker::{Durability, Slice};
 use esker_cluster::formation::DEFAULT_KEYSPACE;
 use esker_cluster::request::{Level, Operation, Request, Response};
@@ -29,7 +30,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Starts a node at this address. Port 0 means any port.
+    /// Starts a node at this address. A node that will restart needs a [`free_address`]; for others, port 0 will do.
     pub(crate) async fn start(directory: &Path, address: &str, join: &[String]) -> Member {
         Member::start_with(directory, address, join, ClientDefaults::default()).await
     }
@@ -143,7 +144,8 @@ pub(crate) async fn several(scratch: &TempDir, defaults: &ClientDefaults, names:
     for name in names {
         let join: Vec<String> = members.iter().take(1).map(|member| member.address.clone()).collect();
         let directory = scratch.path().join(name);
-        let member = Member::start_with(&directory, "127.0.0.1:0", &join, defaults.clone()).await;
+        let member =
+            Member::start_with(&directory, &free_address().to_string(), &join, defaults.clone()).await;
         member.until("be a member", |status| status.cluster != 0).await;
         members.push(member);
     }

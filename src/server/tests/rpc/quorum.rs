@@ -80,7 +80,7 @@ async fn an_absent_node_gets_the_writes_that_it_missed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lone_node_has_the_only_copy() {
     let scratch = TempDir::new().expect("a directory");
-    let alone = Member::start(scratch.path(), "127.0.0.1:0", &[]).await;
+    let alone = Member::start(scratch.path(), &crate::ports::free_address().to_string(), &[]).await;
     alone.until("begin a cluster", |status| status.cluster != 0).await;
     assert!(alone.handle.single_copy("default").is_none(), "others may join yet");
     assert_written(&alone.put("k", "v").await);

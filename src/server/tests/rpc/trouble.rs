@@ -57,7 +57,8 @@ async fn invalid_messages_end_only_their_stream() {
 async fn messages_of_another_cluster_are_ignored() {
     let scratch = TempDir::new().expect("a directory");
     let node = Member::start(&scratch.path().join("a"), "127.0.0.1:0", &[]).await;
-    let other = Member::start(&scratch.path().join("b"), "127.0.0.1:0", &[]).await;
+    let other =
+        Member::start(&scratch.path().join("b"), &crate::ports::free_address().to_string(), &[]).await;
     for member in [&node, &other] {
         member.until("begin a cluster", |status| status.cluster != 0).await;
     }

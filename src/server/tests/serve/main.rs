@@ -18,6 +18,8 @@ mod jobs;
 mod life;
 mod lists;
 mod old_expiries;
+#[path = "../cluster/ports.rs"]
+mod ports;
 mod process;
 mod protocol;
 mod redis;

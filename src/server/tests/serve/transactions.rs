@@ -216,7 +216,7 @@ fn a_transaction_that_becomes_too_large_is_not_done_at_all() {
 fn an_exec_that_cannot_be_done_ends_the_transaction() {
     let dir = tempfile::tempdir().unwrap();
     // This node never finds its cluster.
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let nobody = crate::ports::free_address();
     let server = Server::start(&dir, &["--join", &nobody.to_string()]);
     server.client().play(
         "

@@ -7,7 +7,7 @@ use esker::random::Random;
 use esker_test_depth::skip;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -99,8 +99,7 @@ fn signal(process: u32, name: &str) {
 
 /// Three free addresses for one server: RESP, HTTP and peer.
 fn free_addresses() -> [SocketAddr; 3] {
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap())
+    [(); 3].map(|()| crate::ports::free_address())
 }
 
 /// The command line of a server at these addresses, which are known before it starts.
