@@ -14,16 +14,21 @@ use crate::manifest::{FileMeta, KeyspaceEdit};
 use crate::read::Bounds;
 use crate::retention::Marked;
 use crate::store::Core;
-use crate::sync::std_lock;
+use crate::sync::{std_lock, std_try_lock};
 use crate::workers::{Duty, Lane};
 use std::sync::Arc;
 
 /// Drops the tables that lie within a range.
 pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
-    // A running compaction may take long, and other keyspaces need `ddl` meanwhile.
-    keyspace.claims.wait_for_running();
-    let _ddl = std_lock(&core.locks.ddl);
-    let _one = keyspace.claims.claim_all();
+    // A running compaction may take long, and other keyspaces need `ddl` meanwhile. So the claim comes first, against the order of
+    // locks, and is given up if `ddl` is not free.
+    let claim = keyspace.claims.claim_all();
+    let _locks = if let Some(ddl) = std_try_lock(&core.locks.ddl) {
+        (ddl, claim)
+    } else {
+        drop(claim);
+        (std_lock(&core.locks.ddl), keyspace.claims.claim_all())
+    };
     core.store.health.check_writable()?;
     let has_operands = keyspace.record_and_options().0.merge_operator.is_some();
     let within =
@@ -103,8 +108,8 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
 }
 
 fn next(core: &Core, keyspace: &KeyspaceState, plan: &mut ManualPlan) -> Option<Pick> {
-    with_pick_context(core, keyspace, |context| {
-        plan.next(&keyspace.version(), context, &|table| is_done(core, keyspace, context, table))
+    with_pick_context(core, keyspace, |version, context| {
+        plan.next(version, context, &|table| is_done(core, keyspace, context, table))
     })
 }
 

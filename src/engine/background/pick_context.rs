@@ -3,18 +3,21 @@
 use super::space::is_idle;
 use crate::compaction::PickContext;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::FileMeta;
+use crate::manifest::{FileMeta, Version};
 use crate::store::{Core, ttl};
 use esker_table::Fragments;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Calls `pick` with the context of this keyspace, as if no compaction were running.
+/// Calls `pick` with the version and the context of this keyspace, as if no compaction were running.
 pub(super) fn with_pick_context<T>(
     core: &Core,
     keyspace: &KeyspaceState,
-    pick: impl FnOnce(&PickContext<'_>) -> T,
+    pick: impl FnOnce(&Version, &PickContext<'_>) -> T,
 ) -> T {
+    // The version comes first. A snapshot that is not in the list then sees every delete of that version, and needs no table that
+    // those cover. Nothing checks a drop of tables again.
+    let version = keyspace.version();
     let snapshots = core.snapshots.all();
     let tombstones = |meta: &Arc<FileMeta>| -> Option<Arc<Fragments>> {
         core.caches.tables.slot(meta).table().ok()?.fragments().ok()?.cloned()
@@ -27,7 +30,7 @@ pub(super) fn with_pick_context<T>(
         let has = |number| keyspace.unreadable.has(number);
         has(table.number) || (reads_values && table.pointers.tables().any(has))
     };
-    pick(&PickContext {
+    let context = PickContext {
         options: &options,
         memtable_bytes: core.committer.limits.memtable_bytes as u64,
         running: &[],
@@ -45,5 +48,6 @@ pub(super) fn with_pick_context<T>(
         ended: &|meta| keyspace.droppable.ended(meta),
         seeks: &|meta| core.caches.tables.slot(meta).seeks.load(Ordering::Relaxed),
         is_unreadable: &is_unreadable,
-    })
+    };
+    pick(&version, &context)
 }

@@ -235,13 +235,12 @@ fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort)
     if keyspace.is_dropped() || keyspace.is_paused() {
         return Ok(false);
     }
-    count_droppable_in(core, keyspace, usize::MAX);
-    let pick = with_pick_context(core, keyspace, |context| {
+    count_droppable_in(core, keyspace);
+    let pick = with_pick_context(core, keyspace, |version, context| {
         let context = PickContext { is_disk_full: true, is_idle: true, is_filling: false, ..context.clone() };
-        let version = keyspace.version();
-        match compaction::pick(&version, &context) {
+        match compaction::pick(version, &context) {
             Some(pick) if effort == Effort::Drops && !matches!(pick.choice, Choice::Drop { .. }) => None,
-            None if effort == Effort::Any => picker::last_resort(&version, &context),
+            None if effort == Effort::Any => picker::last_resort(version, &context),
             pick => pick,
         }
     });

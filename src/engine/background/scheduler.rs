@@ -108,11 +108,8 @@ impl Scheduler<'_> {
         }
         let has_spare_thread = self.duty != Duty::Compaction
             || (self.has_room && self.core.committer.workers.load().spare(Lane::Deeper, self.is_filling) > 0);
-        let pick = with_pick_context(self.core, keyspace, |context| {
-            compaction::pick(
-                &keyspace.version(),
-                &PickContext { running, has_spare_thread, ..context.clone() },
-            )
+        let pick = with_pick_context(self.core, keyspace, |version, context| {
+            compaction::pick(version, &PickContext { running, has_spare_thread, ..context.clone() })
         });
         if pick.is_none() && self.may_rewrite && has_spare_thread && running.is_empty() {
             return outdated::pick(self.core, keyspace);
@@ -155,11 +152,10 @@ impl Scheduler<'_> {
 /// Whether the keyspace needs a compaction, but none is possible without its damaged tables.
 fn is_blocked_by_damage(core: &Core, keyspace: &KeyspaceState) -> bool {
     keyspace.unreadable.count() > 0
-        && with_pick_context(core, keyspace, |context| {
-            let (version, without_damage) =
-                (keyspace.version(), PickContext { is_unreadable: &|_| false, ..context.clone() });
-            compaction::pick(&version, context).is_none()
-                && compaction::pick(&version, &without_damage).is_some()
+        && with_pick_context(core, keyspace, |version, context| {
+            let without_damage = PickContext { is_unreadable: &|_| false, ..context.clone() };
+            compaction::pick(version, context).is_none()
+                && compaction::pick(version, &without_damage).is_some()
         })
 }
 
@@ -170,7 +166,7 @@ pub(crate) fn is_compaction_due(core: &Core) -> bool {
 
 /// The bytes of the tables of a keyspace's next compaction, if it needs one.
 pub(crate) fn compaction_due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<u64> {
-    let pick = with_pick_context(core, keyspace, |context| compaction::pick(&keyspace.version(), context));
+    let pick = with_pick_context(core, keyspace, compaction::pick);
     pick.map(|pick| pick.choice.tables().map(|table| table.size).sum()).or_else(|| fifo::excess(keyspace))
 }
 
@@ -180,8 +176,8 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
         return Ok(false);
     }
-    match with_pick_context(core, keyspace, |context| {
-        compaction::picker::fifo::towards_limit(&keyspace.version(), context)
+    match with_pick_context(core, keyspace, |version, context| {
+        compaction::picker::fifo::towards_limit(version, context)
     }) {
         Some(pick) => run_within_space(core, keyspace, pick, 1)?,
         None => fifo::trim(core, keyspace)?,

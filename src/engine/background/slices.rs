@@ -59,7 +59,7 @@ fn run_merge(
         None => u64::MAX,
     };
     let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
-    let most = with_pick_context(core, keyspace, |context| largest_merge(&keyspace.version(), context));
+    let most = with_pick_context(core, keyspace, largest_merge);
     let slice = room.min(most).max(largest).max(LEAST_SLICE);
     let _reserve = (merge.bytes().min(most.max(largest)) + merge.moved_bytes() > room)
         .then(|| std_lock(&core.reserve.in_use));

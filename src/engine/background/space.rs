@@ -19,6 +19,7 @@ use crate::manifest::{FileMeta, Version};
 use crate::memtable::Memtable;
 use crate::options::CompactionStrategy;
 use crate::store::{Core, ttl};
+use crate::sync::std_try_lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -54,6 +55,9 @@ const HURRY: u64 = 16;
 
 /// How many tables are checked before a thread looks for more important work.
 const TABLES_AT_ONCE: usize = 256;
+
+/// It also looks after this time, because a table above long values is read whole, and a merge in slices waits meanwhile.
+const TIME_AT_ONCE: Duration = Duration::from_millis(100);
 
 /// How many range deletes are examined to estimate how much they delete.
 const LOOKED_AT: usize = 256;
@@ -101,32 +105,38 @@ pub(super) fn seal_expired(core: &Core) {
     }
 }
 
-/// Counts the entries that a merge could drop, for up to [`TABLES_AT_ONCE`] uncounted tables of idle keyspaces. Returns
-/// whether it found any such table.
+/// Counts the entries that a merge could drop, for some uncounted tables of idle keyspaces. Returns whether it found any such table.
 pub(super) fn count_droppable(core: &Core) -> bool {
-    let (_survey, mut looked_at) = (core.survey(), 0);
-    for keyspace in core.all_keyspaces() {
-        if is_idle(core, &keyspace) {
-            looked_at += count_droppable_in(core, &keyspace, TABLES_AT_ONCE - looked_at);
-        }
-        if looked_at == TABLES_AT_ONCE {
-            break;
+    let Some(_one) = std_try_lock(&core.locks.counting) else { return false };
+    let (_survey, began) = (core.survey(), core.store.env.monotonic());
+    let mut looked_at = 0;
+    for keyspace in core.all_keyspaces().iter().filter(|keyspace| is_idle(core, keyspace)) {
+        for meta in uncounted(keyspace, TABLES_AT_ONCE) {
+            keyspace.droppable.note(&meta, droppable_in(core, keyspace, &meta));
+            looked_at += 1;
+            if looked_at == TABLES_AT_ONCE || core.store.env.monotonic().saturating_sub(began) > TIME_AT_ONCE
+            {
+                return true;
+            }
         }
     }
     looked_at > 0
 }
 
-/// Does the same for up to `most` tables of one keyspace. Returns how many it found.
-pub(super) fn count_droppable_in(core: &Core, keyspace: &KeyspaceState, most: usize) -> usize {
+/// Does the same for all tables of one keyspace.
+pub(super) fn count_droppable_in(core: &Core, keyspace: &KeyspaceState) {
+    for meta in uncounted(keyspace, usize::MAX) {
+        keyspace.droppable.note(&meta, droppable_in(core, keyspace, &meta));
+    }
+}
+
+/// Up to `most` tables that are still to be counted.
+fn uncounted(keyspace: &KeyspaceState, most: usize) -> Vec<Arc<FileMeta>> {
     let is_up_to_fold = keyspace.options.fold.is_some() && keyspace.options.collector.is_none();
     if is_up_to_fold || is_fifo(keyspace) {
-        return 0;
+        return Vec::new();
     }
-    let uncounted = keyspace.droppable.uncounted(&keyspace.version(), most);
-    for meta in &uncounted {
-        keyspace.droppable.note(meta, droppable_in(core, keyspace, meta));
-    }
-    uncounted.len()
+    keyspace.droppable.uncounted(&keyspace.version(), most)
 }
 
 /// Returns the counts of the entries that a merge could drop from the table `meta`.

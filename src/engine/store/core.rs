@@ -5,6 +5,7 @@ use super::reader::Reader;
 use super::recovery::{Recovered, RecoveryReport};
 use super::reserve::{Reserve, Space};
 use super::settings::{Settings, cache_bytes};
+use super::surveys::{Survey, Surveys};
 use crate::compaction::RateLimit;
 use crate::context::StoreContext;
 use crate::error::{Error, Result};
@@ -23,7 +24,7 @@ use esker_table::SeqNo;
 use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 /// An open store. Shared by every handle and by the background threads.
 pub(crate) struct Core {
@@ -75,9 +76,10 @@ pub(crate) struct Locks {
     pub(crate) log_readers: Mutex<usize>,
     /// How many [`KeptFiles`](crate::tools::KeptFiles) exist. Tables are removed only while this is 0.
     pub(crate) table_keepers: AtomicUsize,
-    /// Shared while background work looks at the tables of keyspaces that it is not compacting, and while it removes files.
-    /// Meanwhile it may keep a replaced table on disk. Whoever holds it neither takes it again nor waits for a compaction.
-    surveying: RwLock<()>,
+    /// The background work that looks at tables that it is not compacting, or removes files.
+    surveys: Surveys,
+    /// Held while a thread counts the entries that merges could drop, so that the others do not read the same tables.
+    pub(crate) counting: Mutex<()>,
     /// Shared by the threads of a pool while they work on the store. They do not begin once it has left the pool.
     pub(crate) serving: RwLock<()>,
     pub(crate) has_left: AtomicBool,
@@ -172,18 +174,17 @@ impl Core {
         if self.store.versions.has_failed() { self.note_failure(installed) } else { installed }
     }
 
-    /// Must be held by background work while it looks at tables that another thread may replace; see [`Locks::surveying`].
-    pub(crate) fn survey(&self) -> RwLockReadGuard<'_, ()> {
-        self.locks.surveying.read().unwrap_or_else(PoisonError::into_inner)
+    /// Must be held by background work while it looks at tables that another thread may replace; see [`Surveys`].
+    pub(crate) fn survey(&self) -> Survey<'_> {
+        self.locks.surveys.begin()
     }
 
     /// Like [`remove_obsolete`](Core::remove_obsolete), but waits for background work that still has such a table in its hands.
     pub(crate) fn remove_replaced(&self) {
-        let wait = || drop(self.locks.surveying.write());
-        wait();
+        self.locks.surveys.wait_for_running();
         self.remove_obsolete();
         // A background thread may have been first to take a table for removal.
-        wait();
+        self.locks.surveys.wait_for_running();
     }
 
     /// Removes the files of obsolete tables that no reader uses any more.

@@ -9,6 +9,7 @@ pub(crate) mod recorded;
 mod recovery;
 mod reserve;
 mod settings;
+mod surveys;
 pub(crate) mod ttl;
 
 pub(crate) use self::core::Core;

@@ -29,6 +29,9 @@ use std::time::Duration;
 /// The longest delay of one write.
 const MAX_DELAY: Duration = Duration::from_millis(40);
 
+/// The longest delay for a caller whose writes must not wait, such as a thread that serves many clients.
+const MAX_ASKED_DELAY: Duration = Duration::from_millis(10);
+
 /// The shortest wait. Shorter delays accumulate until they reach this length, because a very short wait costs more than the
 /// delay itself.
 const MIN_WAIT: Duration = Duration::from_micros(500);
@@ -156,7 +159,9 @@ impl Backpressure {
         match self.pace(keyspace) {
             Pace::Free => Ok(()),
             Pace::Slow { .. } if no_stall => Ok(()),
-            Pace::Slow { nanos_per_byte, why } => self.delay(nanos_per_byte, ops.byte_len(), why, step),
+            Pace::Slow { nanos_per_byte, why } => {
+                self.delay(nanos_per_byte, ops.byte_len(), MAX_DELAY, why, step)
+            }
             Pace::Stop { why } if no_stall => Err(Error::Busy { what: why }),
             Pace::Stop { why } => self.wait_for_room(keyspace, why, step),
         }
@@ -166,7 +171,9 @@ impl Backpressure {
     /// stopped.
     pub(crate) fn wait_if_slowed(&self, bytes: usize, step: Step<'_>) -> Result<()> {
         match self.pace(None) {
-            Pace::Slow { nanos_per_byte, why } => self.delay(nanos_per_byte, bytes, why, step),
+            Pace::Slow { nanos_per_byte, why } => {
+                self.delay(nanos_per_byte, bytes, MAX_ASKED_DELAY, why, step)
+            }
             Pace::Free | Pace::Stop { .. } => Ok(()),
         }
     }
@@ -234,7 +241,14 @@ impl Backpressure {
     }
 
     #[cold]
-    fn delay(&self, nanos_per_byte: u64, bytes: usize, why: &'static str, step: Step<'_>) -> Result<()> {
+    fn delay(
+        &self,
+        nanos_per_byte: u64,
+        bytes: usize,
+        most: Duration,
+        why: &'static str,
+        step: Step<'_>,
+    ) -> Result<()> {
         let Some(delay) = self.owe(Duration::from_nanos(nanos_per_byte.saturating_mul(bytes as u64))) else {
             return Ok(());
         };
@@ -244,7 +258,7 @@ impl Backpressure {
         }
         let began = self.store.env.monotonic();
         self.workers.wake();
-        self.progress.wait(self.progress.count(), Some(delay));
+        self.progress.wait(self.progress.count(), Some(delay.min(most)));
         self.note_stall(why, began);
         Ok(())
     }
