@@ -90,6 +90,7 @@ fn the_meaning_of_backslashes_and_quotes_is_detected() {
     }
     assert_eq!(stored(b"\"k\"\t\"two words\"\n", &[], "--raw"), "k\ttwo words\n");
     assert_eq!(stored(b"key\tvalue\nx\t1\n", &[], "`key`"), "x\t1\n");
+    assert_eq!(stored(b"key\tvalue\nx\t1\n", &[], "--no-header if it is a pair"), "x\t1\n");
     assert_eq!(stored(b"Export\nVALUE\tKEY\nv\tk\n", &[], "left out"), "k\tv\n");
     let export = stored(b"key\tvalue\nx\t1\n", &["--no-header"], "2 pairs");
     assert_eq!(export, "\\x6bey\tvalue\nx\t1\n");

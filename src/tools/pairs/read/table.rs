@@ -16,6 +16,8 @@ pub(super) struct Layout {
     header: Header,
     /// The line of the header, or 0.
     header_line: u64,
+    /// Whether the header could be the first pair of an export. Up to 0.1.2, `scan` wrote such a pair without an escape.
+    may_be_exported: bool,
     /// `None` if the key ends at the first tab, and the value is the rest of the line.
     columns: Option<Columns>,
     /// Whether rows that are not UTF-8 are stored as they are.
@@ -33,6 +35,10 @@ impl Layout {
             style: Style { is_pair, ..trial.style },
             header,
             header_line: at.map_or(0, |at| trial.head[at].line),
+            may_be_exported: at == Some(0)
+                && choices.header.is_none()
+                && !choices.has_columns()
+                && trial.has_form_of_export(),
             columns: (!is_pair).then(|| Columns::find(trial, at, choices)).transpose()?,
             keeps_bytes: choices.charset == Some(Charset::Binary) || has_tabs && is_stream,
         })
@@ -120,6 +126,7 @@ impl Table {
         };
         let notes = [
             (matches!(self.layout.header, Header::At(1..)), "the lines above the names are left out"),
+            (self.layout.may_be_exported, "the first line has names (--no-header if it is a pair)"),
             (seen.backslashes, backslashes),
             (self.has_kept_quotes, "quotes around values are kept (--quoted takes them off)"),
             (seen.separators_in_values, "values have tabs (--value COLUMN takes one column)"),
