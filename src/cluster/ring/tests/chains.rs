@@ -108,6 +108,7 @@ fn large_clusters_move_little_or_the_forced_minimum() {
         walk(&mut sum, cluster, &mut draw, 64, seed);
     }
     println!("{sum:?}");
+    assert!(sum.moved * 50 <= sum.grown * 51, "{sum:?}");
 }
 
 #[test]
@@ -164,7 +165,7 @@ fn a_higher_replication_factor_keeps_existing_replicas() {
         rows::check(&three, 3);
         check_shares(&three, "a third replica");
         let (moved, grown) = movement(&two, &three);
-        let least = least_moved(&two, &cluster.members, 3, FORCED_SLACK);
+        let least = least_moved(&two, &cluster.members, 3, 0.05);
         assert!(
             i64::from(moved) * 20 <= i64::from(grown).max(least) * 21,
             "seed {seed}: {moved} for {grown}"

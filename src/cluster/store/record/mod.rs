@@ -5,7 +5,7 @@
 pub(crate) mod newest;
 mod scan;
 
-pub(crate) use newest::{Newest, RecordDot, Remains};
+pub(crate) use newest::{Leftover, Newest, RecordDot};
 pub(crate) use scan::{each_intact, each_record, each_record_noting};
 
 use crate::bytes::{Reader, put_varint};

@@ -77,7 +77,7 @@ pub(crate) fn has_any(record: &[u8], is_it: impl Fn(Dot) -> bool) -> Result<bool
 
 /// What keeps a record from being dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Remains {
+pub(crate) enum Leftover {
     /// The record has a sibling or a clock entry that is still needed.
     Something,
     /// Nothing in the record is needed, but it refers to separate values. The store must delete those first.
@@ -87,11 +87,11 @@ pub(crate) enum Remains {
 
 /// Decides whether a record can be dropped. `has_ended` says whether a sibling is not needed any more, and `is_covered`
 /// whether the watermark covers an entry of the clock.
-pub(crate) fn remains(
+pub(crate) fn leftover(
     record: &[u8],
     has_ended: impl Fn(ReplacedDot) -> bool,
     is_covered: impl Fn(Dot) -> bool,
-) -> Result<Remains, RecordError> {
+) -> Result<Leftover, RecordError> {
     let (mut all, mut separate) = (true, false);
     let visit = |Found { sibling, start, .. }| {
         separate |= !sibling.tombstone && start.is_none();
@@ -102,9 +102,9 @@ pub(crate) fn remains(
         parse(record, |reader| header(reader, |dot| all &= is_covered(dot)))?;
     }
     Ok(match (all, separate) {
-        (false, _) => Remains::Something,
-        (true, true) => Remains::SeparateValues,
-        (true, false) => Remains::Nothing,
+        (false, _) => Leftover::Something,
+        (true, true) => Leftover::SeparateValues,
+        (true, false) => Leftover::Nothing,
     })
 }
 

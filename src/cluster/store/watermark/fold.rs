@@ -2,7 +2,7 @@
 //! values are no longer needed. The merged record keeps the older `prev`: the list of the siblings that were replaced.
 
 use super::Watermark;
-use crate::store::record::{self, HeadRecord, Remains, newest};
+use crate::store::record::{self, HeadRecord, Leftover, newest};
 use esker::{Fold, Folded, Shadow, Slice};
 use std::sync::Arc;
 
@@ -61,13 +61,13 @@ impl Fold for PrevFold {
             return false;
         }
         let has_ended = |sibling| self.watermark.has_ended(&sibling);
-        match newest::remains(record, has_ended, |dot| self.watermark.covers(dot)) {
-            Ok(Remains::Nothing) => true,
-            Ok(Remains::SeparateValues) => {
+        match newest::leftover(record, has_ended, |dot| self.watermark.covers(dot)) {
+            Ok(Leftover::Nothing) => true,
+            Ok(Leftover::SeparateValues) => {
                 self.watermark.note_ended(&self.heads, storage_key);
                 false
             }
-            Ok(Remains::Something) | Err(_) => false,
+            Ok(Leftover::Something) | Err(_) => false,
         }
     }
 }
