@@ -29,6 +29,7 @@ mod golden;
 mod growing;
 mod health;
 mod history;
+mod large;
 mod linearizable;
 mod load;
 mod lost;

@@ -27,19 +27,19 @@ const LEAST_COPIED: f64 = 0.75;
 const KILLS: usize = 3;
 
 /// The number of requests per pipeline, when the test writes all keys at the start and checks them at the end.
-const BATCH: usize = 100;
+pub(super) const BATCH: usize = 100;
 
 /// How much data nodes sent to others that lacked it.
 #[derive(Clone, Copy, Default)]
-struct Sent {
+pub(super) struct Sent {
     /// The bytes of keys and values that moved.
-    copied: u64,
+    pub(super) copied: u64,
     /// The keys that anti-entropy sent. The keys that it fetched are part of `copied`.
     exchanged: u64,
 }
 
 impl Sent {
-    fn by(nodes: &[Process]) -> Sent {
+    pub(super) fn by(nodes: &[Process]) -> Sent {
         let mut sent = Sent::default();
         for metrics in nodes.iter().map(|node| http(node, "/metrics").1) {
             let value = |name: &str| -> u64 {
@@ -66,7 +66,7 @@ fn status(node: &Process) -> Value {
     serde_json::from_str(&http(node, "/status").1).unwrap_or_default()
 }
 
-fn is_changing(node: &Process) -> bool {
+pub(super) fn is_changing(node: &Process) -> bool {
     status(node).pointer("/node/ring_change").is_some_and(Value::is_string)
 }
 
@@ -219,7 +219,7 @@ fn in_batches(
 }
 
 /// Reads all keys at QUORUM, and checks that they have the last acknowledged numbers.
-fn check(node: &Process, seen: &Seen) {
+pub(super) fn check(node: &Process, seen: &Seen) {
     let known: BTreeMap<usize, (u64, u64)> =
         seen.keys.iter().map(|(name, acknowledged, last)| (*name, (*acknowledged, *last))).collect();
     let read = |name: &str| request(&[b"EK.GET", name.as_bytes(), b"LEVEL", b"QUORUM"]);
