@@ -134,6 +134,34 @@ fn writers_and_other_merges_go_on_while_compact_is_stuck() {
 }
 
 #[test]
+fn a_stuck_merge_does_not_keep_other_keyspaces_from_freeing_space() {
+    const DISK_KIB: u64 = 12 << 10;
+    let (env, mut random) = (SimEnv::new(), Random::new(7));
+    env.set_capacity(Some(DISK_KIB << 10));
+    let db = Db::builder().env(Arc::new(env)).open("/db").unwrap();
+    let other = db.create_keyspace("other", KeyspaceOptions::new()).unwrap();
+    write(&db, &mut random, 10, 10);
+    db.compact(..).unwrap();
+    let (gate, (arrive, arrival)) = (Arc::new(Mutex::new(())), std::sync::mpsc::channel());
+    let (in_filter, closed) = (gate.clone(), gate.lock().unwrap());
+    let wait = move || {
+        arrive.send(()).unwrap();
+        drop(in_filter.lock());
+    };
+    db.set_options(KeyspaceOptions::new().filter(Arc::new(Calls(wait)))).unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| db.compact(..).unwrap());
+        arrival.recv().unwrap();
+        for n in 0..2 * DISK_KIB {
+            other.put(key(n % 500), random.bytes(1000)).unwrap();
+        }
+        assert!(db.keyspace_stats().unwrap().is_compacting);
+        drop(closed);
+    });
+    assert_eq!(other.range(..).count(), 500);
+}
+
+#[test]
 fn a_large_merge_is_divided_among_the_threads() {
     let dir = tempfile::tempdir().unwrap();
     let db = builder().background_threads(3).open(dir.path()).unwrap();

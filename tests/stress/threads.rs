@@ -6,8 +6,8 @@
 
 use esker::random::Random;
 use esker::{
-    Builder, CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, Snapshot, WriteBatch,
-    WriteOptions,
+    Builder, CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, Snapshot, TableIo,
+    WriteBatch, WriteOptions,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -337,7 +337,9 @@ fn run(seed: u64) {
     println!("threads, ESKER_SEED={seed}");
     let dir = tempfile::tempdir().expect("a directory");
     let store = dir.path().join("store");
-    let db = builder().open(&store).expect("a new store");
+    // Only a store that reads by pread caches pairs.
+    let io = if seed.is_multiple_of(2) { TableIo::Pread } else { TableIo::Mmap };
+    let db = builder().table_io(io).open(&store).expect("a new store");
     db.create_keyspace(NAMES[1], KeyspaceOptions::new().block_bytes(200)).expect("a keyspace");
     let keyspaces = NAMES.iter().map(|name| db.keyspace(name).expect("a keyspace")).collect();
     let shared = Shared {

@@ -74,20 +74,20 @@ fn writes_that_only_lost_disks_had_are_not_dropped_in_silence() {
         std::fs::remove_dir_all(node.data()).unwrap();
     }
     (0..3).for_each(|number| cluster.restart(number));
-    let advice = |node: &Process| {
-        Some(status(node).split_once("`esker cluster accept-loss ")?.1.get(..16)?.to_owned())
-    };
-    cluster.nodes[0].until("advise to accept the loss", |node| advice(node).is_some());
+    // Until the two have heard from all others, they report that they wait for those. The loss is known only then.
+    for node in &mut cluster.nodes[1..] {
+        node.until("know of the loss", |node| status(node).contains("acknowledged writes may be gone"));
+    }
+    let id = own_id(&cluster.nodes[1]);
+    let advice = format!("`esker cluster accept-loss {id}`");
+    cluster.nodes[0].until("advise to accept the loss", |node| status(node).contains(&advice));
     assert_eq!(
         (http(&cluster.nodes[0], "/readyz").0, http(&cluster.nodes[0], "/safe-to-stop").0),
         (503, 503)
     );
     assert!(cluster.nodes[0].say("GET n").unwrap().text().contains("CLUSTERDOWN"));
-    // One look at the status may lack the advice, although an earlier one had it.
-    let id = std::cell::OnceCell::new();
-    cluster.nodes[0]
-        .until("repeat the advice", |node| advice(node).is_some_and(|found| id.set(found).is_ok()));
-    let (is_done, said) = command(&cluster.nodes[0], &["accept-loss", id.get().unwrap()]);
+    assert!(status(&cluster.nodes[1]).contains(&advice), "the advice stays");
+    let (is_done, said) = command(&cluster.nodes[0], &["accept-loss", &id]);
     assert!(is_done, "{said}");
     cluster.heal();
     assert_eq!(cluster.nodes[0].say("GET n").unwrap().text(), "0");
