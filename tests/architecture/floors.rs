@@ -106,7 +106,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     (
         "src/engine/store",
-        "directory reserve settings surveys < recorded < recovery < reader < core < ttl < catch_up < open",
+        "directory marks reserve settings surveys < recorded < recovery < reader < core < ttl < catch_up < open",
     ),
     (
         "src/engine/tables",

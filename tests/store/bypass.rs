@@ -92,6 +92,26 @@ fn repairs_bring_nothing_back() {
 }
 
 #[test]
+fn a_repair_leaves_out_the_replaced_tables_of_a_cursor() {
+    let env = SimEnv::new();
+    let db = builder(&env).open("/db").unwrap();
+    db.put("k", "").and_then(|()| db.put("other", "")).and_then(|()| db.flush()).unwrap();
+    let cursor = db.range(..);
+    db.delete("k").and_then(|()| db.compact(..)).unwrap();
+    let marks = |env: &SimEnv| env.files().iter().filter(|(path, _)| path.ends_with(".replaced")).count();
+    assert_eq!(marks(&env), 1);
+
+    let killed = env.kill();
+    drop(cursor);
+    for (path, _) in killed.files().iter().filter(|(path, _)| path.contains("MANIFEST")) {
+        killed.remove_file(path.as_ref()).unwrap();
+    }
+    repair("/db", RepairOptions::new().env(Arc::new(killed.clone()))).unwrap();
+    let db = builder(&killed).open("/db").unwrap();
+    assert_eq!((has_key(&db, "k"), has_key(&db, "other"), marks(&killed)), (false, true, 0));
+}
+
+#[test]
 fn a_repair_does_not_take_a_shorter_range_delete_for_an_earlier_one() {
     let env = SimEnv::new();
     let (db, orders) = store(&env);

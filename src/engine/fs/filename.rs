@@ -9,6 +9,7 @@
 //!   000012.wal.tmp    a copy of a segment, before it is renamed over the original
 //!   000017.sst        a table that a synced MANIFEST names or has named
 //!   000018.sst.tmp    a table that no MANIFEST names yet, or whose renaming was interrupted
+//!   000017.replaced   says that this table is replaced, for a repair without the MANIFEST
 //!   000021.spill      a part of a large commit that is being prepared
 //!   CHANGES           the subscriptions to changes, if there are any
 //!   BYPASSED          where changes have bypassed the log, for a repair without the MANIFEST
@@ -66,6 +67,8 @@ pub(crate) enum FileName {
     Table(u64),
     TableTmp(u64),
     Spill(u64),
+    /// It sorts after the tables, so debris loses a mark only after its table.
+    Replaced(u64),
 }
 
 impl FileName {
@@ -86,7 +89,8 @@ impl FileName {
                 .or_else(|| number("", ".wal.tmp").map(FileName::WalTmp))
                 .or_else(|| number("", ".sst").map(FileName::Table))
                 .or_else(|| number("", ".sst.tmp").map(FileName::TableTmp))
-                .or_else(|| number("", ".spill").map(FileName::Spill)),
+                .or_else(|| number("", ".spill").map(FileName::Spill))
+                .or_else(|| number("", ".replaced").map(FileName::Replaced)),
         }
     }
 
@@ -99,7 +103,8 @@ impl FileName {
             | FileName::WalTmp(n)
             | FileName::Table(n)
             | FileName::TableTmp(n)
-            | FileName::Spill(n) => Some(n),
+            | FileName::Spill(n)
+            | FileName::Replaced(n) => Some(n),
         }
     }
 
@@ -126,6 +131,7 @@ impl std::fmt::Display for FileName {
             FileName::Table(n) => write!(f, "{n:06}.sst"),
             FileName::TableTmp(n) => write!(f, "{n:06}.sst.tmp"),
             FileName::Spill(n) => write!(f, "{n:06}.spill"),
+            FileName::Replaced(n) => write!(f, "{n:06}.replaced"),
         }
     }
 }
@@ -144,6 +150,7 @@ mod tests {
                 FileName::WalTmp(n),
                 FileName::Table(n),
                 FileName::TableTmp(n),
+                FileName::Replaced(n),
             ] {
                 assert_eq!(FileName::parse(&name.to_string()), Some(name));
             }

@@ -1,6 +1,7 @@
 //! [`Core`]: the shared state of an open store, and work that concerns more than one keyspace.
 
 use super::directory::Directory;
+use super::marks::Marks;
 use super::reader::Reader;
 use super::recovery::{Recovered, RecoveryReport};
 use super::reserve::{Reserve, Space};
@@ -40,6 +41,7 @@ pub(crate) struct Core {
     pub(crate) formats: Arc<FormatRegistry>,
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
+    pub(crate) marks: Marks,
     pub(crate) reserve: Reserve,
     pub(crate) compaction_rate: RateLimit,
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
@@ -187,12 +189,16 @@ impl Core {
         self.locks.surveys.wait_for_running();
     }
 
-    /// Removes the files of obsolete tables that no reader uses any more.
+    /// Removes the files of obsolete tables that no reader uses any more, and [marks](Marks) the others.
     pub(crate) fn remove_obsolete(&self) {
         let _survey = self.survey();
-        if self.locks.table_keepers.load(Ordering::SeqCst) > 0 {
-            return;
+        if self.locks.table_keepers.load(Ordering::SeqCst) == 0 {
+            self.remove_unused_tables();
         }
+        self.marks.update(&self.store);
+    }
+
+    fn remove_unused_tables(&self) {
         for number in self.store.versions.reclaim() {
             let path = FileName::Table(number).path(&self.store.dir);
             match fs::remove_if_there(&*self.store.env, &path) {

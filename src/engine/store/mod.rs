@@ -3,6 +3,7 @@
 mod catch_up;
 mod core;
 pub(crate) mod directory;
+mod marks;
 mod open;
 mod reader;
 pub(crate) mod recorded;

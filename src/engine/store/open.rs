@@ -12,6 +12,7 @@
 
 use super::core::{Caches, Core, Locks};
 use super::directory::{self, Directory, create_dir};
+use super::marks::Marks;
 use super::reader::Reader;
 use super::recovery::{Recovered, recovery_report};
 use super::reserve::Reserve;
@@ -201,6 +202,7 @@ fn assemble(
         snapshots: SnapshotList::new(move || clock.now_millis()),
         formats: registry,
         caches,
+        marks: Marks::default(),
         locks: Locks::default(),
         reserve: Reserve::default(),
         compaction_rate: RateLimit::default(),

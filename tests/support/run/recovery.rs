@@ -10,7 +10,7 @@ use crate::data::KEYSPACES;
 use crate::history::{Entry, Path, Promise, Search};
 use crate::model::{Gone, Map, State, Tree, became};
 use crate::op::{Reopen, Trouble};
-use crate::settings::Hook;
+use crate::settings::{Hook, Workers};
 use crate::tally::{call, count, set};
 use esker::testing::Fault;
 use esker::tools::{self, RepairOptions, RepairReport};
@@ -76,7 +76,8 @@ impl World {
 
     pub(super) fn repair(&mut self, loses_manifest: bool, how: Reopen) -> Check {
         self.reader = None;
-        let is_settled = self.history.is_safe() && self.is_undisturbed();
+        let is_settled =
+            self.history.is_safe() && !self.has_failed() && self.store.workers == Workers::Stepped;
         self.shut(how)?;
         // A repair takes a failed read for a bad sector, and gives up what it held. The suite `repair` tests that.
         if matches!(self.trouble, Some(Trouble::At(_, Fault::Io) | Trouble::From(_, Fault::Io))) {

@@ -78,6 +78,16 @@ impl Knowledge {
         Ok(())
     }
 
+    /// Leaves out the tables that are marked as replaced.
+    pub(super) fn note_marks(&mut self, names: &BTreeSet<FileName>) {
+        for name in names {
+            if let FileName::Replaced(number) = name {
+                self.tables.remove(number);
+                self.removed.insert(*number);
+            }
+        }
+    }
+
     pub(super) fn is_dropped(&self, id: KeyspaceId) -> bool {
         self.dropped.contains(&id) || self.bypassed.is_dropped(id)
     }

@@ -168,6 +168,9 @@ impl<'a> Repair<'a> {
             report.manifest.extend(proof.map(said));
             proof.is_none()
         });
+        if trusted.is_none() {
+            known.note_marks(&names);
+        }
         let mut candidates = BTreeMap::new();
         for &name in &names {
             let (FileName::Table(number) | FileName::TableTmp(number)) = name else { continue };
