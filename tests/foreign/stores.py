@@ -57,6 +57,9 @@ def options_of(version, seed):
         chosen.pop("recycle_log_file_num", None)
         chosen.pop("merge_operator" if "enable_blob_files" in chosen else "", None)
     if version == 11:
+        # This version's own lookups may differ from its scans if operands of `max` lie above blobs.
+        if chosen.get("merge_operator") == "max":
+            chosen.pop("enable_blob_files", None)
         table["separate_key_value_in_data_block"] = r.choice([0, 1])
     text = lambda options: ";".join(f"{name}={value}" for name, value in options.items())
     return text(chosen) + ";block_based_table_factory={" + text(table) + "}"
