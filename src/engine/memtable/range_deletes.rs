@@ -162,6 +162,8 @@ impl RangeDeletes {
         self.search(user_key, snapshot)
     }
 
+    /// Not inlined, so that [`covering`](RangeDeletes::covering) is, and most gets make no call.
+    #[inline(never)]
     fn search(&self, user_key: &[u8], snapshot: SeqNo) -> Option<SeqNo> {
         let runs = self.runs.load();
         let mut newest = None;

@@ -237,14 +237,15 @@ impl Lookup<'_> {
                 return Ok(None);
             }
         }
+        let mut held = None;
         for view in state.runs() {
             let Some(slot) = table_for(view, key) else { continue };
-            let table = slot.table()?;
+            let table = slot.table_held_by(&mut held)?;
             let cover = table.covering_tombstone(key.user_key, key.snapshot)?;
             counts.probes += 1;
             if !table.may_contain(key.hash)? {
                 counts.filter_negatives += 1;
-            } else if let Some(found) = state.entry_in(&table, key, self.options, Asker::Get)? {
+            } else if let Some(found) = state.entry_in(table, key, self.options, Asker::Get)? {
                 return self.value_of(found, cover, Some(table.path()));
             }
             if cover.is_some() {

@@ -218,6 +218,15 @@ impl TableSlot {
         }
     }
 
+    /// Like [`table`](TableSlot::table), but `held` keeps a table that is not resident. So a loop over many slots has nothing to drop.
+    #[inline(always)]
+    pub(crate) fn table_held_by<'a>(&'a self, held: &'a mut Option<Arc<Table>>) -> Result<&'a Table> {
+        match self.resident() {
+            Some(table) => Ok(table),
+            None => Ok(held.insert(self.open()?)),
+        }
+    }
+
     /// See [`Table::fragments`].
     pub(crate) fn fragments(&self) -> Result<Option<&Arc<Fragments>>> {
         if let Some(known) = self.fragments.get() {
