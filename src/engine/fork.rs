@@ -8,6 +8,7 @@
 
 #![allow(unsafe_code)]
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Grows with each fork, in the child. Reading it is far cheaper than asking for the process id.
@@ -51,6 +52,15 @@ impl Drop for HeldOff {
     fn drop(&mut self) {
         GUARDS.fetch_sub(1, Ordering::Release);
     }
+}
+
+/// [`OnceLock::get_or_init`] for a static. A child that inherited it half done would wait for ever. Several threads may call `make`.
+pub(crate) fn get_or_init<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
+    cell.get().unwrap_or_else(|| {
+        let value = make();
+        let _forks = hold_off();
+        cell.get_or_init(|| value)
+    })
 }
 
 #[cfg(unix)]

@@ -140,7 +140,7 @@ struct Seat<'a>(&'a Seats);
 
 impl Seats {
     fn all(&self) -> usize {
-        *self.all.get_or_init(|| thread::available_parallelism().map_or(0, |n| n.get() / 2))
+        *crate::fork::get_or_init(&self.all, || thread::available_parallelism().map_or(0, |n| n.get() / 2))
     }
 
     fn is_any(&self) -> bool {

@@ -9,7 +9,7 @@
 //! The rest is for logs, new tables and the program.
 
 use super::eviction::{Evictable, Lru, Permit, Permits};
-use crate::fork::Origin;
+use crate::fork::{self, Origin};
 use esker_table::ByteSource;
 use std::sync::{Arc, OnceLock};
 
@@ -70,9 +70,9 @@ impl TableQuota {
             let quota = TableQuota::new(maps.min(USUAL_MAPS) / 8, maps / 8 * 5);
             Box::new(Lineage { origin: Origin::default(), quota, child: OnceLock::new() })
         };
-        let mut process = FIRST.get_or_init(new);
+        let mut process = fork::get_or_init(&FIRST, new);
         while process.origin.is_inherited() {
-            process = process.child.get_or_init(new);
+            process = fork::get_or_init(&process.child, new);
         }
         process.quota.clone()
     }

@@ -177,7 +177,7 @@ impl Env for LocalEnv {
 
     fn monotonic(&self) -> Duration {
         static START: OnceLock<Instant> = OnceLock::new();
-        START.get_or_init(Instant::now).elapsed()
+        crate::fork::get_or_init(&START, Instant::now).elapsed()
     }
 }
 
