@@ -119,14 +119,15 @@ fn is_outside(path: &Path) -> bool {
 
 impl Default for MemoryEnv {
     fn default() -> MemoryEnv {
-        MemoryEnv::within(Arc::new(LocalEnv))
+        // A map of a file in memory takes nothing from the system.
+        MemoryEnv { quota: TableQuota::unlimited(), outside: Arc::new(LocalEnv), files: Mutex::default() }
     }
 }
 
 impl MemoryEnv {
-    /// An empty directory in memory. `outside` has all other paths, and the clock.
+    /// An empty directory in memory. `outside` has all other paths, the clock, and the quota for open tables.
     pub(crate) fn within(outside: Arc<dyn Env>) -> MemoryEnv {
-        MemoryEnv { quota: TableQuota::unlimited(), outside, files: Mutex::default() }
+        MemoryEnv { quota: outside.table_quota(), outside, files: Mutex::default() }
     }
 
     fn file(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
@@ -233,7 +234,6 @@ impl Env for MemoryEnv {
     }
 
     fn table_quota(&self) -> Arc<TableQuota> {
-        // A map of a file in memory takes nothing from the system.
         self.quota.clone()
     }
 
