@@ -3,7 +3,7 @@
 //! Each store keeps the limits that it would have alone with the whole budget, so a single busy store can use all of it. The pool
 //! applies the same limits to the sums. It adds them up whenever a sixteenth of the limit of active memtables has been written.
 
-use super::threads::{serve, step_for};
+use super::threads::{lower_priority, serve, step_for};
 use crate::batch::Ops;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
@@ -103,8 +103,10 @@ impl Pool {
         };
         for &duty in &pool.shared.workers.duties {
             let (workers, members) = (pool.shared.workers.clone(), pool.members.clone());
-            let work =
-                move || serve(&workers, &LocalEnv, duty, || members.all(), |core| guarded_step(core, duty));
+            let work = move || {
+                lower_priority(&LocalEnv, duty, 0);
+                serve(&workers, duty, || members.all(), |core| guarded_step(core, duty));
+            };
             let started = LocalEnv.spawn("esker-pool", Box::new(work));
             started.map_err(|error| Error::io(Path::new("the pool"), "start a thread for", error))?;
         }

@@ -40,21 +40,36 @@ impl Threads {
         if duties.is_empty() || core.committer.workers.are_shared {
             return Ok(Threads::default());
         }
-        let (threads, others) = (Threads::default(), Arc::new(Once::new()));
-        for &duty in duties.iter().take(AT_THE_START) {
-            let name = if duty == Duty::Flush { "esker-flush" } else { "esker-background" };
-            let (all, others) = (threads.clone(), others.clone());
-            threads.spawn(core, name, move |core| {
-                run(core, duty, || others.call_once(|| all.start_others(core)))
-            })?;
+        let threads = Threads::default();
+        if let Err(error) = threads.start_first(core) {
+            // Those that have started would keep the store open.
+            core.committer.workers.stop();
+            threads.join();
+            return Err(error);
         }
-        threads.spawn(core, "esker-sync", |core| core.committer.run_sync_thread())?;
         Ok(threads)
     }
 
-    fn start_others(&self, core: &Arc<Core>) {
+    fn start_first(&self, core: &Arc<Core>) -> Result<()> {
+        let others = Arc::new(Once::new());
+        for &duty in core.committer.workers.duties.iter().take(AT_THE_START) {
+            let name = if duty == Duty::Flush { "esker-flush" } else { "esker-background" };
+            let (all, others) = (self.clone(), others.clone());
+            self.spawn(core, name, move |core| {
+                lower_priority(&*core.store.env, duty, 0);
+                run(core, duty, || others.call_once(|| all.start_others(core, niceness(duty))))
+            })?;
+        }
+        self.spawn(core, "esker-sync", |core| core.committer.run_sync_thread())
+    }
+
+    fn start_others(&self, core: &Arc<Core>, own_niceness: u8) {
         for &duty in core.committer.workers.duties.iter().skip(AT_THE_START) {
-            if self.spawn(core, "esker-background", move |core| run(core, duty, || {})).is_err() {
+            let work = move |core: &Arc<Core>| {
+                lower_priority(&*core.store.env, duty, own_niceness);
+                run(core, duty, || {});
+            };
+            if self.spawn(core, "esker-background", work).is_err() {
                 break;
             }
         }
@@ -95,11 +110,26 @@ fn supervise(committer: &Committer, body: impl FnOnce()) {
     committer.notify_done();
 }
 
+fn niceness(duty: Duty) -> u8 {
+    match duty {
+        // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its merges.
+        Duty::All | Duty::Sync => 0,
+        Duty::Flush => FLUSHES,
+        Duty::Compaction => MERGES,
+    }
+}
+
+/// Gives the calling thread the priority of its duty. It has `inherited` the niceness of the thread that started it.
+pub(super) fn lower_priority(env: &dyn Env, duty: Duty, inherited: u8) {
+    if niceness(duty) > inherited {
+        env.lower_priority(niceness(duty) - inherited);
+    }
+}
+
 /// The body of a background thread of one store.
 fn run(core: &Arc<Core>, duty: Duty, after_work: impl Fn()) {
     serve(
         &core.committer.workers,
-        &*core.store.env,
         duty,
         || vec![core.clone()],
         |core| {
@@ -127,17 +157,10 @@ pub(super) fn step_for(core: &Core, duty: Duty) -> bool {
 /// Calls `step` for each of the `stores` in turn whenever there may be work, until the workers are stopped.
 pub(super) fn serve(
     workers: &Workers,
-    env: &dyn Env,
     duty: Duty,
     stores: impl Fn() -> Vec<Arc<Core>>,
     step: impl Fn(&Core) -> bool,
 ) {
-    // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its merges.
-    match duty {
-        Duty::All | Duty::Sync => {}
-        Duty::Flush => env.lower_priority(FLUSHES),
-        Duty::Compaction => env.lower_priority(MERGES),
-    }
     let mut look = LOOK_EVERY;
     while let Some(was_woken) = workers.wait_for_work(duty, look) {
         let must_look = was_woken || stores().iter().any(|core| is_timed(core, duty));

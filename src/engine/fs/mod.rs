@@ -394,7 +394,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         Background::Threads
     }
 
-    /// Called by a background thread to lower its own priority to this niceness, from 0 to 19. Only a hint.
+    /// Called by a background thread to lower its own priority by this niceness, from 0 to 19. Only a hint.
     fn lower_priority(&self, niceness: u8) {
         let _ = niceness;
     }
