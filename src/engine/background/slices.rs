@@ -46,24 +46,34 @@ pub(super) fn is_crowded(core: &Core) -> bool {
     core.space().is_some_and(|space| space.promised > (space.unpromised + space.promised) / SHARE / 2)
 }
 
+/// The bytes that one more merge may write.
+fn room(core: &Core) -> u64 {
+    match core.space() {
+        // After a failure the free space proves nothing, because a quota does not show in it.
+        _ if core.store.health.table_space.is_short() => 0,
+        Some(space) => ((space.unpromised + space.promised) / SHARE).saturating_sub(space.promised),
+        None => u64::MAX,
+    }
+}
+
 fn run_merge(
     core: &Core,
     keyspace: &KeyspaceState,
     merge: Merge,
     run: &dyn Fn(Choice) -> Result<()>,
 ) -> Result<()> {
-    let room = match core.space() {
-        // After a failure the free space proves nothing, because a quota does not show in it.
-        _ if core.store.health.table_space.is_short() => 0,
-        Some(space) => ((space.unpromised + space.promised) / SHARE).saturating_sub(space.promised),
-        None => u64::MAX,
-    };
     let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
     let most = with_pick_context(core, keyspace, largest_merge);
-    let slice = room.min(most).max(largest).max(LEAST_SLICE);
-    let _reserve = (merge.bytes().min(most.max(largest)) + merge.moved_bytes() > room)
-        .then(|| std_lock(&core.reserve.in_use));
+    let mut promising = std_lock(&core.reserve.promising);
+    let _reserve;
+    if merge.bytes().min(most.max(largest)) + merge.moved_bytes() > room(core) {
+        drop(promising);
+        _reserve = std_lock(&core.reserve.in_use);
+        promising = std_lock(&core.reserve.promising);
+    }
+    let slice = room(core).min(most).max(largest).max(LEAST_SLICE);
     let _promise = core.reserve.promise(merge.bytes().min(slice) + merge.moved_bytes());
+    drop(promising);
     // Without room to split a table, the only hope is that the merge drops most of its input.
     if merge.bytes() <= slice || core.space().is_some_and(|space| space.free < largest) {
         return run(Choice::Merge(merge));

@@ -36,7 +36,7 @@ pub(crate) fn run(context: &JobContext<'_>, choice: &Choice) -> Result<Done> {
 fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Result<(Vec<AddedFile>, Report)> {
     let tombstones = &input_tombstones(context, merge, &Stripes::new(&context.snapshots, context.visible))?;
     let has_pointers = merge.tables().any(|table| !table.pointers.is_empty());
-    let values = has_pointers.then(|| context.old_values(merge.moves.clone())).transpose()?;
+    let values = has_pointers.then(|| context.old_values(merge)).transpose()?;
     // A repeated merge verifies every block again. The first attempt trusted blocks that were verified earlier, and their memory
     // may have been corrupted since.
     let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };

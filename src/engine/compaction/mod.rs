@@ -69,7 +69,7 @@ use crate::fs::Env;
 use crate::manifest::{KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, Stamp, VersionSet};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::tables::{FormatRegistry, NewFiles, TableCache};
-use crate::value_tables::{Moves, NewValues, OldValues, ValueTables};
+use crate::value_tables::{NewValues, OldValues, ValueTables};
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
@@ -126,9 +126,10 @@ impl JobContext<'_> {
         self.options.keeps_values_apart().then(new)
     }
 
-    fn old_values(&self, moves: Moves) -> Result<OldValues> {
-        let tables = ValueTables::new(&*self.set.version(self.keyspace)?, self.tables);
-        Ok(OldValues::new(tables, moves, self.options.compaction.table_bytes()))
+    fn old_values(&self, merge: &picker::Merge) -> Result<OldValues> {
+        let numbers = merge.tables().flat_map(|table| table.pointers.tables()).collect();
+        let tables = ValueTables::only(&numbers, &*self.set.version(self.keyspace)?, self.tables);
+        Ok(OldValues::new(tables, merge.moves.clone(), self.options.compaction.table_bytes()))
     }
 
     fn is_fifo(&self) -> bool {

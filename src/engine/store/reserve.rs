@@ -43,6 +43,8 @@ pub(crate) struct Reserve {
     pub(crate) reclaiming: Mutex<()>,
     /// Held by a merge that may need the reserve, which has room for only one. Locked after its claim.
     pub(crate) in_use: Mutex<()>,
+    /// Held by a merge from its look at the disk to its promise, so that no two count on the same bytes. Locked after `in_use`.
+    pub(crate) promising: Mutex<()>,
 }
 
 /// The disk at one moment.

@@ -2,7 +2,7 @@
 
 use crate::entry::{ValuePlace, is_lasting};
 use crate::error::{Error, Result};
-use crate::manifest::Version;
+use crate::manifest::{FileMeta, Version};
 use crate::tables::{TableCache, TableSlot};
 use esker_table::{LookupKey, ReadOptions, Run, SeqNo, Slice, Trailer};
 use std::collections::BTreeSet;
@@ -18,8 +18,17 @@ pub(crate) struct ValueTables {
 
 impl ValueTables {
     pub(crate) fn new(version: &Version, cache: &TableCache) -> ValueTables {
-        let slots = version.values.values().map(|values| cache.slot(&values.meta)).collect();
-        ValueTables { numbers: version.values.keys().copied().collect(), slots, cache: cache.clone() }
+        ValueTables::of(version.values.values().map(|values| &values.meta), cache)
+    }
+
+    /// Only those with these numbers. The others can then leave the disk while this exists.
+    pub(crate) fn only(numbers: &BTreeSet<u64>, version: &Version, cache: &TableCache) -> ValueTables {
+        ValueTables::of(numbers.iter().filter_map(|number| Some(&version.values.get(number)?.meta)), cache)
+    }
+
+    fn of<'a>(ascending: impl Iterator<Item = &'a Arc<FileMeta>>, cache: &TableCache) -> ValueTables {
+        let (numbers, slots) = ascending.map(|meta| (meta.number, cache.slot(meta))).unzip();
+        ValueTables { numbers, slots, cache: cache.clone() }
     }
 
     pub(crate) fn slots(&self) -> &[Arc<TableSlot>] {
