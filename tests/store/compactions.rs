@@ -65,7 +65,7 @@ fn no_merge_grows_with_the_store() {
     }
     db.compact(..).unwrap();
     assert_eq!(db.keyspace_stats().unwrap().entries, 20_000);
-    assert!(largest.load(Relaxed) < 2 << 20, "{largest:?}");
+    assert!((1..2 << 20).contains(&largest.load(Relaxed)), "{largest:?}");
 }
 
 #[test]
@@ -103,6 +103,23 @@ fn compact_rewrites_only_what_is_not_done() {
         drop(snapshot);
         assert_eq!([writes(), writes()], [true, false]);
     }
+}
+
+#[test]
+fn compact_copies_no_block_of_a_former_size() {
+    let db = simulated()
+        .keyspace_defaults(KeyspaceOptions::new().format(ByLevel::all("block".to_owned())).block_bytes(512))
+        .open("/db")
+        .unwrap();
+    db.ingest(|writer| (0..20_000).try_for_each(|n| writer.put(key(n), Random::new(n % 20).bytes(100))))
+        .unwrap();
+    db.compact(..).unwrap();
+    let size = || db.keyspace_stats().unwrap().levels.iter().map(|level| level.bytes).sum::<u64>();
+    let before = size();
+    // Only a large block holds a value twice.
+    db.set_options(KeyspaceOptions::new().block_bytes(32 << 10)).unwrap();
+    db.compact(..).unwrap();
+    assert!(size() < before / 3);
 }
 
 #[test]
@@ -159,6 +176,36 @@ fn a_stuck_merge_does_not_keep_other_keyspaces_from_freeing_space() {
         drop(closed);
     });
     assert_eq!(other.range(..).count(), 500);
+}
+
+#[test]
+fn a_stuck_merge_keeps_no_long_values_of_other_keys_on_disk() {
+    const LONG: usize = 1 << 20;
+    let (env, mut random) = (SimEnv::new(), Random::new(8));
+    let db = Db::builder().env(Arc::new(env.clone())).open("/db").unwrap();
+    env.set_capacity(Some(1 << 40));
+    for (name, len) in [("a", 20_000), ("z", LONG)] {
+        db.put(name, random.bytes(len)).unwrap();
+        db.compact(name..=name).unwrap();
+    }
+    let (gate, (arrive, arrival)) = (Arc::new(Mutex::new(())), std::sync::mpsc::channel());
+    let (in_filter, closed) = (gate.clone(), gate.lock().unwrap());
+    let wait = move || {
+        arrive.send(()).unwrap();
+        drop(in_filter.lock());
+    };
+    db.set_options(KeyspaceOptions::new().filter(Arc::new(Calls(wait)))).unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| db.compact("a"..="a").unwrap());
+        arrival.recv().unwrap();
+        db.delete_range("y".."zz").unwrap();
+        db.flush().unwrap();
+        let free = || esker::Env::free_space(&env, "/db".as_ref()).unwrap();
+        let before = free();
+        while db.step_background().unwrap() {}
+        assert!(free() > before + LONG as u64 / 2);
+        drop(closed);
+    });
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::Core;
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,16 +27,23 @@ pub(super) fn pick(core: &Core, keyspace: &KeyspaceState) -> Option<Pick> {
         return None;
     }
     let version = keyspace.version();
-    let table = too_old(core, keyspace).filter(|table| has_room_for(core, table)).or_else(|| {
-        keyspace.old_tables.unchecked(&version).into_iter().find(|table| {
-            let is_outdated = is_outdated(core, keyspace, table);
-            if !is_outdated {
-                keyspace.old_tables.note_checked(table.number);
-            }
-            is_outdated && has_room_for(core, table)
-        })
-    })?;
+    let table = too_old(core, keyspace)
+        .filter(|table| table.size_with_values() <= room(core))
+        .or_else(|| next_outdated(core, keyspace))?;
     Some(Pick { choice: Choice::rewrite(&version, table.number)?, reason: Reason::Outdated, score: 0.0 })
+}
+
+/// The next outdated table for whose copy the disk has room.
+fn next_outdated(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>> {
+    let (tables, room) = (keyspace.old_tables.unchecked(&keyspace.version()), LazyCell::new(|| room(core)));
+    // The size comes first, or each poll of a full disk would open all tables.
+    for table in tables.into_iter().filter(|table| table.size_with_values() <= *room) {
+        if is_outdated(core, keyspace, &table) {
+            return Some(table);
+        }
+        keyspace.old_tables.note_checked(table.number);
+    }
+    None
 }
 
 /// The oldest table, if it has reached the [age](crate::CompactionFilter::max_table_age) at which the filter wants to see it again.
@@ -74,12 +82,12 @@ pub(super) fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<Fil
         })
 }
 
-/// Returns whether the disk has ample space for a copy of `table`. A rewrite is never urgent, so it must not risk filling
-/// the disk.
-fn has_room_for(core: &Core, table: &FileMeta) -> bool {
-    let free = core.store.env.free_space(&core.store.dir);
-    !core.store.health.table_space.is_short()
-        && free.is_none_or(|free| free / ROOM >= table.size_with_values())
+/// The size of the largest table that may be rewritten now. A rewrite is never urgent, so it must not risk filling the disk.
+fn room(core: &Core) -> u64 {
+    if core.store.health.table_space.is_short() {
+        return 0;
+    }
+    core.store.env.free_space(&core.store.dir).map_or(u64::MAX, |free| free / ROOM)
 }
 
 /// Runs what [`pick`] has proposed, and begins the pause.

@@ -30,3 +30,15 @@ pub(crate) fn has_last_layout(table: &Table, options: &KeyspaceOptions) -> bool 
         if table.meta().is_value_table() { of_values(options) } else { of_table(options, MAX_LEVELS - 1) };
     table.collected(LAYOUT) == Some(&layout)
 }
+
+/// Whether a table can change its level without being rewritten, because both levels use the same format and compression.
+pub(super) fn same_layout(options: &KeyspaceOptions, from: usize, to: usize) -> bool {
+    options.format.at(from) == options.format.at(to)
+        && options.compression.at(from) == options.compression.at(to)
+}
+
+/// Whether a table is known to have the blocks that `level` would get. A copied block keeps its size and its compression.
+pub(super) fn has_blocks_of(table: &Table, options: &KeyspaceOptions, level: usize) -> bool {
+    let mut alike = (0..MAX_LEVELS).filter(|&other| same_layout(options, other, level));
+    alike.any(|other| table.collected(LAYOUT) == Some(&of_table(options, other).1))
+}

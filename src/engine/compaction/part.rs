@@ -2,9 +2,10 @@
 
 use super::collapse::{Collapse, Stripes};
 use super::input::{InputMerger, MergeInput, RunReader};
+use super::layout::has_blocks_of;
 use super::older::OlderTables;
 use super::output::{Outputs, Written};
-use super::picker::{InputRun, Merge, same_layout};
+use super::picker::{InputRun, Merge};
 use super::split::Splitter;
 use super::{JobContext, Report};
 use crate::entry::is_pointer;
@@ -143,8 +144,9 @@ impl<'a> Part<'a> {
                     && t.half_expired_at.is_none()
                     && t.pointers.is_empty()
             };
-            let offers =
-                unhooked && same_layout(options, input.level, to) && input.tables.iter().all(is_plain);
+            let fits =
+                |t| context.tables.slot(t).table().is_ok_and(|table| has_blocks_of(&table, options, to));
+            let offers = unhooked && input.tables.iter().all(|t| is_plain(t) && fits(t));
             RunReader::new(context.tables, &input.tables, self.start, offers, self.verify)
         };
         merge.inputs.iter().map(reader).collect()

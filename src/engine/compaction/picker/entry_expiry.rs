@@ -4,16 +4,21 @@
 //! A rewrite leaves deletes where older tables may hold the keys, and other
 //! pickers move those deletes to deeper levels.
 
-use super::{Choice, Pick, PickContext, Reason};
+use super::{Choice, Pick, PickContext, Reason, by_age};
 use crate::manifest::Version;
 
 /// Picks the deepest such table first. Later rewrites of the tables above it then need to keep fewer deletes.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    let runs = version.runs().filter(|run| run.tables.extremes().has_expiring);
-    let expired = runs.flat_map(|run| &run.tables).filter(|table| {
-        table.half_expired_at.is_some_and(|millis| context.expired.has_passed(table.min_seqno, millis))
-            && !(context.is_unreadable)(table)
-    });
-    let choice = Choice::rewrite(version, expired.last()?.number)?;
-    Some(Pick { choice, reason: Reason::ExpiredEntries, score: 0.5 })
+    for (level, run) in by_age(version).rev().filter(|(_, run)| run.tables.extremes().has_expiring) {
+        let expired = run.tables.iter().rfind(|table| {
+            table.half_expired_at.is_some_and(|millis| context.expired.has_passed(table.min_seqno, millis))
+                && !(context.is_unreadable)(table)
+                && context.is_table_free(level, run.id, table)
+        });
+        if let Some(table) = expired {
+            let choice = Choice::rewrite(version, table.number)?;
+            return Some(Pick { choice, reason: Reason::ExpiredEntries, score: 0.5 });
+        }
+    }
+    None
 }

@@ -13,6 +13,10 @@ use std::sync::Arc;
 
 /// See [`super::pick`].
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    // A running rewrite may free enough.
+    if !context.running.is_empty() {
+        return None;
+    }
     let drop = oldest(version, context);
     // A rewrite needs room on the disk, and a drop makes some.
     if context.is_disk_full && drop.is_some() {

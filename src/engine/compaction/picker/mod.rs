@@ -41,6 +41,7 @@ pub(crate) use pack::SPARE_RUNS;
 pub(crate) use region::Region;
 pub(crate) use sizes::largest_merge;
 
+use super::layout::same_layout;
 use super::{Cuts, Expired};
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, Level, SortedRun, Totals, Version};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
@@ -165,12 +166,6 @@ impl PickContext<'_> {
     fn has_expired(&self, table: &FileMeta) -> bool {
         self.expired.has_outlived(table.min_seqno)
     }
-}
-
-/// Whether a table can change its level without being rewritten, because both levels use the same format and compression.
-pub(super) fn same_layout(options: &KeyspaceOptions, from: usize, to: usize) -> bool {
-    options.format.at(from) == options.format.at(to)
-        && options.compression.at(from) == options.compression.at(to)
 }
 
 /// Why something was picked, for events and statistics.

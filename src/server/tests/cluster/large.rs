@@ -6,7 +6,7 @@ use super::cluster::Cluster;
 use super::connection::request;
 use super::growing::{joins, wait_until_grown};
 use super::is_full;
-use super::process::Process;
+use super::process::{PATIENCE, Process};
 use super::repair::repair;
 use super::reshaping::{BATCH, Sent, check, is_changing};
 use super::writers::{VALUE, Writers, key};
@@ -27,6 +27,7 @@ fn fill(node: &Process, keys: usize) -> usize {
             let value = [&b"0."[..], &random.bytes(VALUE - 2)].concat();
             requests.extend(request(&[b"SET", key(name).as_bytes(), &value]));
         }
+        let began = Instant::now();
         loop {
             connection.send(&requests).unwrap();
             let answers = batch.clone().map(|_| connection.answer().unwrap().text());
@@ -35,6 +36,7 @@ fn fill(node: &Process, keys: usize) -> usize {
                 break;
             }
             assert!(errors.iter().all(|error| error.contains("OVERLOADED")), "{errors:?}");
+            assert!(began.elapsed() < PATIENCE, "the nodes stay overloaded");
             repeated += 1;
             std::thread::sleep(Duration::from_millis(50));
         }
