@@ -29,6 +29,7 @@ pub struct CompactionInfo {
 ///
 /// A compaction calls the filter for the newest version of each key in the tables that it merges, unless a snapshot needs
 /// that version. It calls the filter at most once for an entry. A filter must depend only on its arguments and on time.
+/// Several threads may call it at once, for different keys.
 ///
 /// A snapshot taken before the compaction began sees unfiltered data. A snapshot taken during the compaction is not protected:
 /// when the compaction ends, an entry that the snapshot saw may disappear or get its new value. Open cursors and ranges do not
