@@ -96,3 +96,20 @@ fn long_values_count_with_the_size_that_they_have_in_the_end() {
         check(&db, (1..=100).map(key));
     }
 }
+
+#[test]
+fn nothing_goes_for_a_table_that_shrinks_when_it_is_copied() {
+    // With an older table, the limit would begin with a drop. Without one, it would begin with a trim.
+    for has_older_table in [true, false] {
+        let db = open(limited().compression(ByLevel::all(Compression::None)));
+        db.put("old", noise(1, 1000)).unwrap();
+        if has_older_table {
+            db.flush().unwrap();
+        }
+        db.put("long", vec![0; 2 * LIMIT as usize]).unwrap();
+        db.flush().unwrap();
+        db.set_options(limited().compression(ByLevel::all(Compression::Lz4))).unwrap();
+        assert!(settled(&db) < LIMIT / 10);
+        assert_eq!(db.range(..).count(), 2);
+    }
+}

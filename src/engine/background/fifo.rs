@@ -2,17 +2,22 @@
 //!
 //! A trim only estimates the sizes of entries, because they are compressed together. So if it could leave too little, it is tried
 //! first: its tables are written, measured and discarded. If too little would stay, the next trial takes half as much.
+//!
+//! A copy may also be much smaller than its table because of a new format or compression. So a table that is going to be copied gets
+//! the chance to shrink before older entries go for it.
 
 use super::new_tables::{discard, job_context, replace_tables};
 use super::run::{serve_writers, tell_compacted};
+use crate::compaction::picker::by_age;
 use crate::compaction::picker::fifo::{counted_bytes, least_bytes};
-use crate::compaction::{JobContext, Reason, Report, Trim};
+use crate::compaction::{JobContext, Pick, Reason, Report, Trim};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{AddedFile, KeyspaceEdit};
+use crate::manifest::{AddedFile, KeyspaceEdit, Version};
 use crate::options::CompactionStrategy;
 use crate::store::Core;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 /// A trim leaves 1/`HEADROOM` of the limit unused, so that not every flush leads to one.
@@ -27,25 +32,53 @@ pub(super) fn excess(keyspace: &KeyspaceState) -> Option<u64> {
 
 /// Removes the oldest entries of a keyspace that has an [`excess`]. The caller must have claimed all of it.
 pub(super) fn trim(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
+    let Some(before) = excess(keyspace) else { return Ok(()) };
+    let has_changed = with_trimmer(core, keyspace, |trimmer| trimmer.run())?;
+    keyspace.kept_excess.store(if has_changed { 0 } else { before }, Ordering::Relaxed);
+    Ok(())
+}
+
+/// If a trim would have to follow the drop of `pick`, lets the oldest table that would stay shrink.
+pub(super) fn shrink_before(core: &Core, keyspace: &KeyspaceState, pick: &Pick) -> Result<()> {
+    let freed = pick.choice.tables().map(|table| table.size_with_values()).sum();
+    if pick.reason != Reason::Size || excess(keyspace) <= Some(freed) {
+        return Ok(());
+    }
+    let Some(table) = oldest_beside(&keyspace.version(), pick) else { return Ok(()) };
+    with_trimmer(core, keyspace, |trimmer| trimmer.shrink(vec![table])).map(drop)
+}
+
+fn oldest_beside(version: &Version, pick: &Pick) -> Option<AddedFile> {
+    let going: BTreeSet<u64> = pick.choice.tables().map(|table| table.number).collect();
+    let all = by_age(version).flat_map(|(level, run)| {
+        run.tables.iter().map(move |meta| AddedFile { level, run: run.id, meta: meta.clone() })
+    });
+    all.filter(|table| !going.contains(&table.meta.number)).min_by_key(|table| table.meta.min_seqno)
+}
+
+/// Runs `work` if the keyspace is above its limit. Returns whether that has changed a table.
+fn with_trimmer(
+    core: &Core,
+    keyspace: &KeyspaceState,
+    work: impl FnOnce(&mut Trimmer<'_>) -> Result<()>,
+) -> Result<bool> {
     let between = || serve_writers(core);
     let context = job_context(core, keyspace, Some(&between));
-    let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return Ok(()) };
+    let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return Ok(false) };
     // Tables that are flushed meanwhile do not count: they only add to what stays.
     let size = counted_bytes(&keyspace.version());
     if size <= max_bytes {
-        return Ok(());
+        return Ok(false);
     }
     let mut trimmer = Trimmer { core, keyspace, context, max_bytes, size, has_changed: false };
-    match trimmer.run() {
+    match work(&mut trimmer) {
         // The table goes whole once enough newer data has come.
         Err(error @ (Error::Corruption { .. } | Error::Unsupported { .. })) => {
             core.store.events.report(&error)
         }
         done => core.note_failure(done)?,
     }
-    let kept = if trimmer.has_changed { 0 } else { size - max_bytes };
-    keyspace.kept_excess.store(kept, Ordering::Relaxed);
-    Ok(())
+    Ok(trimmer.has_changed)
 }
 
 fn size_of_all(tables: &[AddedFile]) -> u64 {
@@ -65,19 +98,45 @@ struct Trimmer<'a> {
 impl Trimmer<'_> {
     /// Tries ever smaller trims until one leaves enough, or until the oldest entry alone is too much.
     fn run(&mut self) -> Result<()> {
-        let mut bytes = self.size.saturating_sub(self.max_bytes - self.max_bytes / HEADROOM);
+        let all = self.size.saturating_sub(self.max_bytes - self.max_bytes / HEADROOM);
+        let mut bytes = all;
         loop {
             let trim = Trim::find(&self.context, &self.keyspace.version(), bytes)?;
             let tables = trim.tables(&self.keyspace.version());
-            match self.too_many(trim.clone(), &tables)? {
-                None => return self.apply(trim, tables),
-                Some(entries) if entries > 1 && bytes > 1 => bytes /= 2,
-                // A new format or compression may be what has made the tables so small. Then they need not lose anything.
-                Some(_) => {
-                    return tables.iter().try_for_each(|table| self.replace(&mut Trim::default(), table));
-                }
+            let Some(entries) = self.too_many(trim.clone(), &tables)? else {
+                return self.apply(trim, tables);
+            };
+            if entries <= 1 || bytes <= 1 {
+                return self.copy(tables);
             }
+            if bytes == all {
+                self.shrink(tables)?;
+            }
+            if self.has_changed {
+                return Ok(());
+            }
+            bytes /= 2;
         }
+    }
+
+    /// Copies those of the tables that would get another format or compression. A full disk cannot wait for that.
+    fn shrink(&mut self, mut tables: Vec<AddedFile>) -> Result<()> {
+        if self.core.store.health.table_space.is_short() {
+            return Ok(());
+        }
+        let spare = self.core.space().map_or(u64::MAX, |space| space.spare);
+        tables.retain(|table| table.meta.size <= spare && !self.context.would_write_alike(table));
+        self.copy(tables)
+    }
+
+    /// Replaces each table by a whole copy, if that is smaller.
+    fn copy(&mut self, tables: Vec<AddedFile>) -> Result<()> {
+        for table in tables {
+            self.replace(&mut Trim::default(), &table)?;
+            drop(table);
+            self.core.remove_obsolete();
+        }
+        Ok(())
     }
 
     /// If a trim would leave too little, returns how many entries it would remove.

@@ -176,9 +176,11 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
         return Ok(false);
     }
-    match with_pick_context(core, keyspace, |version, context| {
-        compaction::picker::fifo::towards_limit(version, context)
-    }) {
+    let next = || with_pick_context(core, keyspace, compaction::picker::fifo::towards_limit);
+    if let Some(pick) = next() {
+        fifo::shrink_before(core, keyspace, &pick)?;
+    }
+    match next() {
         Some(pick) => run_within_space(core, keyspace, pick, 1)?,
         None => fifo::trim(core, keyspace)?,
     }

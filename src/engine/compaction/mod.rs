@@ -66,7 +66,7 @@ pub(crate) use trim::Trim;
 
 use crate::Result;
 use crate::fs::Env;
-use crate::manifest::{KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, Stamp, VersionSet};
+use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, Stamp, VersionSet};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::tables::{FormatRegistry, NewFiles, TableCache};
 use crate::value_tables::{NewValues, OldValues, ValueTables};
@@ -130,6 +130,13 @@ impl JobContext<'_> {
         let numbers = merge.tables().flat_map(|table| table.pointers.tables()).collect();
         let tables = ValueTables::only(&numbers, &*self.set.version(self.keyspace)?, self.tables);
         Ok(OldValues::new(tables, merge.moves.clone(), self.options.compaction.table_bytes()))
+    }
+
+    /// Whether a copy of a table is known to get the format and the [`layout`] that the table has.
+    pub(crate) fn would_write_alike(&self, AddedFile { level, meta, .. }: &AddedFile) -> bool {
+        let (format, slot) = (self.registry.by_name(self.options.format.at(*level)), self.tables.slot(meta));
+        format.is_ok_and(|format| format.id() == meta.format)
+            && slot.table().is_ok_and(|table| layout::has_blocks_of(&table, &self.options, *level))
     }
 
     fn is_fifo(&self) -> bool {

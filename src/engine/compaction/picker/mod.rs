@@ -524,7 +524,7 @@ impl TableSpan {
 }
 
 /// All runs with their levels, newest first.
-pub(super) fn by_age(version: &Version) -> impl DoubleEndedIterator<Item = (usize, &SortedRun)> {
+pub(crate) fn by_age(version: &Version) -> impl DoubleEndedIterator<Item = (usize, &SortedRun)> {
     version.levels.iter().enumerate().flat_map(|(level, l)| l.runs.iter().map(move |run| (level, run)))
 }
 
