@@ -201,7 +201,7 @@ impl Origin {
     /// # Errors
     /// `Forked` if the value is inherited.
     #[inline]
-    pub(crate) fn check(self) -> Result<()> {
+    pub fn check(self) -> Result<()> {
         if self.is_inherited() { Err(Error::Forked) } else { Ok(()) }
     }
 }

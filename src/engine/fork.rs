@@ -19,7 +19,7 @@ const FORKING: u32 = u32::MAX;
 
 /// The process in which a value was made. The default is this one.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Origin(u32);
+pub struct Origin(u32);
 
 impl Default for Origin {
     fn default() -> Origin {
@@ -29,8 +29,9 @@ impl Default for Origin {
 }
 
 impl Origin {
+    /// Whether this process is a forked child of that one.
     #[inline]
-    pub(crate) fn is_inherited(self) -> bool {
+    pub fn is_inherited(self) -> bool {
         self.0 != GENERATION.load(Ordering::Relaxed)
     }
 }

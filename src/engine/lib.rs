@@ -116,10 +116,11 @@ pub mod stats {
     pub use crate::wal::TornLog;
 }
 
-/// The table of key locks, for `esker-rocksdb`. Programs use [`Transaction::lock`].
+/// For `esker-rocksdb`: the table of key locks, and the test for a fork that must come before any lock. Programs use [`Transaction::lock`].
 #[doc(hidden)]
 pub mod locks {
     pub use crate::conflicts::{KeyLocks, LockFailure, LockOwner, LockRequest};
+    pub use crate::fork::Origin;
 }
 
 // Released programs find these names here.

@@ -60,8 +60,12 @@ const UNSAFE_FILES: &[&str] = &[
 ];
 
 /// Tests and benchmarks with `unsafe` code. Each has its own reason.
-const UNSAFE_TEST_FILES: &[&str] =
-    &["benches/peers/peer/lmdb.rs", "tests/store/forks.rs", "tests/support/counting.rs"];
+const UNSAFE_TEST_FILES: &[&str] = &[
+    "benches/peers/peer/lmdb.rs",
+    "src/rocksdb/tests/forks.rs",
+    "tests/store/forks.rs",
+    "tests/support/counting.rs",
+];
 
 /// Names without a meaning.
 const BANNED_NAMES: &[&str] =

@@ -49,7 +49,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock SpareTime WritableFile", "*"),
     ("Collector CollectorFactory CompactionFilter EventListener Fold MergeOperator", "*"),
     // The lock table that `esker-rocksdb` keeps beside a store.
-    ("KeyLocks LockOwner", "*"),
+    ("KeyLocks LockOwner Origin", "*"),
     // Tools for tests.
     ("Fault HeldSyncs Op SimEnv fs metrics testing", "*"),
 ];

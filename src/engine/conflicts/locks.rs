@@ -9,6 +9,7 @@
 //! owner that begins to wait can close a cycle, and it gets an error instead.
 
 use crate::error::{Error, Result};
+use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
 use crate::sync::{Condvar, Mutex, MutexGuard, lock};
 use std::collections::hash_map::Entry;
@@ -21,6 +22,7 @@ pub(crate) type LockedKey = (KeyspaceId, Arc<[u8]>);
 /// The locks of one store.
 #[derive(Debug, Default)]
 pub struct KeyLocks {
+    origin: Origin,
     table: Mutex<LockTable>,
 }
 
@@ -198,7 +200,8 @@ impl LockTable {
 impl KeyLocks {
     /// Locks for at most `limit` keys of each keyspace at a time.
     pub fn with_limit(limit: usize) -> KeyLocks {
-        KeyLocks { table: Mutex::new(LockTable { limit: Some(limit), ..LockTable::default() }) }
+        let table = Mutex::new(LockTable { limit: Some(limit), ..LockTable::default() });
+        KeyLocks { origin: Origin::default(), table }
     }
 
     /// Locks a key exclusively. Does nothing if the owner holds it already.
@@ -262,7 +265,8 @@ impl KeyLocks {
     /// Keeps the locks that the owner holds now from expiring. Returns false if it is too late for that.
     #[must_use]
     pub fn pin(&self, owner: &LockOwner) -> bool {
-        let Some(expires) = owner.expires else { return true };
+        // The write of a forked child fails anyway.
+        let Some(expires) = owner.expires.filter(|_| !self.origin.is_inherited()) else { return true };
         // Waiters read the clock under this mutex too. So if the time has not come, none has taken a lock away.
         let mut table = lock(&self.table);
         if Instant::now() >= expires {
@@ -286,7 +290,7 @@ impl KeyLocks {
     /// Releases all locks of the owner but the first `kept` that it got. Expired ones among those may go too.
     pub fn release_after(&self, owner: &mut LockOwner, kept: usize) {
         let Some(id) = owner.id else { return };
-        if owner.held.len() <= kept {
+        if owner.held.len() <= kept || self.origin.is_inherited() {
             return;
         }
         let mut signals = Vec::new();

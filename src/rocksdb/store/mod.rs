@@ -27,6 +27,7 @@ use crate::lock;
 use crate::options::{Options, ReadOptions};
 use crate::statistics::Timed;
 use crate::status::{Code, Result};
+use esker::locks::Origin;
 use esker::tools::KeptFiles;
 use esker::{Db, Slice, Snapshot};
 use std::collections::BTreeMap;
@@ -35,10 +36,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Instant;
 
-/// An open store. Dropping it closes it, even if families, iterators or snapshots are left.
+/// An open store. Dropping it closes it, even if families, iterators or snapshots are left. A forked child cannot use it.
 #[derive(Debug)]
 pub struct Store {
     db: Arc<Db>,
+    origin: Origin,
     path: PathBuf,
     options: Options,
     is_writable: bool,
@@ -107,8 +109,15 @@ impl Store {
         &self.db
     }
 
+    /// A forked child may have inherited any lock as held, so this comes before all of them.
+    #[inline]
+    pub(crate) fn check_origin(&self) -> Result<()> {
+        Ok(self.origin.check()?)
+    }
+
     #[inline]
     fn check_writable(&self) -> Result<()> {
+        self.check_origin()?;
         if self.is_writable {
             Ok(())
         } else {
@@ -186,6 +195,11 @@ impl Store {
 
     /// Makes all writes durable, and releases the directory. Later calls fail with `Shutdown`.
     pub fn close(&self) {
+        if self.origin.is_inherited() {
+            // This only closes descriptors.
+            let _ = Db::clone(&self.db).close();
+            return;
+        }
         if self.is_closed.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -207,5 +221,9 @@ impl Store {
 impl Drop for Store {
     fn drop(&mut self) {
         self.close();
+        if self.origin.is_inherited() {
+            // Its thread does not exist here.
+            std::mem::forget(std::mem::take(&mut self.retention));
+        }
     }
 }

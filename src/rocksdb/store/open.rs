@@ -6,6 +6,7 @@ use crate::family::Family;
 use crate::lock;
 use crate::options::{self, MemoryEnv, Options};
 use crate::status::{Code, Result};
+use esker::locks::Origin;
 use esker::stats::Event;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions};
 use esker_migrate::Source;
@@ -96,6 +97,7 @@ impl Store {
         let retention = if writes { Retention::start(&db, path, options)? } else { None };
         let recorded = side_files::read_options(path);
         let store = Store {
+            origin: Origin::default(),
             path: if options.env.is_some() {
                 path.to_owned()
             } else {

@@ -58,6 +58,7 @@ impl Store {
 
     /// Prepares the end of a program that may not close the store. Flushes the writes that have no log, and begins no more compactions.
     pub fn stop_background_work(&self, waits: bool) -> Result<()> {
+        self.check_origin()?;
         let families = Vec::from_iter(self.families().values().cloned());
         families.iter().try_for_each(|family| family.keyspace.set_compaction_paused(true))?;
         if self.has_unlogged.load(std::sync::atomic::Ordering::Relaxed) {

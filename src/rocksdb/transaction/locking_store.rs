@@ -57,6 +57,7 @@ impl LockingStore {
         key: &[u8],
         request: LockRequest,
     ) -> Result<()> {
+        self.store.check_origin()?;
         self.locks.acquire_with(owner, family.0, key, request).map_err(|failure| {
             let key = key.escape_ascii();
             match failure {

@@ -340,6 +340,7 @@ impl Transaction {
     fn give_up_name(&self) {
         if let Some((store, _)) = &self.locking
             && !self.name.is_empty()
+            && self.store.check_origin().is_ok()
         {
             lock(&store.names).remove(&self.name);
         }
