@@ -16,7 +16,7 @@ pub(super) struct Layout {
     header: Header,
     /// The line of the header, or 0.
     header_line: u64,
-    /// Whether the header could be the first pair of an export. Up to 0.1.2, `scan` wrote such a pair without an escape.
+    /// Whether the header could be a pair of an export. Up to 0.1.2, `scan` wrote such a pair without an escape.
     may_be_exported: bool,
     /// `None` if the key ends at the first tab, and the value is the rest of the line.
     columns: Option<Columns>,
@@ -35,7 +35,7 @@ impl Layout {
             style: Style { is_pair, ..trial.style },
             header,
             header_line: at.map_or(0, |at| trial.head[at].line),
-            may_be_exported: at == Some(0)
+            may_be_exported: at.is_some()
                 && choices.header.is_none()
                 && !choices.has_columns()
                 && trial.has_form_of_export(),
@@ -126,7 +126,7 @@ impl Table {
         };
         let notes = [
             (matches!(self.layout.header, Header::At(1..)), "the lines above the names are left out"),
-            (self.layout.may_be_exported, "the first line has names (--no-header if it is a pair)"),
+            (self.layout.may_be_exported, "a line was taken for names (--no-header if it is a pair)"),
             (seen.backslashes, backslashes),
             (self.has_kept_quotes, "quotes around values are kept (--quoted takes them off)"),
             (seen.separators_in_values, "values have tabs (--value COLUMN takes one column)"),
