@@ -93,6 +93,16 @@ impl Span {
         (slice(&self.start), slice(&self.end))
     }
 
+    /// Whether no key can lie in the range.
+    pub fn is_empty(&self) -> bool {
+        let least = match &self.start {
+            Bound::Included(key) => key.0.clone(),
+            Bound::Excluded(key) => [&key.0[..], &[0]].concat(),
+            Bound::Unbounded => Vec::new(),
+        };
+        !self.contains(&least)
+    }
+
     /// Whether the range contains the key.
     pub fn contains(&self, key: &[u8]) -> bool {
         std::ops::RangeBounds::<[u8]>::contains(&self.bounds(), key)

@@ -119,7 +119,13 @@ impl History {
 
     pub(crate) fn flushed(&mut self, keyspace: usize) {
         self.durable.unlogged[keyspace] = self.last;
-        let is_own = |entry: &&Entry| entry.path == Path::Log && !entry.has_failed && entry.touches(keyspace);
+        // The delete of an empty range leaves nothing to flush.
+        let is_stored = |Write(written, edit): &Write| {
+            *written == keyspace && !matches!(edit, Edit::DeleteRange(span) if span.is_empty())
+        };
+        let is_own = |entry: &&Entry| {
+            entry.path == Path::Log && !entry.has_failed && entry.writes.iter().any(is_stored)
+        };
         self.log_synced_up_to(self.entries.iter().rfind(is_own).map_or(0, |entry| entry.at.order));
     }
 
