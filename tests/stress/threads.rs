@@ -1,13 +1,15 @@
-//! Several threads on one store in a real directory: writers, readers, and one that flushes, compacts and copies.
+//! Several threads on one store: writers, readers, and one that flushes, compacts and copies. Even seeds use a real directory. Odd
+//! ones simulate a machine without memory for tables, so that pairs are cached.
 //!
 //! The seed and a count determine each batch of a writer, and the batch also writes the count. So the counts that a reader
 //! finds determine everything else that it must find. This shows partial batches, lost writes, and differences between two
 //! reads of one snapshot.
 
 use esker::random::Random;
+use esker::testing::SimEnv;
 use esker::{
-    Builder, CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, Snapshot, TableIo,
-    WriteBatch, WriteOptions,
+    Background, Builder, CompactionStrategy, Db, Durability, Env, Error, Keyspace, KeyspaceOptions, LocalEnv,
+    Snapshot, TableIo, WriteBatch, WriteOptions,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -132,6 +134,7 @@ fn collect(entries: impl Iterator<Item = esker::Result<(esker::Slice, esker::Sli
 /// What the threads share.
 struct Shared {
     seed: u64,
+    env: Arc<dyn Env>,
     db: Db,
     keyspaces: Vec<Keyspace>,
     /// For each writer, the count of the last batch that was acknowledged.
@@ -299,13 +302,17 @@ impl Shared {
                 _ => {
                     let acknowledged = self.acknowledged();
                     self.db.checkpoint(dir).expect("checkpoint");
-                    let copy = builder().read_only(true).open(dir).expect("a checkpoint opens");
+                    let copy = builder()
+                        .env(self.env.clone())
+                        .read_only(true)
+                        .open(dir)
+                        .expect("a checkpoint opens");
                     let counts = counts_in(&collect(copy.range(..)));
                     self.at_least(acknowledged, counts, "a checkpoint");
                     model.advance(self.seed, counts);
                     check_all(&copy, &model, "a checkpoint");
                     drop(copy);
-                    std::fs::remove_dir_all(dir).expect("the copy is ours");
+                    self.env.remove_dir_all(dir).expect("the copy is ours");
                 }
             }
         }
@@ -337,13 +344,19 @@ fn run(seed: u64) {
     println!("threads, ESKER_SEED={seed}");
     let dir = tempfile::tempdir().expect("a directory");
     let store = dir.path().join("store");
-    // Only a store that reads by pread caches pairs.
-    let io = if seed.is_multiple_of(2) { TableIo::Pread } else { TableIo::Mmap };
-    let db = builder().table_io(io).open(&store).expect("a new store");
+    let is_real = seed.is_multiple_of(2);
+    let env: Arc<dyn Env> = if is_real {
+        Arc::new(LocalEnv)
+    } else {
+        Arc::new(SimEnv::new().with_memory_limit(Some(0)).with_background(Background::Threads))
+    };
+    let io = if (seed / 2).is_multiple_of(2) { TableIo::Mmap } else { TableIo::Pread };
+    let db = builder().env(env.clone()).table_io(io).open(&store).expect("a new store");
     db.create_keyspace(NAMES[1], KeyspaceOptions::new().block_bytes(200)).expect("a keyspace");
     let keyspaces = NAMES.iter().map(|name| db.keyspace(name).expect("a keyspace")).collect();
     let shared = Shared {
         seed,
+        env: env.clone(),
         db,
         keyspaces,
         acknowledged: Default::default(),
@@ -362,10 +375,12 @@ fn run(seed: u64) {
     let mut model = Model::default();
     model.advance(seed, [BATCHES; WRITERS]);
     check_all(&db, &model, "the end");
+    println!("{} hits of cached pairs", db.stats().pair_cache_hits);
+    assert!(is_real || db.stats().pair_cache_hits > 0);
     drop(keyspaces);
     db.close().expect("close");
     assert_eq!(called.load(Ordering::Acquire), wanted.into_inner(), "callbacks");
-    let db = builder().open(&store).expect("the store opens again");
+    let db = builder().env(env).open(&store).expect("the store opens again");
     check_all(&db, &model, "the store opened again");
     assert!(db.verify().expect("verify").is_intact());
     db.compact(..).expect("compact");
@@ -404,7 +419,7 @@ fn threads_see_whole_states_and_nothing_acknowledged_is_lost() {
     loop {
         run(seed);
         seed += 1;
-        if began.elapsed() >= Duration::from_secs(seconds) {
+        if seed >= 2 && began.elapsed() >= Duration::from_secs(seconds) {
             break;
         }
     }

@@ -1,4 +1,4 @@
-//! More clients than a node has threads send the same kind of request at once. Each must get the right answer, and the node must
+//! More clients than a node has threads send the same kind of request at once. Most must get the right answer and none a wrong one, and the node must
 //! go on answering `/healthz` and obey SIGTERM. `ESKER_CLIENTS` sets the number of clients for each kind.
 
 use super::cluster::{Cluster, esker, http};
@@ -193,7 +193,7 @@ impl<'a> Crowd<'a> {
         println!(
             "{count} x {commands:30.30} {took:.1?}, {repeated} repeated, {unknown} unknown, /healthz {health:.1?}, {threads} threads"
         );
-        assert!(!known.is_empty(), "{commands:.40}");
+        assert!(2 * unknown < count, "{commands:.40}");
         known
     }
 

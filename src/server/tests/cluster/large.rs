@@ -87,7 +87,12 @@ fn a_fourth_node_joins_large_stores_and_no_request_fails() {
     assert!(seen.stale.is_empty(), "{:?}", seen.stale);
 
     // The last writes may still have been on their way to a third replica.
-    cluster.nodes.iter().for_each(|node| print!("  {}", repair(node)));
+    for node in &cluster.nodes {
+        let report = repair(node);
+        print!("  {report}");
+        let exchanged: usize = report.split([' ', '\n']).filter_map(|word| word.parse::<usize>().ok()).sum();
+        assert!(!is_full() || exchanged <= CLIENTS, "{report}");
+    }
     for node in &cluster.nodes {
         assert!(repair(node).starts_with("all replicas are equal: 0 keys sent to other nodes, 0 fetched"));
     }
