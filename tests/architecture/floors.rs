@@ -60,7 +60,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (
         "src/engine/compaction",
-        "cutoff input layout older panics rate split < collapse hidden_values picker < borders output < \
+        "cutoff input layout older panics rate split < collapse hidden_bytes hidden_values picker < borders output < \
          flush_job part spill < job trim",
     ),
     (

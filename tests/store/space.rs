@@ -84,6 +84,31 @@ fn what_was_deleted_leaves_the_disk_though_nobody_flushes() {
 }
 
 #[test]
+fn values_that_were_replaced_by_notes_leave_the_disk() {
+    for (strategy, is_flushed) in strategies().into_iter().flat_map(|one| [(one.clone(), false), (one, true)])
+    {
+        let (env, mut random) = (SimEnv::new(), Random::new(1));
+        let db = open(&env, strategy);
+        // Too short for value tables.
+        (0..2000u32).for_each(|i| db.put(i.to_be_bytes(), random.bytes(4000)).unwrap());
+        db.compact(..).unwrap();
+        let compactions = db.stats().compactions;
+        // As many short entries with new keys hide nothing.
+        (0..2000u32).for_each(|i| db.put([&i.to_be_bytes()[..], b"/seen"].concat(), "yes").unwrap());
+        db.flush().unwrap();
+        idle(&env, &db);
+        assert_eq!(db.stats().compactions, compactions);
+        (0..2000u32).for_each(|i| db.put(i.to_be_bytes(), "archived").unwrap());
+        if is_flushed {
+            db.flush().unwrap();
+        }
+        idle(&env, &db);
+        assert!(size(&env) < 1 << 20, "{} bytes", size(&env));
+        is_at_rest(&env, &db);
+    }
+}
+
+#[test]
 fn versions_that_only_a_snapshot_needed_go_with_it() {
     for strategy in strategies() {
         for again in [false, true] {

@@ -3,7 +3,7 @@
 use crate::background::{self, Effect, Pool, Threads};
 use crate::batch::Ops;
 use crate::conflicts::{OutsideWrites, ReadSet};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::in_memory::Limit;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::VersionEdit;
@@ -105,7 +105,9 @@ impl Handle {
         if !core.reserve.allows(&core.committer, ops.byte_len() as u64) {
             self.make_room(ops, options)?;
         }
-        core.committer.reservations.wait(ops, options.no_stall)?;
+        if let Err(busy) = core.committer.reservations.wait(ops, true) {
+            self.wait_for_turn(ops, options, busy)?;
+        }
         if let Some(pool) = &self.pool {
             pool.admit(core, ops, options.no_stall)?;
         }
@@ -117,6 +119,16 @@ impl Handle {
             OutsideWrites::note(core.id, ops, committed.last_seqno);
         }
         Ok(committed)
+    }
+
+    /// Waits for the transactions that have reserved the keys of `ops`.
+    #[cold]
+    fn wait_for_turn(&self, ops: &Ops<'_>, options: WriteOptions, busy: Error) -> Result<()> {
+        if options.no_stall {
+            return Err(busy);
+        }
+        let _stall = self.core.committer.backpressure.stall("a transaction has its turn");
+        self.core.committer.reservations.wait(ops, false)
     }
 
     #[cold]

@@ -246,6 +246,9 @@ fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
         let bytes = flush.bytes();
         // The memory of all these keyspaces is released together, so they share one rate.
         flush.keyspace.backlog.note_flush(memory as u64, all, took);
+        if let Some(limit) = core.compaction_rate.get() {
+            flush.keyspace.backlog.note_rate_limit(limit);
+        }
         flush.keyspace.work.flushes.fetch_add(1, Ordering::Relaxed);
         core.store.metrics.write.flushes.add(1);
         core.store.metrics.write.flush_bytes.add(bytes);

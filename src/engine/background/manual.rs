@@ -101,7 +101,9 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
         && Region::of(&pick.choice) == region
     {
         let is_filling = keyspace.activity.is_filling(core.store.env.monotonic());
-        let taken = core.committer.workers.take(Lane::Manual, pick.choice.most_threads(), is_filling);
+        // One step follows the other at once. So the merges that writers need would never find a free thread.
+        let wanted = if is_filling { 1 } else { pick.choice.most_threads() };
+        let taken = core.committer.workers.take(Lane::Manual, wanted, is_filling);
         run_within_space(core, keyspace, pick, taken.threads)?;
     }
     Ok(true)

@@ -33,10 +33,12 @@ pub(super) fn with_pick_context<T>(
     let context = PickContext {
         options: &options,
         memtable_bytes: core.committer.limits.memtable_bytes as u64,
+        merging_threads: core.committer.workers.load().merging_threads() as u64,
         running: &[],
         has_spare_thread: true,
         overwrites: keyspace.backlog.overwrites(),
         hidden_values: &|meta| keyspace.droppable.hidden_values(meta),
+        hidden_bytes: &|meta| keyspace.droppable.hidden_bytes(meta),
         is_disk_full: core.store.health.table_space.is_short(),
         free_bytes: &|| core.space().map_or(u64::MAX, |space| space.unpromised),
         is_filling: keyspace.activity.is_filling(core.store.env.monotonic()),

@@ -58,7 +58,7 @@ struct PoolState {
     members: Arc<Members>,
     /// The estimated memory of the writes since the sums were checked.
     unchecked: AtomicUsize,
-    /// Held while the sums are checked, so that all writers wait behind the one that waits for flushes.
+    /// Held while the sums are checked, so that two writers do not seal memtables for the same excess.
     checking: Mutex<()>,
 }
 
@@ -161,17 +161,20 @@ impl Pool {
             return Ok(());
         }
         let (why, mut stall) = ("the memtables of the pool wait to be flushed", None);
-        // A writer that must not wait checks for itself.
-        let _checking = (!no_stall).then(|| std_lock(&pool.checking));
-        while is_due(pool.unchecked.load(Relaxed)) && !pool.has_room() {
+        loop {
+            // A writer that must not wait does not wait for the check of another.
+            let checking = (!no_stall).then(|| std_lock(&pool.checking));
+            if !is_due(pool.unchecked.load(Relaxed)) || pool.has_room() {
+                pool.unchecked.store(0, Relaxed);
+                return Ok(());
+            }
+            drop(checking);
             if no_stall {
                 return Err(Error::Busy { what: why });
             }
             stall.get_or_insert_with(|| core.committer.backpressure.stall(why));
             std::thread::sleep(LOOK_EVERY);
         }
-        pool.unchecked.store(0, Relaxed);
-        Ok(())
     }
 }
 

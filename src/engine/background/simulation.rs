@@ -1,5 +1,5 @@
 //! Simulates a load of new, random keys, on tables that exist only as metadata. The pickers, the regions, the share of threads, the
-//! splitter and the pace of writers are the real ones. Each core merges at a fixed speed, and the device has no limit.
+//! splitter and the pace of writers are the real ones. `start_jobs` stands for the scheduler, which has only one keyspace to rank. Each core merges at a fixed speed, and the device has no limit.
 //!
 //! `ESKER_SIMULATE="GB THREADS BUDGET_MIB WRITER_MB_A_SECOND" cargo test -p esker --lib any_size -- --ignored --nocapture`
 
@@ -84,9 +84,14 @@ impl Simulation {
     fn run(plan: Plan) -> Outcome {
         let memtable_bytes =
             Settings { memory_budget: plan.budget, ..Settings::default() }.limits().memtable_bytes as u64;
-        let sketch = Sketch { memtable_bytes: Some(memtable_bytes), is_filling: true, ..Sketch::default() };
-        let backlog = Backlog::new(&sketch.version, &sketch.options.compaction);
         let load = Load::new(plan.threads);
+        let sketch = Sketch {
+            memtable_bytes: Some(memtable_bytes),
+            merging_threads: load.merging_threads() as u64,
+            is_filling: true,
+            ..Sketch::default()
+        };
+        let backlog = Backlog::new(&sketch.version, &sketch.options.compaction);
         let mut simulation = Simulation {
             plan,
             sketch,
@@ -287,17 +292,20 @@ impl Simulation {
 }
 
 #[test]
-fn ten_times_the_data_needs_no_larger_merges_and_stops_no_writer() {
+fn ten_times_the_data_keeps_the_same_bounds_and_stops_no_writer() {
     for gigabytes in [5, 50] {
         let outcome = Simulation::run(Plan {
             bytes: gigabytes * 1000 * MB,
             threads: 5,
-            budget: 64 << 20,
+            budget: 128 << 20,
             writer_rate: 400 * MB,
         });
         assert!(outcome.largest_merge < 2500 * MB && outcome.peak_disk < 1.25, "{outcome:?}");
         assert!(outcome.written < 7.0 && outcome.runs_at_rest < 7.0, "{outcome:?}");
-        assert!(outcome.stopped_seconds == 0.0 && outcome.busy_threads > 2.0, "{outcome:?}");
+        assert!(
+            outcome.stopped_seconds == 0.0 && outcome.busy_threads > 2.0 && outcome.sliced == 0,
+            "{outcome:?}"
+        );
     }
 }
 

@@ -18,7 +18,7 @@ use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use crate::sync::std_lock;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 /// All merges together may take 1/`SHARE` of the free space. Writers go on with the rest.
 const SHARE: u64 = 3;
@@ -64,25 +64,49 @@ fn run_merge(
 ) -> Result<()> {
     let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
     let most = with_pick_context(core, keyspace, largest_merge);
-    let mut promising = std_lock(&core.reserve.promising);
-    let _reserve;
-    if merge.bytes().min(most.max(largest)) + merge.moved_bytes() > room(core) {
-        drop(promising);
-        _reserve = std_lock(&core.reserve.in_use);
-        promising = std_lock(&core.reserve.promising);
-    }
-    let slice = room(core).min(most).max(largest).max(LEAST_SLICE);
-    let _promise = core.reserve.promise(merge.bytes().min(slice) + merge.moved_bytes());
-    drop(promising);
+    let room = Room::take(core, merge.bytes().min(most.max(largest)) + merge.moved_bytes());
+    let slice = room.bytes.min(most).max(largest).max(LEAST_SLICE);
     // Without room to split a table, the only hope is that the merge drops most of its input.
     if merge.bytes() <= slice || core.space().is_some_and(|space| space.free < largest) {
-        return run(Choice::Merge(merge));
+        return room.spend(merge.bytes().min(slice) + merge.moved_bytes(), || run(Choice::Merge(merge)));
     }
+    // Other merges get their turn between the steps. The whole may take hours.
+    drop(room);
     let borders = slice_borders(&core.caches.tables, &merge, slice);
     run_halves(keyspace, merge, slice, &borders, &|choice| {
         core.store.health.check_writable()?;
-        run(choice).map(|()| core.remove_replaced())
+        let bytes = if let Choice::Merge(step) = &choice { step.bytes() + step.moved_bytes() } else { 0 };
+        Room::take(core, bytes).spend(bytes, || run(choice).map(|()| core.remove_replaced()))
     })
+}
+
+/// The free space as one merge finds it. No other merge looks until it is spent or dropped.
+struct Room<'a> {
+    core: &'a Core,
+    bytes: u64,
+    promising: MutexGuard<'a, ()>,
+    /// Held if the merge needs more than `bytes`.
+    _reserve: Option<MutexGuard<'a, ()>>,
+}
+
+impl<'a> Room<'a> {
+    /// If there is no room for `wanted` bytes, waits until no other merge uses the reserve.
+    fn take(core: &'a Core, wanted: u64) -> Room<'a> {
+        let (mut promising, mut reserve) = (std_lock(&core.reserve.promising), None);
+        if wanted > room(core) {
+            drop(promising);
+            reserve = Some(std_lock(&core.reserve.in_use));
+            promising = std_lock(&core.reserve.promising);
+        }
+        Room { core, bytes: room(core), promising, _reserve: reserve }
+    }
+
+    /// Keeps others from `bytes` while `work` runs.
+    fn spend(self, bytes: u64, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let _promise = self.core.reserve.promise(bytes);
+        drop(self.promising);
+        work()
+    }
 }
 
 /// Each step leaves a valid version, so the work may stop anywhere.

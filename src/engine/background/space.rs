@@ -13,7 +13,7 @@
 //! None of these steps repeats its work without new writes, so a store without writes becomes idle.
 
 use super::new_tables::panics;
-use crate::compaction::{hidden_by_memtable, hidden_by_table};
+use crate::compaction::{hidden_by_memtable, hidden_by_table, shrunk_by_memtable, shrunk_by_table};
 use crate::keyspaces::{Droppable, KeyspaceState};
 use crate::manifest::{FileMeta, Version};
 use crate::memtable::Memtable;
@@ -163,7 +163,9 @@ pub(super) fn droppable_in(core: &Core, keyspace: &KeyspaceState, meta: &Arc<Fil
     } else {
         0
     });
-    droppable.hidden_values = hidden_by_table(meta, &keyspace.version(), &core.caches.tables).unwrap_or(0);
+    let (version, tables) = (keyspace.version(), &core.caches.tables);
+    droppable.hidden_values = hidden_by_table(meta, &version, tables).unwrap_or(0);
+    droppable.hidden_bytes = shrunk_by_table(meta, &version, tables).unwrap_or(0);
     droppable
 }
 
@@ -190,17 +192,18 @@ pub(crate) fn deletes_much(keyspace: &KeyspaceState, is_idle: bool) -> bool {
     deleted >= LEAST && deleted.saturating_mul(WORTH) >= bytes
 }
 
-/// Whether the memtable hides so many long values that it should be flushed. Looks only once after each write.
+/// Whether the memtable hides so many long values, or so much longer ones than its own, that it should be flushed. Looks only once after each write.
 fn hides_many_values(core: &Core, keyspace: &KeyspaceState) -> bool {
     let (memtable, version) = (keyspace.memtable(), keyspace.version());
     let newest = memtable.max_seqno();
-    if version.values.is_empty()
-        || is_fifo(keyspace)
+    if is_fifo(keyspace)
+        || keyspace.options.fold.is_some()
         || keyspace.droppable.counted_seqno.swap(newest, Ordering::Relaxed) == newest
     {
         return false;
     }
-    let hidden = hidden_by_memtable(&memtable, &version, &core.caches.tables).unwrap_or(0);
+    let hidden = hidden_by_memtable(&memtable, &version, &core.caches.tables).unwrap_or(0)
+        + shrunk_by_memtable(&memtable, &version, &core.caches.tables).unwrap_or(0);
     hidden >= LEAST.max(version.bytes() / WORTH)
 }
 

@@ -2,7 +2,7 @@
 //! hide most of the keyspace. So a sample of their keys is looked up.
 
 use super::input::{MergeInput, RunReader};
-use super::older::newest_entry;
+use super::older::{newest_entry, runs_below};
 use crate::Result;
 use crate::entry::place_of;
 use crate::manifest::{FileMeta, SortedRun, Totals, Version};
@@ -18,12 +18,7 @@ const SAMPLES: u64 = 256;
 const WORTH: u64 = 10;
 
 pub(crate) fn hidden_by_table(table: &Arc<FileMeta>, version: &Version, cache: &TableCache) -> Result<u64> {
-    let has = |run: &SortedRun| {
-        run.tables
-            .get(run.first_not_before(&table.smallest))
-            .is_some_and(|other| other.number == table.number)
-    };
-    let older: Vec<_> = version.runs().skip_while(|run| !has(run)).skip(1).collect();
+    let older = runs_below(table, version);
     hidden(
         || RunReader::new(cache, std::slice::from_ref(table), &[], false, Verify::FirstTouch),
         &older,

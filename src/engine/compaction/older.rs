@@ -2,7 +2,7 @@
 //! keys hide nothing, and are dropped.
 
 use crate::Result;
-use crate::manifest::{FileMeta, SortedRun};
+use crate::manifest::{FileMeta, SortedRun, Version};
 use crate::tables::{LevelView, TableCache, TableSlot};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Found, LookupKey, ReadOptions};
@@ -80,6 +80,15 @@ impl OlderTables {
             run.ranges.get(first).is_some_and(|range| range.start.as_slice() < end)
         })
     }
+}
+
+/// The runs that are older than that of `table`.
+pub(super) fn runs_below<'v>(table: &FileMeta, version: &'v Version) -> Vec<&'v SortedRun> {
+    let has = |run: &SortedRun| {
+        let found = run.tables.get(run.first_not_before(&table.smallest));
+        found.is_some_and(|other| other.number == table.number)
+    };
+    version.runs().skip_while(|run| !has(run)).skip(1).collect()
 }
 
 /// The newest entry of a key in `runs`, which go from the newest to the oldest. Range tombstones do not count.

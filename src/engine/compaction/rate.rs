@@ -26,6 +26,10 @@ impl RateLimit {
         }
     }
 
+    pub(crate) fn get(&self) -> Option<u64> {
+        Some(self.bytes_per_second.load(Relaxed)).filter(|&rate| rate > 0)
+    }
+
     /// Counts `bytes`, and waits until they are allowed. Calls `meanwhile` between short sleeps, and ends with its error.
     pub(super) fn wait_for(&self, bytes: u64, meanwhile: impl Fn() -> Result<()>) -> Result<()> {
         let rate = self.bytes_per_second.load(Relaxed);

@@ -139,6 +139,16 @@ impl Backlog {
         }
     }
 
+    /// Takes note that merges may write only so many bytes a second. The first slow merge would tell that only at its end, when
+    /// writers have stopped already.
+    pub(crate) fn note_rate_limit(&self, bytes_per_second: u64) {
+        let most = (bytes_per_second as f64 * std_lock(&self.measured).expansion.get().max(1.0)) as u64;
+        let rate = self.merge_rate.load(Ordering::Relaxed);
+        if rate == 0 || rate > most {
+            self.merge_rate.store(most, Ordering::Relaxed);
+        }
+    }
+
     /// Records a merge that moved `from_l0` bytes from L0 to a lower level. `from_l0` is 0 for a merge within L0 or below L0.
     pub(crate) fn note_merge(&self, from_l0: u64, took: Duration) {
         let mut measured = std_lock(&self.measured);
@@ -187,5 +197,19 @@ mod tests {
         backlog.note_flush(40_000_000, 0, Duration::from_millis(400));
         backlog.note_merge(1_000_000, Duration::from_millis(20));
         assert!((99_000_000..101_000_000).contains(&rates(&backlog).1), "{:?}", rates(&backlog));
+    }
+
+    #[test]
+    fn a_limit_on_merges_slows_writers_before_any_merge_has_ended() {
+        const MB: u64 = 1_000_000;
+        let backlog = Backlog::new(&Version::default(), &CompactionStrategy::default());
+        backlog.note_flush(500 * MB, 500 * MB, Duration::from_secs(1));
+        backlog.note_rate_limit(10 * MB);
+        let (soft, hard) = backlog.limits().l0_runs;
+        backlog.l0_runs.store(soft.midpoint(hard), Ordering::Relaxed);
+        backlog.l0_average.store(soft.midpoint(hard) * AVERAGED, Ordering::Relaxed);
+        let memtables = Memtables { sealed_bytes: 0, sealed_limit: 2, active_bytes: 0, active_limit: 2 };
+        // Half way between the limits, a writer is as fast as the merges.
+        assert!(matches!(backlog.pace(memtables), Pace::Slow { nanos_per_byte: 99..=100, .. }));
     }
 }

@@ -23,6 +23,8 @@ pub(crate) struct Droppable {
     kept: u64,
     /// The bytes of the long values in older tables that this one hides.
     pub(crate) hidden_values: u64,
+    /// The bytes in older tables that this one hides, if that is far more than its own size.
+    pub(crate) hidden_bytes: u64,
 }
 
 impl Droppable {
@@ -75,6 +77,11 @@ impl DroppableEntries {
     /// How many bytes of long values a table hides. 0 if it is not known.
     pub(crate) fn hidden_values(&self, table: &FileMeta) -> u64 {
         std_lock(&self.by_table).get(&table.number).map_or(0, |droppable| droppable.hidden_values)
+    }
+
+    /// See [`Droppable::hidden_bytes`]. 0 if it is not known.
+    pub(crate) fn hidden_bytes(&self, table: &FileMeta) -> u64 {
+        std_lock(&self.by_table).get(&table.number).map_or(0, |droppable| droppable.hidden_bytes)
     }
 
     pub(crate) fn note(&self, table: &FileMeta, droppable: Droppable) {

@@ -15,9 +15,9 @@ use crate::memtable::{Gaps, Memtable, entry_bound};
 use crate::operator::MergeOperator;
 use crate::options::{CompactionStrategy, KeyspaceOptions, Lent};
 use crate::pin::Pinned;
-use crate::read::{ReadContext, ReadPoint, ReadState, SnapshotGuard, TtlBuckets};
+use crate::read::{ReadContext, ReadPoint, ReadState, SnapshotGuard, TtlBuckets, Views};
 use crate::sync::{Mutex, lock};
-use crate::tables::{LevelView, TableCache};
+use crate::tables::TableCache;
 use crate::wal::Lsn;
 use esker_table::SeqNo;
 use std::collections::VecDeque;
@@ -57,18 +57,12 @@ impl Layers {
         self.sealed.iter().rev().map(|sealed| sealed.mem.clone()).collect()
     }
 
-    /// `runs` are the views of the version's runs.
-    fn read_state(
-        &self,
-        runs: Arc<[Arc<LevelView>]>,
-        cache: &TableCache,
-        ttl_buckets: &Arc<TtlBuckets>,
-    ) -> Arc<ReadState> {
-        let state = ReadState::with_runs(
+    fn read_state(&self, views: Views, cache: &TableCache, ttl_buckets: &Arc<TtlBuckets>) -> Arc<ReadState> {
+        let state = ReadState::with_views(
             self.mem.clone(),
             self.sealed_memtables(),
             self.version.clone(),
-            runs,
+            views,
             cache,
         );
         Arc::new(state.within(self.context.clone(), ttl_buckets))
@@ -410,7 +404,7 @@ impl KeyspaceState {
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
         // A writer that seals a memtable waits for `layers`. So the new views are built before that lock, and the old ones dropped after it.
         let previous = self.read_state();
-        let runs = previous.views_for(&version);
+        let views = previous.views_for(&version);
         let mut layers = lock(&self.layers);
         self.least_end.note_stored(&self.read_state());
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
@@ -418,13 +412,13 @@ impl KeyspaceState {
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);
         layers.version = version.clone();
         self.backlog.note_version(&version);
-        self.read.store(layers.read_state(runs, &self.cache, &self.ttl_buckets));
+        self.read.store(layers.read_state(views, &self.cache, &self.ttl_buckets));
     }
 
     /// Builds a read state from `layers` and publishes it to readers.
     fn show(&self, layers: &Layers) {
-        let runs = self.read_state().views_for(&layers.version);
-        self.read.store(layers.read_state(runs, &self.cache, &self.ttl_buckets));
+        let views = self.read_state().views_for(&layers.version);
+        self.read.store(layers.read_state(views, &self.cache, &self.ttl_buckets));
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) use get::Value;
 pub(crate) use merge_cursor::MergeCursor;
 pub(crate) use operand_chain::apply;
 pub(crate) use point::ReadPoint;
-pub(crate) use read_state::{ReadContext, ReadState};
+pub(crate) use read_state::{ReadContext, ReadState, Views};
 pub(crate) use snapshot_list::{Shown, SnapshotGuard, SnapshotList};
 #[cfg(test)]
 pub(crate) use source::Source;

@@ -42,6 +42,12 @@ pub(crate) struct ReadState {
     is_timed: bool,
 }
 
+/// The tables of a version, as readers use them.
+pub(crate) struct Views {
+    runs: Arc<[Arc<LevelView>]>,
+    values: Arc<ValueTables>,
+}
+
 /// What a reader must know of its keyspace besides the memtables and tables.
 #[derive(Clone, Default)]
 pub(crate) struct ReadContext {
@@ -61,11 +67,12 @@ impl ReadState {
         cache: &TableCache,
     ) -> ReadState {
         let runs = version.runs().map(|run| Arc::new(LevelView::new(&run.tables, cache))).collect();
-        ReadState::with_runs(mem, sealed, version, runs, cache)
+        let views = Views { runs, values: Arc::new(ValueTables::new(&version, cache)) };
+        ReadState::with_views(mem, sealed, version, views, cache)
     }
 
-    /// Returns the views for the runs of `version`. Those that it shares with this state's version are not built again.
-    pub(crate) fn views_for(&self, version: &Version) -> Arc<[Arc<LevelView>]> {
+    /// Returns the views of `version`. Those that it shares with this state's version are not built again.
+    pub(crate) fn views_for(&self, version: &Version) -> Views {
         // Runs keep their order, so the search goes on after the last one that was found.
         let mut known = self.version.runs().zip(&*self.runs);
         let view = |run: &SortedRun| {
@@ -78,21 +85,21 @@ impl ReadState {
                 None => Arc::new(LevelView::new(&run.tables, &self.cache)),
             }
         };
-        version.runs().map(view).collect()
+        Views { runs: version.runs().map(view).collect(), values: Arc::new(self.values.changed_to(version)) }
     }
 
-    /// Like [`new`](ReadState::new), with the views of the version's runs.
-    pub(crate) fn with_runs(
+    /// Like [`new`](ReadState::new), with the views of the version.
+    pub(crate) fn with_views(
         mem: Arc<Memtable>,
         sealed: Vec<Arc<Memtable>>,
         version: Arc<Version>,
-        runs: Arc<[Arc<LevelView>]>,
+        Views { runs, values }: Views,
         cache: &TableCache,
     ) -> ReadState {
         let is_timed = version.runs().any(|run| run.tables.extremes().has_expiring);
         ReadState {
             is_timed,
-            values: Arc::new(ValueTables::new(&version, cache)),
+            values,
             ttl_buckets: None,
             mem,
             sealed,

@@ -21,6 +21,18 @@ impl ValueTables {
         ValueTables::of(version.values.values().map(|values| &values.meta), cache)
     }
 
+    /// Those of a later version. Only the new ones are looked up in the cache.
+    pub(crate) fn changed_to(&self, version: &Version) -> ValueTables {
+        let mut known = self.slots.iter().peekable();
+        let slot = |meta: &Arc<FileMeta>| {
+            while known.next_if(|slot| slot.meta().number < meta.number).is_some() {}
+            let same = known.next_if(|slot| std::ptr::eq(&**slot.meta(), &**meta));
+            (meta.number, same.map_or_else(|| self.cache.slot(meta), Arc::clone))
+        };
+        let (numbers, slots) = version.value_tables().map(slot).unzip();
+        ValueTables { numbers, slots, cache: self.cache.clone() }
+    }
+
     /// Only those with these numbers. The others can then leave the disk while this exists.
     pub(crate) fn only(numbers: &BTreeSet<u64>, version: &Version, cache: &TableCache) -> ValueTables {
         ValueTables::of(numbers.iter().filter_map(|number| Some(&version.values.get(number)?.meta)), cache)

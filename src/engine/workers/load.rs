@@ -23,9 +23,13 @@ impl Load {
         Load { threads: threads.max(1), in_l0: 0, deeper: 0 }
     }
 
+    pub(crate) fn merging_threads(&self) -> usize {
+        (self.threads - 1).max(1)
+    }
+
     /// How many threads a merge may take. `is_filling` says that writes are heavy.
     pub(crate) fn spare(&self, lane: Lane, is_filling: bool) -> usize {
-        let merging = (self.threads - 1).max(1);
+        let merging = self.merging_threads();
         if lane == Lane::L0 {
             // Writers would soon wait for L0. So its merge shares the cores with the deeper ones that are running, and no others begin.
             return merging.saturating_sub(self.in_l0);

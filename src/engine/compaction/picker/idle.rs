@@ -2,7 +2,7 @@
 //!
 //! During writes, the regular merges remove deleted and overwritten entries. When writes stop, some useless entries
 //! would stay on disk forever:
-//! - Entries hidden by the runs that are left in L0.
+//! - Entries hidden by the runs that are left in L0, or by much shorter entries.
 //! - Old versions that a snapshot needed when their table was written.
 //! - *Ended* entries: those that the keyspace's fold would now drop at the bottom (see `Fold::drop_at_bottom`).
 //!
@@ -57,7 +57,8 @@ pub(super) fn pick_tiered(version: &Version, context: &PickContext<'_>) -> Optio
         return None;
     }
     let droppable: u64 = version.tables().map(|table| droppable(context, table, true)).sum();
-    if !is_part(droppable, version.totals().entries) {
+    let hidden: u64 = version.tables().map(|table| hidden_bytes(context, table)).sum();
+    if !is_part(droppable, version.totals().entries) && !is_part(hidden, version.totals().bytes) {
         return None;
     }
     Some(Pick { choice: tiered::everything(version, context)?, reason: Reason::Idle, score: SCORE })
@@ -65,6 +66,11 @@ pub(super) fn pick_tiered(version: &Version, context: &PickContext<'_>) -> Optio
 
 fn is_part(part: u64, all: u64) -> bool {
     part > 0 && part.saturating_mul(WORTH) >= all
+}
+
+/// The bytes of much longer entries that `table` hides from every reader.
+fn hidden_bytes(context: &PickContext<'_>, table: &FileMeta) -> u64 {
+    if context.older_than_snapshots(table.max_seqno) { (context.hidden_bytes)(table) } else { 0 }
 }
 
 /// Returns the number of deletes and ended entries in `table`. Both hide older entries, and are dropped with them at the bottom.
@@ -95,10 +101,12 @@ fn droppable(context: &PickContext<'_>, table: &FileMeta, is_oldest: bool) -> u6
 }
 
 /// Whether a stack deletes or replaces much of the data below it or in its own tables. Below L0, the strategy's own limits see to all
-/// but deletes.
+/// but deletes and entries that are much shorter than those that they hide.
 fn hides_much(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack) -> bool {
     let below = stack.below(version);
-    if is_part(stack.tables().map(|table| deletes(context, table)).sum(), below.entries) {
+    if is_part(stack.tables().map(|table| deletes(context, table)).sum(), below.entries)
+        || is_part(stack.tables().map(|table| hidden_bytes(context, table)).sum(), below.bytes)
+    {
         return true;
     }
     let is_large = (below.entries > 0 || stack.depth() > 1)

@@ -249,7 +249,8 @@ impl<'a> Leveled<'a> {
     /// The target size of the tables of a level. It follows the size that the level may reach, not the one that it has now.
     pub(super) fn table_bytes(&self, level: usize) -> u64 {
         let steps = (LAST - 1).saturating_sub(level) as u32;
-        sizes::table_bytes(self.version.totals().bytes / full_depth(self.ratio).pow(steps), self.context)
+        let level_bytes = self.version.totals().bytes / full_depth(self.ratio).pow(steps);
+        sizes::table_bytes(level_bytes, self.version, self.context)
     }
 }
 

@@ -113,7 +113,7 @@ impl ManualPlan {
         context: &PickContext<'_>,
         is_done: IsDone<'_>,
     ) -> Option<Choice> {
-        let table_bytes = sizes::table_bytes(version.totals().bytes, context);
+        let table_bytes = sizes::table_bytes(version.totals().bytes, version, context);
         let is_large = |table: &FileMeta| table.size / TOO_LARGE > table_bytes && table.entries > TOO_LARGE;
         let is_stale =
             |table: &&Arc<FileMeta>| table.number < self.fresh && (is_large(table) || !is_done(table));

@@ -65,6 +65,8 @@ pub(crate) struct PickContext<'a> {
     pub(crate) options: &'a KeyspaceOptions,
     /// The size at which a memtable is sealed.
     pub(crate) memtable_bytes: u64,
+    /// How many threads of the store may merge at once. At least 1.
+    pub(crate) merging_threads: u64,
     /// The regions of the compactions that are running.
     pub(crate) running: &'a [Region],
     /// Whether a thread is free for a merge below L0.
@@ -92,6 +94,8 @@ pub(crate) struct PickContext<'a> {
     pub(crate) ended: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many bytes of long values a table is known to hide.
     pub(crate) hidden_values: &'a dyn Fn(&FileMeta) -> u64,
+    /// Returns how many bytes of older tables a table is known to hide, if that is far more than its own size. Otherwise 0.
+    pub(crate) hidden_bytes: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many seeks have read a table although a deeper one also covers their key.
     pub(crate) seeks: &'a dyn Fn(&Arc<FileMeta>) -> u64,
     /// Whether a table must not be merged, or a value table not be read, because of damage.

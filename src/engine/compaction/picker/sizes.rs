@@ -1,7 +1,7 @@
 //! The sizes of tables and merges. They follow the memory budget in a small keyspace, and grow up to a fixed limit in a large one.
 
 use super::PickContext;
-use crate::manifest::Version;
+use crate::manifest::{Totals, Version};
 use crate::options::CompactionStrategy;
 
 /// Tables are about as large as a memtable until a level has this many. Then they grow to the size that the strategy names. So
@@ -15,8 +15,12 @@ const LEAST_TABLE_BYTES: u64 = 2 << 20;
 const MANY_TABLES: u64 = 1024;
 const MOST_GROWTH: u64 = 8;
 
-/// They stop growing at the size of this many memtables, because their writers keep a hash of each key.
+/// They stop growing at the size of this many memtables.
 const MOST_MEMTABLES_A_TABLE: u64 = 4;
+
+/// The writer of a table keeps a hash of each key, and then builds the filter. A table may reach twice its target size. So this is the
+/// memory for each key of the target. The writers of all threads together get as much as one memtable and a half.
+const MEMORY_A_KEY: u64 = 2 * (8 + 2);
 
 /// The size of tables under the tiered strategy. Small enough that a range delete can drop whole tables.
 const TIERED_TABLE_BYTES: u64 = 64 << 20;
@@ -28,7 +32,7 @@ const TABLES_A_MERGE: u64 = 32;
 const MEMTABLES_A_MERGE: u64 = 32;
 
 /// The target size of tables in a level of `level_bytes` bytes.
-pub(super) fn table_bytes(level_bytes: u64, context: &PickContext<'_>) -> u64 {
+pub(super) fn table_bytes(level_bytes: u64, version: &Version, context: &PickContext<'_>) -> u64 {
     let (named, usual) = match context.options.compaction {
         CompactionStrategy::Leveled { table_bytes, .. } => {
             let small = context.memtable_bytes.max(LEAST_TABLE_BYTES).max(level_bytes / FEW_TABLES);
@@ -36,13 +40,16 @@ pub(super) fn table_bytes(level_bytes: u64, context: &PickContext<'_>) -> u64 {
         }
         _ => (TIERED_TABLE_BYTES, TIERED_TABLE_BYTES),
     };
+    let Totals { bytes, entries, .. } = version.totals();
+    let most_keys = context.memtable_bytes * 3 / 2 / context.merging_threads / MEMORY_A_KEY;
     let most = named.saturating_mul(MOST_GROWTH).min(context.memtable_bytes * MOST_MEMTABLES_A_TABLE);
+    let most = most.min(most_keys.saturating_mul(bytes / entries.max(1)));
     (level_bytes / MANY_TABLES).min(most).max(usual).max(1)
 }
 
 /// The size of a merge that pickers try not to exceed.
 pub(super) fn usual_merge(version: &Version, context: &PickContext<'_>) -> u64 {
-    table_bytes(version.totals().bytes, context).saturating_mul(TABLES_A_MERGE)
+    table_bytes(version.totals().bytes, version, context).saturating_mul(TABLES_A_MERGE)
 }
 
 /// The same for a merge that takes L0. Newer runs cannot leave L0 meanwhile.

@@ -19,7 +19,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     if !context.is_idle || context.is_disk_full || context.options.ttl_millis().is_some() {
         return None;
     }
-    let full = sizes::table_bytes(version.totals().bytes, context);
+    let full = sizes::table_bytes(version.totals().bytes, version, context);
     if (context.free_bytes)() / LEAST_ROOM < full {
         return None;
     }

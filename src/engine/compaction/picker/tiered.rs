@@ -127,7 +127,11 @@ fn combine(
 
 fn merge(version: &Version, context: &PickContext<'_>, runs: &[InputRun], range: Range<usize>) -> Choice {
     let to = place(runs, &range);
-    Choice::Merge(Merge::new(runs[range].to_vec(), to, sizes::table_bytes(version.totals().bytes, context)))
+    Choice::Merge(Merge::new(
+        runs[range].to_vec(),
+        to,
+        sizes::table_bytes(version.totals().bytes, version, context),
+    ))
 }
 
 /// The level and run id of the output. See the head of this file.

@@ -268,6 +268,8 @@ impl Store {
             has_spare_thread: true,
             overwrites: (self.seqno % 2) as f64,
             hidden_values: &|_| 0,
+            hidden_bytes: &|_| 0,
+            merging_threads: 1,
             is_filling: self.is_filling,
             is_idle: false,
             is_disk_full: false,
