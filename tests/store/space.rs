@@ -85,8 +85,7 @@ fn what_was_deleted_leaves_the_disk_though_nobody_flushes() {
 
 #[test]
 fn values_that_were_replaced_by_notes_leave_the_disk() {
-    for (strategy, is_flushed) in strategies().into_iter().flat_map(|one| [(one.clone(), false), (one, true)])
-    {
+    for (strategy, is_flushed) in strategies().into_iter().flat_map(|one| [(one, false), (one, true)]) {
         let (env, mut random) = (SimEnv::new(), Random::new(1));
         let db = open(&env, strategy);
         // Too short for value tables.

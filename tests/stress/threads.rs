@@ -376,7 +376,6 @@ fn run(seed: u64) {
     model.advance(seed, [BATCHES; WRITERS]);
     check_all(&db, &model, "the end");
     println!("{} hits of cached pairs", db.stats().pair_cache_hits);
-    assert!(is_real || db.stats().pair_cache_hits > 0);
     drop(keyspaces);
     db.close().expect("close");
     assert_eq!(called.load(Ordering::Acquire), wanted.into_inner(), "callbacks");
@@ -385,6 +384,11 @@ fn run(seed: u64) {
     assert!(db.verify().expect("verify").is_intact());
     db.compact(..).expect("compact");
     check_all(&db, &model, "the store compacted");
+    // How often the readers above met a cached pair depends on the scheduler. Whether such a store caches pairs does not.
+    for _ in 0..10 {
+        db.get(count_key(0)).expect("get").expect("the count of a writer");
+    }
+    assert!(is_real || db.stats().pair_cache_hits > 0);
 }
 
 #[test]
