@@ -42,8 +42,13 @@ impl Db {
     /// Moves a [reader](Db::open_reader) to the present, in all keyspaces at once. Returns whether there were new writes; a new
     /// keyspace alone is none. Its handles stay valid. Its snapshots, ranges and cursors stay where they are, and keep their files open.
     ///
-    /// It reads the new end of the log. After a flush or a compaction, or if there are feeds or subscriptions, it reads the whole log again, which is at most about as long as
-    /// the writer's memory budget. It waits for a checkpoint, a backup or a verification by this reader.
+    /// It lists the directory, and reads what is new in the log and the MANIFEST. Snapshots share the memtables. If a keyspace was
+    /// flushed, its entries that are still unflushed are copied to new memtables. It waits for a checkpoint, a backup or a verification
+    /// by this reader.
+    ///
+    /// Rarely, it reads the whole log again, which is at most about as long as the writer's memory budget. That happens after an error, after
+    /// a keyspace has got another name or other options, and with a new MANIFEST. A writer begins one at each opening, and after
+    /// 1 MiB or more of edits.
     ///
     /// # Errors
     /// `Invalid` if the store was not opened as a reader, or if it was repaired since, or if another store has taken its path: open it

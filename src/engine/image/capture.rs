@@ -10,7 +10,7 @@
 use super::frozen::{Frozen, end_before, freeze_segment};
 use super::{Image, is_changing};
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, FileName};
+use crate::fs::filename::FileName;
 use crate::fs::{HeldFile, Hold};
 use crate::manifest::read_current;
 use crate::options::TableIo;
@@ -28,13 +28,22 @@ const ATTEMPTS: usize = 1000;
 /// How often a listing must lead to the same error before that counts as damage, and not as a race with the writer.
 const SAME_ERRORS: usize = 3;
 
+/// The current MANIFEST at one moment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct ManifestEnd {
+    number: u64,
+    /// The fingerprint of CURRENT. It tells the MANIFEST from that of another store with the same number.
+    current: Option<u64>,
+    len: u64,
+}
+
 /// The directory at one moment.
 #[derive(Clone, Default)]
 pub(crate) struct Listing {
-    /// The number and the length of the current MANIFEST. `None` if that cannot be read.
-    pub(crate) manifest: Option<(u64, u64)>,
+    /// `None` if it cannot be read.
+    manifest: Option<ManifestEnd>,
     /// The end of the log's last record. `None` if something other than zeros follows it, or if the log has no segment.
-    pub(crate) log_end: Option<LogPlace>,
+    log_end: Option<LogPlace>,
     pub(super) names: Vec<String>,
     /// The files that change, by name.
     pub(super) files: BTreeMap<String, Arc<dyn ByteSource>>,
@@ -43,9 +52,21 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Whether the store has subscriptions.
-    pub(crate) fn has_ledger(&self) -> bool {
-        self.files.contains_key(CHANGES)
+    /// Whether the MANIFEST and the log have only grown since `earlier`. Each opening by a writer makes a new MANIFEST. Only then can
+    /// a segment have been cut, or a table replaced.
+    pub(crate) fn continues(&self, earlier: &Listing) -> bool {
+        let identity = |listing: &Listing| listing.manifest.map(|end| (end.number, end.current));
+        identity(self) == identity(earlier)
+    }
+
+    /// Whether the MANIFEST is as it was `earlier`.
+    pub(crate) fn has_manifest_of(&self, earlier: &Listing) -> bool {
+        self.manifest == earlier.manifest
+    }
+
+    /// Whether the log is known to end where it did `earlier`.
+    pub(crate) fn has_log_of(&self, earlier: &Listing) -> bool {
+        self.log_end.is_some() && self.log_end == earlier.log_end
     }
 }
 
@@ -86,17 +107,17 @@ impl Image {
         Err(Error::Busy { what: "its writer changes the files faster than they can be listed" })
     }
 
-    fn manifest(&self) -> Option<(u64, u64)> {
+    fn manifest(&self) -> Option<ManifestEnd> {
         let number = read_current(&*self.env, &self.dir).ok()??;
-        Some((number, self.env.file_len(&FileName::Manifest(number).path(&self.dir)).ok()?))
+        let current = self.env.fingerprint(&FileName::Current.path(&self.dir));
+        let len = self.env.file_len(&FileName::Manifest(number).path(&self.dir)).ok()?;
+        Some(ManifestEnd { number, current, len })
     }
 
     /// Steps 1 to 3.
     fn list(&self, last: &Listing) -> Result<Listing> {
         let mut listing = Listing { manifest: self.manifest(), ..Listing::default() };
-        // Each opening by a writer makes a new MANIFEST. Only then can a segment have been cut, or a table replaced.
-        let is_same_writer =
-            listing.manifest.map(|(number, _)| number) == last.manifest.map(|(number, _)| number);
+        let is_same_writer = listing.continues(last);
         for name in self.env.read_dir(&self.dir).map_err(|error| Error::io(&self.dir, "list", error))? {
             let (path, parsed) = (self.dir.join(&name), FileName::parse(&name));
             let held = match parsed {
@@ -104,12 +125,11 @@ impl Image {
                 Some(FileName::TableTmp(number)) => self.hold_table(number, false, is_same_writer),
                 _ if is_changing(&name) => {
                     self.env.open(&path).map_err(|error| Error::io(&path, "open", error)).map(|file| {
-                        let current = listing
-                            .manifest
-                            .filter(|&(number, _)| parsed == Some(FileName::Manifest(number)));
+                        let current =
+                            listing.manifest.filter(|end| parsed == Some(FileName::Manifest(end.number)));
                         listing.files.insert(
                             name.clone(),
-                            Arc::new(Frozen::at(file, current.map_or(u64::MAX, |(_, len)| len))),
+                            Arc::new(Frozen::at(file, current.map_or(u64::MAX, |end| end.len))),
                         );
                     })
                 }

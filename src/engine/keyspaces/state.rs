@@ -147,6 +147,27 @@ impl KeyspaceState {
         version: Arc<Version>,
         ages: Ages,
     ) -> KeyspaceState {
+        let ttl_buckets = Arc::new(TtlBuckets::new(&ages, options.ttl_millis()));
+        KeyspaceState::with_buckets(id, record, options, cache, mem, version, ttl_buckets)
+    }
+
+    /// A state with other contents, and with the options and the TTL buckets of this one.
+    pub(crate) fn successor(&self, mem: Arc<Memtable>, version: Arc<Version>) -> KeyspaceState {
+        let (record, options) = self.record_and_options();
+        let (record, options) = (Arc::unwrap_or_clone(record), Arc::unwrap_or_clone(options));
+        let (cache, ttl_buckets) = (self.cache.clone(), self.ttl_buckets.clone());
+        KeyspaceState::with_buckets(self.id, record, options, cache, mem, version, ttl_buckets)
+    }
+
+    fn with_buckets(
+        id: KeyspaceId,
+        record: KeyspaceRecord,
+        options: KeyspaceOptions,
+        cache: TableCache,
+        mem: Arc<Memtable>,
+        version: Arc<Version>,
+        ttl_buckets: Arc<TtlBuckets>,
+    ) -> KeyspaceState {
         // The loom tests of the store disable gaps, because gaps would multiply the number of interleavings. Gaps have
         // model tests of their own.
         let keeps_deletes = options.fold.as_ref().is_none_or(|fold| fold.keeps_deletes());
@@ -154,7 +175,6 @@ impl KeyspaceState {
         gaps.iter().for_each(|gaps| mem.join(gaps));
         let context = ReadContext { operator: options.merge_operator.clone(), ..ReadContext::default() };
         let layers = Layers { mem, sealed: VecDeque::new(), version, context };
-        let ttl_buckets = Arc::new(TtlBuckets::new(&ages, options.ttl_millis()));
         let read = ReadState::new(layers.mem.clone(), Vec::new(), layers.version.clone(), &cache);
         let read = Arc::new(read.within(layers.context.clone(), &ttl_buckets));
         KeyspaceState {
@@ -383,6 +403,13 @@ impl KeyspaceState {
         self.gaps.iter().for_each(|gaps| gaps.forget(seqno));
         lock(&self.layers).context.ingested = seqno;
         self.install(version, 0);
+    }
+
+    /// Publishes a version that a writer in another process has made, for reads at `seqno` and later. That writer knows nothing of
+    /// the earlier reads here, so they and the later ones must not share gaps.
+    pub(crate) fn install_foreign(&self, version: Arc<Version>, seqno: SeqNo) {
+        std::mem::take(&mut lock(&self.layers).context.is_left_behind).store(true, Ordering::Release);
+        self.install_ingested(version, seqno);
     }
 
     /// The memtables that wait to be flushed, oldest first.

@@ -187,8 +187,10 @@ pub(crate) struct Loaded {
     pub(crate) number: u64,
     pub(crate) path: PathBuf,
     pub(crate) state: StoreState,
-    /// How many edits it has.
+    /// How many edits were read.
     pub(crate) edits: u64,
+    /// The end of its intact records.
+    pub(crate) offset: u64,
     /// How the MANIFEST ends. An interrupted edit leaves a torn tail.
     pub(crate) end: LogEnd,
     /// Whether the MANIFEST uses a feature that this version of Esker can read but not write.
@@ -212,13 +214,32 @@ pub(crate) fn load(env: &dyn Env, dir: &Path, recovery: Recovery, reclaim: &Arc<
         });
     };
     let path = FileName::Manifest(number).path(dir);
-    let source = env.open(&path).map_err(|e| Error::of_needed(&path, "open", e, "CURRENT names it"))?;
-    let loaded = replay(source, &path, number, recovery, reclaim)?;
+    let loaded = replay(open(env, &path)?, &path, number, recovery, reclaim)?;
     if loaded.edits == 0 {
         // CURRENT names a MANIFEST only after its snapshot is durable.
         return Err(Error::corruption(&path, HEADER_LEN as u64, "the snapshot that it begins with is lost"));
     }
     Ok(loaded)
+}
+
+/// Reads the edits that MANIFEST `number` has got since it ended at `offset`, with this `state`.
+///
+/// # Errors
+/// `MissingFile`, `Corruption`, `Unsupported`, `Io`.
+pub(super) fn load_more(
+    env: &dyn Env,
+    dir: &Path,
+    (number, offset): (u64, u64),
+    state: StoreState,
+    recovery: Recovery,
+    reclaim: &Arc<Reclaim>,
+) -> Result<Loaded> {
+    let path = FileName::Manifest(number).path(dir);
+    replay_from(open(env, &path)?, &path, (number, offset), state, recovery, reclaim)
+}
+
+fn open(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
+    env.open(path).map_err(|e| Error::of_needed(path, "open", e, "CURRENT names it"))
 }
 
 /// Applies the edits of a MANIFEST to an empty state.
@@ -232,10 +253,22 @@ pub(crate) fn replay(
     recovery: Recovery,
     reclaim: &Arc<Reclaim>,
 ) -> Result<Loaded> {
-    let (mut replayed, mut edits, mut last_offset) = (Replayed::default(), 0, 0);
+    replay_from(source, path, (number, HEADER_LEN as u64), StoreState::default(), recovery, reclaim)
+}
+
+/// Applies the edits from `offset` on to `state`.
+fn replay_from(
+    source: Arc<dyn ByteSource>,
+    path: &Path,
+    (number, offset): (u64, u64),
+    state: StoreState,
+    recovery: Recovery,
+    reclaim: &Arc<Reclaim>,
+) -> Result<Loaded> {
+    let (mut replayed, mut edits, mut last_offset) = (Replayed::after(state), 0, 0);
     // If CURRENT names a MANIFEST, the MANIFEST's header is durable.
     let expect = Expect { kind: LogKind::Manifest, number, recovery, synced: HEADER_LEN as u64 };
-    let mut reader = LogReader::open(source, path, expect)?;
+    let mut reader = LogReader::open(source, path, expect)?.skipped_to(offset)?;
     while let Some(record) = reader.next()? {
         if record.payload.is_empty() {
             continue;
@@ -250,7 +283,7 @@ pub(crate) fn replay(
     }
     let state = replayed.finish().map_err(|what| Error::corruption(path, last_offset, what))?;
     let (end, read_only) = (reader.outcome(), reader.is_read_only());
-    Ok(Loaded { number, path: path.to_owned(), state, edits, end, read_only })
+    Ok(Loaded { number, path: path.to_owned(), state, edits, offset: reader.offset(), end, read_only })
 }
 
 /// Whether a directory holds a store or the remains of one. An interrupted creation does not count: it leaves

@@ -44,6 +44,6 @@ pub(crate) use pointers::Pointers;
 pub(crate) use run_tables::Totals;
 pub(crate) use set::{LoadReport, VersionSet, write_store};
 pub(crate) use stamp::{STAMP, Stamp};
-pub(crate) use state::StoreState;
+pub(crate) use state::{KeyspaceState as RecordedKeyspace, StoreState};
 pub(crate) use value_table::ValueTable;
 pub(crate) use version::{Level, MAX_LEVELS, SortedRun, Version};

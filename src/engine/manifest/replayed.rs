@@ -1,5 +1,5 @@
 //! [`Replayed`]: applies the edits of a MANIFEST in linear time. It only notes which tables come and go, and builds the versions once,
-//! at the end.
+//! at the end. A keyspace whose tables no edit changes keeps its version.
 
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use super::state::StoreState;
@@ -7,21 +7,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 /// The result of the edits so far. Errors are sentences that name the broken invariant.
-#[derive(Default)]
 pub(super) struct Replayed {
-    /// Its versions are empty.
+    /// The versions of the keyspaces in `tables` are empty.
     state: StoreState,
-    /// The tables of each keyspace, by number. Includes value tables that nothing points into any more.
+    /// The tables of each changed keyspace, by number. Includes value tables that nothing points into any more.
     tables: BTreeMap<KeyspaceId, BTreeMap<u64, AddedFile>>,
 }
 
 impl Replayed {
+    /// Continues from the result of earlier edits.
+    pub(super) fn after(state: StoreState) -> Replayed {
+        Replayed { state, tables: BTreeMap::new() }
+    }
+
     pub(super) fn apply(&mut self, mut edit: VersionEdit) -> Result<(), String> {
         edit.last_seqno = edit.last_seqno.max(edit.added().map(|added| added.meta.max_seqno).max());
         let mut gone = BTreeSet::new();
         for keyspace in &mut edit.keyspaces {
+            if !keyspace.dropped && keyspace.removed.is_empty() && keyspace.added.is_empty() {
+                continue;
+            }
             let id = keyspace.id;
-            let tables = self.tables.entry(id).or_default();
+            let tables = self.tables.entry(id).or_insert_with(|| self.state.take_tables(id));
             if keyspace.dropped {
                 gone.extend(take(tables).into_keys());
                 continue;

@@ -24,7 +24,7 @@ use super::data_file::DataFile;
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, Reclaim};
 use super::inventory::{Inventory, check_len};
-use super::log::{self, FIRST_MANIFEST, Manifest};
+use super::log::{self, FIRST_MANIFEST, Loaded, Manifest};
 use super::state::StoreState;
 use super::version::Version;
 use crate::fs::filename::FileName;
@@ -75,8 +75,8 @@ pub(crate) struct VersionSet {
 
 #[derive(Debug)]
 enum Log {
-    /// The MANIFEST of this number was read; nothing can be written yet.
-    Loaded(u64),
+    /// The MANIFEST of this number was read up to this offset; nothing can be written yet.
+    Loaded(u64, u64),
     Open(Manifest),
     /// A write failed, for this reason.
     Failed(String),
@@ -100,7 +100,7 @@ impl Log {
                 Err(Error::ReadOnly { reason: reason.clone() })
             }
             Log::Closed => Err(Error::Closed),
-            Log::Loaded(_) => Err(Error::ReadOnly { reason: "it was opened read-only".to_owned() }),
+            Log::Loaded(..) => Err(Error::ReadOnly { reason: "it was opened read-only".to_owned() }),
         }
     }
 }
@@ -148,7 +148,7 @@ impl VersionSet {
         read_only: bool,
     ) -> Result<(VersionSet, LoadReport)> {
         let reclaim: Arc<Reclaim> = Arc::default();
-        let mut loaded = log::load(&*env, dir, recovery, &reclaim)?;
+        let loaded = log::load(&*env, dir, recovery, &reclaim)?;
         if loaded.read_only && !read_only {
             return Err(Error::Unsupported {
                 path: loaded.path,
@@ -156,6 +156,26 @@ impl VersionSet {
                     .to_owned(),
             });
         }
+        VersionSet::from_loaded(env, dir, loaded, reclaim)
+    }
+
+    /// Like [`load`](VersionSet::load), but reads only the edits that this set lacks. It must be read-only, and its MANIFEST must
+    /// still be the current one.
+    pub(crate) fn load_more(&self, recovery: Recovery) -> Result<(VersionSet, LoadReport)> {
+        let Log::Loaded(number, offset) = *std_lock(&self.log) else { return Err(Error::Closed) };
+        let reclaim: Arc<Reclaim> = Arc::default();
+        let loaded =
+            log::load_more(&*self.env, &self.dir, (number, offset), self.state(), recovery, &reclaim)?;
+        VersionSet::from_loaded(self.env.clone(), &self.dir, loaded, reclaim)
+    }
+
+    /// Compares a loaded state with the existing files.
+    fn from_loaded(
+        env: Arc<dyn Env>,
+        dir: &Path,
+        mut loaded: Loaded,
+        reclaim: Arc<Reclaim>,
+    ) -> Result<(VersionSet, LoadReport)> {
         let names = env.read_dir(dir).map_err(|e| Error::io(dir, "list", e))?;
         let names: BTreeSet<FileName> = names.iter().filter_map(|name| FileName::parse(name)).collect();
         let found = Inventory { env: &*env, dir, names: &names, manifest: &loaded.path };
@@ -164,7 +184,7 @@ impl VersionSet {
         let debris = found.debris(&loaded.state, loaded.number);
         loaded.state.obsolete.retain(|&number| names.contains(&FileName::Table(number)));
         let left_tmp = rolled_forward.iter().copied().collect();
-        let set = VersionSet::new(env, dir, Log::Loaded(loaded.number), loaded.state);
+        let set = VersionSet::new(env, dir, Log::Loaded(loaded.number, loaded.offset), loaded.state);
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
         set.next_file.fetch_max(highest + 1, Ordering::AcqRel);
         let report = LoadReport { manifest: loaded.path, end: loaded.end, rolled_forward, debris };
@@ -173,20 +193,24 @@ impl VersionSet {
 
     /// Takes the state of `newer`, which was loaded later from the same store. Both must be read-only.
     pub(crate) fn take_over(&self, newer: VersionSet) {
-        *std_lock(&self.state) = newer.state();
+        let mut log = std_lock(&self.log);
+        if matches!(*log, Log::Loaded(..)) {
+            std::mem::swap(&mut *log, &mut std_lock(&newer.log));
+        }
+        *std_lock(&self.state) = std::mem::take(&mut std_lock(&newer.state));
         *std_lock(&self.left_tmp) = std::mem::take(&mut std_lock(&newer.left_tmp));
     }
 
     /// Replaces the record of a keyspace after loading. [`start_writing`](VersionSet::start_writing) writes it
     /// with everything else.
     pub(crate) fn change_record(&self, id: KeyspaceId, record: KeyspaceRecord) {
-        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(_)));
+        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
         std_lock(&self.state).change_record(id, record);
     }
 
     /// Like [`change_record`](VersionSet::change_record), for its ages. The log must be durable up to their end by then.
     pub(crate) fn change_ages(&self, id: KeyspaceId, ages: Ages) {
-        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(_)));
+        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
         let state = &mut *std_lock(&self.state);
         state.last_seqno = state.last_seqno.max(ages.newest());
         state.keyspaces.entry(id).and_modify(|keyspace| keyspace.ages = ages);
@@ -199,7 +223,7 @@ impl VersionSet {
     /// `Io`.
     pub(crate) fn start_writing(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
-        let Log::Loaded(number) = *log else { return Ok(()) };
+        let Log::Loaded(number, _) = *log else { return Ok(()) };
         *std_lock(&self.bypassed) = BypassedFile::open(&*self.env, &self.dir, &self.state());
         let manifest =
             self.rewrite(number, false).inspect_err(|error| *log = Log::Failed(error.to_string()))?;
@@ -395,7 +419,7 @@ impl VersionSet {
         let (mode, written) = match &*log {
             Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number, manifest.len))),
             // Tolerate a torn tail. A failed write may have left one, or it was already there when the store was opened.
-            Log::Loaded(_) | Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => {
+            Log::Loaded(..) | Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => {
                 (Recovery::TolerateTornTail, None)
             }
         };

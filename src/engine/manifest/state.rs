@@ -8,7 +8,6 @@ use super::ages::Ages;
 use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::FileMeta;
-use super::value_table::ValueTable;
 use super::version::Version;
 use crate::fs::filename::FileName;
 use crate::metrics;
@@ -250,22 +249,24 @@ impl StoreState {
         }
     }
 
+    /// Takes all tables out of a keyspace, by number. They do not become obsolete.
+    pub(super) fn take_tables(&mut self, id: KeyspaceId) -> BTreeMap<u64, AddedFile> {
+        let Some(keyspace) = self.keyspaces.get_mut(&id) else { return BTreeMap::new() };
+        let version = std::mem::take(&mut keyspace.version);
+        for table in version.all_tables() {
+            self.live.remove(&table.number);
+        }
+        as_added(&version).map(|added| (added.meta.number, added)).collect()
+    }
+
     /// The edit that turns an empty state into this one.
     pub(crate) fn snapshot(&self) -> VersionEdit {
-        let add =
-            |(level, run, table): (usize, u64, &Arc<FileMeta>)| AddedFile { level, run, meta: table.clone() };
-        let add_values = |values: &ValueTable| AddedFile::value_table(values.meta.clone());
         let keyspaces = self.keyspaces.iter().map(|(&id, keyspace)| KeyspaceEdit {
             id,
             record: Some(keyspace.record.clone()),
             flushed_seqno: Some(keyspace.flushed_seqno),
             bypassed_seqno: Some(keyspace.bypassed_seqno).filter(|&seqno| seqno > 0),
-            added: keyspace
-                .version
-                .places()
-                .map(add)
-                .chain(keyspace.version.values.values().map(add_values))
-                .collect(),
+            added: as_added(&keyspace.version).collect(),
             ages: keyspace.ages.clone(),
             least_end: keyspace.least_end,
             ..KeyspaceEdit::default()
@@ -282,6 +283,12 @@ impl StoreState {
             keyspaces: keyspaces.collect(),
         }
     }
+}
+
+/// All tables of a version, as an edit would add them.
+fn as_added(version: &Version) -> impl Iterator<Item = AddedFile> {
+    let in_levels = version.places().map(|(level, run, meta)| AddedFile { level, run, meta: meta.clone() });
+    in_levels.chain(version.value_tables().cloned().map(AddedFile::value_table))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::read_state::ReadState;
 use super::snapshot_list::SnapshotGuard;
 use crate::memtable::{FoundGap, GapList};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// A series of deleted entries is recorded as a gap if it has at least this many entries. Small in tests, so that short histories
 /// have gaps.
@@ -164,7 +165,8 @@ impl SkippedDeletes {
     /// The gaps that this scan may use.
     fn gaps_by_now(&self) -> [Option<Arc<GapList>>; 2] {
         let Some(gaps) = self.state.active().gaps() else { return [None, None] };
-        [self.snapshot.as_ref().and_then(|snapshot| snapshot.gaps(gaps).list()), gaps.list()]
+        let shared = gaps.list().filter(|_| !self.state.context.is_left_behind.load(Ordering::Acquire));
+        [self.snapshot.as_ref().and_then(|snapshot| snapshot.gaps(gaps).list()), shared]
     }
 
     /// Records the series up to `to` as a gap.

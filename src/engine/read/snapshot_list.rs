@@ -9,6 +9,7 @@
 
 use super::point::{ReadPoint, simultaneous};
 use super::read_state::ReadState;
+use super::ttl_buckets::Horizons;
 use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
 use crate::memtable::Gaps;
@@ -107,13 +108,15 @@ impl SnapshotList {
 }
 
 /// All keyspaces of a reader in another process, at one moment. The writer knows nothing of that reader's snapshots, and its compactions
-/// drop what they see. So each of them keeps its own memtables and tables.
+/// drop what they see. So each of them keeps the memtables and tables of its moment.
 #[derive(Default)]
 pub(crate) struct Shown {
     pub(crate) states: BTreeMap<KeyspaceId, Arc<ReadState>>,
     pub(crate) seqno: SeqNo,
     /// For each keyspace, the sequence number of its last change that has bypassed the log, or 0.
     pub(crate) bypassed: BTreeMap<KeyspaceId, SeqNo>,
+    /// For the keyspaces in which entries can outlive a time to live.
+    pub(crate) horizons: BTreeMap<KeyspaceId, Horizons>,
 }
 
 /// A live snapshot. Dropping it removes it from the list.

@@ -55,6 +55,12 @@ struct Buckets {
 }
 
 impl Buckets {
+    fn recorded(ages: &Ages, ttl: Option<u64>) -> Buckets {
+        let (ended, living) =
+            ages.samples().iter().filter(|sample| sample.seqno > 0).partition(|sample| sample.millis == 0);
+        Buckets { ttl, ended, living, durable: ages.newest() }
+    }
+
     /// How many of the living buckets have expired at `millis`.
     fn expired(&self, millis: u64) -> usize {
         let Some(ttl) = self.ttl else { return 0 };
@@ -120,16 +126,40 @@ impl Buckets {
     }
 }
 
+/// A copy of the buckets, for a reader in another process. That reader may learn of a write long after its time. The write can then
+/// prolong a bucket that has expired for the reader's snapshots.
+pub(crate) struct Horizons(Buckets);
+
+impl Horizons {
+    pub(crate) fn at(&self, millis: u64) -> SeqNo {
+        self.0.horizon(millis)
+    }
+}
+
 impl TtlBuckets {
     /// Continues from the recorded ages, with a time to live of `ttl` milliseconds.
     pub(crate) fn new(ages: &Ages, ttl: Option<u64>) -> TtlBuckets {
-        let (ended, living) =
-            ages.samples().iter().filter(|sample| sample.seqno > 0).partition(|sample| sample.millis == 0);
         TtlBuckets {
-            buckets: RwLock::new(Buckets { ttl, ended, living, durable: ages.newest() }),
+            buckets: RwLock::new(Buckets::recorded(ages, ttl)),
             has_ttl: AtomicBool::new(ttl.is_some()),
             open_millis: AtomicU64::new(0),
         }
+    }
+
+    /// Takes the ages that a writer in another process has recorded, and keeps those of later writes.
+    pub(crate) fn take_recorded(&self, ages: &Ages) {
+        let mut buckets = self.write();
+        let recorded = Buckets::recorded(ages, buckets.ttl);
+        for bucket in std::mem::replace(&mut *buckets, recorded).living {
+            buckets.add(bucket.seqno, bucket.millis);
+        }
+    }
+
+    /// The horizons from `now` on, if no further write is noted.
+    pub(crate) fn horizons_from(&self, now: u64) -> Horizons {
+        let buckets = self.read();
+        let ended = vec![AgeSample { seqno: buckets.horizon(now), millis: 0 }];
+        Horizons(Buckets { ended, living: buckets.living[buckets.expired(now)..].to_vec(), ..*buckets })
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Buckets> {

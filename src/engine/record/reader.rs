@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// How much of the file is read at a time.
 const WINDOW: usize = 1 << 20;
 
-/// The first read of a reader that resumes in the middle of a log, which may need only one record. Later reads double.
+/// The first read of a reader, which may need only the header or one record. Later reads double.
 const FIRST_WINDOW: usize = 16 << 10;
 
 /// Limits the search for records among damaged bytes. A search through `n` bytes gives up after it has checksummed about
@@ -150,13 +150,18 @@ impl LogReader {
         expect: Expect,
         offset: u64,
     ) -> Result<LogReader> {
-        let reader = LogReader::unread(source, path, expect, expect.synced.max(offset));
-        if reader.len < offset {
-            return Err(
-                reader.corruption(reader.len, format!("the file ends here, but it had {offset} bytes"))
-            );
+        LogReader::unread(source, path, expect, expect.synced.max(offset)).skipped_to(offset)
+    }
+
+    /// Goes on at `offset`, which an earlier reader of this log has reached.
+    ///
+    /// # Errors
+    /// `Corruption` if the file ends before `offset`.
+    pub(crate) fn skipped_to(self, offset: u64) -> Result<LogReader> {
+        if self.len < offset {
+            return Err(self.corruption(self.len, format!("the file ends here, but it had {offset} bytes")));
         }
-        Ok(LogReader { at: offset, ahead: FIRST_WINDOW, ..reader })
+        Ok(LogReader { at: offset, ..self })
     }
 
     /// A reader of the first `len` bytes. The next record is the first after the header.
@@ -165,7 +170,7 @@ impl LogReader {
             len: len.min(source.len()),
             source,
             window: (0, Slice::new()),
-            ahead: WINDOW,
+            ahead: FIRST_WINDOW,
             path: path.to_owned(),
             tag: super::tag(expect.number),
             expect,

@@ -201,12 +201,6 @@ impl Retention {
         Ok(())
     }
 
-    /// Notes that a reader has replayed the log further, up to `end` and the write `seqno`.
-    pub(crate) fn grow(&mut self, end: wal::LogPlace, seqno: SeqNo) {
-        (self.recovered, self.opening) =
-            (Frontier { end, seqno, logged: 0 }, Anchor { since: seqno + 1, segment: end.0 });
-    }
-
     /// Takes what a reader has found by catching up, and keeps the open feeds.
     pub(crate) fn catch_up(&mut self, found: Retention) {
         *self = Retention { feeds: std::mem::take(&mut self.feeds), next_feed: self.next_feed, ..found };

@@ -1,7 +1,9 @@
 //! Moves a [reader](Reader) to the present.
 //!
-//! If the MANIFEST is as it was, the new records of the log go into the memtables. Otherwise the keyspaces are recovered anew, with new
-//! memtables. Tables that are open stay open.
+//! The reader continues its recovery: it applies the new edits of the MANIFEST, and replays the new records of the log into the
+//! memtables that it has. Older reads share these memtables, and do not see the new entries. Tables that are open stay open.
+//!
+//! The recovery begins anew after an error, with a new MANIFEST, and if the record of a keyspace has changed.
 
 use super::core::Core;
 use super::reader::Reader;
@@ -9,12 +11,13 @@ use super::recovery::Recovered;
 use super::ttl;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
-use crate::keyspaces::{KeyspaceMap, Keyspaces};
-use crate::manifest::VersionSet;
+use crate::keyspaces::{KeyspaceMap, KeyspaceState, Keyspaces};
+use crate::manifest::{StoreState, VersionSet};
 use crate::retention::Retention;
 use crate::sync::std_lock;
 use esker_table::SeqNo;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// See [`crate::Db::catch_up`].
 pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
@@ -23,21 +26,12 @@ pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
     let (before, seen) = (reader.image.listing(), progress(reader));
     let caught_up = reader.image.advance(|| {
         let now = reader.image.listing();
-        let is_same_manifest = now.manifest == before.manifest;
-        if is_same_manifest && now.log_end.is_some() && now.log_end == before.log_end && replayed.is_some() {
-            return Ok(());
-        }
-        // Feeds need to know how far the log is synced, and only a whole replay finds that out.
-        let has_feeds = now.has_ledger() || !std_lock(&core.retention).feeds.is_empty();
-        let has_grown_only = is_same_manifest && !has_feeds && !has_outlived_newest_bucket(core);
-        *replayed = Some(match (replayed.take(), now.log_end.filter(|_| has_grown_only)) {
-            (Some(mut recovered), Some(end)) => {
-                recovered.replay_more(&core.store.env, &core.store.dir, end)?;
-                std_lock(&core.retention).grow(end, recovered.last_seqno);
-                publish(core, reader, recovered.last_seqno)?;
-                recovered
-            }
-            _ => recover_anew(core, reader)?,
+        let has_edits = !now.has_manifest_of(&before);
+        let earlier = replayed.take().filter(|_| now.continues(&before));
+        *replayed = Some(match earlier {
+            Some(earlier) if !has_edits && now.has_log_of(&before) => earlier,
+            Some(earlier) if !has_edits => follow_log(core, reader, earlier)?,
+            earlier => follow_manifest(core, reader, earlier)?,
         });
         Ok(())
     });
@@ -52,45 +46,62 @@ fn progress(reader: &Reader) -> (SeqNo, Vec<SeqNo>) {
     (shown.seqno, shown.bypassed.values().copied().filter(|&seqno| seqno > 0).collect())
 }
 
-/// Whether the newest writes of a keyspace have outlived its time to live. Further records could extend their TTL bucket, and bring them back.
-fn has_outlived_newest_bucket(core: &Core) -> bool {
-    let timed = core.all_keyspaces().into_iter().filter(|keyspace| keyspace.ttl_buckets.has_ttl());
-    timed
-        .into_iter()
-        .any(|one| one.ttl_buckets.ends().last().is_some_and(|&end| end <= ttl::horizon(core, &one)))
+/// Continues a recovery whose MANIFEST has no new edit.
+fn follow_log(core: &Core, reader: &Reader, mut recovered: Recovered) -> Result<Recovered> {
+    let retention = replay(core, &mut recovered, &core.store.versions)?;
+    publish(core, reader, recovered.last_seqno, retention)?;
+    Ok(recovered)
 }
 
-fn recover_anew(core: &Core, reader: &Reader) -> Result<Recovered> {
-    let (settings, env, dir, versions) =
-        (&core.settings, &core.store.env, &core.store.dir, &core.store.versions);
-    let (set, _) = VersionSet::load(env.clone(), dir, settings.recovery, true)?;
-    let mut recovered =
-        Recovered::new(settings, &core.formats, &set, &core.caches.tables, settings.limits())?;
-    let replay = recovered.replay(&**env, dir, settings, &set)?;
-    let repaired = set.with_state(|state| state.repaired);
-    if repaired != core.recovery.repaired || recovered.last_seqno < core.committer.visible() {
-        return Err(Error::replaced(dir));
-    }
-    check_names(core, &set)?;
-    let retention = Retention::load(&**env, dir, &set.state(), recovered.last_seqno, &replay)?;
+/// Continues the `earlier` recovery, or begins one. Reads see no change before the last step that can fail.
+fn follow_manifest(core: &Core, reader: &Reader, earlier: Option<Recovered>) -> Result<Recovered> {
+    let (settings, versions) = (&core.settings, &core.store.versions);
+    let (set, _) = match earlier {
+        Some(_) => versions.load_more(settings.recovery)?,
+        None => VersionSet::load(core.store.env.clone(), &core.store.dir, settings.recovery, true)?,
+    };
+    let state = set.state();
+    let earlier = earlier.filter(|_| versions.with_state(|before| keeps_records(before, &state)));
+    let mut recovered = earlier.unwrap_or_else(|| Recovered::new(settings));
+    recovered.take_keyspaces(settings, &core.formats, &set, &core.caches.tables)?;
+    let retention = replay(core, &mut recovered, &set)?;
+    check_names(core, &state)?;
     recovered.begin_ages(settings, &set);
 
     versions.take_over(set);
-    std_lock(&core.retention).catch_up(retention);
     let old = replace_keyspaces(core, &recovered);
-    publish(core, reader, recovered.last_seqno)?;
+    for keyspace in core.all_keyspaces() {
+        let version = &state.keyspaces[&keyspace.id].version;
+        if !Arc::ptr_eq(version, &keyspace.version()) {
+            keyspace.install_foreign(version.clone(), recovered.last_seqno);
+        }
+    }
+    publish(core, reader, recovered.last_seqno, retention)?;
     // Handles keep the old states, which must not keep tables.
-    old.iter().for_each(|keyspace| keyspace.forget_contents());
+    old.iter().filter(|keyspace| !recovered.has(keyspace)).for_each(|keyspace| keyspace.forget_contents());
     core.note_tables();
     Ok(recovered)
 }
 
+/// Replays the rest of the log, and returns what feeds must know of it.
+fn replay(core: &Core, recovered: &mut Recovered, set: &VersionSet) -> Result<Retention> {
+    let (env, dir, state) = (&*core.store.env, &core.store.dir, set.state());
+    let replay = recovered.replay(env, dir, &core.settings, set)?;
+    if state.repaired != core.recovery.repaired || recovered.last_seqno < core.committer.visible() {
+        return Err(Error::replaced(dir));
+    }
+    Retention::load(env, dir, &state, recovered.last_seqno, &replay)
+}
+
+/// Whether no keyspace has got another name or other options.
+fn keeps_records(before: &StoreState, now: &StoreState) -> bool {
+    before.keyspaces.iter().all(|(id, old)| now.keyspaces.get(id).is_none_or(|new| new.record == old.record))
+}
+
 /// Refuses a new name while a feed is open, as the writer does for its own feeds.
-fn check_names(core: &Core, set: &VersionSet) -> Result<()> {
+fn check_names(core: &Core, state: &StoreState) -> Result<()> {
     for old in core.all_keyspaces() {
-        let is_renamed = set.with_state(|state| {
-            state.keyspaces.get(&old.id).is_some_and(|new| new.record.name != old.name())
-        });
+        let is_renamed = state.keyspaces.get(&old.id).is_some_and(|new| new.record.name != old.name());
         if is_renamed && !std_lock(&core.retention).feeds.is_empty() {
             let what = format!("keyspace `{}` was renamed; drop the feeds of this reader first", old.name());
             return Err(Error::invalid("catch_up", what));
@@ -119,15 +130,30 @@ fn replace_keyspaces(core: &Core, recovered: &Recovered) -> KeyspaceMap {
     core.keyspaces.replace(new)
 }
 
-/// Lets reads see everything up to `seqno`.
-fn publish(core: &Core, reader: &Reader, seqno: SeqNo) -> Result<()> {
+/// Lets reads and feeds see everything up to `seqno`.
+fn publish(core: &Core, reader: &Reader, seqno: SeqNo, retention: Retention) -> Result<()> {
     ttl::date_recovered(core)?;
+    for keyspace in core.all_keyspaces().iter().filter(|keyspace| has_other_horizon(core, reader, keyspace)) {
+        keyspace.install_foreign(keyspace.version(), seqno);
+    }
+    std_lock(&core.retention).catch_up(retention);
     if seqno > core.committer.visible() {
         let (_, ticket) = core.committer.allocate_seqnos(seqno, 0);
         core.committer.publish.publish(ticket);
     }
     reader.show(&core.keyspaces, seqno);
     Ok(())
+}
+
+/// Whether other entries have outlived their time to live than the reader has thought. A new record can prolong a TTL bucket, and
+/// new ages can end one. Like other tables, that changes which keys there are.
+fn has_other_horizon(core: &Core, reader: &Reader, keyspace: &KeyspaceState) -> bool {
+    if !keyspace.ttl_buckets.can_expire() {
+        return false;
+    }
+    let now = core.store.env.now_millis();
+    let before = reader.shown.load().horizons.get(&keyspace.id).map(|before| before.at(now));
+    before != Some(keyspace.ttl_buckets.horizons_from(now).at(now))
 }
 
 /// Lets the image release the files that the store does not need. Older reads take theirs over first.

@@ -157,7 +157,8 @@ fn assemble(
     let env = settings.env.as_ref();
     let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
     let caches = caches(&settings, dir, id, &registry, &metrics);
-    let mut recovered = Recovered::new(&settings, &registry, &set, &caches.tables, settings.limits())?;
+    let mut recovered = Recovered::new(&settings);
+    recovered.take_keyspaces(&settings, &registry, &set, &caches.tables)?;
     let replay = recovered.replay(env, dir, &settings, &set)?;
     let mut report = recovery_report(loaded.as_ref(), &replay);
     report.repaired = set.with_state(|state| state.repaired);

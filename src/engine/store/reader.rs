@@ -2,6 +2,7 @@
 
 use super::recovery::Recovered;
 use crate::error::{Error, Result};
+use crate::fs::Env;
 use crate::image::Image;
 use crate::keyspaces::{KeyspaceState, Keyspaces};
 use crate::pin::Pinned;
@@ -30,7 +31,9 @@ impl Reader {
         keyspaces.iter().for_each(|keyspace| keyspace.note_expiring());
         let states = keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.read_state())).collect();
         let bypassed = keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.last_unlogged())).collect();
-        self.shown.store(Arc::new(Shown { states, seqno, bypassed }));
+        let timed = keyspaces.iter().filter(|keyspace| keyspace.ttl_buckets.can_expire());
+        let horizons = timed.map(|one| (one.id, one.ttl_buckets.horizons_from(self.image.now_millis())));
+        self.shown.store(Arc::new(Shown { states, seqno, bypassed, horizons: horizons.collect() }));
     }
 
     /// Like [`KeyspaceState::begin_read`]. `keyspace` may be a state from before the reader last caught up.
@@ -42,10 +45,15 @@ impl Reader {
     ) -> Result<(Arc<ReadState>, ReadPoint)> {
         self.shown.with(|now| {
             // A keyspace that is newer than the snapshot has only entries that the snapshot does not see.
-            let then = snapshot.and_then(|snapshot| snapshot.shown.as_ref()?.states.get(&keyspace.id));
+            let then = snapshot.and_then(|snapshot| snapshot.shown.as_deref());
+            let shown = then.filter(|then| then.states.contains_key(&keyspace.id)).unwrap_or(now);
             let dropped = || Error::NoSuchKeyspace { name: keyspace.name().to_owned() };
-            let state = then.or_else(|| now.states.get(&keyspace.id)).ok_or_else(dropped)?;
-            Ok((state.clone(), state.point(snapshot, || now.seqno)))
+            let state = shown.states.get(&keyspace.id).ok_or_else(dropped)?;
+            let mut point = state.point(snapshot, || now.seqno);
+            if let Some(horizons) = shown.horizons.get(&keyspace.id) {
+                point.horizon = horizons.at(point.millis).min(point.seqno);
+            }
+            Ok((state.clone(), point))
         })
     }
 }

@@ -1,22 +1,28 @@
-//! [`Recovered`]: replays the log into memtables when a store is opened. [`RecoveryReport`] says what was found.
+//! [`Recovered`]: replays the log into memtables when a store is opened, and further when a reader catches up.
+//! [`RecoveryReport`] says what was found.
 
 use super::recorded;
 use super::settings::Settings;
-use crate::batch::{Op, decode_payload, split_time};
+use crate::batch::{decode_payload, split_time};
+use crate::entry;
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::keyspaces::{KeyspaceState, Keyspaces, Sealed};
-use crate::manifest::{KeyspaceId, KeyspaceRecord, LoadReport, StoreState, VersionSet};
+use crate::manifest::{
+    Ages, KeyspaceId, KeyspaceRecord, LoadReport, RecordedKeyspace, StoreState, VersionSet,
+};
 use crate::memtable::{Memtable, entry_bound};
-use crate::record::{HEADER_LEN, LogEnd};
+use crate::metrics;
+use crate::read::ReadState;
+use crate::record::LogEnd;
 use crate::tables::{FormatRegistry, TableCache};
-use crate::wal::{self, Follower, LogPlace, TornLog};
+use crate::wal::{self, TornLog};
 use crate::write::commit_state::ENTRY_BYTES;
 use crate::write::committer::Committer;
 use crate::write::limits::WriteLimits;
-use esker_table::SeqNo;
+use esker_table::{SeqNo, Slice, Trailer};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -79,11 +85,11 @@ pub(crate) struct Recovered {
     /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for them.
     pub(super) has_times: bool,
     limits: WriteLimits,
-    /// Where the last commit begins. Before the first one, the start of the log.
-    last_commit: LogPlace,
-    /// The memory of the replayed entries.
+    /// How far the log is replayed.
+    progress: wal::Progress,
+    /// The memory of the entries in the memtables.
     bytes: usize,
-    /// Set for a reader, until it has reported that the entries exceed it.
+    /// Set for a reader.
     budget: Option<Budget>,
 }
 
@@ -91,64 +97,82 @@ pub(crate) struct Recovered {
 struct Budget {
     bytes: usize,
     is_strict: bool,
+    /// Whether the last commit has left the entries above it.
+    is_exceeded: bool,
     events: Events,
 }
 
 struct RecoveredKeyspace {
     state: Arc<KeyspaceState>,
     flushed_seqno: SeqNo,
+    /// The recorded ages that the state knows.
+    ages: Ages,
     first_segment: Option<u64>,
-    /// Whether it has a time to live, and had none before this opening.
+    /// Its part of [`Recovered::bytes`].
+    bytes: usize,
+    /// Whether it has a time to live, had none before this opening, and its ages have not begun yet.
     gets_ttl: bool,
 }
 
 impl Recovered {
-    pub(super) fn new(
+    /// No keyspaces, and nothing replayed.
+    pub(super) fn new(settings: &Settings) -> Recovered {
+        Recovered {
+            keyspaces: BTreeMap::new(),
+            next_keyspace: 0,
+            last_seqno: 0,
+            needs_mark: false,
+            has_times: false,
+            limits: settings.limits(),
+            progress: wal::Progress::default(),
+            bytes: 0,
+            budget: settings.is_reader.then(|| Budget {
+                bytes: settings.memory_budget,
+                is_strict: settings.strict_budget,
+                is_exceeded: false,
+                events: Events::new(settings.listeners.clone()),
+            }),
+        }
+    }
+
+    /// Takes the keyspaces of `set`. Those that were taken before must have the same records. They keep their options, and the entries
+    /// that are in no table yet. One that was not flushed keeps its whole state, and the caller must install its version.
+    pub(super) fn take_keyspaces(
+        &mut self,
         settings: &Settings,
         registry: &FormatRegistry,
         set: &VersionSet,
         tables: &TableCache,
-        limits: WriteLimits,
-    ) -> Result<Recovered> {
+    ) -> Result<()> {
         let state = set.state();
+        state.tables().try_for_each(|meta| tables.check_format(meta))?;
         let defaults = recorded::last_defaults(state.keyspaces.values().map(|keyspace| &keyspace.record));
-        let mut keyspaces = BTreeMap::new();
+        self.keyspaces.retain(|id, _| state.keyspaces.contains_key(id));
         for (&id, keyspace) in &state.keyspaces {
-            keyspace.version.tables().try_for_each(|meta| tables.check_format(meta))?;
+            if let Some(known) = self.keyspaces.get_mut(&id) {
+                known.follow(keyspace, state.oldest_wal, &self.limits);
+                continue;
+            }
             let (record, options) = recorded::reopen(settings, registry, &keyspace.record, &defaults)?;
             if !settings.read_only && record != keyspace.record {
                 set.change_record(id, record.clone());
             }
             let KeyspaceRecord { own, inherited, .. } = &keyspace.record;
             let gets_ttl = options.ttl.is_some() && own.ttl.or(inherited.ttl).flatten().is_none();
-            let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
+            let mem = Arc::new(Memtable::new(self.limits.memtable_capacity(0)));
             let (version, ages) = (keyspace.version.clone(), keyspace.ages.clone());
-            let state = Arc::new(KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages));
-            state.note_unlogged(keyspace.bypassed_seqno);
-            state.least_end.note_recorded(keyspace.least_end);
-            let flushed_seqno = keyspace.flushed_seqno;
-            keyspaces.insert(id, RecoveredKeyspace { state, flushed_seqno, first_segment: None, gets_ttl });
+            let state = KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages);
+            self.keyspaces
+                .insert(id, RecoveredKeyspace { gets_ttl, ..RecoveredKeyspace::new(state, keyspace) });
         }
-        let needs_mark = state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
+        self.needs_mark |= state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
             || state.tables().any(|table| table.half_expired_at.is_some());
-        let StoreState { next_keyspace, last_seqno, oldest_wal, .. } = state;
-        Ok(Recovered {
-            keyspaces,
-            next_keyspace,
-            last_seqno,
-            needs_mark,
-            has_times: false,
-            limits,
-            last_commit: (oldest_wal, 0),
-            bytes: 0,
-            budget: settings.is_reader.then(|| Budget {
-                bytes: settings.memory_budget,
-                is_strict: settings.strict_budget,
-                events: Events::new(settings.listeners.clone()),
-            }),
-        })
+        self.bytes = self.keyspaces.values().map(|keyspace| keyspace.bytes).sum();
+        (self.next_keyspace, self.last_seqno) = (state.next_keyspace, self.last_seqno.max(state.last_seqno));
+        Ok(())
     }
 
+    /// Replays the records that no earlier call has replayed.
     pub(super) fn replay(
         &mut self,
         env: &dyn Env,
@@ -161,49 +185,32 @@ impl Recovered {
         let known = set.with_state(known_log);
         let segments: Vec<u64> =
             wal::list(env, dir)?.into_iter().filter(|&number| number >= known.oldest).collect();
-        wal::replay(env, dir, &segments, settings.recovery, &known, &mut |segment, offset, payload| {
-            self.take(dir, (segment, offset), payload)
-        })
-    }
-
-    /// Continues the replay up to `end`, the end of a record. The MANIFEST must not have changed.
-    pub(super) fn replay_more(&mut self, env: &Arc<dyn Env>, dir: &Path, end: LogPlace) -> Result<()> {
-        let mut log = Follower::new(env.clone(), dir, self.last_commit.0);
-        log.skip_to(self.last_commit.1.max(HEADER_LEN as u64));
-        while let Some(record) = log.next(end)? {
-            if (log.segment(), record.offset) > self.last_commit {
-                self.take(dir, (log.segment(), record.offset), &record.payload)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn take(&mut self, dir: &Path, (segment, offset): LogPlace, payload: &[u8]) -> Result<()> {
-        self.last_commit = (segment, offset);
-        self.apply(segment, payload)
-            .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))?;
-        let Some(budget) = self.budget.take_if(|budget| self.bytes > budget.bytes) else { return Ok(()) };
-        let what = format!(
-            "the writer has more unflushed data than the reader's {} bytes; give the reader the writer's budget",
-            budget.bytes
-        );
-        let error = Error::invalid("memory_budget", what);
-        if budget.is_strict {
-            return Err(error);
-        }
-        budget.events.report(&error);
-        Ok(())
+        let earlier = std::mem::take(&mut self.progress);
+        let mut take = |segment, offset, payload: &[u8]| {
+            self.apply(segment, payload)
+                .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))?;
+            self.budget.as_mut().map_or(Ok(()), |budget| budget.check(self.bytes))
+        };
+        let replay = wal::replay_after(env, dir, &segments, settings.recovery, &known, &earlier, &mut take)?;
+        self.progress = replay.progress.clone();
+        Ok(replay)
     }
 
     /// Lets entries count from now if their keyspace gets a time to live. The MANIFEST and the log may hold ages from an earlier one.
     /// So the new ages must reach the disk together with the option.
-    pub(super) fn begin_ages(&self, settings: &Settings, set: &VersionSet) {
-        for (&id, keyspace) in self.keyspaces.iter().filter(|(_, keyspace)| keyspace.gets_ttl) {
+    pub(super) fn begin_ages(&mut self, settings: &Settings, set: &VersionSet) {
+        for (&id, keyspace) in self.keyspaces.iter_mut().filter(|(_, keyspace)| keyspace.gets_ttl) {
             let ages = keyspace.state.ttl_buckets.begin_anew(self.last_seqno, settings.env.now_millis());
+            keyspace.gets_ttl = false;
             if !settings.read_only {
                 set.change_ages(id, ages);
             }
         }
+    }
+
+    /// Whether this very state is one of the keyspaces.
+    pub(super) fn has(&self, state: &Arc<KeyspaceState>) -> bool {
+        self.keyspaces.get(&state.id).is_some_and(|keyspace| Arc::ptr_eq(&keyspace.state, state))
     }
 
     /// The oldest segment with entries that are in no table.
@@ -234,8 +241,7 @@ impl Recovered {
                 keyspace.state.ttl_buckets.note_write(seqno, false, || millis);
                 (self.needs_mark, self.has_times) = (true, true);
             }
-            keyspace.insert(segment, &op, seqno, &self.limits);
-            self.bytes += op.key.len() + op.value.len() + ENTRY_BYTES;
+            self.bytes += keyspace.insert(segment, op.key, op.trailer(seqno), op.value, &self.limits);
         }
         self.last_seqno = self.last_seqno.max(last);
         Ok(())
@@ -259,9 +265,69 @@ impl Recovered {
     }
 }
 
+impl Budget {
+    /// Refuses entries of so many `bytes` if they exceed it, or reports that they have begun to.
+    fn check(&mut self, bytes: usize) -> Result<()> {
+        let was_exceeded = std::mem::replace(&mut self.is_exceeded, bytes > self.bytes);
+        if was_exceeded || !self.is_exceeded {
+            return Ok(());
+        }
+        let what = format!(
+            "the writer has more unflushed data than the reader's {} bytes; give the reader the writer's budget",
+            self.bytes
+        );
+        let error = Error::invalid("memory_budget", what);
+        if self.is_strict {
+            return Err(error);
+        }
+        self.events.report(&error);
+        Ok(())
+    }
+}
+
 impl RecoveredKeyspace {
-    fn insert(&mut self, segment: u64, op: &Op<'_>, seqno: SeqNo, limits: &WriteLimits) {
-        let bound = entry_bound(op.key.len(), op.value.len());
+    fn new(state: KeyspaceState, recorded: &RecordedKeyspace) -> RecoveredKeyspace {
+        state.note_unlogged(recorded.bypassed_seqno);
+        state.least_end.note_recorded(recorded.least_end);
+        RecoveredKeyspace {
+            state: Arc::new(state),
+            flushed_seqno: recorded.flushed_seqno,
+            ages: recorded.ages.clone(),
+            first_segment: None,
+            bytes: 0,
+            gets_ttl: false,
+        }
+    }
+
+    /// Takes what the writer has `recorded` since. After a flush, the entries that are in no table move to a new state, because
+    /// older reads still use the memtables. Their records are in `oldest_segment` or later.
+    fn follow(&mut self, recorded: &RecordedKeyspace, oldest_segment: u64, limits: &WriteLimits) {
+        if recorded.ages != self.ages {
+            self.state.ttl_buckets.take_recorded(&recorded.ages);
+            self.ages = recorded.ages.clone();
+        }
+        if recorded.flushed_seqno == self.flushed_seqno {
+            return;
+        }
+        let unflushed = entries_after(&self.state.read_state(), recorded.flushed_seqno);
+        let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
+        *self = RecoveredKeyspace::new(self.state.successor(mem, recorded.version.clone()), recorded);
+        for (key, trailer, value) in unflushed {
+            self.insert(oldest_segment, &key, trailer, &value, limits);
+        }
+    }
+
+    /// Returns the memory that the entry takes.
+    fn insert(
+        &mut self,
+        segment: u64,
+        key: &[u8],
+        trailer: Trailer,
+        value: &[u8],
+        limits: &WriteLimits,
+    ) -> usize {
+        metrics::step();
+        let bound = entry_bound(key.len(), value.len());
         let mut mem = self.state.memtable();
         if mem.bytes_used() >= limits.memtable_bytes || !mem.try_reserve(bound) {
             let fresh = Arc::new(Memtable::new(limits.memtable_capacity(0).max(bound * 2)));
@@ -279,7 +345,30 @@ impl RecoveredKeyspace {
             mem = fresh;
         }
         self.first_segment.get_or_insert(segment);
-        mem.insert(op.key, op.trailer(seqno), op.value);
+        mem.insert(key, trailer, value);
         mem.release(bound);
+        let bytes = key.len() + value.len() + ENTRY_BYTES;
+        self.bytes += bytes;
+        bytes
     }
+}
+
+/// The keys, trailers and values in the memtables that are newer than `seqno`, in the order in which they were written.
+fn entries_after(state: &ReadState, seqno: SeqNo) -> Vec<(Slice, Trailer, Slice)> {
+    let mut entries = Vec::new();
+    for memtable in state.memtables().filter(|memtable| memtable.max_seqno() > seqno) {
+        let mut cursor = memtable.cursor();
+        let mut is_valid = cursor.first();
+        while is_valid {
+            if cursor.trailer().seqno() > seqno {
+                entries.push((cursor.key_slice(), cursor.trailer(), cursor.value_slice()));
+            }
+            is_valid = cursor.next();
+        }
+        for (start, end, at) in memtable.range_deletes().filter(|&(_, _, at)| at > seqno) {
+            entries.push((start.to_vec().into(), entry::range_delete(at), end.to_vec().into()));
+        }
+    }
+    entries.sort_unstable_by_key(|(_, trailer, _)| trailer.seqno());
+    entries
 }

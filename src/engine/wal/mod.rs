@@ -22,7 +22,7 @@ mod segment;
 
 pub(crate) use follow::{Follower, LogPlace};
 pub use replay::TornLog;
-pub(crate) use replay::{Known, Replay, replay, settle};
+pub(crate) use replay::{Known, Progress, Replay, replay, replay_after, settle};
 pub(crate) use segment::Segment;
 
 use crate::fs::Env;

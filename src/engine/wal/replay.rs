@@ -10,9 +10,10 @@
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env};
 use crate::options::Recovery;
-use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Salvage};
+use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Record, Salvage};
 use crate::{Error, Result};
 use esker_table::ByteSource;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -70,6 +71,34 @@ pub(crate) struct Replay {
     pub(crate) unborn: Vec<u64>,
     /// A segment with a feature that this version of Esker can read but not write.
     pub(crate) read_only: Option<u64>,
+    /// How far each segment was read.
+    pub(crate) progress: Progress,
+}
+
+/// How far a replay has read each segment. The default stands for a log that nobody has read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress(BTreeMap<u64, Scanned>);
+
+/// What the records of a segment have shown so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Scanned {
+    /// The end of these records.
+    end: u64,
+    /// The highest offset in this segment that one of them states as synced.
+    synced: u64,
+    /// The offset of the last one, if it is a closing record.
+    seal: Option<u64>,
+}
+
+impl Scanned {
+    fn note(&mut self, record: &Record) {
+        let is_link = record.link().is_some();
+        if !is_link {
+            self.synced = self.synced.max(record.synced);
+        }
+        let is_seal = !is_link && record.payload.is_empty() && record.synced >= record.offset;
+        self.seal = is_seal.then_some(record.offset);
+    }
 }
 
 /// A segment that may not be durable.
@@ -150,10 +179,25 @@ pub(crate) fn replay(
     known: &Known,
     each: &mut EachRecord<'_>,
 ) -> Result<Replay> {
+    replay_after(env, dir, segments, mode, known, &Progress::default(), each)
+}
+
+/// Like [`replay`], but skips the records that an `earlier` replay has read. The log may only have grown since, and lost its oldest
+/// segments. Apart from the counts of commits, the result is that of a whole replay.
+pub(crate) fn replay_after(
+    env: &dyn Env,
+    dir: &Path,
+    segments: &[u64],
+    mode: Recovery,
+    known: &Known,
+    earlier: &Progress,
+    each: &mut EachRecord<'_>,
+) -> Result<Replay> {
     let mut report = Replay::default();
     let chain = follow(env, dir, segments, mode, known, &mut report)?;
     for (at, segment) in chain.iter().enumerate() {
-        if let Some(torn) = read_segment(env, segment, at + 1 == chain.len(), mode, &mut report, each)? {
+        let (is_last, earlier) = (at + 1 == chain.len(), earlier.0.get(&segment.number).copied());
+        if let Some(torn) = read_segment(env, segment, is_last, mode, earlier, &mut report, each)? {
             drop_behind(env, &chain[at..], torn, mode, &mut report)?;
             break;
         }
@@ -161,45 +205,45 @@ pub(crate) fn replay(
     Ok(report)
 }
 
-/// Passes the commits of one segment to `each`. Returns its torn tail, if it has one.
+/// Passes the commits of one segment to `each`, apart from those that were read `earlier`. Returns its torn tail, if it has one.
 fn read_segment(
     env: &dyn Env,
     segment: &ChainSegment,
     is_last: bool,
     mode: Recovery,
+    earlier: Option<Scanned>,
     report: &mut Replay,
     each: &mut EachRecord<'_>,
 ) -> Result<Option<TornLog>> {
     let mut reader = open(env, segment, mode)?;
-    let (mut seal, mut synced) = (None, segment.synced);
+    if let Some(earlier) = earlier {
+        reader = reader.skipped_to(earlier.end)?;
+    }
+    let mut scanned = earlier.unwrap_or_default();
     // Bytes after the known end do not belong to the log. An example is a closing record whose sync failed.
     while segment.end.is_none_or(|end| reader.offset() < end) {
         let Some(record) = reader.next()? else { break };
-        let is_link = record.link().is_some();
-        if !is_link {
-            synced = synced.max(record.synced);
-        }
-        if !is_link && record.synced > HEADER_LEN as u64 {
-            // This record was written after a sync of its segment, so all earlier segments are synced too.
-            report.unsettled.clear();
-        }
-        let is_seal = !is_link && record.payload.is_empty() && record.synced >= record.offset;
-        seal = is_seal.then_some(record.offset);
+        scanned.note(&record);
         if record.is_commit() {
             each(segment.number, record.offset, &record.payload)?;
             report.records += 1;
             report.bytes += record.payload.len() as u64;
         }
     }
+    let (mut end, synced) = (reader.offset(), segment.synced.max(scanned.synced));
     report.segments += 1;
-    let mut end = reader.offset();
+    report.progress.0.insert(segment.number, Scanned { end, ..scanned });
+    if scanned.synced > HEADER_LEN as u64 {
+        // A record was written after a sync of this segment, so all earlier segments are synced too.
+        report.unsettled.clear();
+    }
     let torn = match (reader.outcome(), segment.end) {
         (LogEnd::Torn { offset, bytes, records }, _) => Some((offset, bytes, records)),
         // The segment was cut between two records.
         (LogEnd::Clean, Some(expected)) if end < expected => Some((end, expected - end, 0)),
         (LogEnd::Clean, _) => None,
     };
-    match seal {
+    match scanned.seal {
         _ if segment.is_settled() => {}
         // A closing record proves that everything before it was synced. But the closing record itself may exist only in the
         // page cache, if its own sync failed. So end the log where the closing record begins.

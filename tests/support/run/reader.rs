@@ -7,7 +7,7 @@ use super::liberties::{Entries, entries};
 use super::{DIR, World};
 use crate::model::{Gone, State, became};
 use crate::tally::{call, count, set};
-use esker::{Builder, Db};
+use esker::{Builder, Db, Keyspace, Snapshot};
 use std::collections::BTreeMap;
 
 /// Holds the log of any writer that a case draws.
@@ -18,6 +18,33 @@ pub(super) struct Reader {
     /// What it saw when it last caught up.
     pub(super) state: State,
     pub(super) feeds: Vec<Feed>,
+    /// A snapshot from before it caught up once or several times.
+    earlier: Option<Earlier>,
+}
+
+struct Earlier {
+    snapshot: Snapshot,
+    contents: Vec<(Keyspace, Entries)>,
+}
+
+impl Earlier {
+    fn take(db: &Db) -> Check<Earlier> {
+        let snapshot = db.snapshot();
+        let read = |name: &String| {
+            let handle = db.keyspace(name)?;
+            entries(snapshot.range_in(&handle, ..)).map(|content| (handle, content))
+        };
+        let contents = db.keyspaces().iter().map(read).collect::<Check<_>>()?;
+        Ok(Earlier { snapshot, contents })
+    }
+
+    fn check(&self) -> Check {
+        for (handle, content) in &self.contents {
+            let found = entries(self.snapshot.range_in(handle, ..))?;
+            ensure!(found == *content, "a snapshot of keyspace {} has changed", handle.id());
+        }
+        Ok(())
+    }
 }
 
 impl World {
@@ -34,11 +61,15 @@ impl World {
                     strict_budget(self.store.absolute)
                 );
                 let db = ok("open_reader", call!(Builder::open_reader(builder, DIR)))?;
-                Reader { db, state: State::default(), feeds: Vec::new() }
+                Reader { db, state: State::default(), feeds: Vec::new(), earlier: None }
             }
         };
         (reader.state, _) = ok("the reader", self.recognize(&reader.db, self.history.in_files()))?;
         reader.feeds = ok("the reader", self.drain(reader.feeds, reader.db.seqno()))?;
+        reader.earlier.iter().try_for_each(|earlier| ok("the reader", earlier.check()))?;
+        if reader.earlier.is_none() || reader.db.seqno().is_multiple_of(3) {
+            reader.earlier = Some(ok("the reader", Earlier::take(&reader.db))?);
+        }
         self.reader = Some(reader);
         Ok(())
     }

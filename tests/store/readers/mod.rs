@@ -1,5 +1,7 @@
 //! Readers beside a writer, as real processes and one step at a time. `ESKER_READERS_SECONDS=600` runs the processes for longer.
 
+mod catching_up;
+
 use crate::ordered_key as key;
 use esker::options::{CompactionStrategy, TableIo};
 use esker::random::Random;
