@@ -4,7 +4,17 @@ use std::error::Error;
 use std::fs;
 
 /// The crates whose versions are passed, as `VERSION_` and the name in capitals.
-const CRATES: [&str; 7] = ["esker", "fjall", "heed", "librocksdb-sys", "lmdb-master-sys", "redb", "rocksdb"];
+const CRATES: [&str; 9] = [
+    "bf-tree",
+    "esker",
+    "fjall",
+    "heed",
+    "librocksdb-sys",
+    "lmdb-master-sys",
+    "redb",
+    "rocksdb",
+    "surrealkv",
+];
 
 const LOCK: &str = "../../Cargo.lock";
 

@@ -1,11 +1,12 @@
 //! [`Campaign`]: runs measurements in several rounds, each in a child process.
 
+use crate::ability::lack;
 use crate::command::{Case, Size, Task};
 use crate::confinement::Confinement;
 use crate::lines::Out;
 use crate::measured::Measured;
 use crate::named::Named as _;
-use crate::peer::{PeerName, Result};
+use crate::peer::{Longest, PeerName, Result};
 use crate::workload::{Start, Workload};
 use esker_tools::bench::choice::Random;
 use std::ffi::OsStr;
@@ -37,24 +38,30 @@ pub(crate) struct Outcome {
 impl Campaign {
     /// Runs the measurements. Each result is written at once, so that an interrupted campaign keeps what it has.
     ///
-    /// If a workload fails on a store, this is reported and counted, and the other measurements continue.
+    /// If a workload fails on a store, this is reported and counted, and the other measurements continue. A workload that
+    /// a store cannot run is left out.
     ///
     /// # Errors
-    /// If a result cannot be written.
+    /// If the file of pairs cannot be read, or a result cannot be written.
     pub(crate) fn run(&self, rounds: u32, out: &mut Out, outcome: &mut Outcome) -> Result<()> {
         let mut choice = Random::new(1);
-        let loaded = self.load();
+        let longest = self.case.scale().longest()?;
+        let loaded = self.load(longest);
         for round in 0..rounds as usize {
             for workload in &self.workloads {
                 let mut peers = self.peers.clone();
                 while !peers.is_empty() {
                     let peer = peers.swap_remove(choice.below(peers.len() as u64) as usize);
+                    let begun =
+                        format!("round {} of {rounds}: {} on {}", round + 1, workload.name(), peer.name());
+                    if let Some(lack) = lack(peer, *workload, longest) {
+                        eprintln!("{begun}: left out, since it has no {lack}");
+                        continue;
+                    }
                     if workload.needs_records() && !loaded.contains(&peer) {
                         outcome.failed += 1;
                         continue;
                     }
-                    let begun =
-                        format!("round {} of {rounds}: {} on {}", round + 1, workload.name(), peer.name());
                     match self.measure(peer, *workload) {
                         Ok(measured) => {
                             eprintln!("{begun}: {:.0} a second", measured.ops_per_s);
@@ -78,7 +85,7 @@ impl Campaign {
     }
 
     /// Fills a store for each peer, if a workload needs that. Returns the peers for which it worked.
-    fn load(&self) -> Vec<PeerName> {
+    fn load(&self, longest: Longest) -> Vec<PeerName> {
         let Some(workload) = self.workloads.iter().find(|workload| workload.needs_records()) else {
             return Vec::new();
         };
@@ -88,7 +95,7 @@ impl Campaign {
                 empty(self.loaded(*peer)).and_then(|dir| self.child(Task::Load, *peer, *workload, &dir));
             filled.inspect_err(|error| eprintln!("{}: {error}", peer.name())).is_ok()
         };
-        self.peers.iter().copied().filter(fill).collect()
+        self.peers.iter().copied().filter(|peer| peer.holds(longest)).filter(fill).collect()
     }
 
     fn measure(&self, peer: PeerName, workload: Workload) -> Result<Measured> {
@@ -96,9 +103,10 @@ impl Campaign {
         let dir = match workload.start_in(self.case.tree) {
             // Esker merges tables that seeks meet, and that must not help a later measurement.
             Start::Loaded if peer.name().starts_with("esker") => link_tables(&self.loaded(peer), own)?,
-            Start::Loaded => self.loaded(peer),
+            // Even reads change the file of Bf-Tree.
+            Start::Loaded if peer != PeerName::BfTree => self.loaded(peer),
             Start::Empty => empty(own)?,
-            Start::Copied => {
+            Start::Loaded | Start::Copied => {
                 copy(&self.loaded(peer), &own)?;
                 own
             }

@@ -7,7 +7,7 @@ use crate::measured::Measured;
 use crate::pace::longfill;
 use crate::peer::{Order, Peer, PeerName, Result, Setup};
 use crate::spent::Spent;
-use crate::work::{Scale, work};
+use crate::work::{Scale, warm_up, work};
 use crate::workload::{Start, Tree, Workload};
 use esker_tools::bench::latency::{histogram, nanos};
 use esker_tools::bench::process::MemoryWatch;
@@ -40,6 +40,9 @@ pub(crate) fn measure(
     // A scan fills the store's cache and touches its pages, as a long run would have done. LMDB refuses an empty key.
     if memory_limit_mib.is_none() && workload.needs_records() {
         store.scan(&[0], Order::Forwards, &mut |_, _| true)?;
+        if workload.warms_up() {
+            warm_up(&*store, workload, scale)?;
+        }
     }
     let before = if workload == Workload::Reopen { before_opening } else { Spent::now() };
     let syncs_before = store.syncs();
@@ -117,7 +120,13 @@ pub(crate) fn load(peer: PeerName, dir: &Path, setup: Setup, scale: Scale<'_>) -
     if scale.tree == Tree::Compacted {
         store.compact()?;
     }
-    store.settle()
+    store.settle()?;
+    // SurrealKV begins the compaction that its last flush has made due only when it is opened again.
+    if peer == PeerName::Surrealkv {
+        drop(store);
+        peer.open(dir, setup)?.settle()?;
+    }
+    Ok(())
 }
 
 /// Writes records to a store and aborts.

@@ -3,9 +3,10 @@
 //! Except in `db-bench`, a value ends with four hex digits: a checksum of the record's number, its key and the rest of the value. So
 //! a reader checks a pair in much less time than it would take to make the value again.
 
-use crate::peer::Result;
+use crate::peer::{Longest, Result};
 use clap::ValueEnum;
 use esker_tools::bench::choice::{Random, mix};
+use esker_tools::bench::record::KEY_LEN;
 use esker_tools::bench::{DbBench, Shape};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -46,7 +47,18 @@ impl Data {
             Data::Paths => Box::new(Summed(Paths)),
             Data::Random => Box::new(Summed(Noise { records, value_size })),
             Data::Series => Box::new(Summed(Series)),
-            Data::File => Box::new(Summed(Lines::read(file.ok_or("`--data file` needs `--file FILE`")?)?)),
+            Data::File => Box::new(Summed(Lines::read(file)?)),
+        })
+    }
+
+    /// The greatest lengths of keys and values.
+    pub(crate) fn longest(self, value_size: usize, file: Option<&Path>) -> Result<Longest> {
+        Ok(match self {
+            Data::DbBench => Longest { key: KEY_LEN, value: value_size },
+            Data::Paths => Longest { key: 63, value: 256 },
+            Data::Random => Longest { key: 24, value: value_size.max(SUM) },
+            Data::Series => Longest { key: 47, value: 8 + SUM },
+            Data::File => Lines::read(file)?.longest(),
         })
     }
 }
@@ -197,11 +209,15 @@ impl Pairs for Series {
 /// The pairs of a file, in order.
 struct Lines(Vec<Pair>);
 
+/// The hex digits before a key, which count the repetitions of the file.
+const REPETITION: usize = 10;
+
 type Pair = (Box<[u8]>, Box<[u8]>);
 
 impl Lines {
     /// Reads lines of a key, a tab and a value. Empty lines are skipped. Of equal keys the first counts.
-    fn read(path: &Path) -> Result<Lines> {
+    fn read(path: Option<&Path>) -> Result<Lines> {
+        let path = path.ok_or("`--data file` needs `--file FILE`")?;
         let name = path.display();
         let bytes = std::fs::read(path).map_err(|error| format!("{name}: {error}"))?;
         let mut pairs: Vec<Pair> = Vec::new();
@@ -221,6 +237,11 @@ impl Lines {
         if pairs.is_empty() { Err(format!("{name} has no pairs").into()) } else { Ok(Lines(pairs)) }
     }
 
+    fn longest(&self) -> Longest {
+        let most = |len: fn(&Pair) -> usize| self.0.iter().map(len).max().unwrap_or(0);
+        Longest { key: REPETITION + 1 + most(|pair| pair.0.len()), value: most(|pair| pair.1.len()) + SUM }
+    }
+
     fn pair(&self, number: u64) -> &Pair {
         &self.0[(number % self.0.len() as u64) as usize]
     }
@@ -228,7 +249,7 @@ impl Lines {
 
 impl Pairs for Lines {
     fn key(&self, number: u64, out: &mut Vec<u8>) {
-        append(out, [&hex::<10>(number / self.0.len() as u64), b"/", &self.pair(number).0]);
+        append(out, [&hex::<REPETITION>(number / self.0.len() as u64), b"/", &self.pair(number).0]);
     }
 
     fn value(&self, number: u64, _: &mut Random, out: &mut Vec<u8>) {
@@ -246,6 +267,7 @@ mod tests {
         std::fs::write(&file, "b\tsecond\r\n\na\tfirst\nab\tthird\na\tagain\n").unwrap();
         for data in Data::value_variants() {
             let shape = data.shape(1 << 19, 40, Some(file.path())).unwrap();
+            let longest = data.longest(40, Some(file.path())).unwrap();
             let (mut before, mut key, mut value) = (Vec::new(), Vec::new(), Vec::new());
             for number in
                 [0, 1 << 12, 1 << 17, 1 << 19, 1 << 36].into_iter().flat_map(|edge| edge.max(9) - 9..edge + 9)
@@ -254,6 +276,7 @@ mod tests {
                 assert!(before < key, "{data:?} {number}");
                 assert_eq!(shape.number_of(&key, 1 << 37), Some(number), "{data:?}");
                 shape.value(number, &key, 7, &mut value);
+                assert!(key.len() <= longest.key && value.len() <= longest.value, "{data:?} {number}");
                 assert!(shape.is_record(number, &key, &value), "{data:?} {number}");
                 assert!(
                     !shape.is_record(number + 1, &key, &value) && !shape.is_record(number, &before, &value)

@@ -92,6 +92,7 @@ mod tests {
         assert_eq!(
             names,
             [
+                "bf-tree",
                 "esker",
                 "esker-attached",
                 "esker-block",
@@ -101,7 +102,8 @@ mod tests {
                 "fjall",
                 "lmdb",
                 "redb",
-                "rocksdb"
+                "rocksdb",
+                "surrealkv"
             ]
         );
         assert!(header.versions.values().all(|version| version.contains(|c: char| c.is_ascii_digit())));

@@ -11,6 +11,7 @@
 //! | [`data`] | the kinds of keys and values |
 //! | [`memory`] | the size of a cache that holds them |
 //! | [`workload`] | the workloads by name, and what each needs |
+//! | [`ability`] | those that a store cannot run |
 //! | [`work`] | runs a workload, with the operations and the runner of `esker_tools::bench` |
 //! | [`pace`] | the workload with paced writes |
 //! | [`series`] | measurements second by second |
@@ -31,6 +32,7 @@
 //! | [`mod@table`] | tables in Markdown |
 //! | [`mod@plot`] | plots in SVG |
 
+mod ability;
 mod campaign;
 mod cells;
 mod child;
@@ -126,6 +128,7 @@ fn child(child: &Child) -> Result<()> {
         synced: workload.is_synced() && *task == Task::Measure,
         limited: size.memory_limit.is_some(),
         large_values: case.data.is_sized() && case.value_size >= peer::LARGE_VALUE,
+        longest: scale.longest()?,
         extra: workload.extra().filter(|_| *task == Task::Measure),
     };
     match task {

@@ -222,7 +222,7 @@ fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{PeerName, Setup};
+    use crate::peer::{Longest, PeerName, Setup};
 
     const SETUP: Setup = Setup {
         cache: 0,
@@ -231,6 +231,7 @@ mod tests {
         synced: false,
         limited: false,
         large_values: false,
+        longest: Longest { key: 16, value: 100 },
         extra: None,
     };
     const SCALE: Scale<'_> = Scale::small(1000, Duration::from_millis(300));

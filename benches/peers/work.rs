@@ -1,12 +1,12 @@
 //! Says which operation each workload repeats, and runs it on a store. The operations that `esker bench` lacks are here.
 
 use crate::data::Data;
-use crate::peer::{Order, Peer, Result};
+use crate::peer::{Longest, Order, Peer, Result};
 use crate::workload::{Tree, Workload};
 use esker_tools::bench::record::key;
 use esker_tools::bench::{Dataset, Done, Meter, Plan, Worker, Ycsb};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Pairs per batch.
 const BATCH: u64 = 100;
@@ -14,6 +14,10 @@ const BATCH: u64 = 100;
 const RANGE: u64 = 8;
 /// The seed of random choices.
 const SEED: u64 = 42;
+/// A warm-up takes the time of the workload divided by this.
+const WARM_UP_PART: u32 = 4;
+/// `readkeys` compares one of this many keys with the key that belongs at its position.
+const KEY_SAMPLE: u64 = 256;
 
 /// The pairs of a batch. A thread keeps them to reuse their memory.
 type Batch = Vec<(Vec<u8>, Vec<u8>)>;
@@ -37,29 +41,42 @@ impl Scale<'_> {
     }
 
     pub(crate) fn dataset(self) -> Result<Dataset> {
+        self.seeded(SEED)
+    }
+
+    fn seeded(self, seed: u64) -> Result<Dataset> {
         if self.keys < BATCH {
             return Err(format!("there must be {BATCH} records at least").into());
         }
-        Ok(Dataset::shaped(self.keys, self.data.shape(self.keys, self.value_bytes, self.file)?, SEED))
+        Ok(Dataset::shaped(self.keys, self.data.shape(self.keys, self.value_bytes, self.file)?, seed))
     }
+
+    pub(crate) fn longest(self) -> Result<Longest> {
+        self.data.longest(self.value_bytes, self.file)
+    }
+}
+
+/// Runs a workload for a part of its time. Its choices differ from those that are measured, which caches would otherwise know.
+pub(crate) fn warm_up(peer: &dyn Peer, workload: Workload, scale: Scale<'_>) -> Result<()> {
+    work(peer, workload, Scale { time: scale.time / WARM_UP_PART, ..scale }, &scale.seeded(SEED + 1)?)?;
+    Ok(())
 }
 
 /// Runs any workload but `reopen` and `longfill`.
 pub(crate) fn work(peer: &dyn Peer, workload: Workload, scale: Scale<'_>, data: &Dataset) -> Result<Done> {
-    let times = workload.writes_all().or(workload.is_one_pass().then_some(1));
     let plan = Plan {
         workload: workload as u64,
         threads: workload.threads(),
-        // Workloads that do not pass over every record continue until the time is over.
-        operations: times.map_or(u64::MAX, |times| times * scale.keys),
+        // Workloads that do not write every record continue until the time is over.
+        operations: workload.writes_all().map_or(u64::MAX, |times| times * scale.keys),
         time: (!workload.is_whole()).then_some(scale.time),
         writer: workload.has_writer(scale.tree).then_some((Workload::Overwrite as u64, 1)),
         progress: &|_| (),
     };
     let mut done = plan.run(peer, data, &|worker, meter| {
-        Thread { peer, data, keys: scale.keys, worker, batch: Batch::new() }.run(workload, meter)
+        Thread { peer, data, keys: scale.keys, worker, batch: Batch::new() }.run(workload, scale.time, meter)
     })?;
-    if workload.is_one_pass() {
+    if workload.is_in_passes() {
         done.latencies.clear();
     }
     if workload == Workload::Counters {
@@ -78,17 +95,22 @@ struct Thread<'a, 'w> {
 }
 
 impl Thread<'_, '_> {
-    fn run(&mut self, workload: Workload, meter: &mut Meter<'_>) -> Result<()> {
+    fn run(&mut self, workload: Workload, time: Duration, meter: &mut Meter<'_>) -> Result<()> {
         use Workload as W;
         let step = match workload {
-            _ if workload.is_one_pass() => self.keys,
+            _ if workload.is_in_passes() => self.keys,
             W::Fillbatch100 | W::Overwrite3 | W::Multiget100 | W::Retain => BATCH,
             _ => 1,
         };
+        let began = Instant::now();
         while meter.goes_on() {
             let count = step.min(meter.share.end - meter.share.start);
             self.step(workload, meter.share.start, count)?;
             meter.record(count);
+            // The meter looks at the time only at some counts of operations, which may be many passes apart.
+            if workload.is_scan() && began.elapsed() >= time {
+                break;
+            }
         }
         Ok(())
     }
@@ -117,6 +139,7 @@ impl Thread<'_, '_> {
             W::Multiget100 => self.get_many(),
             W::Readseq => worker.walk(0..count, Order::Forwards, || true),
             W::Readreverse => worker.walk(0..count, Order::Backwards, || true),
+            W::Readkeys => self.read_keys(),
             W::Len => expect_count(self.peer.len()?, count),
             W::Seekrandom10 => worker.on_any(|worker, number| worker.scan(number, 10)),
             W::Seekrandom100 => worker.on_any(|worker, number| worker.scan(number, 100)),
@@ -165,6 +188,20 @@ impl Thread<'_, '_> {
             );
         })?;
         expect_count(right, BATCH)
+    }
+
+    /// Counts the keys, and checks a sample of them.
+    fn read_keys(&self) -> Result<()> {
+        let (mut count, mut expected, mut is_right) = (0_u64, Vec::new(), true);
+        self.peer.keys(&mut |key| {
+            if count.is_multiple_of(KEY_SAMPLE) {
+                self.data.shape.key(count, &mut expected);
+                is_right &= key == expected;
+            }
+            count += 1;
+        })?;
+        expect_count(count, self.keys)?;
+        if is_right { Ok(()) } else { Err("a scan of keys returned a wrong one".into()) }
     }
 
     fn range(&mut self) -> Result<()> {
@@ -258,6 +295,7 @@ mod tests {
                 synced: false,
                 limited: false,
                 large_values: false,
+                longest: scale.longest().unwrap(),
                 extra,
             };
             let peer = PeerName::Esker.open(dir.path(), setup).unwrap();
@@ -266,6 +304,9 @@ mod tests {
             }
             let done = work(&*peer, workload, scale, &data).unwrap_or_else(|e| panic!("{workload:?}: {e}"));
             assert!(done.operations >= 64, "{workload:?}");
+            if workload.is_scan() {
+                assert!(done.elapsed >= scale.time && done.operations.is_multiple_of(250), "{workload:?}");
+            }
             assert_eq!(done.beside.is_some(), workload.has_writer(tree));
         }
     }

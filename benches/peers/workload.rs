@@ -80,6 +80,8 @@ pub(crate) enum Workload {
     Retain,
     /// Reads and deletes the first record, until none is left.
     Pops,
+    /// Reads every key forwards, without its value.
+    Readkeys,
 }
 
 /// The state of a filled store when a workload begins.
@@ -123,6 +125,7 @@ impl Workload {
             W::Seekrandom10 | W::Seekrandom100 | W::Range8 | W::Multiget100 | W::YcsbC | W::Len => {
                 Start::Loaded
             }
+            W::Readkeys => Start::Loaded,
             W::Reopen => Start::Killed,
             _ => Start::Copied,
         }
@@ -180,14 +183,24 @@ impl Workload {
         }
     }
 
-    /// Whether it is one long operation on all records, without latencies.
-    pub(crate) fn is_one_pass(self) -> bool {
-        matches!(self, Workload::Readseq | Workload::Readreverse | Workload::Bulkload | Workload::Len)
+    /// Whether it runs for a while before it is measured. Those do whose measured threads only read.
+    pub(crate) fn warms_up(self) -> bool {
+        self.start() == Start::Loaded || self == Workload::Readwhilewriting
+    }
+
+    /// Whether it reads all records, again and again until the time is over.
+    pub(crate) fn is_scan(self) -> bool {
+        matches!(self, Workload::Readseq | Workload::Readreverse | Workload::Readkeys | Workload::Len)
+    }
+
+    /// Whether each step is one long operation on all records, without latencies.
+    pub(crate) fn is_in_passes(self) -> bool {
+        self.is_scan() || self == Workload::Bulkload
     }
 
     /// Whether it always runs to its end, without a time limit.
     pub(crate) fn is_whole(self) -> bool {
-        self.settles() || self.is_one_pass() || self == Workload::Reopen
+        self.settles() || matches!(self, Workload::Bulkload | Workload::Reopen)
     }
 }
 

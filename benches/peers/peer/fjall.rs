@@ -1,6 +1,6 @@
 //! fjall.
 
-use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
+use super::{Extra, Found, Keys, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use fjall::config::{
     BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
 };
@@ -87,6 +87,13 @@ impl Peer for Fjall {
         }
         batch.commit()?;
         self.persist()
+    }
+
+    fn keys(&self, visit: Keys<'_>) -> Result<()> {
+        for guard in self.keyspace.iter() {
+            visit(&guard.key()?);
+        }
+        Ok(())
     }
 
     fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {

@@ -8,8 +8,8 @@
 
 #![expect(unsafe_code, reason = "heed's open is unsafe")]
 
-use super::{Order, Peer, Result, Setup, Store, Visit};
-use heed::types::Bytes;
+use super::{Keys, Order, Peer, Result, Setup, Store, Visit};
+use heed::types::{Bytes, DecodeIgnore};
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions};
 use std::ops::Bound;
 use std::path::Path;
@@ -92,6 +92,14 @@ impl Peer for Lmdb {
             self.pairs.put(&mut transaction, key, value)?;
         }
         Ok(transaction.commit()?)
+    }
+
+    fn keys(&self, visit: Keys<'_>) -> Result<()> {
+        let transaction = self.env.read_txn()?;
+        for pair in self.pairs.remap_data_type::<DecodeIgnore>().iter(&transaction)? {
+            visit(pair?.0);
+        }
+        Ok(())
     }
 
     fn len(&self) -> Result<u64> {

@@ -2,9 +2,12 @@
 //!
 //! All stores have settings that are as similar as possible: the same memory for cache and write buffer, blocks of 4 KiB, 10
 //! filter bits per key, two background threads, and a log that is handed to the operating system with every write. RocksDB and
-//! fjall compress every level with LZ4, as `esker-block` does. `esker-plain`, LMDB and redb do not compress.
+//! fjall compress every level with LZ4, as `esker-block` does. `esker-plain`, LMDB and redb do not compress. Bf-Tree and
+//! SurrealKV have the same memory, and otherwise the settings that their makers advise.
 
 mod array;
+#[cfg(feature = "bf-tree")]
+mod bf_tree;
 mod esker;
 #[cfg(feature = "fjall")]
 mod fjall;
@@ -14,6 +17,8 @@ mod lmdb;
 mod redb;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod rocksdb;
+#[cfg(feature = "surrealkv")]
+mod surrealkv;
 mod version;
 
 use crate::named::Named as _;
@@ -30,11 +35,22 @@ pub(crate) use esker_tools::bench::{Order, Result, Store, Visit};
 const QUIET_LOOKS: u32 = 20;
 const LOOK: Duration = Duration::from_millis(50);
 
-/// From this length of values on, RocksDB keeps them in blob files.
+/// From this length of values on, RocksDB keeps them in blob files, and SurrealKV in its value log.
 pub(crate) const LARGE_VALUE: usize = 8 << 10;
 
 /// Takes a key, and its value if it has one.
 pub(crate) type Found<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>);
+
+/// Takes a key.
+pub(crate) type Keys<'a> = &'a mut dyn FnMut(&[u8]);
+
+/// No key and no value of the records has more bytes than this.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(any(test, feature = "bf-tree")), expect(dead_code, reason = "Bf-Tree alone must be told"))]
+pub(crate) struct Longest {
+    pub(crate) key: usize,
+    pub(crate) value: usize,
+}
 
 /// What a store offers only if it is opened for that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,13 +87,18 @@ pub(crate) trait Peer: Store {
         self.scan(from, Order::Forwards, &mut |key, value| key < to && visit(key, value))
     }
 
+    /// Passes all keys to `visit`, in order. A store that can leaves the values unread.
+    fn keys(&self, visit: Keys<'_>) -> Result<()> {
+        self.scan(&[0], Order::Forwards, &mut |key, _| {
+            visit(key);
+            true
+        })
+    }
+
     /// The exact number of pairs.
     fn len(&self) -> Result<u64> {
         let mut len = 0;
-        self.scan(&[0], Order::Forwards, &mut |_, _| {
-            len += 1;
-            true
-        })?;
+        self.keys(&mut |_| len += 1)?;
         Ok(len)
     }
 
@@ -115,11 +136,19 @@ pub(crate) struct Setup {
     /// Whether writes are synced before they return.
     pub(crate) synced: bool,
     /// Whether memory is limited, so that files may not fit into the system's cache.
-    #[cfg_attr(not(feature = "lmdb"), expect(dead_code, reason = "LMDB alone is set up otherwise then"))]
+    #[cfg_attr(
+        not(any(feature = "lmdb", feature = "bf-tree", feature = "surrealkv")),
+        expect(dead_code, reason = "only these are set up otherwise then")
+    )]
     pub(crate) limited: bool,
     /// Whether values have at least [`LARGE_VALUE`] bytes.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "RocksDB alone must be told"))]
+    #[cfg_attr(
+        not(any(feature = "rocksdb", feature = "surrealkv")),
+        expect(dead_code, reason = "only these must be told")
+    )]
     pub(crate) large_values: bool,
+    #[cfg_attr(not(feature = "bf-tree"), expect(dead_code, reason = "Bf-Tree alone must be told"))]
+    pub(crate) longest: Longest,
     pub(crate) extra: Option<Extra>,
 }
 
@@ -144,6 +173,8 @@ pub(crate) enum PeerName {
     Fjall,
     Lmdb,
     Redb,
+    BfTree,
+    Surrealkv,
 }
 
 impl PeerName {
@@ -171,6 +202,8 @@ impl PeerName {
             PeerName::Fjall => cfg!(feature = "fjall"),
             PeerName::Lmdb => cfg!(feature = "lmdb"),
             PeerName::Redb => cfg!(feature = "redb"),
+            PeerName::BfTree => cfg!(feature = "bf-tree"),
+            PeerName::Surrealkv => cfg!(feature = "surrealkv"),
         }
     }
 
@@ -182,7 +215,20 @@ impl PeerName {
 
     /// Whether it is a log-structured merge tree.
     pub(crate) fn is_lsm(self) -> bool {
-        !matches!(self, PeerName::Lmdb | PeerName::Redb | PeerName::Array)
+        !matches!(self, PeerName::Lmdb | PeerName::Redb | PeerName::BfTree | PeerName::Array)
+    }
+
+    /// Whether it can hold pairs of these lengths.
+    #[cfg_attr(
+        not(feature = "bf-tree"),
+        expect(unused_variables, reason = "Bf-Tree alone has narrow limits")
+    )]
+    pub(crate) fn holds(self, longest: Longest) -> bool {
+        match self {
+            #[cfg(feature = "bf-tree")]
+            PeerName::BfTree => bf_tree::config_for(longest).is_some(),
+            _ => true,
+        }
     }
 
     /// The error if it was selected and is not built in.
@@ -213,7 +259,11 @@ impl PeerName {
             PeerName::Lmdb => Box::new(lmdb::Lmdb::open(dir, setup)?),
             #[cfg(feature = "redb")]
             PeerName::Redb => Box::new(redb::Redb::open(dir, setup)?),
-            #[cfg(not(all(feature = "rocksdb", feature = "fjall", feature = "lmdb", feature = "redb")))]
+            #[cfg(feature = "bf-tree")]
+            PeerName::BfTree => Box::new(bf_tree::Bf::open(dir, setup)?),
+            #[cfg(feature = "surrealkv")]
+            PeerName::Surrealkv => Box::new(surrealkv::Surreal::open(dir, setup)?),
+            #[allow(unreachable_patterns, reason = "all stores may be built in")]
             _ => return Err(self.not_built()),
         })
     }
@@ -230,6 +280,7 @@ mod tests {
         synced: false,
         limited: false,
         large_values: false,
+        longest: Longest { key: 16, value: 100 },
         extra: None,
     };
 
@@ -267,7 +318,12 @@ mod tests {
                 assert_eq!(value(&*peer, "d"), None, "{name:?}");
                 assert_eq!(keys(&*peer, "b", Order::Forwards), ["b", "c", "e"], "{name:?}");
                 assert_eq!(keys(&*peer, "d", Order::Forwards), ["e"], "{name:?}");
-                assert_eq!(keys(&*peer, "d", Order::Backwards), ["c", "b", "a"], "{name:?}");
+                if name != PeerName::BfTree {
+                    assert_eq!(keys(&*peer, "d", Order::Backwards), ["c", "b", "a"], "{name:?}");
+                }
+                let mut all = Vec::new();
+                peer.keys(&mut |key| all.extend_from_slice(key)).unwrap();
+                assert_eq!(all, b"abce", "{name:?}");
                 if !settled {
                     peer.settle().unwrap();
                 }

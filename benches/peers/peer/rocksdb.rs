@@ -1,6 +1,6 @@
 //! RocksDB, with its settings and calls for fast lookups in memory.
 
-use super::{Extra, Found, Order, Peer, Result, Setup, Store, Visit};
+use super::{Extra, Found, Keys, Order, Peer, Result, Setup, Store, Visit};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBAccess, DBCompressionType, DBRawIteratorWithThreadMode,
     DEFAULT_COLUMN_FAMILY_NAME, DataBlockIndexType, ErrorKind, OptimisticTransactionDB,
@@ -145,6 +145,17 @@ impl Peer for Rocks {
         let mut iterator = self.plain()?.raw_iterator_opt(options);
         iterator.seek(from);
         while iterator.item().is_some_and(|(key, value)| visit(key, value)) {
+            iterator.next();
+        }
+        Ok(iterator.status()?)
+    }
+
+    fn keys(&self, visit: Keys<'_>) -> Result<()> {
+        // Values in blob files are read all the same: the crate cannot set `allow_unprepared_value`.
+        let mut iterator = self.plain()?.raw_iterator();
+        iterator.seek_to_first();
+        while let Some(key) = iterator.key() {
+            visit(key);
             iterator.next();
         }
         Ok(iterator.status()?)

@@ -26,6 +26,8 @@ impl PeerName {
                 )
             }
             PeerName::Redb => env!("VERSION_REDB").to_owned(),
+            PeerName::BfTree => env!("VERSION_BF_TREE").to_owned(),
+            PeerName::Surrealkv => env!("VERSION_SURREALKV").to_owned(),
         })
     }
 }

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 pub(super) fn table(group: &Group<'_>, out: &mut String) {
     let _ = writeln!(
         out,
-        "Operations a second; of readseq and readreverse, pairs; of readwhilewriting also what was written beside. \
+        "Operations a second; of readseq, readreverse and readkeys, pairs; of readwhilewriting also what was written beside. \
          `*`: its time was over before everything was written. `!`: it lost what had been written.\n"
     );
     let columns = group.pairs();
