@@ -27,7 +27,12 @@ enum Action {
     Next,
     /// Takes the next pair of a range over all records.
     Range,
+    /// Makes a range from a key, takes [`SHORT`] pairs, and drops it.
+    ShortRange,
 }
+
+/// The pairs of a short range.
+const SHORT: usize = 8;
 
 /// An operation on a keyspace. `Display` gives its name.
 #[derive(Clone, Copy, Debug)]
@@ -52,9 +57,11 @@ impl Operation {
     pub(crate) fn all() -> impl Iterator<Item = Operation> {
         let reads = [Action::GetHit, Action::GetMiss, Action::Seek, Action::Next];
         let of = |layout, is_typed| move |action| Operation { layout, action, is_typed };
-        let reads = Layout::ALL.into_iter().flat_map(move |layout| reads.map(of(layout, false)));
+        let reads = Layout::COMPACTED.into_iter().flat_map(move |layout| reads.map(of(layout, false)));
         let typed = [Action::Put, Action::GetHit, Action::Range].map(of(Layout::Default, true));
-        [Action::Put, Action::Range].map(of(Layout::Default, false)).into_iter().chain(reads).chain(typed)
+        let short = [Layout::Default, Layout::Runs].map(|layout| of(layout, false)(Action::ShortRange));
+        let default = [Action::Put, Action::Range].map(of(Layout::Default, false));
+        default.into_iter().chain(short).chain(reads).chain(typed)
     }
 
     /// Opens what the operation needs. `dir` has the store that is read.
@@ -76,6 +83,7 @@ impl fmt::Display for Operation {
             Action::Seek => "seek",
             Action::Next => "next",
             Action::Range => "range",
+            Action::ShortRange => "short-range",
         };
         write!(f, "{}/{action}", if self.is_typed { "typed" } else { self.layout.name() })
     }
@@ -107,6 +115,7 @@ impl Stage {
         match self.action {
             _ if self.is_typed => self.run_typed(records),
             Action::Range => iterate(self.keyspace.range(..)),
+            Action::ShortRange => self.short_ranges(records),
             Action::GetHit => self.get(records, records.len()),
             Action::GetMiss => self.get(records, 0),
             Action::Put => self.put(records),
@@ -161,6 +170,20 @@ impl Stage {
             }
         }
         check(bytes, records.len())?;
+        Ok(records.len() as u64)
+    }
+
+    /// Reads a short range from every key.
+    fn short_ranges(&self, records: &[Record]) -> Result<u64> {
+        let (mut pairs, mut bytes) = (0, 0);
+        for (key, _) in records {
+            for pair in self.keyspace.range(key..).take(SHORT) {
+                pairs += 1;
+                bytes += black_box(&pair?).1.len();
+            }
+        }
+        // The ranges from the last keys lack some pairs.
+        check(bytes, pairs.max(SHORT * (records.len() - SHORT)))?;
         Ok(records.len() as u64)
     }
 

@@ -18,11 +18,16 @@ pub(crate) enum Layout {
     Block,
     /// All tables are of the format `plain`.
     Plain,
+    /// Default options. The records lie in [`RUNS`] sorted runs that overlap.
+    Runs,
 }
 
+/// The sorted runs of [`Layout::Runs`]. Too few for a merge.
+const RUNS: u64 = 3;
+
 impl Layout {
-    /// All keyspaces.
-    pub(crate) const ALL: [Layout; 3] = [Layout::Default, Layout::Block, Layout::Plain];
+    /// The keyspaces that are compacted.
+    pub(crate) const COMPACTED: [Layout; 3] = [Layout::Default, Layout::Block, Layout::Plain];
 
     /// The name of the keyspace.
     pub(crate) fn name(self) -> &'static str {
@@ -30,6 +35,7 @@ impl Layout {
             Layout::Default => "default",
             Layout::Block => "block",
             Layout::Plain => "plain",
+            Layout::Runs => "runs",
         }
     }
 }
@@ -40,13 +46,23 @@ pub(crate) fn build(dir: &Path) -> Result<()> {
     for name in [Layout::Block, Layout::Plain].map(Layout::name) {
         db.create_keyspace(name, KeyspaceOptions::new().format(ByLevel::all(name.to_owned())))?;
     }
-    for layout in Layout::ALL {
+    for layout in Layout::COMPACTED {
         let keyspace = db.keyspace(layout.name())?;
         for number in 0..RECORDS {
             let (key, value) = record(number);
             keyspace.put(key, value)?;
         }
         keyspace.compact(..)?;
+    }
+    let keyspace = db.create_keyspace(Layout::Runs.name(), KeyspaceOptions::new())?;
+    for run in 0..RUNS {
+        for (key, value) in (run..RECORDS).step_by(RUNS as usize).map(record) {
+            keyspace.put(key, value)?;
+        }
+        keyspace.flush()?;
+    }
+    if keyspace.keyspace_stats()?.levels.iter().map(|level| level.runs).sum::<u64>() != RUNS {
+        return Err("the runs were merged".into());
     }
     db.close()?;
     // This open empties the log. Otherwise each later open would replay it.

@@ -11,10 +11,6 @@ use esker_table::{ReadOptions, Result, Run, Slice, TableCursor, TableError, Trai
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What [`BlockCursor::find`] returns for a damaged block that the read options say to skip. No entry has this index, so the seek
-/// goes on in the next block.
-const SKIPPED: usize = usize::MAX;
-
 /// Ordered iteration over a table's entries.
 pub(crate) struct BlockCursor {
     table: Arc<BlockTable>,
@@ -26,6 +22,8 @@ pub(crate) struct BlockCursor {
     at: u64,
     /// The cursor's position. The range holds the indexes, within the block, of the current run's entries.
     position: Position<Range<usize>>,
+    /// The block for the seek that was announced. `walk` stands on it.
+    announced: Option<Handle>,
 }
 
 /// The direction in which a cursor enters a block. A sequential cursor reads ahead only forwards.
@@ -47,6 +45,7 @@ impl BlockCursor {
             body: Slice::new(),
             at: 0,
             position: Position::Nowhere,
+            announced: None,
         }
     }
 
@@ -65,24 +64,27 @@ impl BlockCursor {
 
     /// Fills the run with entries from `from` on. The block must have that entry.
     fn fill_forwards(&mut self, from: usize, run: &mut Run, want: usize) -> Result<()> {
-        let block = DataBlock::parse(&self.body, self.at)?;
-        let limit = block.len().min(from.saturating_add(want.max(1)));
-        let to = block.fill(from, limit, run)?;
+        let to = self.block()?.fill_up_to(from, want.max(1), run)?;
         self.position = Position::Run(from..to);
         Ok(())
     }
 
     /// Fills the run with the entries before `to`. `to` must be above 0.
     fn fill_backwards(&mut self, to: usize, run: &mut Run, want: usize) -> Result<()> {
-        let block = DataBlock::parse(&self.body, self.at)?;
+        let block = self.block()?;
         let from = block.fitting_backwards(to, to.saturating_sub(want.max(1)))?;
         let to = block.fill(from, to, run)?;
         self.position = Position::Run(from..to);
         Ok(())
     }
 
+    #[inline(always)]
+    fn block(&self) -> Result<DataBlock<'_>> {
+        Ok(DataBlock::parse(&self.body, self.at)?.with_coded_values(self.options.coded_values))
+    }
+
     fn len(&self) -> Result<usize> {
-        Ok(DataBlock::parse(&self.body, self.at)?.len())
+        Ok(self.block()?.len())
     }
 
     fn enter_front(&mut self, mut handle: Option<Handle>, run: &mut Run, want: usize) -> Result<()> {
@@ -115,23 +117,45 @@ impl BlockCursor {
         self.fill_backwards(self.len()?, run, want)
     }
 
-    /// Loads the block for `(user_key, trailer)`. Returns the number of entries in that block before the key,
-    /// [`SKIPPED`] if the block is damaged and skipped, or `None` if the table is empty.
-    fn find(&mut self, user_key: &[u8], trailer: Trailer, direction: Direction) -> Result<Option<usize>> {
-        let Some(handle) = self.walk.seek(&self.table, user_key, trailer, &self.options)? else {
-            return Ok(None);
-        };
-        // A cursor that stays in its block need not load it again.
-        if handle.offset != self.at || self.body.is_empty() || self.options.verify == Verify::Always {
-            match self.load(handle, direction) {
-                Err(error) if direction == Direction::Forwards && self.skips(&error) => {
-                    self.body = Slice::new();
-                    return Ok(Some(SKIPPED));
-                }
-                loaded => loaded?,
-            }
+    /// Moves the walk to the block for `(user_key, trailer)`. `None` if the table is empty.
+    #[inline]
+    fn locate(&mut self, user_key: &[u8], trailer: Trailer) -> Result<Option<Handle>> {
+        match self.announced.take() {
+            Some(handle) => Ok(Some(handle)),
+            None => self.walk.seek(&self.table, user_key, trailer, &self.options),
         }
-        DataBlock::parse(&self.body, self.at)?.lower_bound(user_key, trailer).map(Some)
+    }
+
+    /// A cursor that stays in its block need not load it again.
+    #[inline]
+    fn load_unless_current(&mut self, handle: Handle, direction: Direction) -> Result<()> {
+        let is_current = handle.offset == self.at && !self.body.is_empty();
+        if is_current && self.options.verify != Verify::Always {
+            Ok(())
+        } else {
+            self.load(handle, direction)
+        }
+    }
+
+    /// Fills the run from `(user_key, trailer)` on. Returns `false` if the block has no such entry, or is damaged and skipped.
+    fn seek_in(
+        &mut self,
+        handle: Handle,
+        (user_key, trailer): (&[u8], Trailer),
+        run: &mut Run,
+        want: usize,
+    ) -> Result<bool> {
+        match self.load_unless_current(handle, Direction::Forwards) {
+            Err(error) if self.skips(&error) => {
+                self.body = Slice::new();
+                return Ok(false);
+            }
+            loaded => loaded?,
+        }
+        let entries = self.block()?.seek(user_key, trailer, run, want.max(1))?;
+        let has_any = !entries.is_empty();
+        self.position = Position::Run(entries);
+        Ok(has_any)
     }
 }
 
@@ -141,6 +165,7 @@ macro_rules! moving {
         $run.clear();
         $cursor.position = Position::Nowhere;
         let result = (|| $body)();
+        $cursor.announced = None;
         if result.is_err() {
             $run.clear();
             $cursor.position = Position::Nowhere;
@@ -151,29 +176,40 @@ macro_rules! moving {
 }
 
 impl TableCursor for BlockCursor {
+    fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
+        self.position = Position::Nowhere;
+        // The seek reports an error.
+        self.announced = self.walk.seek(&self.table, user_key, trailer, &self.options).unwrap_or(None);
+        if let Some(handle) = self.announced {
+            self.table.loader.prefetch_data(handle);
+        }
+    }
+
     fn seek(&mut self, user_key: &[u8], trailer: Trailer, run: &mut Run, want: usize) -> Result<()> {
         moving!(self, run, {
-            match self.find(user_key, trailer, Direction::Forwards)? {
-                Some(i) if i != SKIPPED && i < self.len()? => self.fill_forwards(i, run, want),
-                Some(_) => {
-                    let next = self.walk.next(&self.table, &self.options)?;
-                    self.enter_front(next, run, want)
-                }
-                None => self.enter_front(None, run, want),
+            let Some(handle) = self.locate(user_key, trailer)? else {
+                return self.enter_front(None, run, want);
+            };
+            if self.seek_in(handle, (user_key, trailer), run, want)? {
+                return Ok(());
             }
+            let next = self.walk.next(&self.table, &self.options)?;
+            self.enter_front(next, run, want)
         })
     }
 
     fn seek_before(&mut self, user_key: &[u8], trailer: Trailer, run: &mut Run, want: usize) -> Result<()> {
         moving!(self, run, {
-            match self.find(user_key, trailer, Direction::Backwards)? {
-                Some(0) => {
-                    let prev = self.walk.prev(&self.table, &self.options)?;
-                    self.enter_back(prev, run, want)
-                }
-                Some(i) => self.fill_backwards(i, run, want),
-                None => self.enter_back(None, run, want),
+            let Some(handle) = self.locate(user_key, trailer)? else {
+                return self.enter_back(None, run, want);
+            };
+            self.load_unless_current(handle, Direction::Backwards)?;
+            let before = self.block()?.lower_bound(user_key, trailer)?;
+            if before > 0 {
+                return self.fill_backwards(before, run, want);
             }
+            let prev = self.walk.prev(&self.table, &self.options)?;
+            self.enter_back(prev, run, want)
         })
     }
 

@@ -3,6 +3,7 @@
 use crate::block::{Block, malformed_entry, malformed_header};
 use crate::dict::{Rows, has_rows};
 use esker_table::{Result, Run, Slice, TableError, Trailer};
+use std::ops::Range;
 
 /// A run ends early if its keys would exceed this many bytes in total. A run holds keys in full, so a small block of
 /// keys with a long common prefix could otherwise expand to a huge run.
@@ -13,6 +14,7 @@ pub(crate) struct DataBlock<'a> {
     body: &'a Slice,
     at: u64,
     layout: Arranged<'a>,
+    may_stay_coded: bool,
 }
 
 enum Arranged<'a> {
@@ -29,7 +31,7 @@ impl<'a> DataBlock<'a> {
         } else {
             Arranged::Columns(Block::parse(body, at)?)
         };
-        Ok(DataBlock { body, at, layout })
+        Ok(DataBlock { body, at, layout, may_stay_coded: false })
     }
 
     #[inline]
@@ -55,16 +57,55 @@ impl<'a> DataBlock<'a> {
         })
     }
 
+    /// Lets runs keep their values coded.
+    #[inline]
+    pub(crate) fn with_coded_values(self, may_stay_coded: bool) -> DataBlock<'a> {
+        DataBlock { may_stay_coded, ..self }
+    }
+
+    /// Makes `run` hold up to `want` entries at or after `(user_key, trailer)`, and returns their indexes. Leaves it alone if the block has none.
+    #[inline]
+    pub(crate) fn seek(
+        &self,
+        user_key: &[u8],
+        trailer: Trailer,
+        run: &mut Run,
+        want: usize,
+    ) -> Result<Range<usize>> {
+        let Arranged::Rows(rows) = &self.layout else {
+            let from = self.lower_bound(user_key, trailer)?;
+            return Ok(from..if from < self.len() { self.fill_up_to(from, want, run)? } else { from });
+        };
+        let entries = self.ok(rows.seek(self.body, (user_key, trailer), run, want))?;
+        if !entries.is_empty() {
+            self.ok(rows.finish_values(run, self.may_stay_coded, self.at))?;
+        }
+        Ok(entries)
+    }
+
+    /// Like [`fill`](DataBlock::fill), with at most `want` entries.
+    #[inline]
+    pub(crate) fn fill_up_to(&self, from: usize, want: usize, run: &mut Run) -> Result<usize> {
+        let limit = match &self.layout {
+            Arranged::Columns(block) => block.len().min(from.saturating_add(want)),
+            Arranged::Rows(rows) => rows.end_of_run(from, want),
+        };
+        self.fill(from, limit, run)
+    }
+
     /// Makes `run` hold the entries `from..limit`, or the first of them, at least one. Returns the index after its last entry.
     #[inline]
     pub(crate) fn fill(&self, from: usize, limit: usize, run: &mut Run) -> Result<usize> {
-        self.ok(match &self.layout {
+        match &self.layout {
             Arranged::Columns(block) => {
                 run.begin(self.body.clone());
-                block.fill(from, limit, run, MAX_RUN_KEYS)
+                self.ok(block.fill(from, limit, run, MAX_RUN_KEYS))
             }
-            Arranged::Rows(rows) => rows.fill(self.body, from, limit, run).map(|()| limit),
-        })
+            Arranged::Rows(rows) => {
+                self.ok(rows.fill(self.body, from, limit, run))?;
+                self.ok(rows.finish_values(run, self.may_stay_coded, self.at)).map(|()| limit)
+            }
+        }
     }
 
     /// The first entry, at `limit` or later, from which one run can hold the entries before `to`. `to` must be above `limit`.

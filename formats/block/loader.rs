@@ -106,6 +106,14 @@ impl BlockLoader {
         is_worth.then(|| self.borrow(handle, options, self.has_compressed))?
     }
 
+    /// Starts to load the front of a data block from the map into the processor's cache. That reads nothing, so it cannot fail.
+    #[inline]
+    pub(crate) fn prefetch_data(&self, handle: Handle) {
+        if let Some(stored) = self.source.view(handle.offset, handle.len as usize) {
+            prefetch_front(stored);
+        }
+    }
+
     /// Loads a data block. Returns its body.
     #[inline]
     pub(crate) fn body(

@@ -10,7 +10,8 @@
 //!                       run after seek(e)        next() → i j k       prev() → a a b c d
 //! ```
 
-use crate::{Result, SeqNo, Slice, Trailer};
+use crate::{Result, SeqNo, Slice, TableError, Trailer};
+use std::ops::Range;
 
 /// Ordered iteration over a table's entries.
 ///
@@ -20,6 +21,12 @@ use crate::{Result, SeqNo, Slice, Trailer};
 ///
 /// After an error the cursor has no position, and the caller must position it again.
 pub trait TableCursor: Send + Sync {
+    /// Announces a [`seek`](TableCursor::seek) or [`seek_before`](TableCursor::seek_before) with these arguments as the next call. The
+    /// cursor may start to load what that needs, so that the cursors of several tables wait for memory together. It loses its position.
+    fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
+        let _ = (user_key, trailer);
+    }
+
     /// Fills `run` with the first entries at or after `(user_key, trailer)`.
     ///
     /// # Errors
@@ -65,12 +72,39 @@ pub trait TableCursor: Send + Sync {
 /// once they are large enough.
 #[derive(Debug, Default)]
 pub struct Run {
+    /// The first `key_bytes` bytes are keys. The rest is room for copies of a fixed length, which need no call.
     keys: Vec<u8>,
+    key_bytes: usize,
     entries: Vec<RunEntry>,
     block: Slice,
     /// Whether keys are borrowed from the block. Otherwise they are in `keys`.
     borrowed: bool,
+    coding: Option<Coding>,
+    /// The value that was decoded last, in the first `decoded_len` bytes.
+    decoded: Option<Box<DecodeBuffer>>,
+    decoded_len: usize,
 }
+
+/// Where a [`Coding`] writes a value. Values are shorter, because decoders write beyond their end.
+pub type DecodeBuffer = [u8; (4 << 10) + 256];
+
+/// Gets the block, the dictionary, and the place of a coded value. Returns the length of the value, or `None` if it is malformed.
+pub type Decode = fn(&[u8], &Range<usize>, Range<usize>, &mut DecodeBuffer) -> Option<usize>;
+
+/// How the values of a run are decoded, if the reader has asked for [coded values](crate::ReadOptions::coded_values).
+#[derive(Clone, Debug)]
+pub struct Coding {
+    /// Decodes one value.
+    pub decode: Decode,
+    /// A part of the block that all values need.
+    pub dictionary: Range<usize>,
+    /// The offset of the block in the file, for errors.
+    pub at: u64,
+}
+
+/// The bytes that a key shares with the one before, and the bytes that follow, are copied in pieces of these lengths.
+const SHARED_PIECE: usize = 64;
+const SUFFIX_PIECE: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 struct RunEntry {
@@ -110,7 +144,7 @@ impl Run {
     /// Returns the total length of the keys copied into this run. A format ends a run early if the total grows large.
     #[inline]
     pub fn key_bytes(&self) -> usize {
-        self.keys.len()
+        self.key_bytes
     }
 
     /// The trailer of entry `i`.
@@ -133,33 +167,84 @@ impl Run {
 
     /// Where the value of entry `i` lies in the block.
     #[inline]
-    pub fn value_range(&self, i: usize) -> std::ops::Range<usize> {
+    pub fn value_range(&self, i: usize) -> Range<usize> {
         let e = &self.entries[i];
         e.value_start as usize..e.value_start as usize + e.value_len as usize
+    }
+
+    /// Whether the values are coded. If so, [`value`](Run::value) gives them as they are stored.
+    #[inline]
+    pub fn is_coded(&self) -> bool {
+        self.coding.is_some()
+    }
+
+    /// Makes [`decoded`](Run::decoded) the value of entry `i`. Does nothing unless the values are coded.
+    ///
+    /// # Errors
+    /// `Corruption` if the value is malformed.
+    #[inline]
+    pub fn decode(&mut self, i: usize) -> Result<()> {
+        let Some(Coding { decode, dictionary, at }) = &self.coding else { return Ok(()) };
+        let stored = self.value_range(i);
+        let out = self.decoded.get_or_insert_with(new_decode_buffer);
+        self.decoded_len =
+            decode(&self.block, dictionary, stored, out).ok_or_else(|| malformed_value(*at))?;
+        Ok(())
+    }
+
+    /// The value that was decoded last.
+    #[inline]
+    pub fn decoded(&self) -> &[u8] {
+        self.decoded.as_ref().map_or(&[], |decoded| &decoded[..self.decoded_len])
+    }
+
+    /// For formats: says that the values which the run has are coded.
+    #[inline]
+    pub fn set_coding(&mut self, coding: Coding) {
+        self.coding = Some(coding);
+    }
+
+    /// The heap memory that the run keeps for keys and entries.
+    pub fn capacity(&self) -> usize {
+        self.keys.capacity() + self.entries.capacity() * size_of::<RunEntry>()
     }
 
     /// Removes all entries and releases the block.
     #[inline]
     pub fn clear(&mut self) {
-        self.keys.clear();
-        self.entries.clear();
-        self.block = Slice::new();
+        self.begin(Slice::new());
     }
 
     /// For formats: starts a run over `block`. All values of the run must lie in it.
     #[inline]
     pub fn begin(&mut self, block: Slice) {
-        self.keys.clear();
+        self.key_bytes = 0;
         self.entries.clear();
         self.block = block;
         self.borrowed = false;
+        self.coding = None;
     }
 
     /// For formats: makes room for so many more entries, and bytes of copied keys.
     #[inline]
     pub fn reserve(&mut self, entries: usize, key_bytes: usize) {
         self.entries.reserve(entries);
-        self.keys.reserve(key_bytes);
+        self.room(key_bytes);
+    }
+
+    /// The `len` bytes after the keys.
+    #[inline(always)]
+    fn room(&mut self, len: usize) -> &mut [u8] {
+        let end = self.key_bytes + len;
+        if self.keys.len() < end {
+            self.grow(end);
+        }
+        &mut self.keys[self.key_bytes..end]
+    }
+
+    #[cold]
+    fn grow(&mut self, len: usize) {
+        self.keys.resize(len.max(2 * self.keys.len()), 0);
     }
 
     /// For formats whose blocks store keys in full: starts a run that borrows its keys from `block`. Each key must
@@ -201,11 +286,13 @@ impl Run {
         value_len: usize,
     ) {
         assert!(value_start.checked_add(value_len).is_some_and(|end| end <= self.block.len()));
-        let key_start = self.keys.len();
+        let key_len = key_parts.iter().map(|part| part.len()).sum();
+        let (room, mut at) = (self.room(key_len), 0);
         for part in key_parts {
-            self.keys.extend_from_slice(part);
+            room[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
         }
-        self.push_entry(key_start, trailer, value_start, value_len);
+        self.push_entry(key_len, trailer, value_start, value_len);
     }
 
     /// Like [`push`](Run::push), but faster for a short key. The key is the first `key_len` bytes of `key`. Copying a
@@ -225,10 +312,8 @@ impl Run {
         assert!(
             value_start.checked_add(value_len).is_some_and(|end| end <= self.block.len()) && key_len <= N
         );
-        let key_start = self.keys.len();
-        self.keys.extend_from_slice(key);
-        self.keys.truncate(key_start + key_len);
-        self.push_entry(key_start, trailer, value_start, value_len);
+        self.room(N).copy_from_slice(key);
+        self.push_entry(key_len, trailer, value_start, value_len);
     }
 
     /// Like [`push`](Run::push), for a key in three parts. Each part is given as an array and the number of bytes to use from it.
@@ -255,15 +340,42 @@ impl Run {
         shared: usize,
         suffix: &[u8],
         trailer: Trailer,
-        value: std::ops::Range<usize>,
+        value: Range<usize>,
+    ) -> Option<()> {
+        self.push_sharing_padded(shared, (suffix, suffix.len()), trailer, value)
+    }
+
+    /// Like [`push_sharing`](Run::push_sharing). The suffix is the first `suffix_len` bytes of `padded`. This is faster if more bytes follow.
+    #[inline(always)]
+    pub fn push_sharing_padded(
+        &mut self,
+        shared: usize,
+        (padded, suffix_len): (&[u8], usize),
+        trailer: Trailer,
+        value: Range<usize>,
     ) -> Option<()> {
         let last = self.entries.last().filter(|last| !self.borrowed && shared <= last.key_len as usize)?;
-        let (from, key_start, value_len) =
-            (last.key_start as usize, self.keys.len(), self.block.get(value.clone())?.len());
-        self.keys.extend_from_within(from..from + shared);
-        self.keys.extend_from_slice(suffix);
-        self.push_entry(key_start, trailer, value.start, value_len);
+        let (from, to) = (last.key_start as usize, self.key_bytes);
+        let value_len = self.block.get(value.clone())?.len();
+        self.room(shared + suffix_len + SHARED_PIECE + SUFFIX_PIECE);
+        if let Some(piece) = padded.first_chunk::<SUFFIX_PIECE>()
+            && (shared <= SHARED_PIECE) & (suffix_len <= SUFFIX_PIECE)
+        {
+            self.keys.copy_within(from..from + SHARED_PIECE, to);
+            self.keys[to + shared..][..SUFFIX_PIECE].copy_from_slice(piece);
+        } else {
+            self.copy_key(from..from + shared, padded.get(..suffix_len)?);
+        }
+        self.push_entry(shared + suffix_len, trailer, value.start, value_len);
         Some(())
+    }
+
+    /// Not inlined, or the compiler joins these copies and those of a fixed length to calls.
+    #[inline(never)]
+    fn copy_key(&mut self, shared: Range<usize>, suffix: &[u8]) {
+        let suffix_at = self.key_bytes + shared.len();
+        self.keys.copy_within(shared, self.key_bytes);
+        self.keys[suffix_at..suffix_at + suffix.len()].copy_from_slice(suffix);
     }
 
     /// For formats that decode values: replaces the block with one that has the values one after the other. `ends` has the end of
@@ -283,14 +395,15 @@ impl Run {
     }
 
     #[inline]
-    fn push_entry(&mut self, key_start: usize, trailer: Trailer, value_start: usize, value_len: usize) {
+    fn push_entry(&mut self, key_len: usize, trailer: Trailer, value_start: usize, value_len: usize) {
         self.entries.push(RunEntry {
             trailer,
-            key_start: key_start as u32,
-            key_len: (self.keys.len() - key_start) as u32,
+            key_start: self.key_bytes as u32,
+            key_len: key_len as u32,
             value_start: value_start as u32,
             value_len: value_len as u32,
         });
+        self.key_bytes += key_len;
     }
 
     /// Sets the sequence number of every entry to `seqno`. This is for ingested tables, whose entries all share one
@@ -324,6 +437,16 @@ impl Run {
         }
         low
     }
+}
+
+#[cold]
+fn new_decode_buffer() -> Box<DecodeBuffer> {
+    Box::new([0; _])
+}
+
+#[cold]
+fn malformed_value(at: u64) -> TableError {
+    TableError::corruption(at, "a value of a block is malformed")
 }
 
 /// A part of a key in a fixed-size array: the array, and the number of leading bytes that belong to the key.

@@ -17,10 +17,12 @@
 //! - The callers of the unsafe constructor must guarantee the same.
 //! - While memory is being written, only its `Growing` refers to it. The slice that is made from it covers
 //!   only the bytes that were initialised.
+//! - A [`Copier`] writes only to bytes that it has not given out, and these lie in an `UnsafeCell`.
 
 #![allow(unsafe_code)]
 
 use std::borrow::Borrow;
+use std::cell::UnsafeCell;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -177,6 +179,81 @@ pub fn prefetch(bytes: &[u8]) {
         unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
     }
     let _ = bytes;
+}
+
+/// Makes slices by copying. Many short ones share an allocation, which stays until the last of them is dropped.
+///
+/// ```
+/// let mut copier = esker_table::slice::Copier::default();
+/// let (one, other) = (copier.copy(b"one"), copier.copy(b"other"));
+/// drop(copier);
+/// assert!(one == "one" && other == "other");
+/// ```
+#[derive(Default)]
+pub struct Copier {
+    /// An empty slice at the first byte of the current allocation that was not given out.
+    rest: Slice,
+    /// The bytes from there on, and the size of the allocation.
+    free: usize,
+    capacity: usize,
+}
+
+/// An allocation of a [`Copier`]. It is a cell, because slices share it while the rest is written.
+struct Room<const N: usize>(
+    #[allow(dead_code, reason = "it is reached through pointers")] UnsafeCell<[u8; N]>,
+);
+
+// SAFETY: no thread writes a byte that another can read; see the top of this file.
+unsafe impl<const N: usize> Sync for Room<N> {}
+
+impl Copier {
+    /// The sizes of the first allocation, the second, and all further ones, in bytes.
+    const SMALL: usize = 512;
+    const MEDIUM: usize = 2 << 10;
+    const LARGE: usize = 8 << 10;
+
+    /// A copy of `bytes`.
+    #[inline(always)]
+    pub fn copy(&mut self, bytes: &[u8]) -> Slice {
+        if self.free < bytes.len() && !self.begin(bytes.len()) {
+            return Slice::copy_from(bytes);
+        }
+        let data = self.rest.data;
+        // SAFETY: the allocation has room for `bytes`, and no slice covers that room.
+        unsafe {
+            data.as_ptr().copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+            self.rest.data = data.add(bytes.len());
+        }
+        self.free -= bytes.len();
+        Slice { data, len: bytes.len(), owner: self.rest.owner.clone() }
+    }
+
+    /// Begins an allocation of at least `least` bytes. Returns `false` if none is so large.
+    fn begin(&mut self, least: usize) -> bool {
+        let wanted = least.max(self.capacity + 1);
+        if least > Copier::LARGE {
+            return false;
+        } else if wanted > Copier::MEDIUM {
+            self.allocate::<{ Copier::LARGE }>();
+        } else if wanted > Copier::SMALL {
+            self.allocate::<{ Copier::MEDIUM }>();
+        } else {
+            self.allocate::<{ Copier::SMALL }>();
+        }
+        true
+    }
+
+    fn allocate<const N: usize>(&mut self) {
+        let room = Arc::<Room<N>>::new_uninit();
+        let rest = Slice { data: NonNull::from(&*room).cast(), len: 0, owner: Some(Holder::Owner(room)) };
+        *self = Copier { rest, free: N, capacity: N };
+    }
+}
+
+impl fmt::Debug for Copier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} bytes are free", self.free, self.capacity)
+    }
 }
 
 /// The LZ4 decoder copies in fixed-size steps, so it may write up to this many bytes beyond the capacity of a
@@ -373,6 +450,26 @@ mod tests {
         drop((whole, part));
         assert_eq!(inner, [10u8, 11]);
         assert_eq!(inner.into_part(1..2), [11u8]);
+    }
+
+    #[test]
+    fn copies_stay_as_they_are_while_more_are_made_beside_them() {
+        let mut copier = Copier::default();
+        let bytes = |i: usize| vec![i as u8; [0, 1, 63, 200, 511, 513, 9000][i % 7]];
+        let (sender, copies) = std::sync::mpsc::channel::<Slice>();
+        let reader = std::thread::spawn(move || {
+            let is_intact = |(i, copy): (usize, &Slice)| *copy == bytes(i);
+            let copies: Vec<Slice> = copies
+                .iter()
+                .enumerate()
+                .filter(|(i, copy)| is_intact((*i, copy)))
+                .map(|(_, copy)| copy)
+                .collect();
+            copies.iter().enumerate().filter(|&copy| is_intact(copy)).count()
+        });
+        (0..70).for_each(|i| sender.send(copier.copy(&bytes(i))).unwrap());
+        drop((copier, sender));
+        assert_eq!(reader.join().unwrap(), 70);
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub use esker_table::random;
 pub use expiry::Expiry;
 #[doc(inline)]
 pub use options::{Durability, KeyspaceOptions};
-pub use read::{Cursor, KeyRange, Range, ReadOptions};
+pub use read::{Cursor, KeyRange, Keys, Range, ReadOptions};
 pub use scope::atomic::Atomic;
 pub use scope::readable::Readable;
 pub use scope::writable::Writable;

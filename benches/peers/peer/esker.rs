@@ -1,6 +1,6 @@
 //! Esker.
 
-use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
+use super::{Extra, Found, Keys, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use esker::operator::Counter;
 use esker::{Builder, Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
 use esker_tools::bench::Engine;
@@ -109,6 +109,13 @@ impl Peer for Esker {
             if !visit(&key, &value) {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    fn keys(&self, visit: Keys<'_>) -> Result<()> {
+        for key in self.engine.keyspace.keys() {
+            visit(&key?);
         }
         Ok(())
     }

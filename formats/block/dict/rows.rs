@@ -4,7 +4,8 @@
 //! how many bytes the wanted key shares with the key before, and compares only the stored suffix. So long shared parts cost
 //! nothing. Every access is checked: a malformed block gives `None` or a wrong answer, but never a panic.
 
-use super::values::{Coded, SLACK, number};
+use super::values::{Coded, SLACK, decode, number};
+use esker_table::cursor::Coding;
 use esker_table::key::{MAX_KEY_LEN, common_len};
 use esker_table::slice::prefetch;
 use esker_table::{Run, Slice, Trailer};
@@ -40,6 +41,14 @@ pub(crate) fn prefetch_front(body: &[u8]) {
         Some(front) => prefetch(front),
         None => prefetch(body),
     }
+}
+
+/// Starts to load about `len` bytes of values.
+#[inline]
+fn prefetch_values(values: &[u8], len: usize) {
+    const LEAST: usize = 256;
+    const MOST: usize = 2048;
+    prefetch(&values[..len.clamp(LEAST, MOST).min(values.len())]);
 }
 
 /// A body of rows, with the offsets of its parts.
@@ -169,10 +178,21 @@ impl<'a> Rows<'a> {
     /// Finds the first entry at or after `(user_key, trailer)`. Returns its index, and the entry if it has this user key.
     #[inline]
     pub(crate) fn search(&self, user_key: &[u8], trailer: Trailer) -> Option<(usize, Option<Hit>)> {
+        self.search_for(user_key, trailer, |order, i, row| {
+            order.is_eq().then(|| Hit { trailer: self.trailer(i), value: row.value })
+        })
+    }
+
+    /// Returns the index of that entry, and what `found` makes of the order of its key, its index and its row.
+    #[inline(always)]
+    fn search_for<T>(
+        &self,
+        user_key: &[u8],
+        trailer: Trailer,
+        found: impl Fn(Ordering, usize, Row<'a>) -> Option<T>,
+    ) -> Option<(usize, Option<T>)> {
         let is_before = |order: Ordering, i| order.is_lt() || order.is_eq() && self.trailer(i) > trailer;
-        let stop = |order: Ordering, i, row: Row<'_>| {
-            (i, order.is_eq().then(|| Hit { trailer: self.trailer(i), value: row.value }))
-        };
+        let stop = |order, i, row| (i, found(order, i, row));
         let mut row = self.leader(0)?;
         let (order, with_first) = row.compare(user_key, 0);
         if !is_before(order, 0) {
@@ -217,32 +237,87 @@ impl<'a> Rows<'a> {
         Some(value.into_part(0..coded.len))
     }
 
-    /// Makes `run` hold the entries `from..to`, which must exist. `body` shares the memory of this body.
-    pub(crate) fn fill(&self, body: &Slice, from: usize, to: usize, run: &mut Run) -> Option<()> {
-        // Values go into the run as they are stored, and get their final places below.
-        let (first, begin) = (self.leader(0)?, from - from % GROUP);
-        let mut row = self.leader(begin / GROUP)?;
-        run.begin(body.clone());
-        run.reserve(2 * GROUP, 2 * GROUP * (first.suffix.len() + GROUP).min(256));
-        for i in begin..to {
-            if i > begin {
-                row = self.row(row.next, row.value.end)?;
-            }
-            (row.shared + row.suffix.len() <= MAX_KEY_LEN && row.value.end <= body.len()).then_some(())?;
-            let trailer = if i < from { Trailer::LAST } else { self.trailer(i) };
-            match i % GROUP {
-                0 => run.push(
-                    [first.suffix.get(..row.shared)?, row.suffix],
-                    trailer,
-                    row.value.start,
-                    row.value.len(),
-                ),
-                _ => run.push_sharing(row.shared, row.suffix, trailer, row.value.clone())?,
-            }
+    /// The end of a run that begins at `from`, and has at most `want` entries. The next run is cheaper if it begins with a group.
+    #[inline]
+    pub(crate) fn end_of_run(&self, from: usize, want: usize) -> usize {
+        let end = from.saturating_add(want);
+        if end >= self.count {
+            self.count
+        } else if end - end % GROUP > from {
+            end - end % GROUP
+        } else {
+            end
         }
-        run.keep(from - begin, to - begin);
-        prefetch(&body[run.value_range(0).start..row.value.end.min(run.value_range(0).start + 4096)]);
-        if self.is_coded { self.decode_values(run) } else { Some(()) }
+    }
+
+    /// Begins `run` with up to `want` entries at or after `(user_key, trailer)`, and returns their indexes. Their values are as stored.
+    #[inline]
+    pub(crate) fn seek(
+        &self,
+        body: &Slice,
+        (user_key, trailer): (&[u8], Trailer),
+        run: &mut Run,
+        want: usize,
+    ) -> Option<Range<usize>> {
+        let (from, Some(row)) = self.search_for(user_key, trailer, |_, _, row| Some(row))? else {
+            return Some(self.count..self.count);
+        };
+        let entries = from..self.end_of_run(from, want);
+        // The wanted key lies between the row and the key before, so it has what these share.
+        self.fill_from(body, user_key, row, entries.clone(), run)?;
+        Some(entries)
+    }
+
+    /// Makes `run` hold the entries `from..to`, which must exist. Their values are as stored. `body` shares the memory of this body.
+    #[inline]
+    pub(crate) fn fill(&self, body: &Slice, from: usize, to: usize, run: &mut Run) -> Option<()> {
+        let begin = from - from % GROUP;
+        self.fill_from(body, self.leader(0)?.suffix, self.leader(begin / GROUP)?, begin..to, run)?;
+        if from > begin {
+            run.keep(from - begin, to - begin);
+        }
+        Some(())
+    }
+
+    /// `row` is the first of the `entries`, and shares its bytes with `earlier`.
+    fn fill_from(
+        &self,
+        body: &Slice,
+        earlier: &[u8],
+        mut row: Row<'a>,
+        entries: Range<usize>,
+        run: &mut Run,
+    ) -> Option<()> {
+        let values_at = row.value.start;
+        (row.shared + row.suffix.len() <= MAX_KEY_LEN && row.value.end <= body.len()).then_some(())?;
+        prefetch_values(&self.body[values_at..], entries.len() * row.value.len());
+        run.begin(body.clone());
+        let key = [earlier.get(..row.shared)?, row.suffix];
+        run.push(key, self.trailer(entries.start), values_at, row.value.len());
+        for i in entries.start + 1..entries.end {
+            row = self.row(row.next, row.value.end)?;
+            (row.shared + row.suffix.len() <= MAX_KEY_LEN).then_some(())?;
+            // What a leader shares with the first key, the key before it shares too.
+            let padded = &self.body[row.next - row.suffix.len()..];
+            run.push_sharing_padded(
+                row.shared,
+                (padded, row.suffix.len()),
+                self.trailer(i),
+                row.value.clone(),
+            )?;
+        }
+        Some(())
+    }
+
+    /// Decodes the stored values of a run, or tells the run how to if they `may_stay_coded`. `at` is the offset of the block.
+    #[inline]
+    pub(crate) fn finish_values(&self, run: &mut Run, may_stay_coded: bool, at: u64) -> Option<()> {
+        if self.is_coded && may_stay_coded {
+            run.set_coding(Coding { decode, dictionary: self.dictionary.clone(), at });
+        } else if self.is_coded {
+            self.decode_values(run)?;
+        }
+        Some(())
     }
 
     /// Replaces the stored values of a run with the values.

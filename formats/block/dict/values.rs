@@ -10,6 +10,7 @@
 //! when the rest of the input is as long as the rest of the value. A value that did not shrink has no steps, and is used in place.
 
 use esker_table::codec::varint;
+use esker_table::cursor::DecodeBuffer;
 use std::ops::Range;
 
 /// The longest value and the longest dictionary. An address below this is an offset in the dictionary. A greater one is
@@ -53,21 +54,24 @@ impl Coded {
     }
 
     /// Writes the value to the front of `out`, which must have [`SLACK`] more bytes. Returns `None` if the value is malformed.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn decode(&self, body: &[u8], dictionary: &Range<usize>, out: &mut [u8]) -> Option<()> {
         let (known, known_len) = (body.get(dictionary.start..)?, dictionary.len());
         let (mut input, mut saved, mut done) =
             (body.get(self.payload.start..)?, self.len - self.payload.len(), 0);
+        // A match that ends here can be copied with a fixed length.
+        let quick_end = known_len.min(known.len().saturating_sub(MATCH));
         while saved > 0 {
             // The usual step: it has no varints, its match is in the dictionary, and it is not at the very end of the body.
-            if let Some(&[a, b, c, ref next @ ..]) = input.first_chunk::<{ TOKEN + LITERALS }>()
-                && let (literals, matched, address) = fields([a, b, c])
-                && (literals < MORE_LITERALS) & (matched <= MATCH) & (address + matched <= known_len)
-                && let Some(source) = known.get(address..address + MATCH)
+            if let Some(step) = input.first_chunk::<{ TOKEN + LITERALS }>()
+                && let (literals, matched, address) = fields(u32::from_le_bytes(*step.first_chunk()?))
+                && literals < MORE_LITERALS
+                && matched <= MATCH
+                && address + matched <= quick_end
             {
                 let window = out.get_mut(done..done + SLACK)?;
-                window[..LITERALS].copy_from_slice(next);
-                window[literals..literals + MATCH].copy_from_slice(source);
+                window[..LITERALS].copy_from_slice(&step[TOKEN..]);
+                window[literals..literals + MATCH].copy_from_slice(known.get(address..address + MATCH)?);
                 (input, done) = (&input[TOKEN + literals..], done + literals + matched);
                 saved = saved.checked_sub(matched - TOKEN)?;
             } else {
@@ -80,16 +84,28 @@ impl Coded {
     }
 }
 
-/// The number of literals, the length of the match and its address, as far as a token has them.
+/// Decodes the value at `stored`, for a [`Coding`](esker_table::cursor::Coding).
+pub(super) fn decode(
+    body: &[u8],
+    dictionary: &Range<usize>,
+    stored: Range<usize>,
+    out: &mut DecodeBuffer,
+) -> Option<usize> {
+    let coded = Coded::parse(body, stored)?;
+    coded.decode(body, dictionary, out).map(|()| coded.len)
+}
+
+/// The number of literals, the length of the match and its address, as far as the token in the low `bytes` has them.
 #[inline(always)]
-fn fields([a, b, c]: [u8; TOKEN]) -> (usize, usize, usize) {
-    let token = u32::from_le_bytes([a, b, c, 0]) as usize;
+fn fields(bytes: u32) -> (usize, usize, usize) {
+    let token = (bytes & 0xff_ffff) as usize;
     (token & MORE_LITERALS, (token >> 5 & MORE_MATCH) + SHORTEST, token >> 11)
 }
 
 /// Runs the step at the front of `input`, after `done` bytes of `out`. Returns how many bytes it has read and written.
 fn any_step(input: &[u8], dictionary: &[u8], out: &mut [u8], done: usize) -> Option<(usize, usize)> {
-    let ((mut literals, mut matched, address), mut at) = (fields(*input.first_chunk()?), TOKEN);
+    let [a, b, c] = *input.first_chunk()?;
+    let ((mut literals, mut matched, address), mut at) = (fields(u32::from_le_bytes([a, b, c, 0])), TOKEN);
     if literals == MORE_LITERALS {
         literals += number(input, &mut at)?;
     }

@@ -1,5 +1,6 @@
 //! A cursor agrees with the model (a sorted list) through random movements: seeks to entries and between them, jumps
-//! to the first and last entry, and steps in both directions, including past either end and back.
+//! to the first and last entry, and steps in both directions, including past either end and back. It does so too if
+//! seeks are announced, and if values may stay coded.
 
 use crate::model::{entries_of, lower_bound};
 use crate::sources;
@@ -13,10 +14,10 @@ pub(crate) fn check(subject: &Subject<'_>) {
         for (name, source) in sources::all(&written.bytes) {
             let seed = 100 + number as u64;
             let reader = subject.open(source);
-            for sequential in [false, true] {
-                let options = ReadOptions::default().with_sequential(sequential);
+            let plain = ReadOptions::default();
+            for options in [plain, plain.with_sequential(true), plain.with_coded_values(true)] {
                 let cursor = reader.clone().cursor(&options);
-                let walk = Walk { cursor, run: Run::new(), entries: &content.entries, window: 0..0 };
+                let walk = Walk { cursor, options, run: Run::new(), entries: &content.entries, window: 0..0 };
                 walk.run(&mut Random::new(seed))
                     .unwrap_or_else(|error| panic!("{} from {name}, seed {seed}: {error}", content.name));
             }
@@ -27,6 +28,7 @@ pub(crate) fn check(subject: &Subject<'_>) {
 /// A cursor under test. `window` is the range of `entries` that the cursor's run must equal.
 struct Walk<'e> {
     cursor: Box<dyn TableCursor>,
+    options: ReadOptions,
     run: Run,
     entries: &'e [Entry],
     window: std::ops::Range<usize>,
@@ -58,7 +60,11 @@ impl Walk<'_> {
         let want = [1, 3, 20][random.index(3)];
         let (key, trailer) = self.target(random);
         let bound = lower_bound(self.entries, &key, trailer);
-        match random.index(8) {
+        let movement = random.index(8);
+        if movement >= 2 && random.index(2) == 0 {
+            self.cursor.announce(&key, trailer);
+        }
+        match movement {
             0 => {
                 self.cursor.first(&mut self.run, want)?;
                 self.forwards(0, want, "first");
@@ -117,10 +123,18 @@ impl Walk<'_> {
         self.hold(want, what, to > 0);
     }
 
-    fn hold(&self, want: usize, what: &str, some: bool) {
+    fn hold(&mut self, want: usize, what: &str, some: bool) {
         assert_eq!(!self.run.is_empty(), some, "{what}: whether there is an entry");
         assert!(self.run.len() <= want, "{what}: {} entries where {want} were wanted", self.run.len());
         assert!(self.window.end <= self.entries.len(), "{what}: more entries than there are");
-        assert_eq!(entries_of(&self.run), self.entries[self.window.clone()], "{what}: at {:?}", self.window);
+        let mut entries = entries_of(&self.run);
+        if self.run.is_coded() {
+            assert!(self.options.coded_values, "{what}: nobody has asked for coded values");
+            for (i, entry) in entries.iter_mut().enumerate().rev() {
+                self.run.decode(i).unwrap_or_else(|error| panic!("{what}: {error}"));
+                entry.value = self.run.decoded().to_vec();
+            }
+        }
+        assert_eq!(entries, self.entries[self.window.clone()], "{what}: at {:?}", self.window);
     }
 }

@@ -7,7 +7,9 @@ use crate::error::Result;
 use crate::expiry;
 use crate::keyspaces::KeyspaceState;
 use crate::options::{KeyspaceOptions, Lent};
-use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value};
+use crate::read::{
+    Bounds, Cursor, KeyRange, Keys, Range, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value,
+};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::{Error, Slice};
@@ -250,7 +252,25 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        Ok(self.get(key)?.is_some())
+        self.has(key.as_ref(), &ReadOptions::default())
+    }
+
+    pub(crate) fn has(&self, key: &[u8], options: &ReadOptions) -> Result<bool> {
+        let (state, point) = self.cursor_parts(options)?;
+        self.handle.note_lookup(&self.state, key);
+        state.has(key, &point, &options.tables)
+    }
+
+    /// All keys, without their values. For those of a range or a prefix, see [`Range::keys`].
+    ///
+    /// ```
+    /// # let db = esker::Db::in_memory()?;
+    /// db.put("k", "v")?;
+    /// assert_eq!(db.keys().next().unwrap()?, "k");
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn keys(&self) -> Keys {
+        self.range(..).keys()
     }
 
     /// The first key and its value.

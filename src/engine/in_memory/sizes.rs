@@ -168,6 +168,7 @@ fn stored_size(core: &Core, keyspace: &KeyspaceState, key: &[u8]) -> Result<Opti
 fn scan(core: &Core, keyspace: &KeyspaceState, bounds: Bounds, mut visit: impl FnMut(&[u8])) -> Result<()> {
     let (state, point) = keyspace.begin_read(None, || core.committer.visible());
     let mut cursor = Cursor::at(state, point, bounds, &ReadOptions::new().fill_cache(false));
+    cursor.skip_values();
     let mut more = cursor.seek_first()?;
     while more {
         visit(cursor.key());

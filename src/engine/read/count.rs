@@ -32,6 +32,7 @@ impl ReadState {
         let (mut count, mut rest, options) = (0, Bounds::all(), options.clone().fill_cache(false));
         let scan = |bounds| {
             let mut cursor = Cursor::at(self.clone(), point, bounds, &options);
+            cursor.skip_values();
             std::iter::from_fn(|| cursor.next().map(|more| more.then_some(1)).transpose())
                 .sum::<Result<u64>>()
         };

@@ -59,9 +59,20 @@ impl Cursor {
         Value { bytes: self.value_slice(), validity: self.visible.validity(), seqno: self.visible.seqno() }
     }
 
-    /// Tells the cursor that the caller will read values with `value_slice`, so that the cursor need not copy them.
-    pub(crate) fn share_values(&mut self) {
+    /// Tells the cursor that the caller will read values with `shared_value`, so that the cursor need not copy them.
+    pub(super) fn share_values(&mut self) {
         self.visible.share_values();
+    }
+
+    /// The current value as a slice, if that needs no copy.
+    #[inline]
+    pub(super) fn shared_value(&self) -> Option<Slice> {
+        self.visible.shared_value()
+    }
+
+    /// Tells the cursor that the caller will read no more values.
+    pub(crate) fn skip_values(&mut self) {
+        self.visible.skip_values();
     }
 
     /// Goes to the first key.
@@ -137,7 +148,7 @@ impl Cursor {
 
     /// The value as a [`Slice`] that outlives the next move.
     pub fn value_slice(&self) -> Slice {
-        self.visible.value_slice()
+        self.shared_value().unwrap_or_else(|| Slice::copy_from(self.value()))
     }
 
     /// When the current entry [expires](crate::Keyspace::get_expiring). `None` if it does not, or if the cursor stands on no entry.

@@ -88,15 +88,20 @@ impl ReadState {
         options: &ReadOptions,
     ) -> Result<Option<Value>> {
         let key = &LookupKey::new(key, point.seqno);
-        let mut lookup =
-            Lookup { state: self, key, point: Some(point), options, validity: Validity::Lasting, seqno: 0 };
+        let mut lookup = Lookup::new(self, key, Some(point), options);
         Ok(lookup.run()?.map(|bytes| Value { bytes, validity: lookup.validity, seqno: lookup.seqno }))
+    }
+
+    /// Whether a key has a value at `point`. Follows no pointer, and applies no operand.
+    pub(crate) fn has(&self, key: &[u8], point: &ReadPoint, options: &ReadOptions) -> Result<bool> {
+        let key = &LookupKey::new(key, point.seqno);
+        Ok(Lookup { needs_value: false, ..Lookup::new(self, key, Some(point), options) }.run()?.is_some())
     }
 
     /// Like [`value_at`](ReadState::value_at), for a state in which nothing expires. This is the hot path, so it takes no point.
     #[inline]
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Slice>> {
-        Lookup { state: self, key, point: None, options, validity: Validity::Lasting, seqno: 0 }.run()
+        Lookup::new(self, key, None, options).run()
     }
 
     /// [`Table::get`], through the cache of pairs if the store is larger than memory.
@@ -151,15 +156,7 @@ impl ReadState {
                 wanted.iter().for_each(|(_, key)| self.prefetch(key, options));
             }
             for (i, key) in wanted.drain(..) {
-                values[i] = Lookup {
-                    state: self,
-                    key: &key,
-                    point: Some(point),
-                    options,
-                    validity: Validity::Lasting,
-                    seqno: 0,
-                }
-                .run();
+                values[i] = Lookup::new(self, &key, Some(point), options).run();
             }
         }
         values
@@ -205,6 +202,8 @@ struct Lookup<'a> {
     validity: Validity,
     /// The sequence number of the entry that was found.
     seqno: SeqNo,
+    /// If not, the result may have any bytes.
+    needs_value: bool,
 }
 
 /// The counters of one lookup. They are added to the shared metrics once, at the end.
@@ -214,7 +213,17 @@ struct ProbeCounts {
     filter_negatives: u64,
 }
 
-impl Lookup<'_> {
+impl<'a> Lookup<'a> {
+    #[inline(always)]
+    fn new(
+        state: &'a ReadState,
+        key: &'a LookupKey<'a>,
+        point: Option<&'a ReadPoint>,
+        options: &'a ReadOptions,
+    ) -> Lookup<'a> {
+        Lookup { state, key, point, options, validity: Validity::Lasting, seqno: 0, needs_value: true }
+    }
+
     fn run(&mut self) -> Result<Option<Slice>> {
         let mut counts = ProbeCounts::default();
         let found = self.search(&mut counts);
@@ -274,6 +283,9 @@ impl Lookup<'_> {
         let (point, trailer) =
             (&self.point.copied().unwrap_or(ReadPoint::timeless(self.key.snapshot)), found.trailer);
         let value = match Entry::shared(found) {
+            Some(entry @ (Entry::Operand { .. } | Entry::Pointer { .. })) if !self.needs_value => {
+                Value::unless_expired(Slice::new(), entry.expires_at(), || self.state.millis_at(point))
+            }
             Some(Entry::Operand { .. }) => {
                 self.state.merged_for(Asker::Operands, self.key.user_key, point, self.options)?
             }

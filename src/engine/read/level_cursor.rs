@@ -1,9 +1,10 @@
 //! [`LevelCursor`]: the entries of a sorted run. Tables are opened when the cursor reaches them.
 //!
 //! It reads entries from a table in batches (the format's [`Run`]) and steps within a batch without calling the format.
-//! Batches are small after a seek and grow while a scan continues in one direction.
+//! Batches are small after a seek and grow while a scan continues in one direction. A value is decoded only if it is asked for.
 
 use super::bounds::Bounds;
+use super::spare;
 use crate::entry::is_lasting;
 use crate::error::Result;
 use crate::tables::{LevelView, TableRuns};
@@ -14,8 +15,8 @@ use std::sync::Arc;
 
 /// The number of entries in the first batch after a seek. A sorted run with [few](FEW) entries uses `WANT_FEW` instead, because
 /// the scan's next entry is probably in another run.
-const WANT_FIRST: usize = 4;
-const WANT_FEW: usize = 1;
+const WANT_FIRST: usize = 8;
+const WANT_FEW: usize = 2;
 
 /// A sorted run counts as small if the largest run of the scan has more than `FEW` times as many entries.
 const FEW: u64 = 8;
@@ -56,7 +57,7 @@ impl LevelCursor {
             (false, false) => WANT_FIRST,
             (false, true) => WANT_FEW,
         };
-        let (index, open, run, at) = (0, None, Run::new(), 0);
+        let (index, open, run, at) = (0, None, spare::take_run(), 0);
         LevelCursor { view, bounds, options, index, open, run, at, want: first, first }
     }
 
@@ -88,15 +89,24 @@ impl LevelCursor {
         self.run.trailer(self.at)
     }
 
-    #[inline]
-    pub(crate) fn value(&self) -> &[u8] {
-        self.run.value(self.at)
+    /// Decodes the current value. With [coded values](ReadOptions::coded_values), this must come before the value is read.
+    #[inline(always)]
+    pub(crate) fn decode(&mut self) -> Result<()> {
+        match &self.open {
+            Some((_, runs)) if self.run.is_coded() => runs.decode(&mut self.run, self.at),
+            _ => Ok(()),
+        }
     }
 
-    /// The value as a slice that shares the block's memory.
     #[inline]
-    pub(crate) fn value_slice(&self) -> Slice {
-        self.run.value_slice(self.at)
+    pub(crate) fn value(&self) -> &[u8] {
+        if self.run.is_coded() { self.run.decoded() } else { self.run.value(self.at) }
+    }
+
+    /// The value as a slice that shares the block's memory. `None` if the block has it only coded.
+    #[inline(always)]
+    pub(crate) fn shared_value(&self) -> Option<Slice> {
+        (!self.run.is_coded()).then(|| self.run.value_slice(self.at))
     }
 
     /// The largest sequence number in the current table. It is one more if entries may share it with a range tombstone.
@@ -109,6 +119,26 @@ impl LevelCursor {
     /// The file of the current table.
     pub(crate) fn path(&self) -> Option<&Path> {
         self.open.as_ref().map(|(_, runs)| runs.table().path())
+    }
+
+    /// Starts to load the block for a seek to `(user_key, trailer)`, which must follow.
+    pub(crate) fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
+        let from = self.view.first_not_before(user_key);
+        // In both directions, the seek then asks this table first. It also reports an error.
+        let is_inside =
+            self.may_open_up(from) && self.may_open_down(from) && *self.view.meta(from).smallest < *user_key;
+        if is_inside
+            && self.open(from).is_ok()
+            && let Some((_, runs)) = &mut self.open
+        {
+            runs.announce(user_key, trailer);
+        }
+    }
+
+    /// Lets go of the open table. The cursor must be positioned again.
+    pub(crate) fn close(&mut self) {
+        self.rewind();
+        self.open = None;
     }
 
     /// Moves to the first entry at or after `(user_key, trailer)`.
@@ -224,8 +254,8 @@ impl LevelCursor {
         if !self.valid() {
             return self.first_from(self.index);
         }
-        self.grow();
         self.fill(|runs, run, want| runs.next(run, want))?;
+        self.grow();
         if self.run.is_empty() { self.first_from(self.index + 1) } else { Ok(()) }
     }
 
@@ -326,6 +356,12 @@ impl LevelCursor {
         self.fill(from)?;
         self.at = self.run.len().saturating_sub(1);
         Ok(self.valid())
+    }
+}
+
+impl Drop for LevelCursor {
+    fn drop(&mut self) {
+        spare::give_back(std::mem::take(&mut self.run));
     }
 }
 

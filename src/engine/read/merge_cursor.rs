@@ -97,10 +97,16 @@ impl MergeCursor {
         self.sources[self.top].value()
     }
 
-    /// The value as a slice that shares its memory.
-    #[inline]
-    pub(crate) fn value_slice(&self) -> Slice {
-        self.sources[self.top].value_slice()
+    /// See [`LevelCursor::decode`].
+    #[inline(always)]
+    pub(crate) fn decode(&mut self) -> Result<()> {
+        self.sources[self.top].decode()
+    }
+
+    /// See [`Source::shared_value`].
+    #[inline(always)]
+    pub(crate) fn shared_value(&self) -> Option<Slice> {
+        self.sources[self.top].shared_value()
     }
 
     /// The index of the source that holds the current entry.
@@ -131,12 +137,26 @@ impl MergeCursor {
 
     /// Moves to the first entry at or after `(user_key, trailer)`.
     pub(crate) fn seek(&mut self, user_key: &[u8], trailer: Trailer) -> Result<()> {
+        self.announce(user_key, trailer);
         self.place(true, |s| s.seek(user_key, trailer))
     }
 
     /// Moves to the last entry strictly before `(user_key, trailer)`.
     pub(crate) fn seek_before(&mut self, user_key: &[u8], trailer: Trailer) -> Result<()> {
+        self.announce(user_key, trailer);
         self.place(false, |s| s.seek_before(user_key, trailer))
+    }
+
+    /// Lets the runs wait for their blocks together, and while the memtables are searched.
+    #[inline]
+    fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
+        if self.sources.len() > 1 {
+            for source in &mut self.sources {
+                if let Source::Level(run) = source {
+                    run.announce(user_key, trailer);
+                }
+            }
+        }
     }
 
     /// The merge's only source, if it has just one and that is a sorted run.
@@ -291,6 +311,12 @@ impl MergeCursor {
     #[cold]
     fn fail(&mut self, error: Error) -> Result<()> {
         self.heads.fill(SourceHead::default());
+        // Their seeks may have been announced, and will not come.
+        for source in &mut self.sources {
+            if let Source::Level(run) = source {
+                run.close();
+            }
+        }
         self.error = Some(error.clone());
         Err(error)
     }

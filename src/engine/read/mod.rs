@@ -29,6 +29,7 @@ mod scan;
 mod skipped_deletes;
 mod snapshot_list;
 mod source;
+mod spare;
 mod tombstones;
 mod ttl_buckets;
 mod visible;
@@ -36,7 +37,7 @@ mod visible;
 pub use cursor::Cursor;
 pub use key_range::KeyRange;
 pub use options::ReadOptions;
-pub use range::Range;
+pub use range::{Keys, Range};
 
 pub(crate) use bounds::Bounds;
 pub(crate) use get::Value;

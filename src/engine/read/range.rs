@@ -1,8 +1,7 @@
-//! [`Range`]: an iterator over keys and values from both ends.
+//! [`Range`]: an iterator over keys and values from both ends. [`Keys`] leaves the values out.
 //!
-//! Each end has its own cursor, which is made when that end is first read. An end reads its pairs in batches, so that the keys of
-//! a batch share one allocation. The first batches are small. The iteration stops when one end reaches or passes the key that the
-//! other end returned last.
+//! Each end has its own cursor, which is made when that end is first read. It stands on the key that this end returned last. The
+//! iteration stops when one end reaches or passes the key of the other.
 
 use super::bounds::Bounds;
 use super::cursor::Cursor;
@@ -11,15 +10,9 @@ use super::point::ReadPoint;
 use super::read_state::ReadState;
 use crate::error::{Error, Result};
 use esker_table::Slice;
-use std::collections::VecDeque;
+use esker_table::slice::Copier;
 use std::iter::FusedIterator;
 use std::sync::Arc;
-
-/// The largest number of pairs in a batch.
-const BATCH_MOST: usize = 32;
-
-/// A batch ends when its keys and values have this many bytes together.
-const BATCH_BYTES: usize = 16 << 10;
 
 /// Keys and values in order, as they were when the range was made.
 ///
@@ -43,56 +36,14 @@ pub struct Range {
     point: ReadPoint,
     bounds: Bounds,
     options: ReadOptions,
-    front: RangeEnd,
-    back: RangeEnd,
+    front: Option<Box<Cursor>>,
+    back: Option<Box<Cursor>>,
+    /// Makes the keys, and the values that lie in a buffer of their cursor.
+    copier: Copier,
+    has_values: bool,
     done: bool,
     /// An error that occurred before the range was made. It is the first item.
     failed: Option<Error>,
-}
-
-/// One end of a range.
-#[derive(Default)]
-struct RangeEnd {
-    cursor: Option<Box<Cursor>>,
-    /// Pairs that were read and not returned yet, in this end's direction.
-    ready: VecDeque<(Slice, Slice)>,
-    /// What follows the pairs in `ready`: the end of the range, or an error. `None` if that is not known yet.
-    then: Option<Result<()>>,
-    batch: usize,
-    /// The key that this end returned last.
-    given: Option<Slice>,
-    /// The concatenated keys of the batch that is being read. `ends` holds the end offset of each key.
-    keys: Vec<u8>,
-    ends: Vec<usize>,
-}
-
-impl RangeEnd {
-    /// Reads the next batch. `step` moves the cursor.
-    fn draw(&mut self, mut step: impl FnMut(&mut Cursor) -> Result<bool>) {
-        let Some(cursor) = &mut self.cursor else { return };
-        self.batch = (self.batch * 2).clamp(1, BATCH_MOST);
-        self.keys.clear();
-        self.ends.clear();
-        let mut bytes = 0;
-        while self.ends.len() < self.batch && bytes < BATCH_BYTES {
-            let stepped = step(cursor);
-            if !matches!(stepped, Ok(true)) {
-                self.then = Some(stepped.map(drop));
-                break;
-            }
-            self.keys.extend_from_slice(cursor.key());
-            self.ends.push(self.keys.len());
-            let value = cursor.value_slice();
-            bytes += cursor.key().len() + value.len();
-            self.ready.push_back((Slice::new(), value));
-        }
-        let keys = Slice::copy_from(&self.keys);
-        let mut start = 0;
-        for (pair, &end) in self.ready.iter_mut().zip(&self.ends) {
-            pair.0 = keys.slice(start..end);
-            start = end;
-        }
-    }
 }
 
 impl Range {
@@ -109,8 +60,10 @@ impl Range {
             point,
             bounds,
             options: options.clone(),
-            front: RangeEnd::default(),
-            back: RangeEnd::default(),
+            front: None,
+            back: None,
+            copier: Copier::default(),
+            has_values: true,
             done: false,
             failed: None,
         }
@@ -143,14 +96,29 @@ impl Range {
         self.narrowed(|bounds| bounds.before(key.as_ref()))
     }
 
+    /// Only the keys, from both ends. No value is decoded, read from a value table or computed from operands.
+    ///
+    /// ```
+    /// # let db = esker::Db::in_memory()?;
+    /// db.put("photo/1", vec![0; 1 << 20])?;
+    /// let keys = db.prefix("photo/").keys().collect::<Result<Vec<_>, _>>()?;
+    /// assert_eq!(keys, ["photo/1"]);
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn keys(mut self) -> Keys {
+        self.has_values = false;
+        self.front.iter_mut().chain(&mut self.back).for_each(|cursor| cursor.skip_values());
+        Keys(self)
+    }
+
     /// Applies `narrow` to the bounds, and also excludes the keys that the range has already returned.
     fn narrowed(mut self, narrow: impl FnOnce(Bounds) -> Bounds) -> Range {
         self.bounds = narrow(self.bounds);
-        if let Some(given) = std::mem::take(&mut self.front).given {
-            self.bounds = self.bounds.after(&given);
+        if let Some(front) = self.front.take() {
+            self.bounds = self.bounds.after(front.key());
         }
-        if let Some(given) = std::mem::take(&mut self.back).given {
-            self.bounds = self.bounds.before(&given);
+        if let Some(back) = self.back.take() {
+            self.bounds = self.bounds.before(back.key());
         }
         self
     }
@@ -161,75 +129,114 @@ impl Range {
         self
     }
 
-    /// Reads the next batch for the front or the back of the range, if the buffer of that end is empty.
-    fn fill(&mut self, front: bool) {
-        let end = if front { &mut self.front } else { &mut self.back };
-        if !end.ready.is_empty() || end.then.is_some() {
-            return;
+    /// Moves one end on. Returns `false` at the end of the range.
+    #[inline(always)]
+    fn step(&mut self, front: bool) -> Result<bool> {
+        if (if front { &self.front } else { &self.back }).is_none() {
+            self.begin(front)?;
         }
-        if end.cursor.is_none() {
-            if let Err(error) = self.state.origin().check() {
-                end.then = Some(Err(error));
-                return;
-            }
-            let mut cursor = Cursor::at(self.state.clone(), self.point, self.bounds.clone(), &self.options);
-            if !front {
-                cursor.share_values();
-            }
-            end.cursor = Some(Box::new(cursor));
-            // Room for a short range, which would otherwise grow each buffer several times.
-            (end.ready, end.ends, end.keys) =
-                (VecDeque::with_capacity(8), Vec::with_capacity(8), Vec::with_capacity(512));
-        }
-        if front { end.draw(Cursor::next) } else { end.draw(Cursor::prev) }
-    }
-
-    fn give(&mut self, front: bool) -> Option<Result<(Slice, Slice)>> {
-        if self.done {
-            return None;
-        }
-        if let Some(error) = self.failed.take() {
-            return self.finish(Some(error));
-        }
-        self.fill(front);
         let (end, other) = if front { (&mut self.front, &self.back) } else { (&mut self.back, &self.front) };
-        let Some(pair) = end.ready.pop_front() else {
-            let error = end.then.take().and_then(Result::err);
-            return self.finish(error);
-        };
-        let met =
-            other.given.as_ref().is_some_and(|given| if front { pair.0 >= *given } else { pair.0 <= *given });
-        if met {
-            return self.finish(None);
-        }
-        end.given = Some(pair.0.clone());
-        Some(Ok(pair))
+        let Some(cursor) = end else { return Ok(false) };
+        let is_valid = if front { cursor.next() } else { cursor.prev() }?;
+        let has_met =
+            |other: &Cursor| if front { cursor.key() >= other.key() } else { cursor.key() <= other.key() };
+        Ok(is_valid && !other.as_deref().is_some_and(has_met))
     }
 
-    /// Ends the range for both ends. Returns `error` as the last item, if there is one.
-    fn finish(&mut self, error: Option<Error>) -> Option<Result<(Slice, Slice)>> {
-        self.done = true;
-        self.front = RangeEnd::default();
-        self.back = RangeEnd::default();
-        error.map(Err)
+    /// Moves one end on, and returns its cursor. Items are made by inlined code, because copying them from frame to frame would take
+    /// longer than making them.
+    #[inline(always)]
+    fn advance(&mut self, front: bool) -> Option<Result<(&Cursor, &mut Copier)>> {
+        match self.step(front) {
+            Ok(true) => {
+                Some(Ok((if front { &self.front } else { &self.back }.as_deref()?, &mut self.copier)))
+            }
+            stepped => {
+                self.finish();
+                stepped.err().map(Err)
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn next_pair(&mut self, front: bool) -> Option<Result<(Slice, Slice)>> {
+        Some(self.advance(front)?.map(|(cursor, copier)| {
+            let key = copier.copy(cursor.key());
+            (key, cursor.shared_value().unwrap_or_else(|| copier.copy(cursor.value())))
+        }))
+    }
+
+    #[inline(always)]
+    fn next_key(&mut self, front: bool) -> Option<Result<Slice>> {
+        Some(self.advance(front)?.map(|(cursor, copier)| copier.copy(cursor.key())))
+    }
+
+    /// Makes the cursor of one end, unless the range is done.
+    fn begin(&mut self, front: bool) -> Result<()> {
+        if self.done {
+            return Ok(());
+        }
+        self.failed.take().map_or(self.state.origin().check(), Err)?;
+        let mut cursor =
+            Box::new(Cursor::at(self.state.clone(), self.point, self.bounds.clone(), &self.options));
+        if !self.has_values {
+            cursor.skip_values();
+        }
+        if front {
+            self.front = Some(cursor);
+        } else {
+            cursor.share_values();
+            self.back = Some(cursor);
+        }
+        Ok(())
+    }
+
+    /// Ends the range for both ends.
+    #[inline(never)]
+    fn finish(&mut self) {
+        (self.done, self.front, self.back) = (true, None, None);
     }
 }
 
 impl Iterator for Range {
     type Item = Result<(Slice, Slice)>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.give(true)
+        self.next_pair(true)
     }
 }
 
 impl DoubleEndedIterator for Range {
+    #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.give(false)
+        self.next_pair(false)
     }
 }
 
 impl FusedIterator for Range {}
+
+/// The keys of a [`Range`], from both ends. See [`Range::keys`].
+#[derive(Debug)]
+pub struct Keys(Range);
+
+impl Iterator for Keys {
+    type Item = Result<Slice>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next_key(true)
+    }
+}
+
+impl DoubleEndedIterator for Keys {
+    #[inline]
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.0.next_key(false)
+    }
+}
+
+impl FusedIterator for Keys {}
 
 impl std::fmt::Debug for Range {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -54,8 +54,9 @@ impl SavedValue {
         self.shared.as_deref().unwrap_or(&self.copy)
     }
 
-    pub(super) fn slice(&self) -> Slice {
-        self.shared.clone().unwrap_or_else(|| Slice::copy_from(&self.copy))
+    /// The value, unless it was copied.
+    pub(super) fn shared(&self) -> Option<Slice> {
+        self.shared.clone()
     }
 
     pub(super) fn validity(&self) -> Validity {
@@ -77,7 +78,7 @@ impl SavedValue {
         self.shared = None;
     }
 
-    /// Saves the current entry of `merge`.
+    /// Saves the current entry of `merge`. Its value must be decoded.
     pub(super) fn save(&mut self, merge: &MergeCursor) {
         let entry = Entry::decode(merge.trailer(), merge.value());
         let validity =
@@ -89,11 +90,14 @@ impl SavedValue {
             _ => Saved::Operand,
         };
         let value = entry.and_then(Entry::bytes).unwrap_or_default();
-        if self.longest_copy.is_some_and(|longest| value.len() <= longest) {
-            put(&mut self.copy, value);
-            self.shared = None;
+        let is_copied = self.longest_copy.is_some_and(|longest| value.len() <= longest);
+        self.shared = if is_copied {
+            None
         } else {
-            self.shared = Some(merge.value_slice().into_part(0..value.len()));
+            merge.shared_value().map(|shared| shared.into_part(0..value.len()))
+        };
+        if self.shared.is_none() {
+            put(&mut self.copy, value);
         }
     }
 

@@ -83,10 +83,16 @@ impl Source {
         either!(self, m => m.cursor.value(), l => l.value())
     }
 
-    /// The value as a slice that shares its memory.
-    #[inline]
-    pub(crate) fn value_slice(&self) -> Slice {
-        either!(self, m => m.cursor.value_slice(), l => l.value_slice())
+    /// See [`LevelCursor::decode`].
+    #[inline(always)]
+    pub(crate) fn decode(&mut self) -> Result<()> {
+        either!(self, _m => Ok(()), l => l.decode())
+    }
+
+    /// The value as a slice that shares its memory. `None` if it lies in a buffer of the cursor.
+    #[inline(always)]
+    pub(crate) fn shared_value(&self) -> Option<Slice> {
+        either!(self, m => Some(m.cursor.value_slice()), l => l.shared_value())
     }
 
     /// An upper bound of the sequence numbers that a reader can see in the current memtable or table.

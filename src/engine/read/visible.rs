@@ -70,6 +70,8 @@ pub(crate) struct VisibleCursor {
     point: ReadPoint,
     /// Whether the fast path is allowed.
     is_plain: bool,
+    /// Whether the caller reads values. If not, they are not decoded or looked up, and the cursor shows arbitrary ones.
+    has_values: bool,
     bounds: Bounds,
     position: Position,
     /// The saved key. During a move, the key whose other versions are skipped or read.
@@ -110,6 +112,7 @@ impl VisibleCursor {
         VisibleCursor {
             origin: skipped.state().origin(),
             is_plain: tombstones.is_empty() && is_young,
+            has_values: true,
             merge,
             tombstones,
             skipped,
@@ -128,9 +131,14 @@ impl VisibleCursor {
         self.skipped.state()
     }
 
-    /// Stops the cursor from copying values. For callers that read them with [`value_slice`](VisibleCursor::value_slice).
+    /// Stops the cursor from copying values. For callers that read them with [`shared_value`](VisibleCursor::shared_value).
     pub(crate) fn share_values(&mut self) {
         self.value.share();
+    }
+
+    /// Stops the cursor from reading values.
+    pub(crate) fn skip_values(&mut self) {
+        self.has_values = false;
     }
 
     #[inline]
@@ -168,12 +176,13 @@ impl VisibleCursor {
         }
     }
 
-    /// The current value as a slice, without a copy where possible.
-    pub(crate) fn value_slice(&self) -> Slice {
+    /// The current value as a slice, if that needs no copy.
+    #[inline(always)]
+    pub(crate) fn shared_value(&self) -> Option<Slice> {
         match self.position {
-            Position::Forward | Position::Backward => self.merge.value_slice(),
-            Position::Copied | Position::Resolved => self.value.slice(),
-            _ => Slice::new(),
+            Position::Forward | Position::Backward => self.merge.shared_value(),
+            Position::Copied | Position::Resolved => self.value.shared(),
+            _ => None,
         }
     }
 
@@ -256,7 +265,7 @@ impl VisibleCursor {
             && self.is_plain
             && self.merge.next_in_run(self.point.seqno, self.bounds.upper())
         {
-            return Ok(true);
+            return self.arrive();
         }
         self.next_in_merge()
     }
@@ -267,7 +276,7 @@ impl VisibleCursor {
             Position::Forward
                 if self.is_plain && self.merge.next_before_rival(self.point.seqno, self.bounds.upper()) =>
             {
-                return Ok(true);
+                return self.arrive();
             }
             Position::Forward | Position::Resolved => return self.next_forward(),
             Position::Backward => put(&mut self.key, self.merge.key()),
@@ -307,7 +316,7 @@ impl VisibleCursor {
             && self.is_plain
             && self.merge.prev_in_run(self.point.seqno, self.bounds.lower())
         {
-            return Ok(true);
+            return self.arrive();
         }
         self.prev_in_merge()
     }
@@ -322,7 +331,7 @@ impl VisibleCursor {
             Position::Backward
                 if self.is_plain && self.merge.prev_after_rival(self.point.seqno, self.bounds.lower()) =>
             {
-                return Ok(true);
+                return self.arrive();
             }
             Position::Backward => {
                 self.step(false)?;
@@ -334,6 +343,25 @@ impl VisibleCursor {
             Position::Failed(error) => return Err(error.clone()),
         }
         self.find_backward(true)
+    }
+
+    /// Ends a move at the merge's entry.
+    #[inline(always)]
+    fn arrive(&mut self) -> Result<bool> {
+        if self.has_values {
+            self.decode()?;
+        }
+        Ok(true)
+    }
+
+    #[inline(always)]
+    fn decode(&mut self) -> Result<()> {
+        self.merge.decode().map_err(|e| self.fail(e))
+    }
+
+    /// Saves the value of the merge's entry.
+    fn save(&mut self) -> Result<()> {
+        self.decode().map(|()| self.value.save(&self.merge))
     }
 
     #[cold]
@@ -447,7 +475,7 @@ impl VisibleCursor {
                 EntryStatus::Value => {
                     self.skipped.end(|| Some(self.merge.key()), true);
                     self.position = Position::Forward;
-                    return Ok(true);
+                    return self.arrive();
                 }
                 EntryStatus::Unresolved if self.stop_unresolved()? => return Ok(true),
                 EntryStatus::Unresolved => {
@@ -471,7 +499,7 @@ impl VisibleCursor {
     fn stop_unresolved(&mut self) -> Result<bool> {
         self.skipped.end(|| Some(self.merge.key()), true);
         put(&mut self.key, self.merge.key());
-        self.value.save(&self.merge);
+        self.save()?;
         self.position = Position::Resolved;
         match self.resolve() {
             Err(error) if self.options.skip_damaged && error.is_corruption() && self.value.is_pointer() => {
@@ -484,7 +512,7 @@ impl VisibleCursor {
     /// Looks up the value of `self.key` if the saved entry is an operand or a pointer.
     #[inline]
     fn resolve(&mut self) -> Result<bool> {
-        if self.value.is_missing() {
+        if self.value.is_missing() && self.has_values {
             self.value
                 .look_up(self.skipped.state(), &self.key, &self.point, &self.options)
                 .map_err(|e| self.fail(e))?;
@@ -534,7 +562,7 @@ impl VisibleCursor {
             if matches!(seen, EntryStatus::Value) && self.merge.is_first_of_key() {
                 self.skipped.end(|| Some(&self.key), false);
                 self.position = Position::Backward;
-                return Ok(true);
+                return self.arrive();
             }
             versions += 1;
             if versions == PATIENCE {
@@ -543,7 +571,7 @@ impl VisibleCursor {
             }
             live = matches!(seen, EntryStatus::Value | EntryStatus::Unresolved);
             if live {
-                self.value.save(&self.merge);
+                self.save()?;
                 self.step(false)?;
             } else {
                 self.pass(false)?;
@@ -570,7 +598,7 @@ impl VisibleCursor {
             && self.merge.key() == self.key
             && matches!(self.look(true, false)?, EntryStatus::Value | EntryStatus::Unresolved)
         {
-            self.value.save(&self.merge);
+            self.save()?;
             live = true;
         }
         self.merge.seek_before(&self.key, Trailer::FIRST).map_err(|e| self.fail(e))?;
@@ -613,6 +641,7 @@ impl VisibleCursor {
     #[inline(never)]
     fn look_closer(&mut self, trailer: Trailer) -> Result<EntryStatus> {
         if trailer.seqno() > self.point.horizon {
+            self.decode()?;
             match Entry::decode(trailer, self.merge.value()) {
                 Some(put) if put.expires_at().is_some_and(|at| at <= self.state().millis_at(&self.point)) => {
                 }

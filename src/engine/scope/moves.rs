@@ -15,23 +15,39 @@ pub trait Pages: DoubleEndedIterator<Item = Result<(Slice, Slice)>> {
     /// See [`Range::before`].
     #[must_use]
     fn before(self, key: impl AsRef<[u8]>) -> Self;
+
+    /// See [`Range::keys`]. The range of a transaction reads the values all the same.
+    fn keys(self) -> impl DoubleEndedIterator<Item = Result<Slice>>
+    where
+        Self: Sized,
+    {
+        self.map(|pair| Ok(pair?.0))
+    }
 }
 
-macro_rules! pages {
-    ($($range:ty),*) => {$(
-        impl Pages for $range {
-            fn after(self, key: impl AsRef<[u8]>) -> Self {
-                self.after(key)
-            }
+impl Pages for Range {
+    fn after(self, key: impl AsRef<[u8]>) -> Self {
+        self.after(key)
+    }
 
-            fn before(self, key: impl AsRef<[u8]>) -> Self {
-                self.before(key)
-            }
-        }
-    )*};
+    fn before(self, key: impl AsRef<[u8]>) -> Self {
+        self.before(key)
+    }
+
+    fn keys(self) -> impl DoubleEndedIterator<Item = Result<Slice>> {
+        self.keys()
+    }
 }
 
-pages!(Range, TransactionRange<'_>);
+impl Pages for TransactionRange<'_> {
+    fn after(self, key: impl AsRef<[u8]>) -> Self {
+        self.after(key)
+    }
+
+    fn before(self, key: impl AsRef<[u8]>) -> Self {
+        self.before(key)
+    }
+}
 
 macro_rules! seek {
     ($(fn $name:ident($($mut:ident)?; $this:ident $(, $key:ident)?) -> $result:ty;)*) => {

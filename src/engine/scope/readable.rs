@@ -35,7 +35,7 @@ pub trait Readable: Sealed {
     /// The values of several keys, in the order of the keys, all from the same moment.
     fn multi_get<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Vec<Result<Option<Slice>>>;
 
-    /// Whether the key has a value.
+    /// Whether the key has a value. Outside of a transaction, this reads no long value and applies no operand.
     fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         Ok(self.get(key)?.is_some())
     }
@@ -77,7 +77,7 @@ pub trait Readable: Sealed {
 
     /// Whether there is no key.
     fn is_empty(&self) -> Result<bool> {
-        Ok(self.first()?.is_none())
+        Ok(self.range(..).keys().next().transpose()?.is_none())
     }
 
     /// Estimates the number of keys that the keyspace has now, in any scope.
@@ -111,6 +111,11 @@ macro_rules! stored_reads {
             fn multi_get<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Vec<Result<Option<Slice>>> {
                 let $this = self;
                 self.target().multi_get_with(keys, $options)
+            }
+
+            fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+                let $this = self;
+                self.target().has(key.as_ref(), $options)
             }
 
             fn range(&self, range: impl KeyRange) -> Range {

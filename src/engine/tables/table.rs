@@ -207,6 +207,18 @@ impl TableRuns {
         &self.table
     }
 
+    /// See [`TableCursor::announce`].
+    pub(crate) fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
+        let (key, trailer) = self.table.seek_target(user_key, trailer, &mut self.scratch);
+        self.inner.announce(key, trailer);
+    }
+
+    /// See [`Run::decode`].
+    #[inline]
+    pub(crate) fn decode(&self, run: &mut Run, i: usize) -> Result<()> {
+        run.decode(i).map_err(|e| self.table.fail(e))
+    }
+
     /// The first entries at or after `(user_key, trailer)`.
     pub(crate) fn seek(
         &mut self,

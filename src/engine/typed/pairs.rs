@@ -43,7 +43,7 @@ impl<K, V: ?Sized, R: Pages> Pairs<K, V, R> {
     where
         K: Key,
     {
-        self.0.map(|pair| key_of(&pair?.0))
+        self.0.keys().map(|key| key_of(&key?))
     }
 
     /// Leaves out `key` and all keys before it. Pass the last key of a page to get the next page.

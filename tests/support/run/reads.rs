@@ -102,7 +102,8 @@ impl World {
             }
             _ => target.handle.with(target.options.clone()).range(span.bounds()),
         };
-        ok("range", draw(range, &mut left, ends, limit)).map(drop)
+        let range = ok("range", draw(range, &mut left, ends, limit))?;
+        ok("keys", draw_keys(range.keys(), &mut left, ends))
     }
 
     pub(super) fn prefix(&self, at: At, prefix: &Key, ends: u64) -> Check {
@@ -231,6 +232,18 @@ fn draw(
         }
     }
     Ok(range)
+}
+
+/// Takes some of the keys that a range has left.
+fn draw_keys(mut keys: esker::Keys, left: &mut VecDeque<(Rc<[u8]>, Held)>, ends: u64) -> Check {
+    for i in 0..u64::BITS {
+        let back = ends >> i & 1 == 1;
+        let (got, expected) =
+            if back { (keys.next_back(), left.pop_back()) } else { (keys.next(), left.pop_front()) };
+        let (got, expected) = (ok("keys", got.transpose())?, expected.map(|(key, _)| key));
+        ensure!(got.as_deref() == expected.as_deref(), "the key is {got:?}, not {expected:?}");
+    }
+    Ok(())
 }
 
 fn walk(cursor: &mut Cursor, map: &Map, place: &mut Place, moves: &[Move]) -> Check {
