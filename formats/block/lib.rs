@@ -10,6 +10,7 @@ mod filter;
 mod handle;
 mod index;
 mod index_walk;
+mod layout_choice;
 mod loader;
 mod packing;
 mod reader;

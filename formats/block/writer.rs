@@ -13,6 +13,7 @@ use crate::dict::{Rows, RowsBuilder, has_rows};
 use crate::filter;
 use crate::handle::Handle;
 use crate::index::{IndexBuilder, Partition, separator};
+use crate::layout_choice::LayoutChoice;
 use crate::packing::Packing;
 use crate::sections;
 use crate::{FEATURE_ZSTD, VERSION};
@@ -61,8 +62,9 @@ pub(crate) struct BlockWriter<'a> {
     filter_bits: u32,
 
     block: BlockBuilder,
-    /// If there is one, it takes all entries but those with long values. It and `block` never both have entries.
+    /// If there is one, it takes all entries but those with long values, unless `choice` prefers columns. It and `block` never both have entries.
     rows: Option<RowsBuilder>,
+    choice: LayoutChoice,
     packing: Packing,
     body: Vec<u8>,
     index: IndexBuilder,
@@ -95,6 +97,7 @@ impl<'a> BlockWriter<'a> {
             } else {
                 None
             },
+            choice: LayoutChoice::new(size(options.block_size), options.compression),
             compression: options.compression,
             block_size: size(options.block_size),
             filter_bits: options.filter_bits.min(MAX_FILTER_BITS),
@@ -155,7 +158,7 @@ impl<'a> BlockWriter<'a> {
         }
         let written = self.out.write_block(&body, self.compression);
         self.body = body;
-        self.body.shrink_to(self.block_size * 2);
+        self.body.shrink_to(self.block_size.max(self.body.len()) * 2);
         let (offset, len, tag) = written?;
         self.packing.learn(estimate, len);
         self.enter_block(&first_key, first_trailer, offset, len, tag)
@@ -250,7 +253,12 @@ impl TableWriter for BlockWriter<'_> {
     fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.entries.check(user_key, trailer, value)?;
         let new_key = self.entries.is_new_key(user_key);
-        let is_full = match self.rows.as_mut().filter(|rows| rows.takes(value.len())) {
+        if self.rows.is_some() && !self.block.is_empty() {
+            // If that ends the block, the entry may begin one of rows.
+            self.make_room(user_key, value.len(), new_key)?;
+        }
+        let may_be_row = self.block.is_empty() && !self.choice.wants_columns();
+        let is_full = match self.rows.as_mut().filter(|rows| may_be_row && rows.takes(value.len())) {
             Some(rows) => {
                 rows.add(self.entries.last_key(), user_key, trailer, value);
                 rows.is_full()
@@ -263,6 +271,9 @@ impl TableWriter for BlockWriter<'_> {
                 value.len() > self.block_size
             }
         };
+        if self.rows.is_some() {
+            self.choice.add(self.entries.last_key(), user_key, trailer, value);
+        }
         if new_key && self.filter_bits > 0 {
             self.filter.add(filter_hash(user_key));
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 const FLOORS: &[(&str, &str)] = &[
     (
         "formats/block",
-        "block handle packing sections < block_builder filter < dict index < data_block loader writer < \
+        "block handle packing sections < block_builder filter < dict index < data_block layout_choice < loader writer < \
          reader salvage < index_walk < cursor verify < table_reader",
     ),
     ("formats/block/dict", "values < rows < builder"),
@@ -96,7 +96,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/options", "chosen lent"),
     (
         "src/engine/read",
-        "bounds point < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
+        "bounds point spare < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
          merge_cursor snapshot_list < estimate newer_writes operand_chain options skipped_deletes < \
          saved_value tombstones < visible < cursor scan < count range",
     ),

@@ -120,7 +120,10 @@ fn production(text: &str) -> &str {
 
 fn is_test_file(name: &str) -> bool {
     let file = name.rsplit('/').next().unwrap();
-    file.contains("test") || name.starts_with("tests/") || name.contains("/test") || name.contains("/loom")
+    file.split(['_', '.']).any(|word| word.starts_with("test"))
+        || name.starts_with("tests/")
+        || name.contains("/test")
+        || name.contains("/loom")
 }
 
 #[test]

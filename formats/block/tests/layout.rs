@@ -4,7 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 
-use esker_format_block::BlockFormat;
+use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::codec::Compression;
 use esker_table::key::{Kind, MAX_SEQNO};
 use esker_table::layout::stored;
@@ -33,7 +33,7 @@ impl Write for Shared {
 }
 
 /// A table with `keys` keys and values of `value_len` bytes.
-fn table(keys: u32, value_len: usize, format: BlockFormat, options: &WriteOptions) -> Vec<u8> {
+fn table(keys: u32, value_len: usize, format: impl TableFormat, options: &WriteOptions) -> Vec<u8> {
     let out = Shared::default();
     let mut writer = format.writer(Box::new(out.clone()), options).unwrap();
     for i in 0..keys {
@@ -576,9 +576,13 @@ fn a_malformed_block_is_an_error_and_never_a_panic() {
 
 #[test]
 fn a_malformed_block_behind_a_right_checksum_is_an_error_and_never_a_panic() {
-    let options = WriteOptions::default().with_block_size(300).with_index_block_size(200);
-    let format = BlockFormat::new();
-    let file = table(60, 5, format, &options);
+    change_each_byte_of_a_block(BlockFormat::new(), 5);
+    change_each_byte_of_a_block(DictFormat::new(), 80);
+}
+
+fn change_each_byte_of_a_block(format: impl TableFormat + Copy, value_len: usize) {
+    let options = WriteOptions::default().with_block_size(60 * value_len).with_index_block_size(200);
+    let file = table(60, value_len, format, &options);
     let first = format.open(BlockSource::from_memory(file.clone())).unwrap();
     let len = first.raw_block_at(&key(0), Trailer::FIRST).unwrap().unwrap().stored.len();
     for at in 0..len - 4 {
@@ -593,7 +597,7 @@ fn a_malformed_block_behind_a_right_checksum_is_an_error_and_never_a_panic() {
 }
 
 /// Reads everything that can be read. Errors are fine, panics are not.
-fn read_all(format: BlockFormat, bytes: Vec<u8>) {
+fn read_all(format: impl TableFormat, bytes: Vec<u8>) {
     let Ok(reader) = format.open(BlockSource::from_memory(bytes)) else { return };
     let options = ReadOptions::default();
     let mut cursor = reader.clone().cursor(&options);
@@ -611,6 +615,32 @@ fn read_all(format: BlockFormat, bytes: Vec<u8>) {
         let _ = cursor.seek(&key(i), Trailer::FIRST, &mut run, 3);
         let _ = cursor.seek_before(&key(i), Trailer::FIRST, &mut run, 3);
     }
+    let mut cursor = reader.clone().cursor(&options.with_coded_values(true));
+    for i in 0..60 {
+        cursor.announce(&key(i), Trailer::FIRST);
+        let _ = cursor.seek(&key(i), Trailer::FIRST, &mut run, 3);
+        (0..run.len()).for_each(|entry| drop(run.decode(entry)));
+    }
     let _ = reader.verify();
     let _ = reader.raw_block_at(&key(0), Trailer::FIRST);
+}
+
+#[test]
+fn short_values_take_little_more_space_in_dict_than_in_block() {
+    let size = |format: &dyn TableFormat, value_len| {
+        let (out, mut random) = (Shared::default(), Random::new(1));
+        let options = WriteOptions::default().with_compression(Compression::Lz4);
+        let mut writer = format.writer(Box::new(out.clone()), &options).unwrap();
+        for i in 0..30_000u64 {
+            let value = format!(r#"{{"id":{},"state":"open"}},"#, random.index(100_000)).repeat(3);
+            let trailer = Trailer::new(1 + i, Kind::Put);
+            writer.add(&i.to_be_bytes(), trailer, &value.as_bytes()[..value_len]).unwrap();
+        }
+        writer.finish(Vec::new()).unwrap();
+        out.0.lock().unwrap().len() as f64
+    };
+    for value_len in [0, 8, 16, 30, 60] {
+        let ratio = size(&DictFormat::new(), value_len) / size(&BlockFormat::new(), value_len);
+        assert!(ratio < 1.2, "values of {value_len} bytes: {ratio}");
+    }
 }
