@@ -8,7 +8,7 @@ use crate::block::{FLAG_SHARED, GROUP, HEAD, HEAD_LENGTHS, HEADER};
 use esker_table::Trailer;
 use esker_table::key::common_len;
 
-/// A buffer that grew above this size for a large entry is shrunk afterwards.
+/// A buffer that grew above this size for a large entry is shrunk after the next small block.
 const KEEP_CAPACITY: usize = 1 << 20;
 
 /// The approximate size of an entry without the tail of its key and without its value.
@@ -122,6 +122,7 @@ impl BlockBuilder {
     }
 
     fn clear(&mut self) {
+        let values = self.values.len();
         self.keys.clear();
         self.key_ends.clear();
         self.trailers.clear();
@@ -129,7 +130,7 @@ impl BlockBuilder {
         self.value_ends.clear();
         self.tails.clear();
         self.keys.shrink_to(KEEP_CAPACITY);
-        self.values.shrink_to(KEEP_CAPACITY);
+        self.values.shrink_to(KEEP_CAPACITY.max(2 * values));
     }
 
     /// The trailer base, shift and width.

@@ -5,7 +5,7 @@ use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{
     Backups, ByLevel, CompactionFilter, CompactionStrategy, Compression, Db, Env, Error, FilterDecision,
-    KeyspaceOptions, RepairOptions,
+    KeyspaceOptions, Readable, RepairOptions,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -227,6 +227,40 @@ fn operands_apply_to_long_values() {
     store.db.compact(..).unwrap();
     assert!(content(&store.db) == store.content);
     assert_eq!(store.db.stats().keyspaces[0].entries, u64::from(KEYS));
+}
+
+#[test]
+fn short_operands_do_not_rewrite_long_values() {
+    let mut store = Store::filled(leveled().merge_operator(Arc::new(Append)));
+    store.rest();
+    let written = |db: &Db| db.stats().flush_bytes + db.stats().compaction_bytes;
+    let before = written(&store.db);
+    for _ in 0..10 {
+        for (key, value) in &mut store.content {
+            store.db.merge(key, "!").unwrap();
+            value.push(b'!');
+        }
+        store.db.flush().unwrap();
+        store.work();
+    }
+    assert!(content(&store.db) == store.content);
+    let written = written(&store.db) - before;
+    assert!(written < LIVE / 4, "{written} bytes");
+}
+
+#[test]
+fn keys_are_listed_counted_and_found_without_their_values() {
+    let mut store = Store::filled(leveled());
+    store.rest();
+    // A read of this value would fail.
+    let (_, damaged) = store.damage(leveled());
+    let keys = || store.content.keys().cloned();
+    assert!(store.db.keys().map(|key| key.unwrap().to_vec()).eq(keys()));
+    assert!(store.db.keys().rev().map(|key| key.unwrap().to_vec()).eq(keys().rev()));
+    assert_eq!(store.db.len().unwrap(), u64::from(KEYS));
+    assert!(store.db.contains_key(&damaged).unwrap());
+    assert!(store.db.snapshot().contains_key(&damaged).unwrap());
+    assert!(store.db.range(..).any(|pair| pair.is_err()));
 }
 
 #[test]

@@ -61,7 +61,8 @@ impl<'a> Output<'a> {
         let tag = stored::seal(body, compression, &mut framed);
         let written = self.write(&framed);
         let len = framed.len() as u32;
-        framed.shrink_to(KEPT);
+        // A long block is usually followed by another.
+        framed.shrink_to(KEPT.max(2 * body.len()));
         self.framed = framed;
         Ok((written?, len, tag))
     }
@@ -143,5 +144,5 @@ impl<'a> Output<'a> {
     }
 }
 
-/// The maximum capacity that the block buffer retains between blocks, in bytes.
+/// The capacity that the block buffer retains after a short block, in bytes.
 const KEPT: usize = 64 << 10;

@@ -43,6 +43,7 @@ pub(crate) fn job_context<'a>(
         stop: &keyspace.stop,
         between,
         threads: 1,
+        is_thorough: false,
         rate: Some(&core.compaction_rate),
     }
 }

@@ -33,7 +33,11 @@ pub(super) fn run_pick(
         reason: pick.reason.words(),
     });
     let between = || serve_writers(core);
-    let mut context = JobContext { threads, ..job_context(core, keyspace, Some(&between)) };
+    let mut context = JobContext {
+        threads,
+        is_thorough: pick.reason == Reason::Manual,
+        ..job_context(core, keyspace, Some(&between))
+    };
     if let (Some(filter), Choice::Merge(merge)) = (context.options.filter.clone(), &pick.choice) {
         let is_full =
             merge.tables().count() == keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();

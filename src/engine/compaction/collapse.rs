@@ -27,6 +27,8 @@
 //!   older version. The result is a put with the sequence number of the newest operand. If the value is in another stripe or
 //!   table, or will expire, the operands are only combined with each other. If the operator can neither apply nor combine them,
 //!   the operands and the value are kept. With a time to live, only entries that expire together are applied or combined.
+//! - Short operands stay above a long value, combined, unless the value is moved anyway, the filter must see the result, or the program
+//!   has asked for the merge.
 //! - Operands that are long even when combined would slow down every read. So their result is looked up, and replaces them
 //!   unless it is much longer still, or a part of it may expire before them.
 //! - A pointer counts as its value. The value is read if the fold or the merge operator needs it. The filter sees it once it is moved.
@@ -40,7 +42,7 @@ use super::cutoff::Expired;
 use super::older::OlderTables;
 use super::panics::Panics;
 use crate::Result;
-use crate::entry::{Entry, MAX_EXPIRING_LEN, is_delete, is_lasting};
+use crate::entry::{Entry, MAX_EXPIRING_LEN, ValuePlace, is_delete, is_lasting};
 use crate::hook::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use crate::operator::{MergeOperator, Operands};
 use crate::read::{ReadPoint, Value};
@@ -51,6 +53,9 @@ use std::sync::Arc;
 
 /// Operands of this [weight](Operands::weight) are worth a lookup of their result.
 const WORTH_A_LOOKUP: usize = 1024;
+
+/// Operands are worth a rewrite of a long value once they have 1/`REWRITE_SHARE` of its size.
+const REWRITE_SHARE: usize = 4;
 
 /// Returns the value that a key had at a point. `None` if it cannot be read.
 pub(crate) type Lookup<'a> = dyn Fn(&[u8], &ReadPoint) -> Option<Value> + Sync + 'a;
@@ -158,6 +163,7 @@ pub(crate) struct Collapse<'a> {
     operator: Option<&'a dyn MergeOperator>,
     lookup: Option<&'a Lookup<'a>>,
     values: Option<&'a OldValues>,
+    spares_long_values: bool,
     /// The bytes that lookups have read in vain, less the weight of the long operands since. There is no lookup while this is
     /// above 0. So lookups of long values cannot take more time than the job itself.
     wasted: usize,
@@ -204,6 +210,7 @@ impl<'a> Collapse<'a> {
     pub(crate) fn for_job(mut self, context: &'a JobContext<'_>) -> Collapse<'a> {
         self.operator = context.options.merge_operator.as_deref();
         (self.lookup, self.panics) = (Some(&*context.lookup), context.panics.clone());
+        self.spares_long_values = !context.is_thorough;
         self.with_expired(context.expired.clone())
     }
 
@@ -330,7 +337,7 @@ impl<'a> Collapse<'a> {
                 return Ok(true);
             }
             Some(Entry::Value { bytes, expires_at: None }) => Base::Known(Some(bytes)),
-            Some(Entry::Pointer { to, expires_at: None }) => {
+            Some(Entry::Pointer { to, expires_at: None }) if self.is_worth_rewriting(to) => {
                 read = self.values.map(|values| values.get(&self.key, seqno, to)).transpose()?;
                 read.as_ref().map_or(Base::Apart, |value| Base::Known(value.as_deref()))
             }
@@ -341,6 +348,14 @@ impl<'a> Collapse<'a> {
         };
         self.operands.keep_after(seqno);
         self.end_operands(base, sink)
+    }
+
+    /// Whether to apply the operands to the long value at `place`, which writes all of it again.
+    fn is_worth_rewriting(&self, place: ValuePlace) -> bool {
+        !self.spares_long_values
+            || self.filter.is_some()
+            || self.values.is_some_and(|values| values.may_take(place))
+            || self.operands.weight() >= place.bytes as usize / REWRITE_SHARE
     }
 
     /// Ends the operands. Their result becomes the pending entry if it can be found. Otherwise they go to the sink, combined if

@@ -108,6 +108,8 @@ pub(crate) struct JobContext<'a> {
     /// How many threads a merge may use.
     pub(crate) threads: usize,
     pub(crate) rate: Option<&'a RateLimit>,
+    /// Whether to apply all operands that can be applied, whatever that costs.
+    pub(crate) is_thorough: bool,
 }
 
 /// See [`JobContext::between`].

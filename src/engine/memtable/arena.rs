@@ -265,6 +265,13 @@ mod native {
             MmapOptions::new().len(bytes).no_reserve_swap().map_anon()
         }
 
+        /// Asks for pages of 2 MiB from now on, where the system has them. They save most page faults, and many misses of the TLB.
+        #[cold]
+        pub(crate) fn prefer_huge_pages(&self) {
+            #[cfg(target_os = "linux")]
+            let _ = self.map.advise(memmap2::Advice::HugePage);
+        }
+
         /// The bytes allocated to nodes.
         #[inline]
         pub(crate) fn used(&self) -> usize {
@@ -565,6 +572,8 @@ mod modelled {
                 used: AtomicU64::new(1),
             }
         }
+
+        pub(crate) fn prefer_huge_pages(&self) {}
 
         pub(crate) fn used(&self) -> usize {
             self.used.load(Ordering::Acquire) as u32 as usize * UNIT

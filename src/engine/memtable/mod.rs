@@ -53,6 +53,11 @@ use tree::EntryTree;
 /// besides the entries.
 const MAX_CAPACITY: usize = if usize::BITS > 32 { 15 << 30 } else { 512 << 20 };
 
+/// A memtable gets huge pages once it has 1/`HUGE_SHARE` of its capacity, if that is at least `LEAST_HUGE` bytes. Each area of its arena
+/// then has a page that is only partly used, so small memtables must not get any.
+const HUGE_SHARE: usize = 16;
+const LEAST_HUGE: usize = 4 << 20;
+
 /// Returns the memory to reserve for an entry: its own bytes, plus an allowance for the index.
 pub(crate) fn entry_bound(key_len: usize, value_len: usize) -> usize {
     arena::node_bytes(true, key_len, value_len) + tree::ENTRY_SHARE
@@ -69,6 +74,8 @@ pub(crate) struct Memtable {
     empty: (usize, u64),
     /// The bytes that the entries may use.
     capacity: usize,
+    /// From this size on, the memtable asks for huge pages. `usize::MAX` once it has.
+    huge_from: std::sync::atomic::AtomicUsize,
     /// Refers to the keyspace's gaps, if it records any. Set when the memtable becomes active.
     gaps_link: OnceLock<GapsLink>,
     /// Whether an entry has an expiry. Every read checks this, so it lies apart from the counters that each write changes.
@@ -110,6 +117,8 @@ impl Memtable {
             written,
             empty,
             capacity,
+            huge_from: if capacity / HUGE_SHARE >= LEAST_HUGE { capacity / HUGE_SHARE } else { usize::MAX }
+                .into(),
             gaps_link: OnceLock::new(),
             has_expiring: AtomicBool::new(false),
         }
@@ -132,7 +141,12 @@ impl Memtable {
         // Add the reservation before reading the used bytes. In this order, no entry of another writer is missed: it counts
         // as reserved, as used, or briefly as both.
         let promised = self.written.0.promised.fetch_add(bound, Ordering::AcqRel).saturating_add(bound);
-        if self.bytes_used().saturating_add(promised) <= self.capacity {
+        let bytes = self.bytes_used().saturating_add(promised);
+        if bytes <= self.capacity {
+            if bytes >= self.huge_from.load(Ordering::Relaxed) {
+                self.huge_from.store(usize::MAX, Ordering::Relaxed);
+                self.arena.prefer_huge_pages();
+            }
             return true;
         }
         self.written.0.promised.fetch_sub(bound, Ordering::AcqRel);

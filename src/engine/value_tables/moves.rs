@@ -51,10 +51,14 @@ impl OldValues {
         bytes.is_some_and(|bytes| bytes <= self.most)
     }
 
+    /// Whether a value lies in a table that is being emptied.
+    pub(crate) fn may_take(&self, place: ValuePlace) -> bool {
+        self.moves.out_of.contains(&place.table)
+    }
+
     /// Decides whether to move a value, and counts it if so.
     pub(crate) fn takes(&self, place: ValuePlace) -> bool {
-        self.moves.out_of.contains(&place.table)
-            && self.moved.fetch_add(place.bytes.into(), Relaxed) < self.most
+        self.may_take(place) && self.moved.fetch_add(place.bytes.into(), Relaxed) < self.most
     }
 
     /// Reads the value of a pointer. `None` if it is damaged and was given up.

@@ -28,8 +28,10 @@ use crate::wal::LogPlace;
 use crate::wal::Lsn;
 use esker_table::SeqNo;
 
-/// A buffer with a larger capacity than this, in bytes, is freed after use.
+/// A buffer with a larger capacity than this, in bytes, is freed after use. If half of it was used, the limit is
+/// `KEEP_BUSY_BUFFER`, because long values seldom come alone.
 const KEEP_BUFFER: usize = 1 << 20;
+const KEEP_BUSY_BUFFER: usize = 4 << 20;
 
 impl Committer {
     /// Waits until everything up to `lsn` has the requested durability. The caller must hold no lock.
@@ -97,7 +99,7 @@ impl Committer {
             writer.keep(closed, number, end);
             self.write_segments(writer).inspect_err(|error| self.fail_to_write(writer, error))?;
         }
-        if writer.spare.capacity() > KEEP_BUFFER {
+        if writer.spare.capacity() > (2 * writer.spare.len()).clamp(KEEP_BUFFER, KEEP_BUSY_BUFFER) {
             writer.spare = Vec::with_capacity(FIRST_BUFFER);
         }
         writer.spare.clear();

@@ -179,6 +179,7 @@ impl Store {
             between: None,
             threads: 1 + self.seqno as usize % 3,
             rate: None,
+            is_thorough: true,
         }
     }
 
