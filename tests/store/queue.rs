@@ -1,6 +1,7 @@
 //! Queues, stacks and caches: deleted entries must not slow down later reads. The tests count the deleted entries that reads step
 //! over.
 
+use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;
@@ -46,6 +47,22 @@ fn a_queue_is_popped_as_fast_at_its_end_as_at_its_beginning() {
         assert_eq!(held.range(..).count() as u64, JOBS);
         let passed = steps(&db, 100, || (0..100).for_each(|_| assert!(held.range(..).next().is_some())));
         assert!(passed <= 40, "{place}: {passed} for each look through the snapshot");
+    }
+}
+
+#[test]
+fn a_queue_with_random_keys_is_popped_as_fast() {
+    let (db, mut random) = (open(), Random::new(1));
+    for round in 0..4 {
+        let passed = steps(&db, JOBS / 2, || {
+            for _ in 0..JOBS / 2 {
+                let key = random.next_u64().to_be_bytes();
+                db.put(key, "job").unwrap();
+                assert_eq!(db.first().unwrap().unwrap().0, key);
+                db.delete(key).unwrap();
+            }
+        });
+        assert!(passed <= 100, "round {round}: {passed} deleted entries are stepped over for each job");
     }
 }
 

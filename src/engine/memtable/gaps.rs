@@ -29,6 +29,7 @@
 //!
 //! Two neighbouring gaps are joined if the newer one hides at least as many entries. The joined gap has the newer sequence
 //! number, so readers at a slightly older sequence number cannot use it. They lose only the older gap, which is the smaller one.
+//! Once neither is among the newest few, they are joined in any case.
 //!
 //! A gap with expired entries also has a time. Readers with an earlier instant may still see these entries, and do not use it.
 //!
@@ -43,6 +44,9 @@ use std::sync::Arc;
 
 /// The maximum number of gaps. It is enough for a few dozen queues in a keyspace.
 const MOST: usize = 256;
+
+/// So many of the newest gaps are joined with their neighbours only if [`Gap::joins`] agrees.
+const RECENT: usize = 4;
 
 /// A gap is not recorded if its start key or end key is longer than this.
 const LONGEST_KEY: usize = 1024;
@@ -276,13 +280,15 @@ impl Gap {
 
     /// Merges two gaps. A reader may use the result only if it may use both gaps.
     fn joined(self, other: Gap) -> Gap {
+        let steps = self.steps.saturating_add(other.steps);
         Gap {
             start: self.start.min(other.start),
             end: self.end.max(other.end),
             seqno: self.seqno.max(other.seqno),
             millis: self.millis.max(other.millis),
-            steps: self.steps.saturating_add(other.steps),
-            cuts: self.cuts.saturating_add(other.cuts),
+            steps,
+            // Both parts of a cut gap keep its allowance, so the sum alone would grow without end.
+            cuts: self.cuts.saturating_add(other.cuts).min(steps / STEPS_PER_CUT),
         }
     }
 
@@ -353,7 +359,25 @@ impl GapList {
             }
         }
         self.gaps.insert(at, gap);
+        self.join_old();
         self.drop_least();
+    }
+
+    /// Joins neighbours that are not among the [`RECENT`] newest gaps. A queue with random keys leaves two pieces with each job, and
+    /// readers that would lose by the join are gone by now.
+    fn join_old(&mut self) {
+        if self.gaps.len() < 2 * RECENT {
+            return;
+        }
+        let mut seqnos: Vec<SeqNo> = self.gaps.iter().map(|gap| gap.seqno).collect();
+        let old = *seqnos.select_nth_unstable(self.gaps.len() - RECENT - 1).1;
+        self.gaps.dedup_by(|after, before| {
+            let joins = before.end == after.start && before.seqno.max(after.seqno) <= old;
+            if joins {
+                *before = before.clone().joined(after.clone());
+            }
+            joins
+        });
     }
 
     /// Removes a key from the gap that holds it.
