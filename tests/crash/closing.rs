@@ -134,3 +134,46 @@ fn a_log_that_this_version_cannot_write_beside_is_read_and_not_written() {
     let db = Db::builder().env(Arc::new(env.clone())).read_only(true).open("store").unwrap();
     assert_eq!(db.get("key").unwrap().unwrap(), b"value");
 }
+
+/// A store with two keyspaces, and enough in their memtables to be worth a flush. All of it is synced.
+fn filled(env: &SimEnv) -> Db {
+    let db = Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
+    let other = db.keyspace_or_create("other", KeyspaceOptions::new()).unwrap();
+    for number in 0..FILLED {
+        db.put(number.to_be_bytes(), [1; 2000]).unwrap();
+        other.put(number.to_be_bytes(), [2; 2000]).unwrap();
+    }
+    db.sync().unwrap();
+    db
+}
+
+const FILLED: u64 = 400;
+
+/// Returns how many bytes the opening has put into memtables.
+fn reopen_filled(env: &SimEnv, what: &str) -> u64 {
+    let db = Db::builder().env(Arc::new(env.clone())).open("store").unwrap_or_else(|e| panic!("{what}: {e}"));
+    for (name, byte) in [("default", 1), ("other", 2)] {
+        let pairs = db.keyspace(name).unwrap().range(..).map(Result::unwrap);
+        assert_eq!(pairs.filter(|(_, value)| *value == [byte; 2000]).count() as u64, FILLED, "{what}");
+    }
+    db.stats().memtable_bytes
+}
+
+#[test]
+fn a_close_leaves_nothing_to_replay_and_loses_nothing_wherever_it_fails() {
+    let probe = SimEnv::new();
+    let db = filled(&probe);
+    let before = probe.calls();
+    assert!(reopen_filled(&probe.power_loss(CrashMode::LoseAll), "not closed") > FILLED * 4000);
+    db.close().unwrap();
+    let calls = before..probe.calls();
+    assert!(reopen_filled(&probe, "closed") < 2000);
+    for at in calls {
+        let env = SimEnv::new();
+        let db = filled(&env);
+        env.fail_from(at, Fault::FailedSync);
+        let closed = db.close();
+        env.clear_faults();
+        reopen_filled(&env.power_loss(CrashMode::Subset(at)), &format!("call {at}, close {closed:?}"));
+    }
+}

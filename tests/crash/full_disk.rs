@@ -144,7 +144,7 @@ fn opening_needs_no_room_for_the_log_and_takes_none_if_it_fails() {
     let bytes = |env: &SimEnv| env.files().iter().map(|(_, len)| len).sum::<u64>();
     let probe = killed.kill();
     probe.start_trace();
-    drop(reopen(&probe).unwrap());
+    let _open = reopen(&probe).unwrap();
     let taken: u64 = probe.trace().iter().filter(|call| call.op == Op::Append).map(|call| call.len).sum();
     assert!(taken < 4096, "{taken} bytes were written");
     let mut refused = 0;

@@ -20,6 +20,11 @@ use std::sync::atomic::Ordering;
 /// written would keep one more segment for each opening.
 const REPLAYED_SEGMENTS: usize = 8;
 
+/// A close flushes memtables of this many bytes in all, and of this many for each keyspace on average. Smaller ones are replayed in
+/// about the time that the syncs of a flush take.
+const WORTH_A_FLUSH: usize = 1 << 20;
+const WORTH_A_TABLE: usize = 128 << 10;
+
 /// What all `Db`, `Keyspace` and `Snapshot` handles of an open store share. Dropping the last handle closes the store.
 pub(crate) struct Handle {
     pub(super) core: Arc<Core>,
@@ -157,7 +162,7 @@ impl Handle {
         // If the disk was full, it may have space again.
         let mut result = match committer.resume() {
             // Most unlogged entries are flushed now, before writers have to wait.
-            Ok(()) => background::flush_unlogged(core),
+            Ok(()) => background::flush_unlogged(core).map(|()| spare_the_replay(core)),
             // Nothing was written, or the store is closed already.
             Err(_) if core.read_only || health.check_open().is_err() => Ok(()),
             // The disk is still full, or an earlier write or sync failed. Data that is only in memory is lost.
@@ -235,6 +240,24 @@ fn shorten_log(core: &Core, replayed: usize) {
         // The store opens even if this fails. It can be read, and reports why it cannot be written.
         let _ =
             core.all_keyspaces().iter().try_for_each(|keyspace| background::flush_keyspace(core, keyspace));
+    }
+}
+
+/// Flushes the memtables if the next opening would take long to replay them.
+fn spare_the_replay(core: &Core) {
+    let mut keyspaces = core.all_keyspaces();
+    keyspaces.retain(|keyspace| keyspace.has_sealed() || !keyspace.memtable().is_empty());
+    let bytes = core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
+    let is_worth = bytes >= WORTH_A_FLUSH.max(keyspaces.len() * WORTH_A_TABLE) && !core.settings.is_in_memory;
+    // A program that runs briefly may leave no time for merges. Its L0 must not grow faster for this.
+    let has_room = |keyspace: &Arc<KeyspaceState>| {
+        keyspace.backlog.l0_runs.load(Ordering::Relaxed) < keyspace.backlog.limits().l0_runs.0 / 2
+    };
+    let has_space =
+        core.space().is_none_or(|space| space.spare > 0) && !core.store.health.table_space.is_short();
+    if is_worth && has_space && keyspaces.iter().all(has_room) {
+        // The log still has the entries. If the device has failed, closing the log reports that.
+        let _ = background::flush_keyspaces(core, &keyspaces);
     }
 }
 

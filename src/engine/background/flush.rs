@@ -108,9 +108,16 @@ fn seal_small(core: &Core) -> bool {
 
 /// Seals and flushes a keyspace, so that everything written before is in tables.
 pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<()> {
+    flush_keyspaces(core, std::slice::from_ref(keyspace))
+}
+
+/// The same for several keyspaces, which share their syncs.
+pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
     core.store.health.check_writable()?;
-    core.committer.seal(keyspace.id);
-    while flush_together(core, std::slice::from_ref(keyspace))? {}
+    keyspaces.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
+    for some in keyspaces.chunks(MOST_TOGETHER) {
+        while flush_together(core, some)? {}
+    }
     Ok(())
 }
 

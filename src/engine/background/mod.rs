@@ -23,7 +23,7 @@ mod steps;
 mod threads;
 
 pub(crate) use bypass::{Bypass, flush_unlogged, flush_unlogged_writes};
-pub(crate) use flush::flush_keyspace;
+pub(crate) use flush::{flush_keyspace, flush_keyspaces};
 pub(crate) use manual::{compact_range, drop_tables};
 pub(crate) use new_tables::job_context;
 pub use pool::Pool;
