@@ -58,13 +58,11 @@ fn eight_digits(digits: [u8; 8]) -> Option<u64> {
 pub fn fill_value(number: u64, stamp: u64, len: usize, out: &mut Vec<u8>) {
     out.clear();
     let mut words = Words::new(number, if len < 8 { 0 } else { stamp }, len);
-    if len >= 8 {
-        out.extend_from_slice(&stamp.to_le_bytes());
+    out.resize(len.next_multiple_of(8), 0);
+    for (i, word) in out.as_chunks_mut::<8>().0.iter_mut().enumerate() {
+        *word = if i == 0 && len >= 8 { stamp } else { words.next(8 * i) }.to_le_bytes();
     }
-    while out.len() < len {
-        let word = words.next(out.len()).to_le_bytes();
-        out.extend_from_slice(&word[..word.len().min(len - out.len())]);
-    }
+    out.truncate(len);
 }
 
 /// Returns whether `value` is a value that `fill_value` can produce for record `number`.
