@@ -89,6 +89,11 @@ impl LevelCursor {
         self.run.trailer(self.at)
     }
 
+    #[inline]
+    pub(crate) fn is_coded(&self) -> bool {
+        self.run.is_coded()
+    }
+
     /// Decodes the current value. With [coded values](ReadOptions::coded_values), this must come before the value is read.
     #[inline(always)]
     pub(crate) fn decode(&mut self) -> Result<()> {

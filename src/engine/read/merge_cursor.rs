@@ -92,7 +92,7 @@ impl MergeCursor {
     }
 
     /// The value.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn value(&self) -> &[u8] {
         self.sources[self.top].value()
     }
@@ -179,15 +179,16 @@ impl MergeCursor {
         }
     }
 
-    /// Tries the fast path [`LevelCursor::next_value`] if the only source is a sorted run. Otherwise returns `false` without
-    /// moving. The cursor must be valid and go forwards.
-    #[inline]
-    pub(crate) fn next_in_run(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
+    /// Tries the fast path [`LevelCursor::next_value`] if the only source is a sorted run. Returns whether the value is coded, or
+    /// `None` without moving. The cursor must be valid and go forwards.
+    #[inline(always)]
+    pub(crate) fn next_in_run(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> Option<bool> {
         debug_assert!(self.forward && self.valid());
-        self.only_run().is_some_and(|run| run.next_value(snapshot, upper))
+        let run = self.only_run()?;
+        run.next_value(snapshot, upper).then(|| run.is_coded())
     }
 
-    /// The same for a run among other sources. It is a method of its own, so that the loop of a scan of one run stays short.
+    /// The same for a run among other sources. Returns whether it has moved. It is a method of its own, so that the loop of a scan of one run stays short.
     pub(crate) fn next_before_rival(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
         self.leading_run()
             .is_some_and(|(run, rival)| run.next_value(snapshot, rival.into_iter().chain(upper).min()))

@@ -263,9 +263,9 @@ impl VisibleCursor {
     pub(crate) fn next(&mut self) -> Result<bool> {
         if matches!(self.position, Position::Forward)
             && self.is_plain
-            && self.merge.next_in_run(self.point.seqno, self.bounds.upper())
+            && let Some(is_coded) = self.merge.next_in_run(self.point.seqno, self.bounds.upper())
         {
-            return self.arrive();
+            return if is_coded { self.arrive_coded() } else { Ok(true) };
         }
         self.next_in_merge()
     }
@@ -352,6 +352,12 @@ impl VisibleCursor {
             self.decode()?;
         }
         Ok(true)
+    }
+
+    /// Not inlined, so that the loop of a scan stays short.
+    #[inline(never)]
+    fn arrive_coded(&mut self) -> Result<bool> {
+        self.arrive()
     }
 
     #[inline(always)]
