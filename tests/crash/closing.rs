@@ -135,7 +135,7 @@ fn a_log_that_this_version_cannot_write_beside_is_read_and_not_written() {
     assert_eq!(db.get("key").unwrap().unwrap(), b"value");
 }
 
-/// A store with two keyspaces, and enough in their memtables to be worth a flush. All of it is synced.
+/// A store with two keyspaces, and enough in their memtables to be worth a flush.
 fn filled(env: &SimEnv) -> Db {
     let db = Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
     let other = db.keyspace_or_create("other", KeyspaceOptions::new()).unwrap();
@@ -143,7 +143,6 @@ fn filled(env: &SimEnv) -> Db {
         db.put(number.to_be_bytes(), [1; 2000]).unwrap();
         other.put(number.to_be_bytes(), [2; 2000]).unwrap();
     }
-    db.sync().unwrap();
     db
 }
 
@@ -163,6 +162,7 @@ fn reopen_filled(env: &SimEnv, what: &str) -> u64 {
 fn a_close_leaves_nothing_to_replay_and_loses_nothing_wherever_it_fails() {
     let probe = SimEnv::new();
     let db = filled(&probe);
+    db.sync().unwrap();
     let before = probe.calls();
     assert!(reopen_filled(&probe.power_loss(CrashMode::LoseAll), "not closed") > FILLED * 4000);
     db.close().unwrap();
@@ -171,9 +171,35 @@ fn a_close_leaves_nothing_to_replay_and_loses_nothing_wherever_it_fails() {
     for at in calls {
         let env = SimEnv::new();
         let db = filled(&env);
+        db.sync().unwrap();
         env.fail_from(at, Fault::FailedSync);
         let closed = db.close();
         env.clear_faults();
         reopen_filled(&env.power_loss(CrashMode::Subset(at)), &format!("call {at}, close {closed:?}"));
     }
+}
+
+#[test]
+fn a_close_that_cannot_write_a_table_still_syncs_the_log() {
+    let mut failed_flushes = 0;
+    for call in 0.. {
+        let env = SimEnv::new();
+        let db = filled(&env);
+        // With one keyspace to flush, the flush itself has no reason to sync the log.
+        db.drop_keyspace("other").unwrap();
+        (0..FILLED).for_each(|number| db.put(number.to_le_bytes(), [3; 2000]).unwrap());
+        let at = env.calls() + call;
+        env.fail_at(at, Fault::Io);
+        let closed = db.close();
+        if env.calls() <= at {
+            break;
+        }
+        env.clear_faults();
+        let db = Db::builder().env(Arc::new(env.power_loss(CrashMode::LoseAll))).open("store").unwrap();
+        if closed.is_ok() {
+            assert_eq!(db.get((FILLED - 1).to_le_bytes()).unwrap().unwrap(), [3; 2000], "call {call}");
+            failed_flushes += u64::from(db.stats().memtable_bytes > FILLED * 2000);
+        }
+    }
+    assert!(failed_flushes > 0);
 }

@@ -248,3 +248,25 @@ fn many_small_flushes_end_in_few_tables() {
     let levels = db.keyspace_stats().unwrap().levels;
     assert_eq!((levels.iter().map(|level| level.tables).sum::<u64>(), db.range(..).count()), (1, 200));
 }
+
+#[test]
+fn a_flush_ends_though_writers_go_on() {
+    const ROUNDS: u64 = 50;
+    let store: Arc<std::sync::Mutex<Option<Db>>> = Arc::default();
+    let written_to = store.clone();
+    // During each flush, another memtable fills.
+    let listener = move |event: &esker::Event| {
+        if let (esker::Event::FlushEnd { .. }, Some(db)) = (event, &*written_to.lock().unwrap())
+            && db.seqno() < ROUNDS
+        {
+            db.put("key", vec![1; esker::MIN_MEMORY_BUDGET / 5]).unwrap();
+        }
+    };
+    let builder = Db::builder().env(Arc::new(SimEnv::new())).memory_budget(esker::MIN_MEMORY_BUDGET);
+    let db = builder.listener(Arc::new(listener)).open("store").unwrap();
+    db.put("first", "value").unwrap();
+    *store.lock().unwrap() = Some(db.clone());
+    db.flush().unwrap();
+    store.lock().unwrap().take();
+    assert_eq!(db.seqno(), 2);
+}

@@ -334,8 +334,8 @@ impl Db {
     }
 
     /// Closes the store. Stops background work, even in the middle of a compaction, makes everything durable and releases
-    /// the directory. Other handles then return `Error::Closed`. Only the memtables of keyspaces without a log are
-    /// flushed, because the log has the entries of all others.
+    /// the directory. Other handles then return `Error::Closed`. Unlogged writes are flushed. So are large memtables,
+    /// which the next opening then need not replay.
     ///
     /// # Errors
     /// `Io` if the log could not be synced, a table could not be written, or the disk is still full. `ReadOnly` if an earlier

@@ -162,7 +162,7 @@ impl Handle {
         // If the disk was full, it may have space again.
         let mut result = match committer.resume() {
             // Most unlogged entries are flushed now, before writers have to wait.
-            Ok(()) => background::flush_unlogged(core).map(|()| spare_the_replay(core)),
+            Ok(()) => background::flush_unlogged(core),
             // Nothing was written, or the store is closed already.
             Err(_) if core.read_only || health.check_open().is_err() => Ok(()),
             // The disk is still full, or an earlier write or sync failed. Data that is only in memory is lost.
@@ -243,8 +243,8 @@ fn shorten_log(core: &Core, replayed: usize) {
     }
 }
 
-/// Flushes the memtables if the next opening would take long to replay them.
-fn spare_the_replay(core: &Core) {
+/// The keyspaces to flush at a close, if the next opening would take long to replay their memtables.
+fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
     let mut keyspaces = core.all_keyspaces();
     keyspaces.retain(|keyspace| keyspace.has_sealed() || !keyspace.memtable().is_empty());
     let bytes = core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
@@ -255,15 +255,18 @@ fn spare_the_replay(core: &Core) {
     };
     let has_space =
         core.space().is_none_or(|space| space.spare > 0) && !core.store.health.table_space.is_short();
-    if is_worth && has_space && keyspaces.iter().all(has_room) {
-        // The log still has the entries. If the device has failed, closing the log reports that.
-        let _ = background::flush_keyspaces(core, &keyspaces);
-    }
+    (is_worth && has_space && keyspaces.iter().all(has_room)).then_some(keyspaces)
 }
 
 /// Closes the log and records its end in the MANIFEST. If a part of the log is lost later, the next opening notices.
 /// Also records what has expired, so that it stays expired if the next opening gives a longer time to live.
 fn close_log(core: &Core) -> Result<()> {
-    let closed_wal = Some(core.committer.close_log()?);
+    if let Some(keyspaces) = worth_a_flush(core) {
+        // The sync comes first, because a failed flush makes the store read-only. That costs only the time of a replay.
+        core.sync_log()?;
+        let _ = background::flush_keyspaces(core, &keyspaces);
+    }
+    let is_writable = core.store.health.check_writable().is_ok();
+    let closed_wal = is_writable.then(|| core.committer.close_log()).transpose()?;
     core.store.versions.log_and_apply(VersionEdit { closed_wal, ..ttl::all_ages(core) }, |_| ())
 }

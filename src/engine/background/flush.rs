@@ -116,9 +116,16 @@ pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> 
     core.store.health.check_writable()?;
     keyspaces.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
     for some in keyspaces.chunks(MOST_TOGETHER) {
-        while flush_together(core, some)? {}
+        // Writers may seal memtables as fast as they are flushed. So the loop must not wait for those.
+        let due: Vec<_> = some.iter().map(|one| one.sealed().last().map(|last| last.seqno)).collect();
+        while flush_together(core, some)? && some.iter().zip(&due).any(|(one, &due)| has_due(one, due)) {}
     }
     Ok(())
+}
+
+/// Whether a memtable that was sealed at or before the sequence number `due` still waits for its flush.
+fn has_due(keyspace: &KeyspaceState, due: Option<SeqNo>) -> bool {
+    !keyspace.is_dropped() && keyspace.sealed().first().is_some_and(|oldest| Some(oldest.seqno) <= due)
 }
 
 /// Flushes the sealed memtables of these keyspaces. If another thread is flushing a keyspace, skips it, or waits for
