@@ -249,6 +249,34 @@ fn short_operands_do_not_rewrite_long_values() {
 }
 
 #[test]
+fn a_short_operand_that_shortens_a_long_value_frees_its_space() {
+    struct Replace;
+    impl esker::operator::MergeOperator for Replace {
+        fn name(&self) -> &str {
+            "replace"
+        }
+
+        fn merge(&self, _: &[u8], _: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {
+            Ok(operands[operands.len() - 1].to_vec())
+        }
+    }
+    let mut store = Store::filled(leveled().merge_operator(Arc::new(Replace)));
+    store.rest();
+    for _ in 0..10 {
+        for (key, value) in &mut store.content {
+            store.db.merge(key, "!").unwrap();
+            *value = b"!".to_vec();
+        }
+        store.db.flush().unwrap();
+        store.work();
+    }
+    store.rest();
+    assert!(content(&store.db) == store.content);
+    let bytes: u64 = store.env.files().iter().map(|(_, len)| *len as u64).sum();
+    assert!(bytes < LIVE / 4, "{bytes} bytes");
+}
+
+#[test]
 fn keys_are_listed_counted_and_found_without_their_values() {
     let mut store = Store::filled(leveled());
     store.rest();

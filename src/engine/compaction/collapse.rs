@@ -27,8 +27,8 @@
 //!   older version. The result is a put with the sequence number of the newest operand. If the value is in another stripe or
 //!   table, or will expire, the operands are only combined with each other. If the operator can neither apply nor combine them,
 //!   the operands and the value are kept. With a time to live, only entries that expire together are applied or combined.
-//! - Short operands stay above a long value, combined, unless the value is moved anyway, the filter must see the result, or the program
-//!   has asked for the merge.
+//! - Short operands of a built-in operator stay above a long value, combined, unless the value is moved anyway, the filter must see
+//!   the result, or the program has asked for the merge.
 //! - Operands that are long even when combined would slow down every read. So their result is looked up, and replaces them
 //!   unless it is much longer still, or a part of it may expire before them.
 //! - A pointer counts as its value. The value is read if the fold or the merge operator needs it. The filter sees it once it is moved.
@@ -44,7 +44,7 @@ use super::panics::Panics;
 use crate::Result;
 use crate::entry::{Entry, MAX_EXPIRING_LEN, ValuePlace, is_delete, is_lasting};
 use crate::hook::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
-use crate::operator::{MergeOperator, Operands};
+use crate::operator::{MergeOperator, Operands, is_built_in};
 use crate::read::{ReadPoint, Value};
 use crate::value_tables::OldValues;
 use esker_table::key::MAX_VALUE_LEN;
@@ -210,7 +210,9 @@ impl<'a> Collapse<'a> {
     pub(crate) fn for_job(mut self, context: &'a JobContext<'_>) -> Collapse<'a> {
         self.operator = context.options.merge_operator.as_deref();
         (self.lookup, self.panics) = (Some(&*context.lookup), context.panics.clone());
-        self.spares_long_values = !context.is_thorough;
+        // Operands of other operators may free much more than their own size, or be slow to apply in large numbers.
+        self.spares_long_values =
+            !context.is_thorough && self.operator.is_some_and(|one| is_built_in(one.name()));
         self.with_expired(context.expired.clone())
     }
 
