@@ -24,6 +24,7 @@ pub(crate) struct BlockCursor {
     position: Position<Range<usize>>,
     /// The block for the seek that was announced. `walk` stands on it.
     announced: Option<Handle>,
+    allows_coded_values: bool,
 }
 
 /// The direction in which a cursor enters a block. A sequential cursor reads ahead only forwards.
@@ -46,6 +47,7 @@ impl BlockCursor {
             at: 0,
             position: Position::Nowhere,
             announced: None,
+            allows_coded_values: false,
         }
     }
 
@@ -80,7 +82,7 @@ impl BlockCursor {
 
     #[inline(always)]
     fn block(&self) -> Result<DataBlock<'_>> {
-        Ok(DataBlock::parse(&self.body, self.at)?.with_coded_values(self.options.coded_values))
+        Ok(DataBlock::parse(&self.body, self.at)?.with_coded_values(self.allows_coded_values))
     }
 
     fn len(&self) -> Result<usize> {
@@ -176,6 +178,10 @@ macro_rules! moving {
 }
 
 impl TableCursor for BlockCursor {
+    fn allow_coded_values(&mut self) {
+        self.allows_coded_values = true;
+    }
+
     fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
         self.position = Position::Nowhere;
         // The seek reports an error.

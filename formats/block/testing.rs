@@ -78,9 +78,19 @@ pub fn rows(body: &[u8], probe: &[u8]) {
                 (one.key(0), one.trailer(0), one.value(0)),
                 (all.key(i), all.trailer(i), all.value(i))
             );
-            assert_eq!(look_up(all.key(i), all.trailer(i)), Some((i, all.value_slice(i))));
+            let found = look_up(all.key(i), all.trailer(i));
+            assert_eq!(found, only_value(&rows, &mut one).map(|value| (i, value)));
         }
     }
+}
+
+/// The value of a run with one entry. Decoding it at once and on demand must agree.
+fn only_value(rows: &Rows<'_>, run: &mut Run) -> Option<Slice> {
+    rows.finish_values(run, true, 0)?;
+    let on_demand = run.is_coded().then(|| run.decode(0).ok().map(|()| Slice::copy_from(run.decoded())));
+    let at_once = rows.finish_values(run, false, 0).map(|()| run.value_slice(0));
+    assert!(on_demand.is_none_or(|value| value == at_once));
+    at_once
 }
 
 /// Decodes a stored block, with compression and checksum. Returns the length of its body.

@@ -21,6 +21,10 @@ use std::ops::Range;
 ///
 /// After an error the cursor has no position, and the caller must position it again.
 pub trait TableCursor: Send + Sync {
+    /// Lets the cursor leave the values of later runs [coded](Run::is_coded), so that only those are decoded that the caller reads.
+    /// A cursor that wraps another may pass this on only if it reads no values itself.
+    fn allow_coded_values(&mut self) {}
+
     /// Announces a [`seek`](TableCursor::seek) or [`seek_before`](TableCursor::seek_before) with these arguments as the next call. The
     /// cursor may start to load what that needs, so that the cursors of several tables wait for memory together. It loses its position.
     fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
@@ -91,7 +95,7 @@ pub type DecodeBuffer = [u8; (4 << 10) + 256];
 /// Gets the block, the dictionary, and the place of a coded value. Returns the length of the value, or `None` if it is malformed.
 pub type Decode = fn(&[u8], &Range<usize>, Range<usize>, &mut DecodeBuffer) -> Option<usize>;
 
-/// How the values of a run are decoded, if the reader has asked for [coded values](crate::ReadOptions::coded_values).
+/// How the values of a run are decoded, if the caller [allows coded values](TableCursor::allow_coded_values).
 #[derive(Clone, Debug)]
 pub struct Coding {
     /// Decodes one value.
@@ -392,6 +396,7 @@ impl Run {
             (entry.value_start, entry.value_len, start) = (start, end - start, end);
         }
         self.block = block;
+        self.coding = None;
     }
 
     #[inline]

@@ -31,19 +31,11 @@ pub struct ReadOptions {
     pub sequential: bool,
     /// Whether cursors that move forwards skip damaged blocks, if the format can. Otherwise they return an error.
     pub skip_damaged: bool,
-    /// Whether a cursor may leave values [coded](crate::Run::is_coded), so that only those are decoded that the caller reads.
-    pub coded_values: bool,
 }
 
 impl Default for ReadOptions {
     fn default() -> ReadOptions {
-        ReadOptions {
-            verify: Verify::FirstTouch,
-            fill_cache: true,
-            sequential: false,
-            skip_damaged: false,
-            coded_values: false,
-        }
+        ReadOptions { verify: Verify::FirstTouch, fill_cache: true, sequential: false, skip_damaged: false }
     }
 }
 
@@ -66,13 +58,6 @@ impl ReadOptions {
     #[must_use]
     pub fn with_skip_damaged(mut self, yes: bool) -> Self {
         self.skip_damaged = yes;
-        self
-    }
-
-    /// Sets whether a cursor may leave values coded.
-    #[must_use]
-    pub fn with_coded_values(mut self, yes: bool) -> Self {
-        self.coded_values = yes;
         self
     }
 

@@ -615,7 +615,7 @@ fn read_all(format: impl TableFormat, bytes: Vec<u8>) {
         let _ = cursor.seek(&key(i), Trailer::FIRST, &mut run, 3);
         let _ = cursor.seek_before(&key(i), Trailer::FIRST, &mut run, 3);
     }
-    let mut cursor = reader.clone().cursor(&options.with_coded_values(true));
+    cursor.allow_coded_values();
     for i in 0..60 {
         cursor.announce(&key(i), Trailer::FIRST);
         let _ = cursor.seek(&key(i), Trailer::FIRST, &mut run, 3);

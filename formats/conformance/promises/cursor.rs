@@ -15,9 +15,15 @@ pub(crate) fn check(subject: &Subject<'_>) {
             let seed = 100 + number as u64;
             let reader = subject.open(source);
             let plain = ReadOptions::default();
-            for options in [plain, plain.with_sequential(true), plain.with_coded_values(true)] {
-                let cursor = reader.clone().cursor(&options);
-                let walk = Walk { cursor, options, run: Run::new(), entries: &content.entries, window: 0..0 };
+            for (options, may_be_coded) in
+                [(plain, false), (plain.with_sequential(true), false), (plain, true)]
+            {
+                let mut cursor = reader.clone().cursor(&options);
+                if may_be_coded {
+                    cursor.allow_coded_values();
+                }
+                let walk =
+                    Walk { cursor, may_be_coded, run: Run::new(), entries: &content.entries, window: 0..0 };
                 walk.run(&mut Random::new(seed))
                     .unwrap_or_else(|error| panic!("{} from {name}, seed {seed}: {error}", content.name));
             }
@@ -28,7 +34,7 @@ pub(crate) fn check(subject: &Subject<'_>) {
 /// A cursor under test. `window` is the range of `entries` that the cursor's run must equal.
 struct Walk<'e> {
     cursor: Box<dyn TableCursor>,
-    options: ReadOptions,
+    may_be_coded: bool,
     run: Run,
     entries: &'e [Entry],
     window: std::ops::Range<usize>,
@@ -129,7 +135,7 @@ impl Walk<'_> {
         assert!(self.window.end <= self.entries.len(), "{what}: more entries than there are");
         let mut entries = entries_of(&self.run);
         if self.run.is_coded() {
-            assert!(self.options.coded_values, "{what}: nobody has asked for coded values");
+            assert!(self.may_be_coded, "{what}: nobody has asked for coded values");
             for (i, entry) in entries.iter_mut().enumerate().rev() {
                 self.run.decode(i).unwrap_or_else(|error| panic!("{what}: {error}"));
                 entry.value = self.run.decoded().to_vec();

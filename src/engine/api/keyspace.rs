@@ -256,9 +256,17 @@ impl Keyspace {
     }
 
     pub(crate) fn has(&self, key: &[u8], options: &ReadOptions) -> Result<bool> {
-        let (state, point) = self.cursor_parts(options)?;
         self.handle.note_lookup(&self.state, key);
-        state.has(key, &point, &options.tables)
+        if self.state.may_expire() {
+            let (state, point) = self.cursor_parts(options)?;
+            return state.has(&LookupKey::new(key, point.seqno), Some(&point), &options.tables);
+        }
+        let fixed = self.snapshot_in(options)?.map(SnapshotGuard::seqno);
+        // The state comes before the sequence number, as in `begin_read`.
+        self.state.with_read_state(|state| {
+            let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
+            state.has(&LookupKey::new(key, seqno), None, &options.tables)
+        })
     }
 
     /// All keys, without their values. For those of a range or a prefix, see [`Range::keys`].

@@ -92,10 +92,14 @@ impl ReadState {
         Ok(lookup.run()?.map(|bytes| Value { bytes, validity: lookup.validity, seqno: lookup.seqno }))
     }
 
-    /// Whether a key has a value at `point`. Follows no pointer, and applies no operand.
-    pub(crate) fn has(&self, key: &[u8], point: &ReadPoint, options: &ReadOptions) -> Result<bool> {
-        let key = &LookupKey::new(key, point.seqno);
-        Ok(Lookup { needs_value: false, ..Lookup::new(self, key, Some(point), options) }.run()?.is_some())
+    /// Whether a key has a value. Follows no pointer, and applies no operand. `point` may be `None` if nothing expires.
+    pub(crate) fn has(
+        &self,
+        key: &LookupKey<'_>,
+        point: Option<&ReadPoint>,
+        options: &ReadOptions,
+    ) -> Result<bool> {
+        Ok(Lookup { needs_value: false, ..Lookup::new(self, key, point, options) }.run()?.is_some())
     }
 
     /// Like [`value_at`](ReadState::value_at), for a state in which nothing expires. This is the hot path, so it takes no point.

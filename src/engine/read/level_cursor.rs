@@ -94,7 +94,7 @@ impl LevelCursor {
         self.run.is_coded()
     }
 
-    /// Decodes the current value. With [coded values](ReadOptions::coded_values), this must come before the value is read.
+    /// Decodes the current value. This must come before the value is read.
     #[inline(always)]
     pub(crate) fn decode(&mut self) -> Result<()> {
         match &self.open {
@@ -332,7 +332,8 @@ impl LevelCursor {
         if self.open.as_ref().is_none_or(|(open, _)| *open != i) {
             // The batch holds entries of the old table. They must not be mistaken for entries of the new one.
             self.run.clear();
-            let runs = self.view.slot(i).table()?.runs(&self.options);
+            let mut runs = self.view.slot(i).table()?.runs(&self.options);
+            runs.allow_coded_values();
             self.open = Some((i, runs));
         }
         self.index = i;

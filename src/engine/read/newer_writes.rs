@@ -94,15 +94,7 @@ impl ReadState {
             tables.filter(|meta| meta.max_seqno > since).map(|meta| {
                 let lower = bounds.lower.clone().max(Some(meta.smallest[..].into()));
                 let bounds = Bounds { lower, ..bounds.clone() }.before(&meta.end());
-                (
-                    Source::level(
-                        view.clone(),
-                        bounds.clone(),
-                        &options.with_coded_values(true),
-                        view.entries(),
-                    ),
-                    bounds,
-                )
+                (Source::level(view.clone(), bounds.clone(), &options, view.entries()), bounds)
             })
         });
         for (mut source, bounds) in

@@ -96,7 +96,7 @@ impl Range {
         self.narrowed(|bounds| bounds.before(key.as_ref()))
     }
 
-    /// Only the keys, from both ends. No value is decoded, read from a value table or computed from operands.
+    /// Only the keys, from both ends. No value is read from a value table or computed from operands.
     ///
     /// ```
     /// # let db = esker::Db::in_memory()?;

@@ -23,7 +23,7 @@ impl ReadState {
         bounds: Bounds,
         options: &ReadOptions,
     ) -> VisibleCursor {
-        let (snapshot, coded) = (point.seqno, options.with_coded_values(true));
+        let snapshot = point.seqno;
         let mut sources = Vec::with_capacity(1 + self.sealed.len() + self.runs.len());
         let mut tombstones = ScanTombstones::new(snapshot);
         for memtable in self.memtables() {
@@ -41,7 +41,7 @@ impl ReadState {
                 continue;
             }
             tombstones.add_level(sources.len(), view, &bounds);
-            sources.push(Source::level(view.clone(), bounds.clone(), &coded, largest));
+            sources.push(Source::level(view.clone(), bounds.clone(), options, largest));
         }
         let skipped = SkippedDeletes::new(self, held, point);
         VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, point, bounds, *options)

@@ -207,6 +207,11 @@ impl TableRuns {
         &self.table
     }
 
+    /// See [`TableCursor::allow_coded_values`].
+    pub(crate) fn allow_coded_values(&mut self) {
+        self.inner.allow_coded_values();
+    }
+
     /// See [`TableCursor::announce`].
     pub(crate) fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
         let (key, trailer) = self.table.seek_target(user_key, trailer, &mut self.scratch);
