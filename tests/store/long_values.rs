@@ -272,7 +272,7 @@ fn a_short_operand_that_shortens_a_long_value_frees_its_space() {
     }
     store.rest();
     assert!(content(&store.db) == store.content);
-    let bytes: u64 = store.env.files().iter().map(|(_, len)| *len as u64).sum();
+    let bytes: u64 = store.env.files().iter().map(|(_, len)| len).sum();
     assert!(bytes < LIVE / 4, "{bytes} bytes");
 }
 
