@@ -134,7 +134,8 @@ impl Process {
     /// Waits for a condition. Panics if the process ends first.
     #[track_caller]
     pub(crate) fn until(&mut self, what: &str, mut is_so: impl FnMut(&Process) -> bool) {
-        let end = Instant::now() + PATIENCE;
+        // In the long tests, a change of the ring may take a minute even on an idle machine.
+        let end = Instant::now() + if super::is_full() { 5 * PATIENCE } else { PATIENCE };
         while !is_so(self) {
             let ended = self.child.try_wait().unwrap();
             let name = self.settings.data.display().to_string();
