@@ -134,8 +134,7 @@ impl Process {
     /// Waits for a condition. Panics if the process ends first.
     #[track_caller]
     pub(crate) fn until(&mut self, what: &str, mut is_so: impl FnMut(&Process) -> bool) {
-        // In the long tests, a change of the ring may take a minute even on an idle machine.
-        let end = Instant::now() + if super::is_full() { 5 * PATIENCE } else { PATIENCE };
+        let end = Instant::now() + PATIENCE;
         while !is_so(self) {
             let ended = self.child.try_wait().unwrap();
             let name = self.settings.data.display().to_string();
