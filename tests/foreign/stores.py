@@ -47,6 +47,9 @@ def options_of(version, seed):
     chosen |= r.choice([{}, dict(num_levels=9), dict(compaction_style="kCompactionStyleUniversal"), dict(atomic_flush=1), dict(disable_auto_compactions=1)])
     if table["index_type"] == "kHashSearch" or r.random() < 0.2:
         chosen["prefix_extractor"], table["whole_key_filtering"] = r.choice(["fixed:3", "capped:5"]), r.choice([0, 1])
+        if table["index_type"] == "kHashSearch":
+            # The hash index takes the prefix of every key. Builds with assertions abort if a key is shorter than a fixed prefix.
+            chosen["prefix_extractor"] = "capped:5"
     if version > 6:
         operators = ["uint64add", "{id=StringAppendOperator;delimiter=:}", "stringappend", "max", "put", "bytesxor"]
         chosen |= r.choice([{}, dict(merge_operator=r.choice(operators))])

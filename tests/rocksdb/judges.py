@@ -70,12 +70,13 @@ def read(log):
 
 
 def expected(name):
+    """The listed tests of a judge, each with its reason."""
     lines = [line.split(None, 2) for line in Path(__file__).with_name("expected-failures.txt").read_text().splitlines()]
     lines = [line for line in lines if line and not line[0].startswith("#")]
     for line in lines:
         if len(line) < 3 or not any(fnmatch(judge, line[0]) for judge in JUDGES):
             sys.exit(f"expected-failures.txt: not a judge, a test and a reason: {' '.join(line)}")
-    return {test for pattern, test, _ in lines if fnmatch(name, pattern)}
+    return {test: reason for pattern, test, reason in lines if fnmatch(name, pattern)}
 
 
 def run(name, timeout):
@@ -91,14 +92,15 @@ def run(name, timeout):
     for group, count in counts.items():
         if count.total():
             print(f"{name:20} {group:6}", ", ".join(f"{number:3} {outcome}" for outcome, number in count.items()))
-    faults = [f"fails, and is not listed: {test}" for test in sorted(failed - listed)]
+    faults = [f"fails, and is not listed: {test}" for test in sorted(failed - set(listed))]
     faults += [f"crashed or hung, so not all of its tests are counted: {binary}" for binary in crashed]
     if not counts:
         faults.append("does not build")
     elif not (succeeded or failed or crashed) or len(failed) != sum(count["failed"] for count in counts.values()):
         faults.append("has a failure that is not a named test's")
     else:
-        faults += [f"is listed, and does not fail: {test}" for test in sorted(listed - failed) if test.split("::")[0] not in crashed]
+        certain = {test for test, reason in listed.items() if not reason.startswith("sometimes:")}
+        faults += [f"is listed, and does not fail: {test}" for test in sorted(certain - failed) if test.split("::")[0] not in crashed]
     for fault in faults + [f"see {log}"] * bool(faults):
         print(f"{name:20} {fault}")
     return not faults

@@ -174,8 +174,10 @@ fn a_node_without_a_password_warns() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &["--password", ""]);
     let status: serde_json::Value = serde_json::from_str(&get(server.http, "/status").unwrap().1).unwrap();
-    let warning = status["warnings"][0].as_str().unwrap();
-    assert!(warning.contains("`password` is empty"), "{status}");
+    // The server also warns of the variables that set the depth of these tests.
+    let mut warnings = status["warnings"].as_array().unwrap().iter().filter_map(|warning| warning.as_str());
+    let warning = warnings.find(|warning| warning.contains("`password` is empty"));
+    let warning = warning.unwrap_or_else(|| panic!("{status}"));
     assert!(server.stop().1.contains(warning));
 }
 
