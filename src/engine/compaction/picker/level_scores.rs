@@ -3,6 +3,7 @@
 use super::leveled::{LAST, Leveled, full_depth, is_dense};
 use super::stack::Stack;
 use super::{Choice, Pick, Reason, TableSpan, l0};
+use crate::manifest::Totals;
 
 /// The score of a stack that has `l0_trigger` runs while writes are not heavy. Readers gain from its merge, but no writer waits for it.
 const FOR_READERS: f64 = 0.9;
@@ -34,13 +35,13 @@ impl Leveled<'_> {
         if stack.level() == LAST {
             return Some((1.0, Reason::Reshape));
         }
-        let (context, below) = (self.context, stack.below(self.version));
+        let context = self.context;
         let by_depth = stack.depth() as f64 / full_depth(self.ratio) as f64;
-        // At rest there is time to merge for the sake of readers too, so all entries count.
-        let overwrites = if context.is_idle { 1.0 } else { context.overwrites };
-        let overwritten = overwrites * stack.totals.bytes as f64 / below.bytes.max(1) as f64;
-        let deleted = stack.totals.deletes as f64 / below.entries.max(1) as f64;
-        let by_space = if below.bytes == 0 { 1.0 } else { overwritten.max(deleted) * self.thrift() };
+        // The last level alone shows that most stacks are not due, and it has only one run to search.
+        let mut by_space = self.score_by_space(stack, stack.span.totals_in(&self.version.levels[LAST]));
+        if by_space >= 1.0 {
+            by_space = self.score_by_space(stack, stack.below(self.version));
+        }
         let calm_depth = if context.is_idle { 2 } else { self.l0_trigger.max(2) };
         if by_space >= 1.0 {
             let most = if context.is_filling { MOST_FOR_SPACE } else { 1.0 };
@@ -52,6 +53,18 @@ impl Leveled<'_> {
         } else {
             None
         }
+    }
+
+    /// At least 1 if the stack may hide too much of the tables `below` it, or if there are none.
+    fn score_by_space(&self, stack: &Stack, below: Totals) -> f64 {
+        if below.bytes == 0 {
+            return 1.0;
+        }
+        // At rest there is time to merge for the sake of readers too, so all entries count.
+        let overwrites = if self.context.is_idle { 1.0 } else { self.context.overwrites };
+        let overwritten = overwrites * stack.totals.bytes as f64 / below.bytes as f64;
+        let deleted = stack.totals.deletes as f64 / below.entries.max(1) as f64;
+        overwritten.max(deleted) * self.thrift()
     }
 
     /// The merge for a stack that is due, if one can run now.
