@@ -212,7 +212,7 @@ fn run_once(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
         return Ok(wait);
     }
     if context.command.has(Flag::Collection) && !context.command.has(Flag::Crosses) {
-        return Job::single(context, args).run(context, &mut WatchedKeys::new());
+        return Job::single(context, args).run(context, &WatchedKeys::new());
     }
     (context.command.run)(context, args)
 }

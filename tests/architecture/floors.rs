@@ -204,10 +204,12 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/redis/execution",
-        "event header_locks reservations waiters writes < blocking < \
-         command+context+evaluate+host+multi+redis+run+session+table+transact+workspace < \
-         announce commit page_gc < access batch job",
+        "waits < storage < command < announce page_gc retry transact < access values < job",
     ),
+    ("src/redis/execution/command", "event writes < outcome < context+host+multi+redis+row+session+table"),
+    ("src/redis/execution/job", "run < evaluate < steps < batch commands < long < atomic"),
+    ("src/redis/execution/storage", "header_locks options < collections locked < watched workspace < commit"),
+    ("src/redis/execution/waits", "reservations waiters < blocking"),
     ("src/redis/scripts/json", "settings < reader < library"),
     ("src/redis/value", "list stored < change kind"),
     ("src/redis/keyspace", "cursors glob pages threads < locks scan transaction < reach"),

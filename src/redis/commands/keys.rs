@@ -58,7 +58,7 @@ pub fn flush(context: &mut CommandContext<'_>, databases: Vec<(usize, Arc<dyn Ke
     let (start, mut last, mut others) = (context.reply.len(), None, Vec::new());
     let is_local = |(_, keyspace): &(usize, Arc<dyn Keyspace>)| matches!(keyspace.reach(), Reach::Local(_));
     let (pause, mut events) =
-        (databases.iter().any(is_local).then(|| context.redis.headers.pause()), Vec::new());
+        (databases.iter().any(is_local).then(|| context.redis.collections.headers.pause()), Vec::new());
     for (database, keyspace) in databases {
         if context.records_changes() {
             events.push(Event::Cleared { database });

@@ -46,7 +46,7 @@ pub(super) fn copy(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
     } else if transfer.source == transfer.destination {
         return Err(SAME);
     } else if !context.is_in_transaction() {
-        return Job::single(context, args).run(context, &mut WatchedKeys::new());
+        return Job::single(context, args).run(context, &WatchedKeys::new());
     }
     let is_done = context.transfer(transfer)?;
     context.session.effects.count(is_done.is_some());
@@ -89,16 +89,7 @@ fn to_database(context: &mut CommandContext<'_>, target: &Database, transfer: Tr
         (Reach::Local(local), None) if matches!(&context.session.resume, Resume::WithTurn(reservation) if reservation.covers(transfer.source)) => {
             local.get(transfer.source)?.is_some()
         }
-        _ => {
-            let reservation = context
-                .redis
-                .reservations
-                .clone()
-                .take([transfer.source, transfer.destination].into_iter().collect());
-            return Ok(Completion::Pending(Box::pin(async {
-                Ok(Resume::WithTurn(Box::new(reservation.await)))
-            })));
-        }
+        _ => return Ok(context.reserve([transfer.source, transfer.destination].into_iter().collect())),
     };
     context.host.check_rights(context.command, target.0)?;
     transfer.events.0.is_none().then(|| context.session.effects.count(is_there));

@@ -113,7 +113,8 @@ pub(super) fn watch(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
         }
         Reach::Remote(_) => {
             transact(context, &sorted(keys.iter()), Purpose::Watching, &mut |context, transaction| {
-                Ok(add_watches(context, keys, &mut |key| transaction.watch(key))?)
+                add_watches(context, keys, &mut |key| transaction.watch(key))?;
+                Ok(None)
             })
         }
     }
@@ -137,7 +138,7 @@ fn add_watches(
                 "ERR the keys that are watched take more than the {limit} bytes that max-request-bytes allows; UNWATCH some"
             )));
         }
-        multi.watched.insert(watched_key, Watched { watch: watch(key)?, is_shared });
+        multi.watched.insert(watched_key, Watched { watch: watch(key)?.into(), is_shared });
         // 128 bytes are about what the map needs for an entry.
         multi.watched_bytes += key.len() + 128;
     }
@@ -150,8 +151,8 @@ pub(super) fn exec(context: &mut CommandContext<'_>, _args: Args<'_>) -> Command
         return Err(ErrorReply::fixed("ERR EXEC without MULTI"));
     };
     let job = queue.aborted.is_none().then(|| Job::transaction(queue.commands.clone()));
-    let mut transaction = std::mem::take(&mut context.session.multi);
-    let completion = job.ok_or(ABORTED)?.run(context, &mut transaction.watched)?;
+    let transaction = std::mem::take(&mut context.session.multi);
+    let completion = job.ok_or(ABORTED)?.run(context, &transaction.watched)?;
     if !matches!(completion, Completion::Done) {
         // Put the transaction back, because `EXEC` may run again.
         context.session.multi = transaction;

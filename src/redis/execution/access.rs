@@ -1,11 +1,10 @@
 //! How a command with [`Flag::Collection`](super::Flag::Collection) reaches its keys. It always has a workspace.
 
-use super::commit::{Terms, write};
-use super::context::{CommandContext, CommandResult, Completion};
-use super::multi::WatchedKeys;
-use super::reservations::Reservation;
-use super::transact::{Unwritten, conclude};
-use super::workspace::{Storage, Workspace};
+use super::command::{CommandContext, CommandResult, Completion};
+use super::retry::{KEPT_LOSING, Stage};
+use super::storage::{Terms, Unwritten, WatchedKeys, Workspace, write};
+use super::transact::conclude;
+use super::waits::Reservation;
 use crate::collection::Collection;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace};
@@ -29,11 +28,7 @@ pub(crate) struct Transfer<'k> {
     pub(crate) events: (Option<&'static str>, &'static str),
 }
 
-impl<'a> CommandContext<'a> {
-    fn storage(&self) -> Storage<'a> {
-        Storage { redis: self.redis, keyspace: self.keyspace }
-    }
-
+impl CommandContext<'_> {
     /// The workspace, with `key` in it.
     fn holding(&mut self, key: &[u8]) -> Result<&mut Workspace, ErrorReply> {
         let workspace = self.workspace.as_deref_mut().ok_or(ErrorReply::PANICKED)?;
@@ -173,38 +168,43 @@ impl<'a> CommandContext<'a> {
         (database, keyspace): &Database,
         transfer: Transfer<'_>,
     ) -> CommandResult {
-        let (Transfer { source, destination, mut replaces, events }, start) = (transfer, self.reply.len());
-        let (here, there) = (self.storage(), Storage { redis: self.redis, keyspace });
+        let (Transfer { source, destination, replaces, events }, start) = (transfer, self.reply.len());
+        let has_copied = self.session.runs.has_copied;
+        if self.begin_run() == Stage::GivenUp {
+            let done = if has_copied { "the key is now in both databases" } else { "nothing was done" };
+            return Err(ErrorReply::new(format!("ERR {done}: {KEPT_LOSING}")));
+        }
+        let (here, there) = (self.storage(), self.redis.collections.of(keyspace));
         let terms = Terms {
             watched: &WatchedKeys::new(),
             database: 0,
             reservation: &Reservation::default(),
             is_locked: true,
         };
-        let _held = match here.redis.headers.lock([source, destination].into_iter()) {
+        let _held = match here.collections.headers.lock([source, destination].into_iter()) {
             Ok(held) => held,
             Err(paused) => return conclude(self, start, Err(Unwritten::Paused(paused))),
         };
-        loop {
-            let (mut from, mut to) = (Workspace::default(), Workspace::default());
-            to.load(destination, &**keyspace)?;
-            let copy = from.copy_of(source, here)?.filter(|_| replaces || to.peek(destination).is_none());
-            let Some(copy) = copy else {
-                self.reply.flag(false);
-                return Ok(Completion::Done);
-            };
-            to.put_copy(destination, copy);
-            let mut written = write(there, &mut to, terms);
-            if written.is_ok() && events.0.is_some() {
-                from.apply(source, Change::Delete);
-                (written, replaces) = (write(here, &mut from, terms), true);
-            }
-            if !matches!(written, Err(Unwritten::Changed)) {
-                self.announce_transfer(transfer, *database, Expiry::Keep.after(to.peek(destination)));
-                self.reply.flag(true);
-                return conclude(self, start, written);
-            }
+        let (mut from, mut to) = (Workspace::default(), Workspace::default());
+        to.load(destination, &**keyspace)?;
+        let is_free = replaces || has_copied || to.peek(destination).is_none();
+        let Some(copy) = from.copy_of(source, here)?.filter(|_| is_free) else {
+            self.reply.flag(false);
+            return Ok(Completion::Done);
+        };
+        to.put_copy(destination, copy);
+        let mut written = write(there, &mut to, terms);
+        if written.is_ok() && events.0.is_some() {
+            self.session.runs.has_copied = true;
+            from.apply(source, Change::Delete);
+            written = write(here, &mut from, terms);
         }
+        if matches!(written, Err(Unwritten::Changed)) {
+            return Ok(self.retry([source, destination].into_iter().collect()));
+        }
+        self.announce_transfer(transfer, *database, Expiry::Keep.after(to.peek(destination)));
+        self.reply.flag(true);
+        conclude(self, start, written)
     }
 
     /// Whether the command waits if it [finds nothing](CommandContext::found_nothing).
@@ -228,6 +228,6 @@ impl<'a> CommandContext<'a> {
     }
 
     pub(crate) fn random(&mut self) -> u64 {
-        self.redis.pages.random()
+        self.redis.collections.pages.random()
     }
 }

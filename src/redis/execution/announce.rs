@@ -1,8 +1,7 @@
 //! What a command tells other clients: [events](Event), and wake-ups for those that are blocked.
 
-use super::context::CommandContext;
-use super::event::Event;
-use super::waiters::QueueId;
+use super::command::{CommandContext, Event};
+use super::waits::QueueId;
 use crate::value::{Change, Expiry};
 use std::sync::atomic::Ordering;
 

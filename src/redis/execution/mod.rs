@@ -1,57 +1,36 @@
-//! Runs commands: one at a time, in a transaction, or from a script.
+//! Runs commands: one at a time, in a transaction, or from a script. The parts, lowest first:
 //!
-//! | file | purpose |
+//! | part | purpose |
 //! |---|---|
-//! | `redis`, `host` | what all connections share; what the program around supplies to each |
-//! | `command`, `table` | a row of the table of commands; finding a row by name |
-//! | `session`, `multi`, `blocking` | the state of a connection: its queue and watches, and its wait for an element |
-//! | `context`, `writes` | what a command gets; the blind writes of a pipeline |
-//! | `access`, `announce`, `event` | how a command reaches a collection; what it tells other clients |
-//! | `transact` | runs a transaction, on any keyspace |
-//! | `job`, `run`, `evaluate`, `workspace` | `EXEC`, scripts and commands on collections; one run of them; a script in it; their copy of the keys |
-//! | `batch`, `commit` | commands of a pipeline that share a workspace; writes one to a local keyspace |
-//! | `header_locks`, `page_gc` | who may write pages; removes those that no header names |
-//! | `reservations`, `waiters` | who waits for a script's keys, and who for an element |
+//! | `waits` | how connections wait for each other |
+//! | `storage` | a copy of some keys, and how its changes reach a keyspace |
+//! | `command` | what a command is, and what it gets |
+//! | `transact`, `retry` | runs a transaction, on any keyspace; runs a command again that has lost |
+//! | `announce`, `page_gc` | tells other clients of a change; removes the pages that no header names |
+//! | `values`, `access` | how a command reaches whole values, and collections |
+//! | `job` | `EXEC`, scripts and commands on collections |
 
 mod access;
 mod announce;
-mod batch;
-mod blocking;
 mod command;
-mod commit;
-mod context;
-mod evaluate;
-mod event;
-mod header_locks;
-mod host;
 mod job;
-mod multi;
 mod page_gc;
-mod redis;
-mod reservations;
-mod run;
-mod session;
-mod table;
+mod retry;
+mod storage;
 mod transact;
-mod waiters;
-mod workspace;
-mod writes;
+mod values;
+mod waits;
 
 pub(crate) use access::{Database, Transfer};
-pub use batch::Batch;
-pub(crate) use blocking::Wait;
-pub use command::{Command, Flag, KeySpec, Role};
-pub use context::{CommandContext, CommandResult, Completion};
-pub use event::Event;
-pub use host::Host;
-pub(crate) use job::Job;
-pub(crate) use multi::{ABORTED, AbortReason, Queue, Watched, WatchedKeys};
+pub(crate) use command::{ABORTED, AbortReason, Outcome, Queue};
+pub use command::{
+    Command, CommandContext, CommandResult, Completion, Event, Flag, Host, KeySpec, Lookups, PipelineWrites,
+    Redis, Resume, Role, Session, Table,
+};
+pub use job::Batch;
+pub(crate) use job::{Job, Run};
 pub use page_gc::Collector;
-pub use redis::{Options, Redis};
-pub(crate) use run::Run;
-pub(crate) use session::Outcome;
-pub use session::{Lookups, Resume, Session};
-pub use table::Table;
-pub(crate) use transact::{Purpose, sorted, transact};
-pub(crate) use waiters::QueueId;
-pub use writes::PipelineWrites;
+pub use storage::Options;
+pub(crate) use storage::{Purpose, Watched, WatchedKeys, sorted};
+pub(crate) use transact::transact;
+pub(crate) use waits::{QueueId, Wait};

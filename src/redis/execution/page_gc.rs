@@ -3,13 +3,13 @@
 //!
 //! The collector must not remove a page whose header is still to come.
 //!
-//! - In a local keyspace it lists pages first, and then reads the header under its [lock](super::header_locks).
+//! - In a local keyspace it lists pages first, and then reads the header under its header lock.
 //! - In a linearizable keyspace it writes the header again, or a delete. That makes all writes fail that rest on an earlier read
 //!   of the header, also one that a minority has accepted. A write that rests on the absence of the key cannot be made to fail. So
 //!   a writer gives up [`PAGE_LEASE`] after its first page, and the collector leaves trees and pages alone for twice that time.
 
-use super::redis::Redis;
-use super::workspace::Storage;
+use super::command::Redis;
+use super::storage::Storage;
 use crate::collection::{Collection, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace, PAGE_LEASE, PageKey, Reach, Remote, read, wait_for};
@@ -41,7 +41,7 @@ impl Collector {
     pub fn step(&mut self, redis: &Redis, keyspace: &Arc<dyn Keyspace>) -> Result<bool, ErrorReply> {
         let list = keyspace.list_pages(&self.from)?;
         self.seen += list.keys.len();
-        let (storage, is_over) = (Storage { redis, keyspace }, list.next.is_none());
+        let (storage, is_over) = (redis.collections.of(keyspace), list.next.is_none());
         self.listed.extend(list.keys);
         (is_over || self.listed.len() >= PAGES_AT_ONCE).then(|| self.judge(storage));
         self.from = list.next.unwrap_or_default();
@@ -74,7 +74,7 @@ fn collect(storage: Storage<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> R
     let unused = match storage.keyspace.reach() {
         Reach::Local(local) => {
             let held = loop {
-                match storage.redis.headers.lock([owner].into_iter()) {
+                match storage.collections.headers.lock([owner].into_iter()) {
                     Ok(held) => break held,
                     Err(paused) => wait_for(paused.wait()),
                 }

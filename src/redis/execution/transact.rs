@@ -1,21 +1,17 @@
 //! [`transact`]: runs a command, `EXEC` or `WATCH` in a transaction, whatever the keyspace is.
 //!
-//! A local keyspace locks the keys, so the work runs once. A remote one gives an [`Attempt`] with the values that the keys
+//! A local keyspace locks the keys, so the work runs once. A remote one gives an [`Attempt`](crate::keyspace::Attempt) with the values that the keys
 //! probably hold. The work runs on these, and its reply and effects are set aside until the commit has succeeded. If a key holds
 //! something else, the command runs again in the next attempt. So a client gets only a reply that rests on confirmed values.
 //!
 //! A job blocks its thread while it reads or writes pages on other nodes. So it holds a [`ThreadPermit`] while it runs, but not
 //! while it waits for its attempt or its commit.
 
-use super::context::{CommandContext, CommandResult, Completion};
-use super::header_locks::Paused;
-use super::redis::Redis;
-use super::run::Ran;
-use super::session::{Effects, Outcome, Resume};
-use super::workspace::Storage;
+use super::command::{CommandContext, CommandResult, Completion, Effects, Outcome, Redis, Resume, Trial};
+use super::storage::{Purpose, Unwritten, Workspace, locked};
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{Attempt, Keyspace, Later, Reach, Remote, ThreadPermit, Transaction};
+use crate::keyspace::{Later, Reach, Remote, ThreadPermit, Transaction};
 use esker::Commit;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,46 +23,16 @@ const NO_THREAD: ErrorReply = ErrorReply::fixed(
     "OVERLOADED too many commands wait for other nodes, and nothing was done; try again later, or raise request-timeout",
 );
 
-/// What runs in a transaction.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// One command that uses no watches.
-    Command,
-    /// A job, or `WATCH`.
-    Watching,
+/// The result of a run of a job.
+pub(crate) struct Ran {
+    pub(super) workspace: Workspace,
+    pub(super) outcome: Outcome,
 }
 
-/// Why nothing was written.
-pub(crate) enum Unwritten {
-    /// A key no longer holds what the script has read.
-    Changed,
-    /// A watched key was written, or has expired.
-    WatchBroken,
-    /// The keyspace needs this preparation first.
-    Unprepared(Later<()>),
-    /// A database is being flushed.
-    Paused(Paused),
-    /// The job needs this long run.
-    Long(Later<Ran>),
-    Failed(ErrorReply),
-}
-
-impl From<ErrorReply> for Unwritten {
-    fn from(error: ErrorReply) -> Unwritten {
-        Unwritten::Failed(error)
-    }
-}
-
-/// The work of a transaction, which also writes the reply. If it fails, it must not have written any key.
-type Work<'w> = &'w mut dyn FnMut(&mut CommandContext<'_>, &mut dyn Transaction) -> Result<(), Unwritten>;
-
-/// Returns the keys as a transaction needs them: sorted and distinct.
-pub(crate) fn sorted<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Vec<&'k [u8]> {
-    let mut keys: Vec<&[u8]> = keys.collect();
-    keys.sort_unstable();
-    keys.dedup();
-    keys
-}
+/// The work of a transaction, which also writes the reply. If it fails, it must not have written any key. In an attempt, it may
+/// return a long run instead of doing anything.
+type Work<'w> =
+    &'w mut dyn FnMut(&mut CommandContext<'_>, &mut dyn Transaction) -> Result<Option<Later<Ran>>, Unwritten>;
 
 /// Runs `work` atomically on `keys`, which are [`sorted`], and commits. The command, and so `work`, may run several times.
 pub(crate) fn transact(
@@ -87,35 +53,15 @@ pub(crate) fn transact(
             _ => begin(context, remote, keys),
         };
     }
-    let written = locked(&**keyspace, keys, purpose, &mut |transaction| work(context, transaction));
+    let written = locked(&**keyspace, keys, purpose, &mut |transaction| match work(context, transaction)? {
+        // It must not hold the locks.
+        Some(_long_run) => Err(Unwritten::Changed),
+        None => Ok(()),
+    });
     if written.is_err() && purpose != Purpose::Command {
         context.session.effects = Effects::default();
     }
     conclude(context, start, written)
-}
-
-/// Runs `work` while `keys` are locked, and commits. Only a local keyspace can do that.
-pub(super) fn locked(
-    keyspace: &dyn Keyspace,
-    keys: &[&[u8]],
-    purpose: Purpose,
-    work: &mut dyn FnMut(&mut dyn Transaction) -> Result<(), Unwritten>,
-) -> Result<Option<Commit>, Unwritten> {
-    let Reach::Local(local) = keyspace.reach() else { return Err(Unwritten::WatchBroken) };
-    let mut result = Ok(());
-    let mut checked = |transaction: &mut dyn Transaction| {
-        result = work(transaction).and_then(|()| match keyspace.preparation() {
-            Some(preparation) if transaction.has_changes() => Err(Unwritten::Unprepared(preparation)),
-            _ => Ok(()),
-        });
-        result.is_ok()
-    };
-    let commit = if purpose == Purpose::Command {
-        local.update(keys, &mut checked)
-    } else {
-        local.transact(keys, &mut checked)
-    }?;
-    result.map(|()| commit)
 }
 
 /// Completes a command on a local keyspace. If it was written, its reply is the output from `start` on.
@@ -134,7 +80,7 @@ pub(super) fn conclude(
                 Ok(Resume::Again)
             })));
         }
-        Err(Unwritten::WatchBroken | Unwritten::Changed | Unwritten::Long(_)) => context.reply.null_array(),
+        Err(Unwritten::WatchBroken | Unwritten::Changed) => context.reply.null_array(),
     }
     Ok(Completion::Done)
 }
@@ -148,22 +94,11 @@ fn begin(context: &CommandContext<'_>, remote: &dyn Remote, keys: &[&[u8]]) -> C
     }
     let (attempt, keyspace) =
         (remote.begin(keys, context.access, context.command.name)?, context.keyspace.clone());
-    let (redis, patience) = (context.redis.clone(), remote.patience());
+    let patience = remote.patience();
     Ok(Completion::Pending(Box::pin(async move {
-        let trial = Trial { redis, keyspace, attempt: attempt.await?, patience, permit: None };
+        let trial = Trial { keyspace, attempt: attempt.await?, patience, permit: None };
         Ok(Resume::WithAttempt(Box::new(trial)))
     })))
-}
-
-/// The current attempt of a command.
-pub struct Trial {
-    redis: Arc<Redis>,
-    keyspace: Arc<dyn Keyspace>,
-    attempt: Box<dyn Attempt>,
-    /// How long it may wait for a permit.
-    patience: Duration,
-    /// The permit for the next run, if it had to wait for one.
-    permit: Option<ThreadPermit>,
 }
 
 impl Trial {
@@ -176,16 +111,18 @@ impl Trial {
     ) -> CommandResult {
         let mut permit = self.permit.take();
         if purpose == Purpose::Watching && permit.is_none() {
-            permit = self.redis.remote_jobs.try_take();
+            permit = context.redis.remote_jobs.try_take();
             if permit.is_none() {
-                return Ok(Completion::Pending(Box::pin(self.run_later())));
+                return Ok(Completion::Pending(Box::pin(self.run_later(context.redis.clone()))));
             }
         }
         let (start, began) = (context.reply.len(), Instant::now());
         let failure = match work(context, self.attempt.transaction()) {
-            Ok(()) => None,
+            Ok(None) => None,
+            Ok(Some(run)) => {
+                return Ok(Completion::Pending(Box::pin(self.run_long(context.redis.clone(), run))));
+            }
             Err(Unwritten::Failed(error)) => Some(error),
-            Err(Unwritten::Long(run)) => return Ok(Completion::Pending(Box::pin(self.run_long(run)))),
             Err(_) => {
                 context.reply.null_array();
                 None
@@ -201,15 +138,15 @@ impl Trial {
     }
 
     /// Waits for a permit, and runs the command again in the same attempt.
-    async fn run_later(mut self: Box<Trial>) -> Result<Resume, ErrorReply> {
+    async fn run_later(mut self: Box<Trial>, redis: Arc<Redis>) -> Result<Resume, ErrorReply> {
         let began = Instant::now();
-        self.permit = Some(self.wait_for_permit().await?);
+        self.permit = Some(self.wait_for_permit(&redis).await?);
         self.allow_for_time_since(began);
         Ok(Resume::WithAttempt(self))
     }
 
-    async fn wait_for_permit(&self) -> Result<ThreadPermit, ErrorReply> {
-        tokio::time::timeout(self.patience, self.redis.remote_jobs.take()).await.map_err(|_| NO_THREAD)
+    async fn wait_for_permit(&self, redis: &Redis) -> Result<ThreadPermit, ErrorReply> {
+        tokio::time::timeout(self.patience, redis.remote_jobs.take()).await.map_err(|_| NO_THREAD)
     }
 
     fn allow_for_time_since(&mut self, began: Instant) {
@@ -226,12 +163,16 @@ impl Trial {
             && failure != Some(&PAGE_MISSING)
     }
 
-    async fn run_long(mut self: Box<Trial>, run: Later<Ran>) -> Result<Resume, ErrorReply> {
+    async fn run_long(
+        mut self: Box<Trial>,
+        redis: Arc<Redis>,
+        run: Later<Ran>,
+    ) -> Result<Resume, ErrorReply> {
         let began = Instant::now();
         let outcome = match run.await {
             Ok(Ran { mut workspace, outcome }) => {
-                let _permit = self.wait_for_permit().await?;
-                let storage = Storage { redis: &self.redis, keyspace: &self.keyspace };
+                let _permit = self.wait_for_permit(&redis).await?;
+                let storage = redis.collections.of(&self.keyspace);
                 workspace.write_with_pages(storage, self.attempt.transaction()).map(|()| outcome)
             }
             Err(error) => Err(error),

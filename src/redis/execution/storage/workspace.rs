@@ -4,8 +4,8 @@
 //! A command that uses a part of a value *opens* it. Later commands edit the open value in place, and it is encoded once. So n
 //! pushes to a list cost n steps, and not n².
 
-use super::redis::Redis;
-use crate::collection::{Collection, Home, Layout, PAGE_MISSING};
+use super::collections::Storage;
+use crate::collection::{Collection, Home, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{Keyspace, PageChanges, Reach, Reader, Transaction};
 use crate::value::{Change, Expiry, Kind, MARK, StoredValue, is_collection};
@@ -18,16 +18,6 @@ use std::sync::atomic::Ordering;
 /// About how many bytes a workspace needs for a key, besides the key and its value.
 const ENTRY_BYTES: usize = 128;
 
-/// Pages are written whenever there are this many, or this many bytes.
-const PAGES_AT_ONCE: (usize, usize) = (500, 1 << 20);
-
-/// The fixed parts of a header, and of a page's key, are shorter than this. Besides, a header's pieces take up to half a pair, and
-/// a page's key has the key of the collection up to twice.
-const PAGING_BYTES: usize = 80;
-
-/// After a failure, at most this many written pages are removed at once. The collector finds the others.
-const REMEMBERED_PAGES: usize = 100_000;
-
 /// An in-memory copy of the keys that a job uses. It records which keys were changed.
 #[derive(Default)]
 pub(crate) struct Workspace {
@@ -37,11 +27,11 @@ pub(crate) struct Workspace {
     /// Reads further keys of a remote keyspace.
     reader: Option<Reader>,
     /// Those of all collections that were opened.
-    pub(super) homes: Vec<Arc<Home>>,
+    pub(crate) homes: Vec<Arc<Home>>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct KeyState {
+pub(crate) struct KeyState {
     /// What the key held when it was added.
     read: Option<StoredValue>,
     stored: Option<StoredValue>,
@@ -113,78 +103,6 @@ impl KeyState {
     }
 }
 
-/// Where the collections of a workspace are stored.
-#[derive(Clone, Copy)]
-pub(super) struct Storage<'a> {
-    pub(super) redis: &'a Redis,
-    pub(super) keyspace: &'a Arc<dyn Keyspace>,
-}
-
-impl Storage<'_> {
-    fn layout(&self) -> Layout {
-        let layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
-        layout.within(self.redis.options.max_pair_bytes)
-    }
-
-    /// The home of a collection whose key holds `header`.
-    pub(super) fn home(&self, key: &[u8], kind: Kind, header: &[u8]) -> Home {
-        let stays_short = kind == Kind::List && !header.starts_with(MARK) && self.keyspace.has_old_nodes();
-        Home {
-            source: self.keyspace.clone(),
-            cache: if self.keyspace.evicts() { &self.redis.no_pages } else { &self.redis.pages }.clone(),
-            owner: key.to_vec(),
-            layout: if stays_short { Layout::WHOLE } else { self.layout() },
-            max_pair_bytes: self.redis.options.max_pair_bytes,
-            misses_page: false.into(),
-        }
-    }
-
-    /// Whether `collection` is a list that stays one value as long as it fits into a pair, as in 0.1.1. It does if nodes of that
-    /// release must read it, or if `key` is so long that a header or the key of a page could exceed a limit.
-    fn keeps_short(&self, key: &[u8], collection: &Collection) -> bool {
-        let options = &self.redis.options;
-        let is_key_long = key.len() + PAGING_BYTES > options.max_pair_bytes.min(options.max_key_bytes) / 2;
-        collection.kind == Kind::List
-            && collection.exists()
-            && (collection.home().layout.is_whole() || is_key_long)
-    }
-
-    /// Writes the new pages of a collection, and returns its header.
-    fn save(
-        &self,
-        key: &[u8],
-        collection: Collection,
-        changes: &mut PageChanges,
-    ) -> Result<Option<Vec<u8>>, ErrorReply> {
-        let (options, mut pages, mut bytes, mut written) = (&self.redis.options, Vec::new(), 0, Vec::new());
-        if self.keeps_short(key, &collection)
-            && let Some(list) = collection.short_list(options.max_pair_bytes.saturating_sub(key.len()))?
-        {
-            // If the list had pages, the collector removes them.
-            options.check_pair(key, list.len())?;
-            return Ok(Some(list));
-        }
-        let mut sink = |key: Vec<u8>, page: Slice| {
-            options.check_pair(&key, 0)?;
-            if written.len() < REMEMBERED_PAGES {
-                written.push(key.clone());
-            }
-            bytes += key.len() + page.len();
-            pages.push((key, page));
-            if pages.len() < PAGES_AT_ONCE.0 && bytes < PAGES_AT_ONCE.1 {
-                return Ok(());
-            }
-            bytes = 0;
-            self.keyspace.write_pages(&std::mem::take(&mut pages))
-        };
-        let header = collection.save(key, self.layout(), &mut sink, changes);
-        changes.written.append(&mut written);
-        let header = header?;
-        options.check_pair(key, header.as_ref().map_or(0, Vec::len))?;
-        if pages.is_empty() { Ok(header) } else { self.keyspace.write_pages(&pages).map(|()| header) }
-    }
-}
-
 impl Workspace {
     /// Creates a workspace with what `keys` hold in `transaction`.
     pub(crate) fn of(keys: &[&[u8]], transaction: &mut dyn Transaction) -> Result<Workspace, ErrorReply> {
@@ -196,7 +114,7 @@ impl Workspace {
     }
 
     /// Reads a key, unless the workspace has it. Returns about how many bytes were added.
-    pub(super) fn load(&mut self, key: &[u8], keyspace: &dyn Keyspace) -> Result<usize, ErrorReply> {
+    pub(crate) fn load(&mut self, key: &[u8], keyspace: &dyn Keyspace) -> Result<usize, ErrorReply> {
         if self.keys.contains_key(key) {
             return Ok(0);
         }
@@ -266,7 +184,7 @@ impl Workspace {
     }
 
     /// Opens the collection in a key, which is empty if the key does not exist.
-    pub(super) fn collection(
+    pub(crate) fn collection(
         &mut self,
         key: &[u8],
         kind: Kind,
@@ -293,7 +211,7 @@ impl Workspace {
     }
 
     /// Calls `edit` with the [`collection`](Workspace::collection) that was opened in a key.
-    pub(super) fn edit_collection<T>(
+    pub(crate) fn edit_collection<T>(
         &mut self,
         key: &[u8],
         edit: impl FnOnce(&mut Collection) -> Result<T, ErrorReply>,
@@ -310,7 +228,7 @@ impl Workspace {
     }
 
     /// Replaces what a key holds, and its expiry.
-    pub(super) fn put_collection(&mut self, key: &[u8], collection: Collection) {
+    pub(crate) fn put_collection(&mut self, key: &[u8], collection: Collection) {
         self.change(key, |state| {
             (state.stored, state.open) = (None, Some(Open::Collection(Arc::new(collection))));
             state.mark_edited();
@@ -318,7 +236,7 @@ impl Workspace {
     }
 
     /// Returns what a key holds with its expiry, for another key or keyspace.
-    pub(super) fn copy_of(
+    pub(crate) fn copy_of(
         &mut self,
         key: &[u8],
         storage: Storage<'_>,
@@ -335,7 +253,7 @@ impl Workspace {
     }
 
     /// Replaces what a key holds by a [copy](Workspace::copy_of).
-    pub(super) fn put_copy(&mut self, key: &[u8], copy: KeyState) {
+    pub(crate) fn put_copy(&mut self, key: &[u8], copy: KeyState) {
         self.change(key, |state| *state = KeyState { read: state.read.take(), ..copy });
     }
 
@@ -366,19 +284,19 @@ impl Workspace {
     }
 
     /// Whether no change adds a key, a string or an element. The consumers of a stream may still note what they have read.
-    pub(super) fn only_removes(&self) -> bool {
+    pub(crate) fn only_removes(&self) -> bool {
         self.keys.values().filter(|state| state.changed && state.stored.is_some()).all(|state| {
             matches!(state.edited(), Some(Open::Collection(open)) if state.read.is_some() && !open.is_copy && !open.main.has_gained)
         })
     }
 
     /// The key of a collection of which a page was not found. The commands have then stopped halfway.
-    pub(super) fn broken_key(&self) -> Option<&[u8]> {
+    pub(crate) fn broken_key(&self) -> Option<&[u8]> {
         self.homes.iter().find(|home| home.misses_page.load(Ordering::Relaxed)).map(|home| &home.owner[..])
     }
 
     /// Saves the collections, and makes all changes in the transaction of an attempt.
-    pub(super) fn write_with_pages(
+    pub(crate) fn write_with_pages(
         &mut self,
         storage: Storage<'_>,
         transaction: &mut dyn Transaction,
@@ -391,7 +309,7 @@ impl Workspace {
     }
 
     /// Writes the new pages of the changed collections, and encodes their headers. No command may run afterwards.
-    pub(super) fn save(&mut self, storage: Storage<'_>, changes: &mut PageChanges) -> Result<(), ErrorReply> {
+    pub(crate) fn save(&mut self, storage: Storage<'_>, changes: &mut PageChanges) -> Result<(), ErrorReply> {
         self.broken_key().map_or(Ok(()), |_| Err(PAGE_MISSING))?;
         for (key, state) in self.keys.iter_mut().filter(|(_, state)| state.is_edited) {
             if let Some(Open::Collection(open)) =

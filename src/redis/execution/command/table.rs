@@ -1,6 +1,6 @@
 //! [`Table`]: the commands, by index and by name.
 
-use super::command::Command;
+use super::row::Command;
 
 /// Size of the hash table of names: a power of two, several times the number of commands.
 const HASH_SLOTS: usize = 1024;

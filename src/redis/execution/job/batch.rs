@@ -1,23 +1,15 @@
 //! [`Batch`]: consecutive commands of a pipeline that run on one workspace. So a header is read and written once for all of them.
 
-use super::command::{Command, Flag, Role};
-use super::commit::{Terms, write};
-use super::multi::WatchedKeys;
-use super::reservations::Reservation;
 use super::run::Run;
-use super::transact::Unwritten;
-use super::workspace::{Storage, Workspace};
-use super::writes::PipelineWrites;
 use crate::args::{Args, KeptArgs};
-use crate::scripts::Stopped;
+use crate::execution::command::{Command, Flag, PipelineWrites, Role};
+use crate::execution::storage::{Terms, WatchedKeys, write};
+use crate::execution::waits::Reservation;
 use std::ops::Range;
 
 /// A batch ends at this many commands, or at this many bytes of arguments.
 const COMMANDS: usize = 256;
 const BYTES: usize = 32 << 10;
-
-/// How often a batch runs before its commands must run one by one.
-const RUNS: usize = 4;
 
 /// Commands that were [deferred](crate::Executor::defer), and have not run yet.
 #[derive(Debug, Default)]
@@ -63,7 +55,7 @@ impl Batch {
 
     fn write(&mut self, mut run: Run<'_>, writes: &mut PipelineWrites, output: &mut Vec<u8>) -> bool {
         let (start, storage, words) =
-            (output.len(), Storage { redis: run.redis, keyspace: run.keyspace }, self.words.args());
+            (output.len(), run.redis.collections.of(run.keyspace), self.words.args());
         let commands = || {
             self.commands.iter().map(|(command, own)| (*command, words.split_at(own.end).0.from(own.start)))
         };
@@ -74,29 +66,21 @@ impl Batch {
             is_locked: true,
         };
         let keys = commands().flat_map(|(command, args)| command.keys_of(args));
-        // One by one, the commands can wait for the end of a pause.
-        let Ok(_held) = storage.redis.headers.lock(keys) else { return false };
-        for _ in 0..RUNS {
-            let ran = commands().try_for_each(|(command, args)| {
-                let before = output.len();
-                run.step(command, args, output, start).map(|()| self.replies.push(before..output.len()))
-            });
-            let written = match ran {
-                Ok(()) => write(storage, &mut run.workspace, terms),
-                Err(Stopped::Failed(error)) => Err(Unwritten::Failed(error)),
-                Err(_) => Err(Unwritten::WatchBroken),
-            };
-            let replies = self.replies.drain(..);
-            if let Ok(commit) = written {
-                writes.add_shared_commit(commit, replies);
-                return true;
-            }
-            output.truncate(start);
-            (run.workspace, run.session.effects) = (Workspace::default(), Default::default());
-            if !matches!(written, Err(Unwritten::Changed)) {
-                break;
-            }
+        // One by one, the commands can wait for the end of a pause, or run again.
+        let Ok(_held) = storage.collections.headers.lock(keys) else { return false };
+        let ran = commands().try_for_each(|(command, args)| {
+            let before = output.len();
+            run.step(command, args, output, start).map(|()| self.replies.push(before..output.len()))
+        });
+        let replies = self.replies.drain(..);
+        if ran.is_ok()
+            && let Ok(commit) = write(storage, &mut run.workspace, terms)
+        {
+            writes.add_shared_commit(commit, replies);
+            return true;
         }
+        output.truncate(start);
+        run.session.effects = Default::default();
         false
     }
 }

@@ -1,9 +1,9 @@
 //! Compiles and runs a script as a part of a [`Run`].
 
-use super::command::{Command, Flag, key_count};
 use super::run::Run;
 use crate::args::Args;
 use crate::error_reply::ErrorReply;
+use crate::execution::command::{Command, Flag, key_count};
 use crate::reply::Reply;
 use crate::scripts::{self, Called, Invocation, Script};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ pub(super) fn evaluate(
     let (keys, arguments) = args.from(3).split_at(key_count(args).unwrap_or(0));
     let invocation = Invocation { script, keys, arguments, resp3: run.session.resp3 };
     let (limits, read_only) = (run.limits, is_ro || script.header.only_reads());
-    out.extend(scripts::run(&invocation, limits, &mut Caller { run, read_only })?);
+    out.extend(scripts::run(&invocation, limits, &mut Caller { run, read_only, declared: Some(keys) })?);
     Ok(Ok(()))
 }
 
@@ -69,11 +69,13 @@ pub(super) fn evaluate(
 struct Caller<'r, 'a> {
     run: &'r mut Run<'a>,
     read_only: bool,
+    /// The keys of the script, until it has read anything.
+    declared: Option<Args<'r>>,
 }
 
 impl scripts::Commands for Caller<'_, '_> {
     fn call(&mut self, args: Args<'_>, resp3: bool) -> Called<Vec<u8>> {
-        self.run.call(args, resp3, self.read_only)
+        self.run.call(args, resp3, self.read_only, &mut self.declared)
     }
 
     fn may_call(&self, name: &[u8]) -> Option<bool> {

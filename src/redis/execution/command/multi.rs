@@ -1,10 +1,9 @@
 //! [`Multi`]: the commands that a connection has queued since `MULTI`, and the keys that it watches.
 
-use super::command::Command;
+use super::row::Command;
 use crate::args::{Args, KeptArgs};
 use crate::error_reply::ErrorReply;
-use crate::keyspace::Watch;
-use std::collections::BTreeMap;
+use crate::execution::storage::WatchedKeys;
 use std::sync::Arc;
 
 /// The reply to `EXEC` of a transaction that cannot run.
@@ -35,17 +34,6 @@ pub(crate) struct Queue {
     pub(crate) bytes: usize,
     pub(crate) aborted: Option<AbortReason>,
 }
-
-/// A watched key.
-#[derive(Debug)]
-pub(crate) struct Watched {
-    pub(crate) watch: Watch,
-    /// Whether its keyspace runs transactions on several nodes.
-    pub(crate) is_shared: bool,
-}
-
-/// The watched keys, by database number and key.
-pub(crate) type WatchedKeys = BTreeMap<(usize, Vec<u8>), Watched>;
 
 /// The open transaction and the watched keys.
 #[derive(Debug, Default)]

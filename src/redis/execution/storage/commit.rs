@@ -1,31 +1,31 @@
 //! Writes a workspace to a local keyspace, if its keys still hold what it has read.
 
-use super::host::Host;
-use super::multi::WatchedKeys;
-use super::reservations::Reservation;
-use super::transact::{Purpose, Unwritten, locked, sorted};
-use super::workspace::{Storage, Workspace};
+use super::collections::Storage;
+use super::locked::{Purpose, Unwritten, locked, sorted};
+use super::watched::{WatchedKeys, check_watches};
+use super::workspace::Workspace;
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
+use crate::execution::waits::Reservation;
 use crate::keyspace::{Keyspace, PageChanges, Transaction, by_collection};
 use crate::value::{MARK, StoredValue, now_ms};
 use esker::Commit;
 
 /// What a commit rests on, besides the values that were read.
 #[derive(Clone, Copy)]
-pub(super) struct Terms<'a> {
-    pub(super) watched: &'a WatchedKeys,
-    pub(super) database: usize,
+pub(crate) struct Terms<'a> {
+    pub(crate) watched: &'a WatchedKeys,
+    pub(crate) database: usize,
     /// A key may have expired meanwhile if this covers it: nobody has seen that. Otherwise a script on many short-lived keys would
     /// never succeed.
-    pub(super) reservation: &'a Reservation,
-    /// Whether the caller has held the [header locks](super::redis::Redis::headers) of the changed keys since it read them.
-    pub(super) is_locked: bool,
+    pub(crate) reservation: &'a Reservation,
+    /// Whether the caller has held the [header locks](super::header_locks) of the changed keys since it read them.
+    pub(crate) is_locked: bool,
 }
 
 /// Writes the changes in `workspace` if all its keys still hold the values that were read, and no watch is broken. The checks and
 /// the write are atomic.
-pub(super) fn write(
+pub(crate) fn write(
     storage: Storage<'_>,
     workspace: &mut Workspace,
     terms: Terms<'_>,
@@ -47,7 +47,8 @@ pub(super) fn write(
     let unlimited = workspace.only_removes().then(|| storage.keyspace.without_limit()).flatten();
     let storage = Storage { keyspace: unlimited.as_ref().unwrap_or(storage.keyspace), ..storage };
     let needs_locks = !terms.is_locked && !workspace.homes.is_empty();
-    let held = needs_locks.then(|| storage.redis.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
+    let held =
+        needs_locks.then(|| storage.collections.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
     let _held = held.transpose().map_err(Unwritten::Paused)?;
     let mut pages = PageChanges::default();
     let written = match workspace.save(storage, &mut pages) {
@@ -110,29 +111,4 @@ fn explain(keyspace: &dyn Keyspace, workspace: &Workspace, error: ErrorReply) ->
         Ok(())
     });
     checked.err().unwrap_or(if is_damaged { Unwritten::Failed(error) } else { Unwritten::Changed })
-}
-
-/// Checks the watches of `database`, whose keys `transaction` must have.
-pub(super) fn check_watches(
-    transaction: &mut dyn Transaction,
-    watched: &WatchedKeys,
-    database: usize,
-) -> Result<(), Unwritten> {
-    for ((number, key), watched) in watched {
-        if *number == database && !transaction.is_intact(key, &watched.watch)? {
-            return Err(Unwritten::WatchBroken);
-        }
-    }
-    Ok(())
-}
-
-/// Checks the watches of all databases, one key after the other.
-pub(super) fn check_all_watches(host: &dyn Host, watched: &WatchedKeys) -> Result<(), Unwritten> {
-    for ((number, key), watched) in watched {
-        let keyspace = host.keyspace(*number).ok_or(Unwritten::WatchBroken)?;
-        locked(&*keyspace, &[key], Purpose::Watching, &mut |transaction| {
-            transaction.is_intact(key, &watched.watch)?.then_some(()).ok_or(Unwritten::WatchBroken)
-        })?;
-    }
-    Ok(())
 }

@@ -1,46 +1,13 @@
 //! [`Session`]: the state of a connection between commands. [`Resume`]: how a command continues after it has waited.
 
-use super::blocking::Wait;
 use super::event::Event;
 use super::host::Host;
 use super::multi::Multi;
-use super::reservations::Reservation;
-use super::transact::Trial;
-use super::waiters::{QueueId, Waiters};
-use esker::Commit;
-use std::collections::{BTreeMap, BTreeSet};
+use super::outcome::{Effects, Lookups, Outcome};
+use crate::execution::waits::{Reservation, Wait, Waiters};
+use crate::keyspace::{Attempt, Keyspace, ThreadPermit};
+use std::sync::Arc;
 use std::time::Duration;
-
-/// How often a command that shows a key has found it, and how often not.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Lookups {
-    /// The key was there.
-    pub hits: u64,
-    /// It was not.
-    pub misses: u64,
-}
-
-/// What a command does besides changing keys. It may run several times, and only the last time counts.
-#[derive(Debug, Default)]
-pub(crate) struct Effects {
-    pub(super) lookups: Lookups,
-    /// The calls and the errors of each command in a transaction or script, by its index in the table.
-    pub(super) calls: BTreeMap<usize, (u64, u64)>,
-    /// The wait queues of the keys that have got elements.
-    pub(super) pushed: BTreeSet<QueueId>,
-    pub(crate) events: Vec<Event>,
-    /// The key of a collection that has just lost its last element.
-    pub(super) emptied: Option<Vec<u8>>,
-    /// What a blocking command that has found nothing leaves for its next attempt.
-    pub(super) nothing: Option<Vec<u8>>,
-}
-
-impl Effects {
-    /// Counts a hit or a miss.
-    pub(crate) fn count(&mut self, is_found: bool) {
-        *(if is_found { &mut self.lookups.hits } else { &mut self.lookups.misses }) += 1;
-    }
-}
 
 /// How a command continues after it has waited.
 #[derive(Default)]
@@ -58,14 +25,23 @@ pub enum Resume {
     Finished(Box<Outcome>),
 }
 
-/// The result of a command that has finished.
-#[derive(Debug, Default)]
-pub struct Outcome {
-    /// The encoded reply.
-    pub(crate) reply: Vec<u8>,
-    pub(crate) effects: Effects,
-    /// The reply is sent once this is durable.
-    pub(crate) commit: Option<Commit>,
+/// The current attempt of a command.
+pub struct Trial {
+    pub(crate) keyspace: Arc<dyn Keyspace>,
+    pub(crate) attempt: Box<dyn Attempt>,
+    /// How long it may wait for a permit.
+    pub(crate) patience: Duration,
+    /// The permit for the next run, if it had to wait for one.
+    pub(crate) permit: Option<ThreadPermit>,
+}
+
+/// What a command on a local keyspace remembers from one run to the next.
+#[derive(Default)]
+pub(crate) struct Runs {
+    /// How many have begun.
+    pub(crate) count: u8,
+    /// Whether one has written the destination of a `MOVE`, but could not delete the source.
+    pub(crate) has_copied: bool,
 }
 
 /// The state of a connection between commands.
@@ -83,13 +59,14 @@ pub struct Session {
     pub events: Vec<Event>,
     /// What a suspended command has waited for. The command takes it when it runs again.
     pub(crate) resume: Resume,
+    pub(crate) runs: Runs,
     pub(crate) multi: Multi,
     /// Boxed, so that an idle connection needs only a pointer.
     pub(crate) wait: Option<Box<Wait>>,
     /// The effects of the current command so far.
     pub(crate) effects: Effects,
     /// How long scripts have run since they last let other connections go first.
-    pub(super) script_time: Duration,
+    pub(crate) script_time: Duration,
 }
 
 impl Session {
@@ -122,13 +99,14 @@ impl Session {
             return false;
         }
         wait.memo.get_or_insert(memo);
+        self.runs = Runs::default();
         self.events.append(&mut self.effects.events);
         true
     }
 
     /// Ends the wait of the current command, and applies its effects. Its writes must be visible.
     pub(crate) fn end_command(&mut self, host: &dyn Host, waiters: &Waiters, has_failed: bool) {
-        (self.wait, self.effects.nothing) = (None, None);
+        (self.wait, self.effects.nothing, self.runs) = (None, None, Runs::default());
         if !self.effects.events.is_empty() {
             self.events.extend(self.effects.events.drain(..).filter(|_| !has_failed));
         }

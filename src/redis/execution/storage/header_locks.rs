@@ -27,7 +27,7 @@ pub(crate) struct Paused(Arc<HeaderLocks>);
 
 impl Paused {
     /// Waits until there is no pause.
-    pub(super) async fn wait(self) {
+    pub(crate) async fn wait(self) {
         loop {
             // This gets every notification from now on, even before it is polled.
             let ended = self.0.pause_ended.notified();
@@ -40,7 +40,7 @@ impl Paused {
 }
 
 impl HeaderLocks {
-    pub(super) fn lock<'k>(
+    pub(crate) fn lock<'k>(
         self: &Arc<Self>,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<StripeGuards<RwLockWriteGuard<'_, ()>>, Paused> {

@@ -3,41 +3,30 @@
 //! An error that Redis also gives is the reply to its command, and the other commands still count, as in Redis. A limit or a
 //! [refusal](ErrorReply::Refusal) of Esker stops the run, and nothing of it is written.
 
-use super::command::{Command, Flag, Role};
-use super::context::{CommandContext, Completion};
-use super::evaluate;
-use super::host::Host;
-use super::multi::Queued;
-use super::redis::Redis;
-use super::session::{Outcome, Session};
-use super::workspace::Workspace;
-use super::writes::PipelineWrites;
-use crate::args::{Args, is};
+use crate::args::Args;
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::Keyspace;
+use crate::execution::command::{
+    Command, CommandContext, Completion, Flag, Host, PipelineWrites, Redis, Role, Session,
+};
+use crate::execution::storage::Workspace;
+use crate::keyspace::{KeyAccess, Keyspace};
 use crate::reply::Reply;
 use crate::scripts::{Called, Limits, Stopped};
 use std::sync::Arc;
 
 const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
-/// The result of a run.
-pub(crate) struct Ran {
-    pub(super) workspace: Workspace,
-    pub(super) outcome: Outcome,
-}
-
 /// Runs commands on a workspace, and reads keys into it when a command first needs them.
 pub(crate) struct Run<'a> {
-    pub(super) redis: &'a Arc<Redis>,
-    pub(super) host: &'a mut dyn Host,
-    pub(super) keyspace: &'a Arc<dyn Keyspace>,
-    pub(super) session: &'a mut Session,
-    pub(super) limits: &'a Limits,
-    pub(super) workspace: Workspace,
+    pub(crate) redis: &'a Arc<Redis>,
+    pub(crate) host: &'a mut dyn Host,
+    pub(crate) keyspace: &'a Arc<dyn Keyspace>,
+    pub(crate) session: &'a mut Session,
+    pub(crate) limits: &'a Limits,
+    pub(crate) workspace: Workspace,
     /// Bytes of the keys and values that were read for scripts.
-    pub(super) read_bytes: usize,
+    pub(crate) read_bytes: usize,
 }
 
 impl<'a> Run<'a> {
@@ -52,64 +41,15 @@ impl<'a> Run<'a> {
         Run { redis, host, keyspace, session, limits, workspace: Workspace::default(), read_bytes: 0 }
     }
 
-    /// Runs the commands of a transaction, and returns the array of their replies.
-    pub(super) fn transaction(&mut self, commands: &[Queued]) -> Result<Vec<u8>, Stopped> {
-        let mut replies = Vec::new();
-        Reply::new(&mut replies, self.session.resp3).array(commands.len());
-        commands
-            .iter()
-            .try_for_each(|Queued { command, args }| self.step(command, args.args(), &mut replies, 0))?;
-        Ok(replies)
-    }
-
-    /// Runs one of several commands, whose replies begin at `start` in `out`.
-    pub(super) fn step(
+    /// Runs a command for a script that has the keys `declared`, and returns its encoded reply. A client that tracks its reads
+    /// hears of all these keys once the script has read anything, as in Redis.
+    pub(super) fn call(
         &mut self,
-        command: &'static Command,
         args: Args<'_>,
-        out: &mut Vec<u8>,
-        start: usize,
-    ) -> Result<(), Stopped> {
-        let before = out.len();
-        let result = self.command(command, args, out)?;
-        self.count(command, result.is_err());
-        match result {
-            Err(error) if error.is_refusal() => return Err(Stopped::Failed(error)),
-            Err(error) => {
-                out.truncate(before);
-                Reply::new(out, self.session.resp3).error(error.text());
-            }
-            Ok(()) if out.len() - start > self.limits.reply_bytes => return Err(Stopped::LongReply),
-            Ok(()) => {}
-        }
-        Ok(())
-    }
-
-    /// Runs a command of the client, and appends its reply to `out`.
-    pub(super) fn command(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        out: &mut Vec<u8>,
-    ) -> Called<()> {
-        self.limits.check()?;
-        if command.has(Flag::Scripting) {
-            // The user may have lost the right since the command was queued.
-            self.host.check_rights(command, self.session.database).map_err(Stopped::Failed)?;
-            if command.has(Flag::Eval) {
-                return evaluate::evaluate(self, command, args, out);
-            } else if is(args.get(1), "LOAD") {
-                return evaluate::load(self, args.get(2), out);
-            }
-        }
-        for key in command.keys_of(args) {
-            self.read(key)?;
-        }
-        self.execute(command, args, Reply::new(out, self.session.resp3))
-    }
-
-    /// Runs a command for a script, and returns its encoded reply.
-    pub(super) fn call(&mut self, args: Args<'_>, resp3: bool, read_only: bool) -> Called<Vec<u8>> {
+        resp3: bool,
+        read_only: bool,
+        declared: &mut Option<Args<'_>>,
+    ) -> Called<Vec<u8>> {
         let command = match self.allowed(args, read_only) {
             Ok(command) => command,
             Err(error) => return Ok(Err(error)),
@@ -117,6 +57,10 @@ impl<'a> Run<'a> {
         // `KEYS` blocks the thread until a scan has ended. Only a long run has a thread of its own.
         if command.has_role(Role::ScansInScripts) && self.limits.is_quick() {
             return Err(Stopped::Time);
+        }
+        if self.session.is_tracking && command.access == KeyAccess::Read {
+            let declared = declared.take().into_iter().flat_map(|keys| keys.iter());
+            declared.for_each(|key| self.host.will_read(self.session.database, key));
         }
         for key in command.keys_of(args) {
             if self.session.is_tracking && !command.access.writes() {
@@ -161,13 +105,18 @@ impl<'a> Run<'a> {
     }
 
     /// Reads a key into the workspace, unless it is there. Returns about how many bytes were added.
-    fn read(&mut self, key: &[u8]) -> Result<usize, Stopped> {
+    pub(super) fn read(&mut self, key: &[u8]) -> Result<usize, Stopped> {
         self.limits.check()?;
         self.workspace.load(key, &**self.keyspace).map_err(Stopped::Failed)
     }
 
     /// Runs a command whose keys are in the workspace.
-    fn execute(&mut self, command: &'static Command, args: Args<'_>, reply: Reply<'_>) -> Called<()> {
+    pub(super) fn execute(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: Reply<'_>,
+    ) -> Called<()> {
         let mut writes = PipelineWrites::default();
         let mut context = CommandContext {
             redis: self.redis,
@@ -193,7 +142,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn count(&mut self, command: &Command, has_failed: bool) {
+    pub(super) fn count(&mut self, command: &Command, has_failed: bool) {
         if let Some((index, _)) = self.redis.table.find(command.name.as_bytes()) {
             let (calls, errors) = self.session.effects.calls.entry(index).or_default();
             (*calls, *errors) = (*calls + 1, *errors + u64::from(has_failed));

@@ -94,7 +94,7 @@ pub enum Role {
 }
 
 /// The subcommand that every command with subcommands has.
-pub(super) const HELP: (&str, i64) = ("HELP", 2);
+pub(crate) const HELP: (&str, i64) = ("HELP", 2);
 
 /// Says how long a command waits if it finds nothing: not at all for `None`, and for ever for zero.
 type Timeout = fn(Args<'_>) -> Result<Option<Duration>, ErrorReply>;
@@ -114,8 +114,8 @@ pub struct Command {
     flags: &'static [Flag],
     roles: &'static [Role],
     /// The keyspace event for a string that the command writes.
-    pub(super) string_event: &'static str,
-    pub(super) subcommands: &'static [(&'static str, i64)],
+    pub(crate) string_event: &'static str,
+    pub(crate) subcommands: &'static [(&'static str, i64)],
     is_alone: fn(Args<'_>, &Session) -> bool,
     pub(crate) timeout: Option<Timeout>,
     pub(crate) more_keys: Option<fn(Args<'_>) -> Range<usize>>,
@@ -252,7 +252,7 @@ fn fits(args: Args<'_>, arity: i64) -> bool {
 }
 
 /// Parses the argument after the script: how many of the arguments that follow are keys.
-pub(super) fn key_count(args: Args<'_>) -> Result<usize, ErrorReply> {
+pub(crate) fn key_count(args: Args<'_>) -> Result<usize, ErrorReply> {
     let count = integer(args.get(2))?;
     match usize::try_from(count) {
         Err(_) => Err(ErrorReply::fixed("ERR Number of keys can't be negative")),

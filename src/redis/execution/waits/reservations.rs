@@ -47,15 +47,6 @@ impl<'k> FromIterator<&'k [u8]> for ReservedKeys {
     }
 }
 
-impl ReservedKeys {
-    /// Adds keys, and returns whether any of them is new.
-    pub(crate) fn add(&mut self, others: ReservedKeys) -> bool {
-        let before = self.0.len();
-        self.0.extend(others.0);
-        self.0.len() > before
-    }
-}
-
 /// A reservation, or a pass between two reservations. It ends when it is dropped.
 #[derive(Debug, Default)]
 pub struct Reservation {
@@ -66,6 +57,11 @@ pub struct Reservation {
 }
 
 impl Reservation {
+    /// Whether it is a reservation, and no mere pass.
+    pub(crate) fn is_taken(&self) -> bool {
+        self.taken.is_some()
+    }
+
     /// Whether other clients' commands on `key` wait for this reservation.
     pub(crate) fn covers(&self, key: &[u8]) -> bool {
         self.taken.as_ref().is_some_and(|(_, keys)| keys.0.contains(&stripe(key)))
@@ -101,6 +97,23 @@ impl Reservations {
             reservation.exclusive.push(self.stripes[stripe].clone().write_owned().await);
         }
         reservation
+    }
+
+    /// Waits for a reservation on the keys of `held`, and on `more`.
+    pub(crate) async fn widen(
+        self: Arc<Reservations>,
+        held: Reservation,
+        mut more: ReservedKeys,
+    ) -> Reservation {
+        if let Some((_, keys)) = &held.taken {
+            if keys.0.is_superset(&more.0) {
+                return held;
+            }
+            more.0.extend(&keys.0);
+        }
+        // Two jobs could wait for each other if they kept their reservations while they wait for more keys.
+        drop(held);
+        self.take(more).await
     }
 
     /// Waits until the reservations on these keys have ended. Later reservations wait for the returned pass, but other

@@ -26,7 +26,7 @@ pub(crate) struct Wait {
     /// `None` if the command waits forever.
     deadline: Option<Instant>,
     /// What the first attempt has left for later ones, once it has found nothing.
-    pub(super) memo: Option<Vec<u8>>,
+    pub(crate) memo: Option<Vec<u8>>,
     /// Whether pushes may go through nodes that do not announce them.
     pub(crate) has_old_nodes: bool,
 }

@@ -52,7 +52,7 @@ fn put_all(keyspace: &dyn Keyspace, puts: &[Put<'_>]) -> Result<Option<Commit>, 
 
 impl PipelineWrites {
     /// Adds the blind writes of a command to a local keyspace. `reply` is the byte range of its reply in the output.
-    pub(super) fn put(
+    pub(crate) fn put(
         &mut self,
         keyspace: &Arc<dyn Keyspace>,
         puts: &[Put<'_>],
@@ -80,7 +80,7 @@ impl PipelineWrites {
     }
 
     /// Whether any reply may still be replaced by an error. A replacement shifts later offsets in the output.
-    pub(super) fn has_unconfirmed(&self) -> bool {
+    pub(crate) fn has_unconfirmed(&self) -> bool {
         !self.unconfirmed.is_empty() || !self.failed.is_empty()
     }
 
@@ -90,7 +90,7 @@ impl PipelineWrites {
     }
 
     /// Like [`add_commit`](PipelineWrites::add_commit), for a write of several commands.
-    pub(super) fn add_shared_commit(
+    pub(crate) fn add_shared_commit(
         &mut self,
         commit: Option<Commit>,
         replies: impl Iterator<Item = Range<usize>>,

@@ -1,6 +1,6 @@
 //! [`Host`]: what a connection gets from the program that runs it.
 
-use super::command::Command;
+use super::row::Command;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::Keyspace;
 use std::any::Any;

@@ -1,0 +1,123 @@
+//! [`Collections`]: what the collections of all databases share. [`Storage`]: how those of one keyspace are opened and saved.
+
+use super::header_locks::HeaderLocks;
+use super::options::Options;
+use crate::collection::{Collection, Home, Layout, PageCache};
+use crate::error_reply::ErrorReply;
+use crate::keyspace::{Keyspace, PageChanges};
+use crate::value::{Kind, MARK};
+use esker::Slice;
+use std::sync::Arc;
+
+/// The most memory for the pages of collections that were used last.
+const PAGE_CACHE_BYTES: usize = 64 << 20;
+
+/// Pages are written whenever there are this many, or this many bytes.
+const PAGES_AT_ONCE: (usize, usize) = (500, 1 << 20);
+
+/// The fixed parts of a header, and of a page's key, are shorter than this. Besides, a header's pieces take up to half a pair, and
+/// a page's key has the key of the collection up to twice.
+const PAGING_BYTES: usize = 80;
+
+/// After a failure, at most this many written pages are removed at once. The collector finds the others.
+const REMEMBERED_PAGES: usize = 100_000;
+
+/// What the collections of all databases share.
+#[derive(Debug)]
+pub(crate) struct Collections {
+    options: Options,
+    pub(crate) pages: Arc<PageCache>,
+    /// Holds nothing. A keyspace that evicts is in memory already, and must see each use of a page.
+    no_pages: Arc<PageCache>,
+    pub(crate) headers: Arc<HeaderLocks>,
+}
+
+impl Collections {
+    pub(crate) fn new(options: Options) -> Collections {
+        Collections {
+            options,
+            pages: Arc::new(PageCache::new((options.max_batch_bytes / 4).min(PAGE_CACHE_BYTES))),
+            no_pages: Arc::new(PageCache::new(0)),
+            headers: Arc::default(),
+        }
+    }
+
+    /// Those of one keyspace.
+    pub(crate) fn of<'a>(&'a self, keyspace: &'a Arc<dyn Keyspace>) -> Storage<'a> {
+        Storage { collections: self, keyspace }
+    }
+}
+
+/// Where the collections of a workspace are stored.
+#[derive(Clone, Copy)]
+pub(crate) struct Storage<'a> {
+    pub(crate) collections: &'a Collections,
+    pub(crate) keyspace: &'a Arc<dyn Keyspace>,
+}
+
+impl Storage<'_> {
+    fn layout(&self) -> Layout {
+        let layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
+        layout.within(self.collections.options.max_pair_bytes)
+    }
+
+    /// The home of a collection whose key holds `header`.
+    pub(crate) fn home(&self, key: &[u8], kind: Kind, header: &[u8]) -> Home {
+        let Collections { pages, no_pages, .. } = self.collections;
+        let stays_short = kind == Kind::List && !header.starts_with(MARK) && self.keyspace.has_old_nodes();
+        Home {
+            source: self.keyspace.clone(),
+            cache: if self.keyspace.evicts() { no_pages.clone() } else { pages.clone() },
+            owner: key.to_vec(),
+            layout: if stays_short { Layout::WHOLE } else { self.layout() },
+            max_pair_bytes: self.collections.options.max_pair_bytes,
+            misses_page: false.into(),
+        }
+    }
+
+    /// Whether `collection` is a list that stays one value as long as it fits into a pair, as in 0.1.1. It does if nodes of that
+    /// release must read it, or if `key` is so long that a header or the key of a page could exceed a limit.
+    fn keeps_short(&self, key: &[u8], collection: &Collection) -> bool {
+        let options = &self.collections.options;
+        let is_key_long = key.len() + PAGING_BYTES > options.max_pair_bytes.min(options.max_key_bytes) / 2;
+        collection.kind == Kind::List
+            && collection.exists()
+            && (collection.home().layout.is_whole() || is_key_long)
+    }
+
+    /// Writes the new pages of a collection, and returns its header.
+    pub(super) fn save(
+        &self,
+        key: &[u8],
+        collection: Collection,
+        changes: &mut PageChanges,
+    ) -> Result<Option<Vec<u8>>, ErrorReply> {
+        let (options, mut pages, mut bytes, mut written) =
+            (&self.collections.options, Vec::new(), 0, Vec::new());
+        if self.keeps_short(key, &collection)
+            && let Some(list) = collection.short_list(options.max_pair_bytes.saturating_sub(key.len()))?
+        {
+            // If the list had pages, the collector removes them.
+            options.check_pair(key, list.len())?;
+            return Ok(Some(list));
+        }
+        let mut sink = |key: Vec<u8>, page: Slice| {
+            options.check_pair(&key, 0)?;
+            if written.len() < REMEMBERED_PAGES {
+                written.push(key.clone());
+            }
+            bytes += key.len() + page.len();
+            pages.push((key, page));
+            if pages.len() < PAGES_AT_ONCE.0 && bytes < PAGES_AT_ONCE.1 {
+                return Ok(());
+            }
+            bytes = 0;
+            self.keyspace.write_pages(&std::mem::take(&mut pages))
+        };
+        let header = collection.save(key, self.layout(), &mut sink, changes);
+        changes.written.append(&mut written);
+        let header = header?;
+        options.check_pair(key, header.as_ref().map_or(0, Vec::len))?;
+        if pages.is_empty() { Ok(header) } else { self.keyspace.write_pages(&pages).map(|()| header) }
+    }
+}
