@@ -5,14 +5,14 @@
 
 use crate::connection::Connection;
 use crate::fetched::{Fetched, Slot, Version};
-use crate::rounds::{Entry, HeldRound, Known};
+use crate::rounds::{Entry, HeldRound, Known, RoundReceipt};
 use esker::Slice;
 use esker_cluster::consensus::{Group, MAX_KEYS};
 use esker_cluster::request::{self, Condition};
 use esker_cluster::store::{Change, StoreOperation, StoreOutcome};
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{PageChanges, Reader, Transaction, Watch};
-use esker_redis::value::{StoredValue, is_collection, now_ms};
+use esker_redis::value::{Receipted, StoredValue, is_collection, now_ms};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,6 +31,11 @@ pub(crate) fn too_many_keys(count: usize) -> ErrorReply {
 /// An attempt with more bytes of values, or with a longer hash tag, gets no receipt. That could take it past a limit of the cluster.
 const RECEIPT_VALUE_BYTES: usize = 4 << 20;
 const RECEIPT_KEY_BYTES: usize = 32 << 10;
+
+fn without_receipts(request::Version { value, expires_at, .. }: request::Version) -> StoredValue {
+    let part = value.len() - Receipted::of(&value).value.len()..value.len();
+    StoredValue { value: value.into_part(part), expires_at }
+}
 
 /// The keys of an attempt.
 pub(crate) struct Keys<C> {
@@ -76,11 +81,7 @@ impl<C: Connection> Keys<C> {
             Some(_) => Slot::new(key, None, Version::Unknown),
             None => {
                 let version = Version::Agreed(held.as_ref().map(|held| held.dot));
-                Slot::new(
-                    key,
-                    held.map(|held| StoredValue { value: held.value, expires_at: held.expires_at }),
-                    version,
-                )
+                Slot::new(key, held.map(without_receipts), version)
             }
         })
     }
@@ -103,9 +104,9 @@ impl<C: Connection> Keys<C> {
         })
     }
 
-    /// Adds a receipt if the attempt changes a collection, and returns its key. Beside a single key it costs two more rounds of
-    /// consensus, which only a pop is worth.
-    pub(crate) fn add_receipt(&mut self, pops: bool) -> Option<Slice> {
+    /// Adds a receipt if the attempt changes a collection. Beside a single key it costs two more rounds of consensus, which only a
+    /// pop is worth.
+    pub(crate) fn add_receipt(&mut self, pops: bool) -> Option<RoundReceipt> {
         let changed = self.entries.values().filter(|entry| entry.change.is_some());
         let bytes: usize = self.entries.values().flat_map(Entry::values).map(|value| value.len()).sum();
         let is_wanted = (pops || self.entries.len() > 1)
@@ -114,11 +115,16 @@ impl<C: Connection> Keys<C> {
         if !is_wanted || bytes > RECEIPT_VALUE_BYTES || self.connection.has_old_nodes() {
             return None;
         }
-        let receipt = self.connection.receipts().issue(self.group.as_ref()?);
-        let (key, change) = receipt.filter(|(key, _)| key.len() <= RECEIPT_KEY_BYTES)?;
+        let Some((key, change)) = self.connection.receipts().issue(self.group.as_ref()?) else {
+            let is_short = self.entries.keys().all(|key| key.len() <= RECEIPT_KEY_BYTES);
+            return (is_short && self.connection.all_read_receipts()).then_some(RoundReceipt::Carried);
+        };
+        if key.len() > RECEIPT_KEY_BYTES {
+            return None;
+        }
         self.slot(&key).ok()?;
         self.entry(&key).change = Some(change);
-        Some(key)
+        Some(RoundReceipt::Key(key))
     }
 
     /// Adds a key without a condition, unless it is there.

@@ -6,12 +6,13 @@
 //! |---|---|
 //! | `linearizable`, `assumed` | the attempts of a command; what one takes its keys to hold |
 //! | `pages` | the pages of collections |
-//! | `rounds`, `receipt` | commands that share a compare-and-set; its outcome if the answer is lost |
+//! | `rounds`, `receipt`, `carried` | commands that share a compare-and-set; its outcome if the answer is lost |
 //! | `fetched`, `responses` | keys that were read in advance; the node's responses as replies |
 //! | `connection`, `env` | what the program around supplies |
 #![forbid(unsafe_code)]
 
 mod assumed;
+mod carried;
 mod connection;
 mod env;
 pub mod fetched;

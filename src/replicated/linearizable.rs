@@ -37,6 +37,7 @@ struct CompareAndSet<C> {
     course: Course<C>,
     assumed: Assumed<C>,
     began: Instant,
+    claims_turn: bool,
 }
 
 /// Whether the reply to a command may have the only copy of what it removes.
@@ -86,7 +87,7 @@ impl<C: Connection> Course<C> {
             round = given_back.await.map_err(|_| STOPPING)?;
         }
         let assumed = Assumed::new(self.connection.clone(), round, self.group.clone(), answer);
-        Ok(Box::new(CompareAndSet { course: self, assumed, began: C::now() }))
+        Ok(Box::new(CompareAndSet { course: self, assumed, began: C::now(), claims_turn: false }))
     }
 
     /// Sends the round once its lock is free.
@@ -94,13 +95,24 @@ impl<C: Connection> Course<C> {
         let (connection, id) = (self.connection.clone(), self.id);
         async move {
             let mut round = place.await;
-            send_round(&mut round, &connection, id).await;
+            send_round(&mut round, &connection, connection.receipts(), id).await;
             round
         }
     }
 }
 
 impl<C: Connection> CompareAndSet<C> {
+    /// Whether a flush has deleted the attempt's first pages. The condition on the header does not notice that if the key was absent.
+    /// If so, the attempt leaves its round.
+    async fn has_lost_pages(&mut self) -> bool {
+        let Some(first) = self.assumed.keys().pages.written.first().cloned() else { return false };
+        let is_gone = pages::is_gone(&self.course.connection, self.course.id, &first).await;
+        if is_gone {
+            self.assumed.keys().round = None;
+        }
+        is_gone
+    }
+
     /// Adds the attempt to its round. Returns `None` if it is too large to share one.
     fn join(&mut self) -> Result<Option<oneshot::Receiver<Verdict>>, ErrorReply> {
         let (course, mut keys) = (&self.course, self.assumed.keys());
@@ -117,6 +129,7 @@ impl<C: Connection> CompareAndSet<C> {
             return Ok(None);
         };
         round.receipt = receipt.or(round.receipt.take());
+        round.claims_turn |= self.claims_turn;
         let (is_first, verdict) =
             (round.is_empty(), round.join(std::mem::take(&mut keys.entries), course.losses));
         if is_first {
@@ -135,7 +148,8 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
 
     fn commit(mut self: Box<Self>) -> Later<Option<Box<dyn Attempt>>> {
         Box::pin(async move {
-            let verdict = match self.join()? {
+            let joined = if self.has_lost_pages().await { None } else { self.join()? };
+            let verdict = match joined {
                 Some(verdict) => verdict.await.map_err(|_| STOPPING)?,
                 None => Verdict::Refused,
             };
@@ -164,6 +178,11 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
 
     fn is_confirmed(&self) -> bool {
         self.assumed.keys().is_confirmed
+    }
+
+    /// Only a write ends a kept turn early, so a command that only reads claims none.
+    fn missed_page(&mut self) {
+        self.claims_turn = self.course.may_write;
     }
 
     fn allow_for(&mut self, long_run: Duration) {

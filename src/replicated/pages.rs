@@ -4,18 +4,19 @@
 //! consensus, but without conditions. A page never changes, so a read may take it from this node's store.
 
 use crate::connection::Connection;
-use crate::responses::{failed, found, written};
+use crate::responses::{failed, found, unexpected, written};
 use esker::Slice;
 use esker_cluster::consensus::MAX_KEYS;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response};
-use esker_cluster::store::Change;
+use esker_cluster::store::{Change, KeyspaceId};
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{PageList, by_collection, wait_for};
 use esker_redis::value::now_ms;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A replaced page stays this long, for commands on other nodes that have read the old header.
-const GRACE: Duration = Duration::from_secs(2);
+/// A replaced page stays this long, for commands that have read the old header. That is time for a reply of some hundred megabytes.
+const GRACE: Duration = Duration::from_secs(20);
 
 /// The most bytes of several pages in one request.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -43,6 +44,36 @@ pub fn read(
             Ok(versions.pop().map(|page| page.value))
         }
     }
+}
+
+/// Whether a page that was written has been deleted since, as by `FLUSHDB`. If the replicas do not answer, it counts as there.
+pub(crate) async fn is_gone(connection: &impl Connection, id: KeyspaceId, key: &[u8]) -> bool {
+    if matches!(connection.store().get(id, key, now_ms()), Ok(Some(_))) {
+        return false;
+    }
+    let get = Operation::Get { key: key.into(), context: None };
+    found(connection.ask(id, get, connection.timeout()).await).is_ok_and(|(versions, _)| versions.is_empty())
+}
+
+/// Like [`read`], for pages of one collection in a linearizable keyspace. Those that this node lacks are fetched together.
+pub fn read_all(connection: &impl Connection, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
+    let id = connection.keyspace_id()?;
+    let here = |key: &Vec<u8>| Some(connection.store().get(id, key, now_ms()).ok()??.0);
+    let mut pages: Vec<_> = keys.iter().map(here).collect();
+    let missing: Vec<_> = (0..keys.len()).filter(|&at| pages[at].is_none()).collect();
+    for indexes in missing.chunks(MAX_KEYS) {
+        let unchanged =
+            |&at: &usize| AtomicKey { key: keys[at][..].into(), condition: Condition::Any, change: None };
+        let operation = Operation::Atomic { keys: indexes.iter().map(unchanged).collect(), losses: 0 };
+        let pairs: BTreeMap<_, _> = match wait_for(connection.ask(id, operation, connection.timeout())) {
+            Response::Scanned { pairs, .. } => pairs.into_iter().collect(),
+            other => return Err(unexpected(other)),
+        };
+        for &at in indexes {
+            pages[at] = pairs.get(&keys[at][..]).and_then(|versions| Some(versions.last()?.value.clone()));
+        }
+    }
+    Ok(pages)
 }
 
 /// Lists some of the pages in this node's store, beginning at the position `from`.

@@ -9,26 +9,28 @@
 //!
 //! Receipts expire, and a clock may be wrong. So an absent receipt proves nothing, and a round that has expected none can only be
 //! found done.
+//!
+//! No other key can change together with one that has no hash tag. Its receipts are [carried](crate::carried) in its value.
 
 use crate::env::Env;
 use esker::Slice;
 use esker_cluster::consensus::Group;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Response};
 use esker_cluster::store::{Change, KeyspaceId};
-use esker_redis::value::now_ms;
+use esker_redis::value::{Receipt, now_ms};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// A receipt expires after this time, which is longer than the errors of most clocks.
-const LIFETIME_MS: u64 = 3_600_000;
+pub(crate) const LIFETIME_MS: u64 = 3_600_000;
 
 /// The pause after a question that the cluster could not answer.
-const PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 
 /// Issues the receipts of one writer.
 #[derive(Debug)]
 pub struct Receipts {
-    writer: u64,
+    pub(crate) writer: u64,
     issued: AtomicU64,
 }
 
@@ -38,9 +40,13 @@ impl Receipts {
         Receipts { writer, issued: AtomicU64::new(0) }
     }
 
+    pub(crate) fn next(&self) -> Receipt {
+        Receipt { writer: self.writer, number: self.issued.fetch_add(1, Ordering::Relaxed) }
+    }
+
     /// The key and the write of a new receipt. `None` for a key without a hash tag: no other key can change with it.
     pub(crate) fn issue(&self, group: &Group) -> Option<(Slice, Change)> {
-        let value = Slice::copy_from(&self.issued.fetch_add(1, Ordering::Relaxed).to_le_bytes());
+        let value = Slice::copy_from(&self.next().number.to_le_bytes());
         Some((group.receipt(self.writer)?, Change::Put { value, expires_at: Some(now_ms() + LIFETIME_MS) }))
     }
 }

@@ -8,12 +8,14 @@
 //! The lock is held while other nodes are asked. So it cannot be that of a local store, which blocks a thread, and cannot be
 //! striped: a group that is unavailable would hold up others.
 
+use crate::carried::{Carrier, found_done, lost};
 use crate::env::Env;
-use crate::receipt::was_done;
+use crate::receipt::{Receipts, was_done};
 use esker::Slice;
 use esker_cluster::consensus::{Group, MAX_KEYS};
 use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response, Version};
 use esker_cluster::store::{Change, KeyspaceId};
+use esker_redis::value::{Receipted, is_collection};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -60,14 +62,23 @@ pub(crate) enum Verdict {
     Failed(Response),
 }
 
+/// Where the [receipt](crate::receipt) of a round is.
+pub(crate) enum RoundReceipt {
+    /// It is the entry with this key.
+    Key(Slice),
+    /// The value of the only entry will [carry](crate::carried) it.
+    Carried,
+}
+
 /// The commands that wait to be sent, and their net changes.
 #[derive(Default)]
 pub(crate) struct Round {
     pub(crate) entries: BTreeMap<Slice, Entry>,
     /// The answer to the last round, if that was lost.
     pub(crate) known: Option<Known>,
-    /// The key of its [receipt](crate::receipt), if one of the entries is that.
-    pub(crate) receipt: Option<Slice>,
+    pub(crate) receipt: Option<RoundReceipt>,
+    /// Whether a member that has no changes yet needs the next turn, as one with changes does.
+    pub(crate) claims_turn: bool,
     members: Vec<oneshot::Sender<Verdict>>,
     /// The most losses that a member claims.
     losses: u8,
@@ -119,35 +130,58 @@ pub(crate) fn queue_for(lock: Arc<FairLock<Round>>) -> QueuedLock {
     }
 }
 
-/// Sends a round, and tells its members the verdict.
-pub(crate) async fn send_round(round: &mut HeldRound, env: &impl Env, keyspace: KeyspaceId) {
-    if round.is_empty() {
-        return;
+/// Asks the cluster to make the changes of a round. If the answer is lost, its receipt may tell the outcome.
+async fn outcome_of(
+    entries: &BTreeMap<Slice, Entry>,
+    receipt: Option<RoundReceipt>,
+    losses: u8,
+    env: &impl Env,
+    receipts: &Receipts,
+    keyspace: KeyspaceId,
+) -> Response {
+    let gets_receipt = matches!(receipt, Some(RoundReceipt::Carried));
+    if let Some((key, Entry { held: Some(held), change: Some(change), .. })) = entries.first_key_value()
+        && entries.len() == 1
+        && is_collection(&held.value)
+        && (gets_receipt || !Receipted::of(&held.value).receipts.is_empty())
+    {
+        let own = gets_receipt.then(|| receipts.next());
+        return Carrier::new(env, receipts.writer, keyspace, key)
+            .write(held, change.clone(), own, losses)
+            .await;
     }
-    let Round { entries, receipt, members, losses, .. } = std::mem::take(&mut **round);
-    let writes = entries.values().any(|entry| entry.change.is_some());
     let key = |(key, entry): (&Slice, &Entry)| AtomicKey {
         key: key.clone(),
         condition: entry.condition,
         change: entry.change.clone(),
     };
-    let operation = Operation::Atomic {
-        keys: entries.iter().map(key).collect(),
-        losses: if writes { losses } else { 0 },
-    };
-    let (mut response, is_shared) = (env.ask(keyspace, operation, env.timeout()).await, members.len() > 1);
-    if let Response::Unknown { .. } = response
-        && let Some(receipt) = receipt.and_then(|receipt| entries.get_key_value(&receipt))
+    let operation = Operation::Atomic { keys: entries.iter().map(key).collect(), losses };
+    let response = env.ask(keyspace, operation, env.timeout()).await;
+    if let (Response::Unknown { .. }, Some(RoundReceipt::Key(receipt))) = (&response, receipt)
+        && let Some(receipt) = entries.get_key_value(&receipt)
         && let earlier = receipt.1.held.as_ref().map(|held| &held.value)
         && let Some(is_done) = was_done(key(receipt), earlier, env, keyspace).await
     {
-        response = if is_done {
-            // A majority has it, but its size is not known.
-            Response::Written { context: Default::default(), acks: 1, fallbacks: 0 }
-        } else {
-            Response::Scanned { pairs: Vec::new(), next: None }
-        };
+        return if is_done { found_done() } else { lost() };
     }
+    response
+}
+
+/// Sends a round, and tells its members the verdict.
+pub(crate) async fn send_round(
+    round: &mut HeldRound,
+    env: &impl Env,
+    receipts: &Receipts,
+    keyspace: KeyspaceId,
+) {
+    if round.is_empty() {
+        return;
+    }
+    let Round { entries, receipt, claims_turn, members, losses, .. } = std::mem::take(&mut **round);
+    let writes = entries.values().any(|entry| entry.change.is_some());
+    let losses = if writes || claims_turn { losses } else { 0 };
+    let response = outcome_of(&entries, receipt, losses, env, receipts, keyspace).await;
+    let is_shared = members.len() > 1;
     if let Response::Scanned { pairs, .. } = &response {
         let known: Known =
             Arc::new(pairs.iter().map(|(key, versions)| (key.clone(), versions.last().cloned())).collect());

@@ -5,7 +5,7 @@
 
 use crate::backup::unfinished_restore;
 use crate::config::{Config, show_conflicts};
-use crate::database::{Database, ServedKeyspace};
+use crate::database::{ATOMIC_COMMANDS, Database, ServedKeyspace, TO_LINEARIZABLE};
 use crate::server::{Server, why_no_writes};
 use esker_cluster::membership::Liveness;
 use esker_cluster::request::Level;
@@ -17,6 +17,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const STOPPED: &str = "the node is stopped; start it again";
 
+const STOPPED_COMMANDS: &str = "needs_linearizable";
+
 /// How often the server announces its state, and once in how many times it looks for something to log.
 const EVERY: Duration = Duration::from_millis(500);
 const LOG_EVERY: u32 = 4;
@@ -25,6 +27,9 @@ const LOG_EVERY: u32 = 4;
 const ANNOUNCES: u64 = 1;
 const HAS_PASSWORD: u64 = 2;
 const KNOWS_COLLECTIONS: u64 = 64;
+const READS_RECEIPTS: u64 = 128;
+/// Its clients send commands that need a linearizable keyspace.
+const NEEDS_CONSENSUS: u64 = 256;
 
 /// The problems of a server that the other members repeat: the bit, and the kind, severity and text that they give it.
 const SHARED: [(u64, &str, Severity, &str); 4] = [
@@ -127,19 +132,36 @@ fn own_problems(server: &Server) -> Vec<Problem> {
         let severity = if is_alone { Severity::Warning } else { Severity::UnsafeToStop };
         problems.push(Problem::new("damaged_table", severity, text.to_owned()));
     }
+    problems.extend(stopped_commands(server));
     problems
+}
+
+/// Reports the databases in which clients send commands that only a single node or consensus can run.
+fn stopped_commands(server: &Server) -> Option<Problem> {
+    let names = server.databases.without_consensus(true);
+    let has_others = server.node.cluster_state().is_some_and(|state| state.members.len() > 1);
+    (has_others && !names.is_empty()).then(|| {
+        let text = format!(
+            "clients use {ATOMIC_COMMANDS} in {names}, where they fail on several nodes: {TO_LINEARIZABLE}"
+        );
+        Problem::new(STOPPED_COMMANDS, Severity::Warning, text)
+    })
 }
 
 /// The bits that tell other members of this server's `problems` and options.
 fn announcement(server: &Server, problems: &[Problem]) -> u64 {
     let shared = SHARED.iter().filter(|(_, kind, ..)| problems.iter().any(|problem| problem.kind == *kind));
     let password = if server.access.unauthenticated_user().is_none() { HAS_PASSWORD } else { 0 };
+    let needs_consensus =
+        if problems.iter().any(|problem| problem.kind == STOPPED_COMMANDS) { NEEDS_CONSENSUS } else { 0 };
     let hashes =
         (0..).zip(OPTIONS).map(|(at, (_, value))| xxh3_64(value(&server.config).as_bytes()) & hash_mask(at));
     shared
         .map(|(bit, ..)| *bit)
         .chain(hashes)
-        .fold(ANNOUNCES | KNOWS_COLLECTIONS | password, |all, bits| all | bits)
+        .fold(ANNOUNCES | KNOWS_COLLECTIONS | READS_RECEIPTS | needs_consensus | password, |all, bits| {
+            all | bits
+        })
 }
 
 /// The bits of an announcement that hold the hash of `OPTIONS[at]`.
@@ -158,6 +180,12 @@ fn problems_of(member: NodeId, theirs: u64, mine: u64) -> Vec<Problem> {
             Problem::new(kind, *severity, format!("node {member} {what}: its status says what to do"))
         })
         .collect();
+    if theirs & !mine & NEEDS_CONSENSUS != 0 {
+        let text = format!(
+            "clients of node {member} use {ATOMIC_COMMANDS}, which fail on several nodes: {TO_LINEARIZABLE}"
+        );
+        problems.push(Problem::new(STOPPED_COMMANDS, Severity::Warning, text));
+    }
     let warning = |text| Problem::new("option_differs", Severity::Warning, text);
     if (theirs ^ mine) & HAS_PASSWORD != 0 {
         let (this, other) = ("this node".to_owned(), format!("node {member}"));
@@ -211,31 +239,47 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Announces this server's state to the other members, and logs their problems and each option that differs. Runs until the future is dropped.
-pub(crate) async fn watch(server: Arc<Server>) {
-    let (mut logged, mut old) = (Vec::new(), Vec::new());
-    for look in 0u32.. {
-        let bits = announcement(&server, &own_problems(&server));
-        server.node.call(move |node| node.announce(bits)).await;
-        let (announced, node) =
-            server.node.call(|node| (node.announced(), node.status())).await.unwrap_or_default();
+/// The members that have not announced a bit, because they run an earlier release.
+struct Lacking {
+    bit: u64,
+    known: Vec<NodeId>,
+}
+
+impl Lacking {
+    /// Takes up the latest announcements, and returns whether there may be such a member.
+    fn update(&mut self, node: &NodeStatus, announced: &[(NodeId, u64)]) -> bool {
         // Releases before 0.1.2 announce nothing at all.
-        let is_new = |id| {
-            id == node.id
-                || announced.iter().any(|(member, theirs)| *member == id && theirs & KNOWS_COLLECTIONS != 0)
+        let has_bit = |id| {
+            id == node.id || announced.iter().any(|(member, theirs)| *member == id && theirs & self.bit != 0)
         };
         // A member that fails may come back as it was.
         let judged = node
             .members
             .iter()
-            .filter(|member| member.liveness == Liveness::Alive || old.contains(&member.id));
-        old = judged.map(|member| member.id).filter(|id| !is_new(*id)).collect();
-        let is_unheard = |member: &MemberStatus| member.liveness == Liveness::Suspect && !is_new(member.id);
-        let may_have_old = node.members.is_empty() || !old.is_empty() || node.members.iter().any(is_unheard);
-        server.has_old_nodes.store(may_have_old, Ordering::Relaxed);
+            .filter(|member| member.liveness == Liveness::Alive || self.known.contains(&member.id));
+        let known = judged.map(|member| member.id).filter(|id| !has_bit(*id)).collect();
+        let is_unheard = |member: &MemberStatus| member.liveness == Liveness::Suspect && !has_bit(member.id);
+        let has_unheard = node.members.is_empty() || node.members.iter().any(is_unheard);
+        self.known = known;
+        has_unheard || !self.known.is_empty()
+    }
+}
+
+/// Announces this server's state to the other members, and logs their problems and each option that differs. Runs until the future is dropped.
+pub(crate) async fn watch(server: Arc<Server>) {
+    let [mut collections, mut receipts] =
+        [KNOWS_COLLECTIONS, READS_RECEIPTS].map(|bit| Lacking { bit, known: Vec::new() });
+    let mut logged = Vec::new();
+    for look in 0u32.. {
+        let bits = announcement(&server, &own_problems(&server));
+        server.node.call(move |node| node.announce(bits)).await;
+        let (announced, node) =
+            server.node.call(|node| (node.announced(), node.status())).await.unwrap_or_default();
+        server.has_old_nodes.store(collections.update(&node, &announced), Ordering::Relaxed);
+        server.all_read_receipts.store(!receipts.update(&node, &announced), Ordering::Relaxed);
         if look % LOG_EVERY == 1 {
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));
-            let all = differing_keyspaces(&server).into_iter().chain(others);
+            let all = differing_keyspaces(&server).into_iter().chain(stopped_commands(&server)).chain(others);
             let mut now: Vec<String> = all.map(|problem| problem.text).collect();
             now.sort();
             now.dedup();

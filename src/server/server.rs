@@ -41,6 +41,8 @@ pub(crate) struct Server {
     pub(crate) is_restoring: AtomicBool,
     /// Whether a member that is or was up has not said that it knows large collections and events.
     pub(crate) has_old_nodes: AtomicBool,
+    /// Whether all such members have said that they read headers with receipts.
+    pub(crate) all_read_receipts: AtomicBool,
     ready: AtomicBool,
     /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.
     removed_at_reset: Mutex<RemovedKeys>,
@@ -128,6 +130,7 @@ impl Server {
             addresses: OnceLock::new(),
             is_restoring: AtomicBool::new(false),
             has_old_nodes: AtomicBool::new(true),
+            all_read_receipts: AtomicBool::new(false),
             ready: AtomicBool::new(false),
             removed_at_reset: Mutex::default(),
             config,

@@ -81,7 +81,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/fs/local", "dir_handle resolved"),
     ("src/engine/fs/simulated", "call disk < crash open_files"),
     ("src/engine/image", "frozen < capture"),
-    ("src/engine/in_memory", "usage < sizes < limit"),
+    ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (
         "src/engine/keyspaces",
         "activity claims droppable least_end old_tables pace unreadable_tables < backlog < state < map",
@@ -211,7 +211,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/redis/execution/storage", "header_locks options < collections locked < watched workspace < commit"),
     ("src/redis/execution/waits", "reservations waiters < blocking"),
     ("src/redis/scripts/json", "settings < reader < library"),
-    ("src/redis/value", "list stored < change kind"),
+    ("src/redis/value", "list stored < change kind < receipts"),
     ("src/redis/keyspace", "cursors glob pages threads < locks scan transaction < reach"),
     ("src/redis/plain", "scan watch < keyspace"),
     (
@@ -246,7 +246,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/migrate/files", "batch_record edit log < batch manifest"),
     (
         "src/replicated",
-        "env fetched responses < receipt < rounds < connection < assumed pages < linearizable",
+        "env fetched responses < receipt < carried < rounds < connection < assumed pages < linearizable",
     ),
     ("src/tools", "pairs size < bench"),
     (
@@ -287,7 +287,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/tls", "explain files port < credentials greeting < reload stream < connect < authority"),
     ("src/server/events", "post timers < channels < census < batch < peers < tracking < hub < expiry"),
     ("src/server/clients", "mailbox < connected < memory"),
-    ("src/server/database", "old_expiries < replicated < adoption < databases < sweep"),
+    ("src/server/database", "atomic_use old_expiries < replicated < adoption < databases < sweep"),
     (
         "src/server/keyspaces",
         "siblings < absent node_requests single_copy < requester < key_scan quorum < replicas < replicated \

@@ -20,6 +20,7 @@ fn any_plan(seed: u64) -> Plan {
         10..12 => linearizable::plan(seed, &[FOCUSES, &CHANGES].concat(), None),
         12 => linearizable::plan(seed, &CHANGES, None).with_all_faults(),
         13 => linearizable::plan_of_change(seed, None),
+        14 => collections::untagged_plan(seed),
         _ => collections::plan(seed, None),
     }
 }

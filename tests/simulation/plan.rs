@@ -276,6 +276,8 @@ pub(crate) struct Plan {
     pub(crate) is_timid: bool,
     /// Whether clients send Redis commands on collections instead of requests.
     pub(crate) has_collections: bool,
+    /// Whether they use one key without a hash tag, instead of two with the same.
+    pub(crate) is_untagged: bool,
     pub(crate) flaw: Option<Flaw>,
 }
 
@@ -421,6 +423,7 @@ impl Plan {
             clears: 0,
             is_timid: false,
             has_collections: false,
+            is_untagged: false,
             flaw: None,
         }
     }

@@ -9,7 +9,7 @@ use esker::{
 };
 #[cfg(target_os = "linux")]
 use esker_test_depth::by_depth;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, SystemTime};
@@ -414,4 +414,65 @@ fn guessed_sizes_neither_refuse_a_write_nor_hide_what_an_operator_adds() {
         db.merge(key(i % 4), "").unwrap();
         assert!(charge(&contents(&db)) <= 20_000, "merge {i}");
     }
+}
+
+/// `a#1` is a part of `a`.
+fn before_hash_sign(key: &[u8]) -> Option<&[u8]> {
+    Some(&key[..key.iter().position(|&byte| byte == b'#')?])
+}
+
+#[test]
+fn a_key_stays_or_goes_with_all_its_parts() {
+    const LIMIT: u64 = 100_000;
+    use Eviction::{ByExpiry, LeastFrequentlyUsed, LeastRecentlyUsed};
+    for eviction in [Eviction::None, LeastRecentlyUsed, LeastFrequentlyUsed, ByExpiry] {
+        let db = Db::builder().key_owner(before_hash_sign).in_memory_limited(LIMIT, eviction).unwrap();
+        let (mut random, mut refused) = (esker_table::random::Random::new(5), 0);
+        for _ in 0..3000 {
+            // An owner holds the number of its parts. One of them grows until it is refused.
+            let owner = if random.below(3) == 0 { 0 } else { random.below(40) }.to_string();
+            let parts = db.get(&owner).unwrap().map_or(0, |count| count[0]);
+            let part = format!("{owner}#{parts}");
+            if owner != "0" && random.below(8) == 0 {
+                db.delete(&owner).unwrap();
+            } else {
+                let written = db.put(&part, [0; 1000]).and_then(|()| match random.below(4) {
+                    0 => db.put(&owner, [parts + 1]),
+                    hours => db.put_expiring(&owner, [parts + 1], HOUR * hours as u32),
+                });
+                if let Err(error) = written {
+                    assert!(matches!(error, Error::Full { .. }), "{error}");
+                    refused += 1;
+                    db.delete(&part).and_then(|()| db.delete(&owner)).unwrap();
+                }
+            }
+            let map = contents(&db.keyspace("default").unwrap());
+            let owners = map.iter().filter(|(key, _)| before_hash_sign(key).is_none());
+            let parts = owners.flat_map(|(key, count)| {
+                (0..count[0]).map(move |n| [key, format!("#{n}").as_bytes()].concat())
+            });
+            let stored = map.keys().filter(|key| before_hash_sign(key).is_some()).cloned();
+            assert_eq!(BTreeSet::from_iter(parts), BTreeSet::from_iter(stored), "{eviction:?}");
+            assert!(
+                db.memory_usage().unwrap().used_bytes == charge(&map) && charge(&map) <= LIMIT,
+                "{eviction:?}"
+            );
+        }
+        let evicted = db.memory_usage().unwrap().evicted;
+        assert!(
+            refused > 0 && (evicted > 0) == (eviction != Eviction::None),
+            "{eviction:?}: {refused}, {evicted}"
+        );
+    }
+}
+
+#[test]
+fn the_parts_of_an_expired_key_go_with_the_next_write() {
+    let db = Db::builder().key_owner(before_hash_sign).in_memory_limited(10_000, Eviction::None).unwrap();
+    db.put("film#1", [0; 9000]).unwrap();
+    db.put("film", "").unwrap();
+    assert!(matches!(db.put("other", [0; 5000]), Err(Error::Full { .. })));
+    db.put_expiring("film", "", SystemTime::UNIX_EPOCH + HOUR).unwrap();
+    db.put("other", [0; 5000]).unwrap();
+    assert_eq!(db.get("film#1").unwrap(), None);
 }

@@ -60,6 +60,17 @@ impl Deref for Db {
 }
 
 impl Db {
+    /// Leaves `bytes` of the [memory budget](crate::Builder::memory_budget) to your program, for a cache of its own, until the next call.
+    /// The store's cache shrinks by as much, but by at most a quarter of the budget. The cache of a [pool](crate::Pool) keeps its size.
+    pub fn lend_memory(&self, bytes: usize) {
+        let core = self.core();
+        if !core.is_inherited() {
+            let bytes = bytes.min(core.settings.memory_budget / 4);
+            core.caches.lent_bytes.store(bytes, std::sync::atomic::Ordering::Relaxed);
+            core.share_memory(false);
+        }
+    }
+
     /// Removes a store and all of its files.
     ///
     /// # Errors

@@ -68,6 +68,32 @@ impl Builder {
         Db::open_with(settings, pool, DIRECTORY.as_ref(), limit)
     }
 
+    /// Makes a store with a [size limit](Builder::in_memory_limited) treat several keys as one. `owner_of` returns the key that a key is
+    /// a *part* of, in the same keyspace, or `None` for an ordinary key. An owner must not be a part itself.
+    ///
+    /// A part is never evicted alone, and its use is a use of its owner. Once the owner is evicted, is deleted or has expired, the
+    /// next write deletes its parts. So write the parts first, and then the owner: parts that still wait for one stay. A write fails
+    /// with [`Error::Full`] if an owner and its parts would exceed the limit.
+    ///
+    /// ```
+    /// use esker::{Db, Eviction};
+    /// // `film#1` and `film#2` are parts of `film`.
+    /// let builder = Db::builder().key_owner(|key| Some(&key[..key.iter().position(|&byte| byte == b'#')?]));
+    /// let cache = builder.in_memory_limited(1 << 20, Eviction::LeastRecentlyUsed)?;
+    /// cache.put("film#1", [0; 1000])?;
+    /// cache.put("film", "1 part")?;
+    /// for i in 0..5000 {
+    ///     cache.put(format!("other {i}"), [0; 1000])?;
+    ///     assert!(cache.contains_key("film")?);
+    /// }
+    /// assert!(cache.contains_key("film#1")?);
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn key_owner(mut self, owner_of: fn(&[u8]) -> Option<&[u8]>) -> Self {
+        self.settings.key_owner = Some(owner_of);
+        self
+    }
+
     /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. Each key-value
     /// pair counts as the length of its value, plus twice the length of its key, plus 128 bytes. Pairs that have expired or outlived
     /// their keyspace's time to live do not count.
@@ -110,7 +136,7 @@ impl Builder {
         if max_bytes == 0 {
             return Err(Error::invalid("max_bytes", "give more than 0, or use `in_memory` for no limit"));
         }
-        let limit = Limit::new(max_bytes, eviction);
+        let limit = Limit::new(max_bytes, eviction, self.settings.key_owner);
         let budget = usize::try_from((max_bytes / 8).max(LEAST_BUDGET)).unwrap_or(usize::MAX);
         self.settings.memory_budget = self.settings.memory_budget.min(budget);
         self.settings.keyspace_defaults = limit.fit(self.settings.keyspace_defaults);

@@ -11,8 +11,9 @@
 //! is taken before all other locks. Readers take only the ledger's lock, which no thread holds while it reads or writes the
 //! store.
 
+use super::parts::KeyId;
 use super::sizes::{NewSizes, measured};
-use super::usage::{KeyId, Ledger, Pair, Size, TrackedKey};
+use super::usage::{Ledger, Pair, TrackedKey};
 use super::{Eviction, MemoryUsage};
 use crate::background::{self, deletes_much, is_fifo};
 use crate::batch::Ops;
@@ -23,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
-use crate::store::{Core, ttl};
+use crate::store::{Core, KeyOwner, ttl};
 use crate::sync::{std_lock, std_try_lock};
 use crate::workers::Duty;
 use crate::write::WriteOptions;
@@ -57,8 +58,8 @@ struct Turn {
 }
 
 impl Limit {
-    pub(crate) fn new(max_bytes: u64, eviction: Eviction) -> Limit {
-        Limit { max_bytes, eviction, turn: Mutex::default(), ledger: Mutex::default() }
+    pub(crate) fn new(max_bytes: u64, eviction: Eviction, key_owner: Option<KeyOwner>) -> Limit {
+        Limit { max_bytes, eviction, turn: Mutex::default(), ledger: Mutex::new(Ledger::new(key_owner)) }
     }
 
     /// Configures small tables, unless `options` has a non-default compaction strategy. A merge keeps its inputs and outputs in
@@ -241,17 +242,23 @@ impl Limit {
 
     fn check_room(&self, core: &Core, changes: &NewSizes<'_>) -> Result<()> {
         let ledger = self.current_ledger(core);
-        let bytes = |size: Size| size.bytes;
-        let before: u64 = changes.before(&ledger).map(bytes).sum();
-        let after: u64 = changes.after().filter(|&size| ledger.counts(size)).map(bytes).sum();
+        let before_if = |counts: &dyn Fn(KeyId) -> bool| {
+            changes.before(&ledger).filter(|&(id, _)| counts(id)).map(|(_, size)| size.bytes).sum::<u64>()
+        };
+        let before = before_if(&|id| !ledger.parts.is_orphan(id));
+        let after: u64 = changes.after().filter(|&size| ledger.counts(size)).map(|size| size.bytes).sum();
+        let live = ledger.bytes - ledger.parts.orphan_bytes;
         let staying = match self.eviction {
             _ if after <= before => return Ok(()),
-            Eviction::None => ledger.bytes - before,
+            Eviction::None => live - before,
             Eviction::ByExpiry => {
-                let replaced = changes.before(&ledger).filter(|size| size.expires_at.is_none());
-                ledger.bytes - ledger.expiring_bytes - replaced.map(bytes).sum::<u64>()
+                let replaced = before_if(&|id| !ledger.expires(id) && !ledger.parts.is_orphan(id));
+                live - ledger.expiring_bytes - replaced
+                    + changes.attached_bytes(&ledger, |id| ledger.expires(id))
             }
-            Eviction::LeastRecentlyUsed | Eviction::LeastFrequentlyUsed => 0,
+            Eviction::LeastRecentlyUsed | Eviction::LeastFrequentlyUsed => {
+                changes.attached_bytes(&ledger, |_| true)
+            }
         };
         self.check_fits(staying + after)
     }
@@ -297,28 +304,29 @@ impl Limit {
     /// the next write tries again.
     fn record(&self, core: &Core, changes: &NewSizes<'_>, no_stall: bool) {
         let written = changes.written(core, &self.ledger);
-        let mut victims = {
+        let victims = {
             let mut ledger = self.current_ledger(core);
             changes.deleted.iter().for_each(|&id| drop(ledger.remove(id)));
             ledger.enter(&written, core.committer.visible(), self.eviction, self.max_bytes)
         };
-        while !victims.is_empty() {
-            let deleted = delete_last(core, &victims, no_stall);
+        // An owner comes before its parts, so nobody finds it without them.
+        let mut victims = victims.into_iter();
+        while !victims.as_slice().is_empty() {
+            let deleted = delete_first(core, victims.as_slice(), no_stall);
             let mut ledger = std_lock(&self.ledger);
             let Ok(count) = deleted else {
-                return victims.into_iter().for_each(|victim| ledger.add(victim));
+                return ledger.restore(victims);
             };
-            ledger.evicted += count as u64;
-            victims.truncate(victims.len() - count);
+            ledger.evicted += victims.by_ref().take(count).filter(|victim| !victim.is_part()).count() as u64;
         }
     }
 }
 
-/// Deletes as many keys from the end of `victims` as fit into one batch. Returns how many it deleted.
-fn delete_last(core: &Core, victims: &[TrackedKey], no_stall: bool) -> Result<usize> {
+/// Deletes as many keys from the beginning of `victims` as fit into one batch. Returns how many it deleted.
+fn delete_first(core: &Core, victims: &[TrackedKey], no_stall: bool) -> Result<usize> {
     let (mut batch, mut victims) = (WriteBatch::new(), victims.iter());
     while batch.byte_len() < BATCH_BYTES
-        && let Some(victim) = victims.next_back()
+        && let Some(victim) = victims.next()
     {
         batch.in_store(core.id).add(victim.keyspace, &victim.key, Entry::Delete);
     }

@@ -4,9 +4,11 @@
 //! |---|---|
 //! | [`limit`] | the write path of a store with a limit: refuses a write, or evicts after it |
 //! | [`sizes`] | what a write does to the size of each key |
+//! | [`parts`] | which keys are parts of another |
 //! | [`usage`] | the size and the use of every key, and the choice of the next key to evict |
 
 mod limit;
+mod parts;
 mod sizes;
 mod usage;
 

@@ -1,6 +1,7 @@
 //! [`NewSizes`]: computes the new size of each key that a write changes, so that the ledger can be updated.
 
-use super::usage::{KeyId, Ledger, Pair, SMALL, Size, charge};
+use super::parts::KeyId;
+use super::usage::{Ledger, Pair, SMALL, Size, charge};
 use crate::batch::{Op, Ops};
 use crate::conflicts::RangeMap;
 use crate::entry::Entry;
@@ -100,10 +101,24 @@ impl<'a> NewSizes<'a> {
         NewSizes { written: written.collect(), deleted: BTreeSet::new() }
     }
 
-    /// Returns the sizes of the changed keys before the write.
-    pub(super) fn before(&self, ledger: &Ledger) -> impl Iterator<Item = Size> {
+    /// Returns the changed keys that have a value before the write, with their sizes.
+    pub(super) fn before(&self, ledger: &Ledger) -> impl Iterator<Item = (KeyId, Size)> {
         let written = self.written.values().map(|written| &written.pair.id);
-        written.chain(&self.deleted).filter_map(|&id| ledger.size(id))
+        written.chain(&self.deleted).filter_map(|&id| Some((id, ledger.size(id)?)))
+    }
+
+    /// The bytes of the unchanged keys that must stay with the written ones: their owners and their parts.
+    pub(super) fn attached_bytes(&self, ledger: &Ledger, counts: impl Fn(KeyId) -> bool) -> u64 {
+        let owners = ledger.owners_of(self.written.values().map(|written| &written.pair));
+        let all = owners.iter().filter(|&&owner| counts(owner));
+        let all =
+            all.map(|&owner| ledger.size(owner).map_or(0, |size| size.bytes) + ledger.parts.bytes_of(owner));
+        let is_among_them = |&(id, _): &(KeyId, Size)| {
+            let owner = ledger.owner(id).unwrap_or(id);
+            owners.contains(&owner) && counts(owner) && !ledger.parts.is_orphan(id)
+        };
+        let changed: u64 = self.before(ledger).filter(is_among_them).map(|(_, size)| size.bytes).sum();
+        all.sum::<u64>().saturating_sub(changed)
     }
 
     /// Returns the sizes of the changed keys after the write.

@@ -1,8 +1,10 @@
 //! [`Ledger`]: tracks the size, expiry and usage of every key in a store with a size limit, and chooses the keys to evict.
 
 use super::Eviction;
+use super::parts::{KeyId, Parts};
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
+use crate::store::KeyOwner;
 use esker_table::SeqNo;
 use esker_table::random::Random;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -24,10 +26,6 @@ const HALF_LIFE: u64 = 10;
 pub(crate) fn charge(key: &[u8], value_len: usize) -> u64 {
     2 * key.len() as u64 + value_len as u64 + OVERHEAD
 }
-
-/// A hash of a keyspace and a key, with a secret seed. If two keys collide, only one of them is counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct KeyId(u64);
 
 /// The size and expiry time of a key-value pair.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +54,8 @@ pub(super) struct TrackedKey {
     pub(super) keyspace: KeyspaceId,
     pub(super) key: Box<[u8]>,
     pub(super) size: Size,
+    /// The key that it is a part of.
+    owner: Option<KeyId>,
     /// The last sequence number of its newest write.
     written: SeqNo,
     /// The [`Ledger::clock`] at its last use.
@@ -65,6 +65,10 @@ pub(super) struct TrackedKey {
 }
 
 impl TrackedKey {
+    pub(super) fn is_part(&self) -> bool {
+        self.owner.is_some()
+    }
+
     /// Returns the use count, decayed up to the time `clock`. `keys` is the number of keys in the store.
     fn uses(&self, clock: u64, keys: usize) -> u8 {
         let halvings = (clock - self.used_at) / (HALF_LIFE * keys as u64);
@@ -76,8 +80,11 @@ impl TrackedKey {
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     seed: RandomState,
-    /// Unordered. A random index picks a random key for eviction sampling.
+    key_owner: Option<KeyOwner>,
+    /// First `part_count` parts, and then the other keys, in no order. A random index picks a random key for eviction sampling.
     entries: Vec<TrackedKey>,
+    part_count: usize,
+    pub(super) parts: Parts,
     places: HashMap<KeyId, usize>,
     by_expiry: BTreeSet<(u64, KeyId)>,
     /// The writes to each keyspace, oldest first. Every key's newest write is here. Others stay until there are many of them.
@@ -95,13 +102,42 @@ pub(super) struct Ledger {
     pub(super) now_millis: u64,
     /// The bytes of all keys.
     pub(super) bytes: u64,
-    /// The bytes of the keys that expire.
+    /// The bytes of the keys that expire, with their parts.
     pub(super) expiring_bytes: u64,
     pub(super) evicted: u64,
     pub(super) expired: u64,
 }
 
 impl Ledger {
+    pub(super) fn new(key_owner: Option<KeyOwner>) -> Ledger {
+        Ledger { key_owner, ..Ledger::default() }
+    }
+
+    /// The id of the key that a key is a part of.
+    pub(super) fn owner_id(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<KeyId> {
+        Some(self.id(keyspace, self.key_owner?(key)?))
+    }
+
+    /// The keys that must stay as long as the `written` ones do: these themselves, or their owners.
+    pub(super) fn owners_of<'p>(&self, written: impl Iterator<Item = &'p Pair<'p>>) -> BTreeSet<KeyId> {
+        written.map(|pair| self.owner_id(pair.keyspace, pair.key).unwrap_or(pair.id)).collect()
+    }
+
+    /// The owner of a key that has a value.
+    pub(super) fn owner(&self, id: KeyId) -> Option<KeyId> {
+        self.entry(id)?.owner
+    }
+
+    /// Whether a key has an expiry. A part has that of its owner.
+    pub(super) fn expires(&self, id: KeyId) -> bool {
+        let Some(entry) = self.entry(id) else { return false };
+        let size = match entry.owner {
+            Some(owner) => self.size(owner).filter(|_| !self.parts.is_orphan(id)),
+            None => Some(entry.size),
+        };
+        size.is_some_and(|size| size.expires_at.is_some())
+    }
+
     pub(super) fn id(&self, keyspace: KeyspaceId, key: &[u8]) -> KeyId {
         KeyId(self.seed.hash_one((keyspace, key)))
     }
@@ -128,8 +164,9 @@ impl Ledger {
         size.expires_at.is_none_or(|at| at > self.now_millis)
     }
 
-    /// Counts a use of a key, if it has a value.
+    /// Counts a use of a key, or of its owner, if that has a value.
     pub(super) fn touch(&mut self, id: KeyId) {
+        let id = self.owner(id).unwrap_or(id);
         let Some(&place) = self.places.get(&id) else { return };
         self.clock += 1;
         let keys = self.entries.len();
@@ -139,21 +176,24 @@ impl Ledger {
 
     /// Corrects the size of a key, if it has a value. Does not count as a use.
     pub(super) fn resize(&mut self, id: KeyId, size: Size) {
-        if let Some(known) = self.remove(id) {
+        if let Some(known) = self.take(id) {
             self.insert(TrackedKey { size, ..known });
         }
     }
 
     /// Removes a key, and returns its entry with the new size. An existing key keeps its usage statistics.
     fn take_resized(&mut self, &Pair { id, keyspace, key, size }: &Pair<'_>, written: SeqNo) -> TrackedKey {
-        match self.remove(id) {
+        match self.take(id) {
             Some(known) => TrackedKey { size, written, ..known },
-            None => TrackedKey { id, keyspace, key: key.into(), size, written, used_at: self.clock, uses: 0 },
+            None => {
+                let (owner, used_at) = (self.owner_id(keyspace, key), self.clock);
+                TrackedKey { id, keyspace, key: key.into(), size, owner, written, used_at, uses: 0 }
+            }
         }
     }
 
     /// Adds an entry with its write. Its key must not be in the ledger yet.
-    pub(super) fn add(&mut self, entry: TrackedKey) {
+    fn add(&mut self, entry: TrackedKey) {
         let writes = self.by_age.entry(entry.keyspace).or_default();
         match writes.back() {
             Some(&(newest, _)) if newest > entry.written => {
@@ -169,30 +209,59 @@ impl Ledger {
     }
 
     fn insert(&mut self, entry: TrackedKey) {
-        self.bytes += entry.size.bytes;
-        if let Some(at) = entry.size.expires_at {
-            self.expiring_bytes += entry.size.bytes;
-            self.by_expiry.insert((at, entry.id));
+        let TrackedKey { id, size, owner, .. } = entry;
+        self.bytes += size.bytes;
+        if let Some(at) = size.expires_at {
+            self.by_expiry.insert((at, id));
         }
-        if entry.size.guessed > 0 && entry.size.bytes <= SMALL {
-            self.guessed.insert(entry.id);
+        if size.guessed > 0 && size.bytes <= SMALL {
+            self.guessed.insert(id);
         }
-        self.places.insert(entry.id, self.entries.len());
+        self.places.insert(id, self.entries.len());
         self.entries.push(entry);
+        if let Some(owner) = owner {
+            self.parts.add(owner, id, size.bytes);
+            self.swap(self.part_count, self.entries.len() - 1);
+            self.part_count += 1;
+        }
+        if self.expires(id) {
+            self.expiring_bytes += size.bytes + self.parts.bytes_of(id);
+        }
     }
 
+    fn swap(&mut self, one: usize, other: usize) {
+        self.entries.swap(one, other);
+        self.places.extend([one, other].map(|place| (self.entries[place].id, place)));
+    }
+
+    /// Removes a key that has gone. Its parts become orphans.
     pub(super) fn remove(&mut self, id: KeyId) -> Option<TrackedKey> {
-        let place = self.places.remove(&id)?;
+        self.take(id).inspect(|_| self.parts.orphan(id))
+    }
+
+    /// Removes a key that is about to be added again.
+    fn take(&mut self, id: KeyId) -> Option<TrackedKey> {
+        let mut place = *self.places.get(&id)?;
+        let TrackedKey { size, owner, .. } = self.entries[place];
+        if self.expires(id) {
+            self.expiring_bytes -= size.bytes + self.parts.bytes_of(id);
+        }
+        if let Some(owner) = owner {
+            self.parts.remove(owner, id, size.bytes);
+            self.part_count -= 1;
+            self.swap(place, self.part_count);
+            place = self.part_count;
+        }
+        self.places.remove(&id);
         let entry = self.entries.swap_remove(place);
         if let Some(moved) = self.entries.get(place) {
             self.places.insert(moved.id, place);
         }
-        self.bytes -= entry.size.bytes;
-        if entry.size.guessed > 0 {
+        self.bytes -= size.bytes;
+        if size.guessed > 0 {
             self.guessed.remove(&id);
         }
-        if let Some(at) = entry.size.expires_at {
-            self.expiring_bytes -= entry.size.bytes;
+        if let Some(at) = size.expires_at {
             self.by_expiry.remove(&(at, id));
         }
         Some(entry)
@@ -257,20 +326,42 @@ impl Ledger {
         max_bytes: u64,
     ) -> Vec<TrackedKey> {
         self.forget_replaced_writes();
-        // The written keys are outside the ledger while the victims are chosen, so that they are not evicted.
+        // The written keys and their owners are outside the ledger while the victims are chosen, so that they are not evicted.
         let entries: Vec<TrackedKey> = written.iter().map(|pair| self.take_resized(pair, seqno)).collect();
-        let counted = written.iter().filter(|pair| self.counts(pair.size));
-        let room = max_bytes.saturating_sub(counted.map(|pair| pair.size.bytes).sum());
-        let victims = std::iter::from_fn(|| (self.bytes > room).then(|| self.take_victim(by))?).collect();
+        let owners: BTreeSet<KeyId> = entries.iter().filter_map(|entry| entry.owner).collect();
+        let owners: Vec<TrackedKey> = owners.into_iter().filter_map(|owner| self.take(owner)).collect();
+        let sizes = entries.iter().chain(&owners).map(|entry| entry.size);
+        let room =
+            max_bytes.saturating_sub(sizes.filter(|&size| self.counts(size)).map(|size| size.bytes).sum());
+        let victims = std::iter::from_fn(|| self.take_victim(by, room)).collect();
+        owners.into_iter().for_each(|owner| self.insert(owner));
         entries.into_iter().for_each(|entry| self.add(entry));
         written.iter().for_each(|pair| self.touch(pair.id));
         victims
     }
 
-    /// Removes and returns the next key to evict. `None` if the policy allows none.
-    fn take_victim(&mut self, by: Eviction) -> Option<TrackedKey> {
+    /// Takes back victims that could not be deleted.
+    pub(super) fn restore(&mut self, victims: impl Iterator<Item = TrackedKey>) {
+        for victim in victims {
+            let (id, bytes) = (victim.id, victim.size.bytes);
+            // An owner that is restored comes before its parts.
+            let gone = victim.owner.filter(|&owner| self.entry(owner).is_none());
+            self.add(victim);
+            if let Some(owner) = gone {
+                self.parts.disown(owner, id, bytes);
+            }
+        }
+    }
+
+    /// Removes and returns the next key to delete: an orphan, or a key to evict if the others take more than `room`. `None` if
+    /// there is no need, or the policy allows none.
+    fn take_victim(&mut self, by: Eviction, room: u64) -> Option<TrackedKey> {
+        if let Some(orphan) = self.parts.first_orphan() {
+            return self.remove(orphan);
+        }
         let (clock, keys) = (self.clock, self.entries.len());
         let id = match by {
+            _ if self.bytes <= room => None,
             Eviction::None => None,
             Eviction::ByExpiry => self.by_expiry.first().map(|&(_, id)| id),
             Eviction::LeastRecentlyUsed => self.lowest_sample(|entry| (0, entry.used_at)),
@@ -282,8 +373,9 @@ impl Ledger {
     }
 
     fn lowest_sample(&mut self, rank: impl Fn(&TrackedKey) -> (u8, u64)) -> Option<KeyId> {
-        let places = [(); SAMPLES].map(|()| self.random.index(self.entries.len()));
-        let samples = places.iter().filter_map(|&place| self.entries.get(place));
+        let candidates = &self.entries[self.part_count..];
+        let places = [(); SAMPLES].map(|()| self.random.index(candidates.len()));
+        let samples = places.iter().filter_map(|&place| candidates.get(place));
         samples.min_by_key(|entry| rank(entry)).map(|entry| entry.id)
     }
 }

@@ -60,6 +60,8 @@ pub(crate) struct Caches {
     pub(crate) blocks: Arc<CachedBlocks>,
     /// The current capacity of the block cache.
     pub(crate) block_bytes: Mutex<u64>,
+    /// What the block cache leaves to the program.
+    pub(crate) lent_bytes: AtomicUsize,
 }
 
 /// Locks for work that concerns the whole store.
@@ -120,7 +122,7 @@ impl Core {
         self.reader.as_ref().map(|reader| std_lock(&reader.replayed))
     }
 
-    /// Shrinks the block cache by the memory of sealed memtables. Grows it again only if `is_idle`, because a cache that
+    /// Shrinks the block cache by the memory of sealed memtables, and by what is lent. Grows it again only if `is_idle`, because a cache that
     /// shrinks and grows with every flush would lose its history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
         // The cache of a pool keeps its size.
@@ -129,6 +131,7 @@ impl Core {
         }
         let mut share = std_lock(&self.caches.block_bytes);
         let bytes = cache_bytes(self.settings.memory_budget, self.committer.backpressure.sealed_bytes());
+        let bytes = bytes.saturating_sub(self.caches.lent_bytes.load(Ordering::Relaxed) as u64);
         if bytes < *share || (is_idle && bytes > *share) {
             *share = bytes;
             self.caches.blocks.resize(bytes);

@@ -22,6 +22,9 @@ pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
 const BUDGET_A_THREAD: usize = 32 << 20;
 const MERGING_THREADS: (usize, usize) = (2, 32);
 
+/// Returns the key that a key is a part of.
+pub(crate) type KeyOwner = fn(&[u8]) -> Option<&[u8]>;
+
 /// What a store is opened with. [`Builder`](crate::Builder) explains each field.
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -31,6 +34,7 @@ pub(crate) struct Settings {
     pub(crate) allow_other_files: bool,
     pub(crate) paused: Vec<String>,
     pub(crate) stop_if_removed: bool,
+    pub(crate) key_owner: Option<KeyOwner>,
     pub(crate) read_only: bool,
     /// Whether a store that is read-only takes no lock.
     pub(crate) is_reader: bool,
@@ -74,6 +78,7 @@ impl Default for Settings {
             allow_other_files: false,
             paused: Vec::new(),
             stop_if_removed: true,
+            key_owner: None,
             read_only: false,
             is_reader: false,
             reserve_space: true,

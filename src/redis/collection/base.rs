@@ -14,8 +14,23 @@ use std::sync::Arc;
 /// Gets an entry, and returns whether to go on.
 pub(super) type Visit<'v> = &'v mut dyn FnMut(&[u8]) -> Result<bool, ErrorReply>;
 
+/// Gets a page and its id.
+type VisitPage<'v> = &'v mut dyn FnMut(u128, Page) -> Result<(), ErrorReply>;
+
 /// Gets the key and the bytes of a page that is to be written.
 pub(crate) type Sink<'s> = &'s mut dyn FnMut(Vec<u8>, Slice) -> Result<(), ErrorReply>;
+
+/// One read takes at most this many pages that may be as long as a pair.
+const LONG_PAGES_AT_ONCE: usize = 4;
+
+/// Checks that a page lies one level below `above`, unless it is the root.
+fn checked(page: Page, above: Option<u8>) -> Result<Page, ErrorReply> {
+    if above.is_none_or(|above| Some(page.level()) == above.checked_sub(1)) {
+        Ok(page)
+    } else {
+        Err(malformed())
+    }
+}
 
 /// The pages of a tree.
 #[derive(Clone, Debug)]
@@ -38,12 +53,51 @@ impl Base {
 
     /// Reads a page. `above` is the level of its parent, or `None` for the root.
     pub(super) fn read(&self, id: u128, above: Option<u8>) -> Result<Page, ErrorReply> {
-        let page = self.fresh.get(&id).cloned().map_or_else(|| self.home.read(self.id, id), Ok)?;
-        if above.is_none_or(|above| Some(page.level()) == above.checked_sub(1)) {
-            Ok(page)
-        } else {
-            Err(malformed())
+        checked(self.fresh.get(&id).cloned().map_or_else(|| self.home.read(self.id, id), Ok)?, above)
+    }
+
+    /// Passes `visit` the index and the page of each of `children`, until it returns `false`. Returns whether to go on. It reads
+    /// ahead, twice as far each time, so that a long visit needs few requests to other nodes.
+    fn each_page(
+        &self,
+        children: &[Child],
+        above: u8,
+        visit: &mut dyn FnMut(usize, Page) -> Result<bool, ErrorReply>,
+    ) -> Result<bool, ErrorReply> {
+        let mut done = 0;
+        while done < children.len() {
+            let ahead = &children[done..children.len().min(2 * done + 1)];
+            // Only a leaf with one entry can be longer than the size of a page.
+            let long = ahead.iter().enumerate().filter(|(_, child)| child.len == 1).nth(LONG_PAGES_AT_ONCE);
+            let ahead = &ahead[..long.map_or(ahead.len(), |(at, _)| at)];
+            let pages = if ahead.len() == 1 || !self.fresh.is_empty() {
+                vec![self.read(ahead[0].id, None)?]
+            } else {
+                self.home.read_all(self.id, &ahead.iter().map(|child| child.id).collect::<Vec<_>>())?
+            };
+            for page in pages {
+                if !visit(done, checked(page, Some(above))?)? {
+                    return Ok(false);
+                }
+                done += 1;
+            }
         }
+        Ok(true)
+    }
+
+    /// Passes `visit` each page with its id.
+    pub(super) fn each(&self, visit: VisitPage<'_>) -> Result<(), ErrorReply> {
+        self.root.map_or(Ok(()), |root| self.each_below(root.id, self.read(root.id, None)?, visit))
+    }
+
+    fn each_below(&self, id: u128, page: Page, visit: VisitPage<'_>) -> Result<(), ErrorReply> {
+        if page.level() > 0 {
+            let children: Vec<_> = page.children(0).map(|(child, _)| child).collect();
+            self.each_page(&children, page.level(), &mut |at, child| {
+                self.each_below(children[at].id, child, visit).map(|()| true)
+            })?;
+        }
+        visit(id, page)
     }
 
     pub(super) fn add(&mut self, page: Page) -> u128 {
@@ -140,15 +194,17 @@ impl Base {
             return Ok(true);
         }
         let children = page.children(0).skip_while(|(_, own)| own.end <= wanted.start);
-        let mut children: Vec<_> = children.take_while(|(_, own)| own.start < wanted.end).collect();
-        reverse.then(|| children.reverse());
-        for (child, own) in children {
-            let within = wanted.start.saturating_sub(own.start)..wanted.end.min(own.end) - own.start;
-            if !self.visit_page(&self.read(child.id, Some(page.level()))?, within, reverse, visit)? {
-                return Ok(false);
-            }
+        let (mut children, mut positions): (Vec<_>, Vec<_>) =
+            children.take_while(|(_, own)| own.start < wanted.end).unzip();
+        if reverse {
+            children.reverse();
+            positions.reverse();
         }
-        Ok(true)
+        self.each_page(&children, page.level(), &mut |at, child| {
+            let own = &positions[at];
+            let within = wanted.start.saturating_sub(own.start)..wanted.end.min(own.end) - own.start;
+            self.visit_page(&child, within, reverse, visit)
+        })
     }
 
     /// Passes the pages that `owner` lacks to `sink`, and notes those that it no longer needs. A copy lacks all pages.
@@ -166,11 +222,13 @@ impl Base {
                 .replaced
                 .extend(self.replaced.iter().map(|&page| PageKey { owner, tree: self.id, page }.encode()));
         }
-        let Some(root) = self.root else { return Ok(()) };
+        if self.root.is_none() {
+            return Ok(());
+        }
         let tree = if is_copy || self.id == 0 { cache.new_tree_id() } else { self.id };
         let mut write = |page, bytes| sink(PageKey { owner, tree, page }.encode(), bytes);
         if is_copy {
-            self.walk(root.id, None, &mut |page| write(page, self.read(page, None)?.0))?;
+            self.each(&mut |id, page| write(id, page.0))?;
         } else {
             for (id, page) in &self.fresh {
                 write(*id, page.0.clone())?;

@@ -6,7 +6,7 @@ use super::page::{put_varint, take_varint};
 use super::tree::Tree;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::PageChanges;
-use crate::value::{Kind, MARK, list};
+use crate::value::{Kind, MARK, Receipted, list};
 use std::sync::Arc;
 
 /// A list, hash, set, sorted set or stream. `FORMAT.md` says what each keeps in its trees.
@@ -38,7 +38,7 @@ impl Collection {
         home: impl Into<Arc<Home>>,
     ) -> Result<Collection, ErrorReply> {
         let mut collection = Collection::new(kind, home);
-        collection.decode(header).map(|()| collection).ok_or_else(malformed)
+        collection.decode(Receipted::of(header).value).map(|()| collection).ok_or_else(malformed)
     }
 
     fn decode(&mut self, header: &[u8]) -> Option<()> {
@@ -91,6 +91,11 @@ impl Collection {
         })
     }
 
+    /// Fails if a page is missing or damaged.
+    pub(crate) fn read_all_pages(&self) -> Result<(), ErrorReply> {
+        [&self.main.base, &self.side.base].into_iter().try_for_each(|base| base.each(&mut |_, _| Ok(())))
+    }
+
     /// Whether one of its trees has pages with this id.
     pub(crate) fn has_tree(&self, id: u64) -> bool {
         [&self.main.base, &self.side.base].iter().any(|base| base.id == id)
@@ -130,6 +135,16 @@ impl Collection {
     /// Makes a stream exist.
     pub(crate) fn create(&mut self) {
         self.main.changes += u64::from(!std::mem::replace(&mut self.is_created, true));
+    }
+
+    /// Makes a full cache refuse the change. By itself, it refuses only one that adds to the main tree.
+    pub(crate) fn count_as_growth(&mut self) {
+        self.main.has_gained = true;
+    }
+
+    /// About how many bytes its entries take. Reads `samples` of each tree, or all for 0.
+    pub(crate) fn estimated_bytes(&self, samples: usize) -> Result<usize, ErrorReply> {
+        Ok(self.main.estimated_bytes(samples)? + self.side.estimated_bytes(samples)?)
     }
 
     /// Counts as a change, which breaks watches.

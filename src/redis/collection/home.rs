@@ -4,6 +4,7 @@ use super::page::{PAGE_BYTES, Page};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource};
 use crate::value::now_ms;
+use esker::Slice;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,6 +19,11 @@ pub(super) fn malformed() -> ErrorReply {
     ErrorReply::refusal(
         "ERR the collection is damaged, or a later release wrote it; upgrade this node, or restore the key from a backup",
     )
+}
+
+/// As a refusal, an error undoes a command that is half done.
+fn undoing(error: ErrorReply) -> ErrorReply {
+    ErrorReply::refusal(error.text())
 }
 
 /// How much of a tree its header may hold.
@@ -90,8 +96,25 @@ impl Home {
             return Ok(page);
         }
         let read = self.source.read_page(&PageKey { owner: &self.owner, tree, page }.encode());
-        // As a refusal, the error undoes a command that is half done.
-        let Some(bytes) = read.map_err(|error| ErrorReply::refusal(error.text()))? else {
+        self.accept(page, read.map_err(undoing)?)
+    }
+
+    /// Reads several pages. The source is asked once for all that are not cached.
+    pub(super) fn read_all(&self, tree: u64, pages: &[u128]) -> Result<Vec<Page>, ErrorReply> {
+        let cached: Vec<_> = pages.iter().map(|&page| (page, self.cache.get(page))).collect();
+        let missing = cached.iter().filter(|(_, cached)| cached.is_none());
+        let keys: Vec<_> =
+            missing.map(|&(page, _)| PageKey { owner: &self.owner, tree, page }.encode()).collect();
+        let mut read = self.source.read_pages(&keys).map_err(undoing)?.into_iter();
+        let pages = cached.into_iter();
+        pages
+            .map(|(page, cached)| cached.map_or_else(|| self.accept(page, read.next().flatten()), Ok))
+            .collect()
+    }
+
+    /// Checks and caches what the source has for a page.
+    fn accept(&self, page: u128, bytes: Option<Slice>) -> Result<Page, ErrorReply> {
+        let Some(bytes) = bytes else {
             self.misses_page.store(true, Ordering::Relaxed);
             return Err(PAGE_MISSING);
         };
@@ -144,6 +167,13 @@ impl PageCache {
         #[cfg(feature = "testing")]
         let salt = crate::value::SIMULATED.get().map_or(salt, |simulated| simulated.salt);
         PageCache { shards: Default::default(), limit: bytes / SHARDS / 2, salt, counter: AtomicU64::new(0) }
+    }
+
+    /// About how much memory it holds.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let held =
+            |shard: MutexGuard<'_, Shard>| shard.bytes + if shard.old.is_empty() { 0 } else { self.limit };
+        (0..SHARDS).map(|index| held(self.shard(index as u128))).sum()
     }
 
     /// A number that is hard to predict.

@@ -32,6 +32,9 @@ const REMOVED: usize = 256;
 /// It must not exceed the 31 bytes that a short list needs, or lists would refuse elements that 0.1.1 took.
 const OVERHEAD: usize = 10;
 
+/// What a usual entry takes in a page besides its key and value: its offset, and the length of the key.
+const STORED_OVERHEAD: usize = 3;
+
 /// The key and the value of an entry.
 pub(crate) type Pair = (Vec<u8>, Vec<u8>);
 
@@ -223,6 +226,24 @@ impl Tree {
         self.pieces.extend(self.base.root.map(|root| Piece::Run(0..root.len)));
         self.buffer = entries.bytes;
         Ok(())
+    }
+
+    /// About how many bytes its entries take. If it has pages, only `samples` entries are read, unless that is 0.
+    pub(super) fn estimated_bytes(&self, samples: usize) -> Result<usize, ErrorReply> {
+        let mut bytes = 0;
+        let mut add = |key: &[u8], value: &[u8]| {
+            bytes += key.len() + value.len() + STORED_OVERHEAD;
+            Ok(true)
+        };
+        if self.base.root.is_none() || !(1..self.len).contains(&samples) {
+            self.visit(0..self.len, false, &mut add)?;
+            return Ok(bytes);
+        }
+        let step = self.len / samples;
+        for position in (step / 2..).step_by(step).take(samples) {
+            self.visit(position..position + 1, false, &mut add)?;
+        }
+        Ok((bytes / samples).saturating_mul(self.len))
     }
 
     /// About how much memory it holds.

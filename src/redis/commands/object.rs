@@ -44,7 +44,13 @@ pub(super) fn object(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 
 pub(super) const MEMORY: &[(&str, i64)] = &[("DOCTOR", 2), ("PURGE", 2), ("USAGE", -3)];
 
-/// `MEMORY USAGE` replies with the bytes of the key, the value and their overhead in the memtable.
+/// What a pair takes in a memtable besides its key and value.
+const PAIR_OVERHEAD: usize = 16;
+
+/// How many elements of a large collection `MEMORY USAGE` reads by default, as in Redis.
+const SAMPLES: usize = 5;
+
+/// `MEMORY USAGE` replies with the bytes of the key and of all that it holds.
 pub(super) fn memory(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     match context.subcommand(args)? {
         Some("USAGE") => {}
@@ -60,19 +66,19 @@ pub(super) fn memory(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
         }
         None => return Ok(Completion::Done),
     }
-    let mut options = args.from(3).iter();
+    let (key, mut samples, mut options) = (args.get(2), SAMPLES, args.from(3).iter());
     while let Some(word) = options.next() {
-        let samples = options.next().filter(|_| is(word, "SAMPLES")).ok_or(ErrorReply::SYNTAX)?;
-        if integer(samples)? < 0 {
-            return Err(ErrorReply::SYNTAX);
-        }
+        let number = options.next().filter(|_| is(word, "SAMPLES")).ok_or(ErrorReply::SYNTAX)?;
+        samples = usize::try_from(integer(number)?).map_err(|_| ErrorReply::SYNTAX)?;
     }
-    let key_len = args.get(2).len();
-    context.read_counting(args.get(2), false, move |stored, reply| {
-        match stored {
-            Some(stored) => reply.size(key_len + stored.value.len() + 16),
-            None => reply.null(),
-        }
-        Ok(())
-    })
+    let bytes = match context.kind_of(key)? {
+        None => None,
+        Some(None) => Some(context.string_of(key)?.map_or(0, |value| value.len())),
+        Some(Some(kind)) => Some(context.view_uncounted(key, kind)?.estimated_bytes(samples)?),
+    };
+    match bytes {
+        Some(bytes) => context.reply.size(bytes.saturating_add(key.len() + PAIR_OVERHEAD)),
+        None => context.reply.null(),
+    }
+    Ok(Completion::Done)
 }

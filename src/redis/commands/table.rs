@@ -296,6 +296,7 @@ static DATABASE_AND_CONNECTION: &[Command] = &[
     Command::new("memory", -2, Read, KeySpec::SECOND, "server",
         "The bytes that a key takes.",
         object::memory)
+        .with(&[Collection])
         .subcommands(object::MEMORY),
     Command::new("ping", -1, NoKeys, KeySpec::NONE, "connection",
         "Returns PONG.",

@@ -41,6 +41,11 @@ impl CommandContext<'_> {
             let is_found = self.holding(key)?.peek(key).is_some();
             self.session.effects.count(is_found);
         }
+        self.view_uncounted(key, kind)
+    }
+
+    /// Like [`view`](CommandContext::view), but counts nothing.
+    pub(crate) fn view_uncounted(&mut self, key: &[u8], kind: Kind) -> Result<Arc<Collection>, ErrorReply> {
         let storage = self.storage();
         self.holding(key)?.collection(key, kind, storage).cloned()
     }

@@ -7,6 +7,7 @@
 //! - In a linearizable keyspace it writes the header again, or a delete. That makes all writes fail that rest on an earlier read
 //!   of the header, also one that a minority has accepted. A write that rests on the absence of the key cannot be made to fail. So
 //!   a writer gives up [`PAGE_LEASE`] after its first page, and the collector leaves trees and pages alone for twice that time.
+//! - In another replicated keyspace, no command writes pages. The keyspace must read the header from all replicas.
 
 use super::command::Redis;
 use super::storage::Storage;
@@ -17,6 +18,7 @@ use crate::value::{Kind, StoredValue, now_ms};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// So many pages are judged together. Each time, all inner pages of their collections are read.
 const PAGES_AT_ONCE: usize = 100_000;
@@ -46,6 +48,39 @@ impl Collector {
         (is_over || self.listed.len() >= PAGES_AT_ONCE).then(|| self.judge(storage));
         self.from = list.next.unwrap_or_default();
         Ok(!is_over)
+    }
+
+    /// Deletes a collection of a linearizable keyspace if a page of it is missing. `FLUSHDB` does that to the collections that were
+    /// written while it ran: it has deleted their older pages. Blocks the thread, which must belong to a runtime.
+    ///
+    /// # Errors
+    /// If the collection cannot be read or deleted.
+    pub fn delete_if_broken(
+        redis: &Redis,
+        keyspace: &Arc<dyn Keyspace>,
+        key: &[u8],
+    ) -> Result<(), ErrorReply> {
+        let Reach::Remote(remote) = keyspace.reach() else { return Ok(()) };
+        let mut next = Some(wait_for(remote.begin(&[key], KeyAccess::Atomic, "del")?)?);
+        while let Some(mut attempt) = next {
+            let began = Instant::now();
+            if let Some(header) = attempt.transaction().get(key)?
+                && let Some(kind) = Kind::of(&header.value)
+            {
+                // The cache may still have the deleted pages.
+                let home = redis.collections.of(keyspace).uncached_home(key, kind, &header.value);
+                match Collection::open(kind, &header.value, home)?.read_all_pages() {
+                    // Later headers have only these pages, and newer ones.
+                    Ok(()) if attempt.is_confirmed() => break,
+                    Ok(()) => {}
+                    Err(error) if error == PAGE_MISSING => attempt.transaction().delete(key),
+                    Err(error) => return Err(error),
+                }
+            }
+            attempt.allow_for(began.elapsed());
+            next = wait_for(attempt.commit())?;
+        }
+        Ok(())
     }
 
     fn judge(&mut self, storage: Storage<'_>) {
@@ -90,7 +125,7 @@ fn collect(storage: Storage<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> R
         }
         Reach::Remote(remote) => {
             match unused(storage, owner, wait_for(read(storage.keyspace.clone(), owner.to_vec()))?, pages)? {
-                none if none.is_empty() => none,
+                all if all.is_empty() || !storage.keyspace.is_shared() => all,
                 some => unused(storage, owner, wait_for(fence(remote, owner))?, some)?,
             }
         }

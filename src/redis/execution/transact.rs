@@ -44,6 +44,7 @@ pub(crate) fn transact(
     if context.must_wait() {
         return Ok(Completion::RunAgain);
     }
+    context.note_access();
     let (keyspace, start) = (context.keyspace, context.reply.len());
     if let Reach::Remote(remote) = keyspace.reach() {
         return match std::mem::take(&mut context.session.resume) {
@@ -193,6 +194,9 @@ impl Trial {
         mut self: Box<Trial>,
         outcome: Result<Outcome, ErrorReply>,
     ) -> Result<Resume, ErrorReply> {
+        if outcome.as_ref().err() == Some(&PAGE_MISSING) {
+            self.attempt.missed_page();
+        }
         let Some(next) = self.attempt.commit().await? else {
             return Ok(Resume::Finished(Box::new(outcome?)));
         };

@@ -20,7 +20,9 @@ pub(crate) use cursors::{ScanPositions, hash, hash_bits};
 pub use glob::Glob;
 pub(crate) use locks::{KeyLocks, StripeGuards, Stripes};
 pub(crate) use pages::PageKey;
-pub use pages::{PAGE_LEASE, PAGE_PREFIX, PageChanges, PageList, PageSource, Pages, by_collection, is_page};
+pub use pages::{
+    PAGE_LEASE, PAGE_PREFIX, PageChanges, PageList, PageSource, Pages, by_collection, is_page, owner_of_page,
+};
 pub use reach::{
     Answer, AnswerAll, Cleared, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent, read,
 };

@@ -18,6 +18,11 @@ pub fn is_page(key: &[u8]) -> bool {
     key.starts_with(PAGE_PREFIX)
 }
 
+/// The key of the collection that a page belongs to. `None` for any other key. Pass it to [`esker::Builder::key_owner`] in a cache.
+pub fn owner_of_page(key: &[u8]) -> Option<&[u8]> {
+    PageKey::decode(key).map(|key| key.owner)
+}
+
 /// The parts of a page's key. `collection/FORMAT.md` has its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageKey<'a> {
@@ -54,6 +59,11 @@ impl PageKey<'_> {
 pub trait PageSource: Send + Sync {
     /// Reads a page. A page never changes, so any copy of it is right. May block the thread while it asks other nodes.
     fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply>;
+
+    /// Reads pages of one collection, like [`read_page`](PageSource::read_page). Other nodes are asked only once for all.
+    fn read_pages(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
+        keys.iter().map(|key| self.read_page(key)).collect()
+    }
 }
 
 /// Writes, removes and lists pages. These calls may block the thread, and take no part in transactions.
@@ -88,7 +98,7 @@ pub struct PageChanges {
 
 /// Splits the keys of pages into the runs that belong to one collection each.
 pub fn by_collection(keys: &[Vec<u8>]) -> impl Iterator<Item = &[Vec<u8>]> {
-    keys.chunk_by(|a, b| PageKey::decode(a).map(|key| key.owner) == PageKey::decode(b).map(|key| key.owner))
+    keys.chunk_by(|a, b| owner_of_page(a) == owner_of_page(b))
 }
 
 #[cfg(test)]

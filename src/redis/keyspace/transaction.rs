@@ -70,6 +70,9 @@ pub trait Attempt: Send + Sync {
 
     /// Says that the command has needed this long to make the changes, and may need as long again.
     fn allow_for(&mut self, _long_run: Duration) {}
+
+    /// Says that the command has stopped halfway, because a page was gone. Other writers should wait for its next attempt.
+    fn missed_page(&mut self) {}
 }
 
 /// Makes a write durable, and waits until it is.

@@ -37,7 +37,9 @@ impl Kind {
     pub fn of(value: &[u8]) -> Option<Kind> {
         let Some(rest) = value.strip_prefix(MARK) else { return is_list(value).then_some(Kind::List) };
         let all = [Kind::List, Kind::Hash, Kind::Set, Kind::SortedSet, Kind::Stream];
-        all.into_iter().find(|kind| rest.first() == Some(&(*kind as u8)))
+        // A header with receipts has a capital letter.
+        let letter = rest.first()?.to_ascii_lowercase();
+        all.into_iter().find(|kind| letter == *kind as u8)
     }
 }
 

@@ -208,6 +208,12 @@ impl Host for Caller {
         })
     }
 
+    fn note_atomic(&self, database: usize) {
+        if let Some(database) = self.server.databases.get(database) {
+            database.atomic_use.note();
+        }
+    }
+
     fn check_rights(&self, command: &Command, database: usize) -> Result<(), ErrorReply> {
         let Some(user) = &self.user else {
             return if command.has(Flag::NoAuth) {

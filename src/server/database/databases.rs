@@ -1,10 +1,12 @@
 //! [`Databases`]: the served keyspaces, by the numbers that `SELECT` uses. [`ServedKeyspace`]: one of them, plain or replicated.
 
 use super::adoption::{self, Adoption, AdoptionProgress, Stage};
+use super::atomic_use::AtomicUse;
 use super::old_expiries::{self, RESERVED_SUFFIXES};
 use super::replicated::ReplicatedKeyspace;
 use crate::node::NodeHandle;
 use esker::{Db, Durability};
+use esker_cluster::causality::ConflictMode;
 use esker_cluster::store::is_internal;
 use esker_redis::PlainKeyspace;
 use std::fmt;
@@ -37,6 +39,7 @@ pub(crate) struct Database {
     pub(crate) name: String,
     /// Whether the first write creates the keyspace.
     pub(crate) on_demand: bool,
+    pub(crate) atomic_use: AtomicUse,
     plain: Option<Arc<PlainKeyspace>>,
     replicated: Arc<ReplicatedKeyspace>,
     /// Whether the plain keyspace was converted to a replicated one.
@@ -162,7 +165,15 @@ impl Databases {
         let served = |name: String, plain| {
             let replicated = Arc::new(ReplicatedKeyspace::new(node.clone(), &name, durability, timeout));
             let (adopted, adoption) = (AtomicBool::new(false), Adoption::default());
-            Database { name, on_demand: false, plain, replicated, adopted, adoption }
+            Database {
+                name,
+                on_demand: false,
+                atomic_use: AtomicUse::default(),
+                plain,
+                replicated,
+                adopted,
+                adoption,
+            }
         };
         let is_cache = db.memory_usage().is_some();
         let cached = |name: String| {
@@ -205,6 +216,19 @@ impl Databases {
     pub(crate) fn existing(&self) -> impl Iterator<Item = (usize, &Database)> {
         let all = self.list.iter().chain(&self.on_demand).enumerate();
         all.filter(|(_, database)| !database.is_absent())
+    }
+
+    /// Lists the replicated keyspaces that are not linearizable, for a message. With `only_in_use`, just those whose clients need that.
+    pub(crate) fn without_consensus(&self, only_in_use: bool) -> String {
+        let lacks_it = |database: &Database| {
+            let is_in_use = database.atomic_use.is_recent();
+            let definition = database.replicated.node.keyspace(&database.name);
+            (is_in_use || !only_in_use)
+                && matches!(database.keyspace(), ServedKeyspace::Replicated(_))
+                && definition.is_some_and(|keyspace| keyspace.mode != ConflictMode::Linearizable)
+        };
+        let databases = self.existing().filter(|(_, database)| lacks_it(database));
+        databases.map(|(_, database)| format!("`{}`", database.name)).collect::<Vec<_>>().join(", ")
     }
 
     /// The databases that the configuration names.

@@ -16,7 +16,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct ReplicatedKeyspace {
     pub(crate) node: NodeHandle,
-    name: String,
+    pub(crate) name: String,
     pub(crate) durability: Durability,
     pub(crate) timeout: Duration,
     pub(crate) rounds: Rounds,

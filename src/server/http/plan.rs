@@ -8,6 +8,7 @@ use super::drain::{must_stay, too_few_copies};
 use super::node_state::{cluster_state, member, status};
 use super::operator::is_needed;
 use crate::config::Config;
+use crate::database::{ATOMIC_COMMANDS, TO_LINEARIZABLE};
 use crate::server::Server;
 use crate::tasks::HTTP_THREADS;
 use esker_cluster::formation::{BYTES_PER_SECOND, NodePlan, Plan, Proposal, partition_sizes};
@@ -27,9 +28,31 @@ pub(super) async fn plan(Call { server, query, .. }: Call) -> Result<Value, Refu
     let down =
         status.members.iter().filter(|member| member.liveness == Liveness::Down).map(|member| member.id);
     match (Plan::without(&state, &proposal, &sizes, &down.collect()), status.may_change_members()) {
-        (Some(plan), _) => Ok(document(&plan, &status)),
+        (Some(plan), _) => {
+            let mut document = document(&plan, &status);
+            if matches!(proposal, Proposal::Join { .. }) && state.members.len() == 1 {
+                document["warning"] = json!(commands_that_stop(&server));
+            }
+            Ok(document)
+        }
         (None, Err(reason)) => Ok(json!({ "can_begin": false, "reason": reason })),
         (None, Ok(())) => Err(conflict(no_place)),
+    }
+}
+
+/// Says which commands a second node would stop, if any.
+fn commands_that_stop(server: &Server) -> Option<String> {
+    let [all, in_use] = [false, true].map(|only_in_use| server.databases.without_consensus(only_in_use));
+    if all.is_empty() {
+        None
+    } else if in_use.is_empty() {
+        Some(format!(
+            "if clients use {ATOMIC_COMMANDS} in {all}, a second node stops them. To keep them, first {TO_LINEARIZABLE}"
+        ))
+    } else {
+        Some(format!(
+            "clients use {ATOMIC_COMMANDS} in {in_use}, and a second node stops them. First {TO_LINEARIZABLE}"
+        ))
     }
 }
 

@@ -4,6 +4,7 @@ use super::absent::Absent;
 use super::replicas::Copies;
 use super::replicated::Replicated;
 use super::requester::{Levels, Requester};
+use crate::config::Siblings;
 use crate::database::{Database, ServedKeyspace};
 use crate::server::Server;
 use esker_cluster::causality::ConflictMode;
@@ -61,6 +62,16 @@ impl Choice {
 
     /// Returns the chosen keyspace. It stores in `acks` how many replicas have acknowledged its last write.
     pub(crate) fn keyspace(self, server: &Arc<Server>, acks: &Arc<AtomicU32>) -> Option<Arc<dyn Keyspace>> {
+        self.keyspace_with(server, acks, server.config.siblings)
+    }
+
+    /// Like [`keyspace`](Choice::keyspace), with another rule for keys that have several values.
+    pub(super) fn keyspace_with(
+        self,
+        server: &Arc<Server>,
+        acks: &Arc<AtomicU32>,
+        siblings: Siblings,
+    ) -> Option<Arc<dyn Keyspace>> {
         let database = server.databases.get(self.database)?;
         Some(match self.kind {
             Kind::Plain => database.plain()?.clone(),
@@ -69,7 +80,7 @@ impl Choice {
                 let (server, keyspace) = (server.clone(), database.replicated().clone());
                 Arc::new(Replicated::new(
                     copies,
-                    Requester { server, keyspace, id, levels: self.levels, acks: acks.clone() },
+                    Requester { server, keyspace, id, levels: self.levels, siblings, acks: acks.clone() },
                 ))
             }
         })

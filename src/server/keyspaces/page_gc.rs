@@ -3,6 +3,7 @@
 use super::choice::{Choice, Kind};
 use super::replicas::Copies;
 use super::requester::Levels;
+use crate::config::Siblings;
 use crate::server::Server;
 use crate::tasks::blocking;
 use esker_cluster::request::Level;
@@ -19,11 +20,12 @@ const REPLICATED_PAUSE: Duration = Duration::from_secs(15);
 /// A pass that finds little to remove is followed by a pause this many times as long.
 const IDLE_FACTOR: u32 = 50;
 
-/// Removes unused pages until the future is dropped.
+/// Removes unused pages, and counts the cached ones within the memory budget, until the future is dropped.
 pub(crate) async fn collect_pages(server: Arc<Server>) {
     let mut due = vec![Instant::now(); server.databases.count()];
     loop {
         sleep(PAUSE).await;
+        server.db.lend_memory(server.redis.cached_page_bytes());
         for (database, due) in due.iter_mut().enumerate().filter(|(_, due)| **due <= Instant::now()) {
             let began = Instant::now();
             let Some((choice, collector)) = pass(&server, database).await else { continue };
@@ -37,15 +39,15 @@ pub(crate) async fn collect_pages(server: Arc<Server>) {
 
 /// Chooses the keyspace, if its headers can be read reliably. During a restore, pages may arrive before their header.
 fn choose(server: &Server, database: usize) -> Option<Choice> {
-    let choice = Choice::of(server, database, Levels { read: Level::Quorum, write: Level::Quorum })?;
-    let is_reliable =
-        matches!(choice.kind, Kind::Plain | Kind::Replicated(Copies::Single | Copies::Linearizable, _));
+    // Without consensus, any one replica may have a header that the others lack.
+    let choice = Choice::of(server, database, Levels { read: Level::All, write: Level::Quorum })?;
+    let is_reliable = !matches!(choice.kind, Kind::Absent | Kind::Replicated(Copies::Unsealed, _));
     (is_reliable && !server.is_restoring.load(Ordering::Relaxed)).then_some(choice)
 }
 
 async fn pass(server: &Arc<Server>, database: usize) -> Option<(Choice, Collector)> {
     let (choice, mut collector, mut goes_on) = (choose(server, database)?, Collector::default(), true);
-    let keyspace = choice.keyspace(server, &Arc::default())?;
+    let keyspace = choice.keyspace_with(server, &Arc::default(), Siblings::Error)?;
     while goes_on && choose(server, database) == Some(choice) {
         let (began, redis, keyspace) = (Instant::now(), server.redis.clone(), keyspace.clone());
         // A keyspace that cannot be read is reported to those who read it.

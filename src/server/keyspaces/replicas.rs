@@ -8,6 +8,7 @@ use super::quorum;
 use super::requester::Requester;
 use super::siblings::single_value;
 use crate::config::Siblings;
+use crate::database::TO_LINEARIZABLE;
 use esker::Slice;
 use esker_cluster::consensus::Group;
 use esker_cluster::request::{Operation, Response};
@@ -163,9 +164,10 @@ impl Remote for Replicas {
             ))),
             Copies::Unsealed => Ok(Box::pin(async { quorum::begin_unsealed(requester, keys) })),
             _ if access == KeyAccess::Atomic => Err(ErrorReply::new(format!(
-                "ERR {} reads and writes atomically, which this replicated keyspace cannot do: read with EK.GET and write with EK.SET \
-                 and its context, or run `esker cluster keyspace NAME --conflicts linearizable`",
-                command.to_uppercase()
+                "ERR {} reads and writes atomically, which the replicated keyspace `{}` cannot do: read with EK.GET and write with \
+                 EK.SET and its context, or {TO_LINEARIZABLE}",
+                command.to_uppercase(),
+                self.requester.keyspace.name
             ))),
             _ => Ok(Box::pin(quorum::begin(requester, keys))),
         }

@@ -4,14 +4,20 @@ use super::key_scan;
 use super::replicas::{Copies, Replicas};
 use super::requester::Requester;
 use super::single_copy::SingleCopy;
+use crate::database::TO_LINEARIZABLE;
 use esker::Slice;
-use esker_redis::ErrorReply;
+use esker_cluster::store::Change;
 use esker_redis::keyspace::{
     Cleared, KeyCounts, Keyspace, Later, Matches, PageList, PageSource, Pages, Reach, Scan, ScanPage,
+    scan_on_thread, wait_for,
 };
+use esker_redis::{Collector, ErrorReply};
 use esker_replicated::{Connection as _, pages};
 use std::any::Any;
 use std::sync::Arc;
+
+/// Without consensus, so many pages are deleted at the same time.
+const DELETED_AT_ONCE: usize = 256;
 
 /// A replicated keyspace. Scans work alike whatever copies it has.
 pub(crate) struct Replicated {
@@ -30,6 +36,19 @@ impl Replicated {
         Replicated { replicas: Replicas { requester, copies }, single_copy }
     }
 
+    /// A clear deletes what was written before it began. So a header that was written meanwhile has lost its older pages.
+    async fn delete_broken_collections(self: Arc<Self>) -> Result<(), ErrorReply> {
+        let (requester, mut from) = (&self.replicas.requester, Some(Vec::new()));
+        while let Some(at) = from {
+            let found = key_scan::next_collections(requester, at).await?;
+            let (redis, keyspace) = (requester.server.redis.clone(), self.clone() as Arc<dyn Keyspace>);
+            let delete = move |key: &Slice| Collector::delete_if_broken(&redis, &keyspace, key);
+            scan_on_thread(move || found.keys.iter().try_for_each(delete)).await??;
+            from = found.next;
+        }
+        Ok(())
+    }
+
     /// Returns the way to the node if `keyspace` is replicated, for commands that only such a keyspace has.
     pub(crate) fn requester(keyspace: &dyn Keyspace) -> Option<&Requester> {
         Some(&(keyspace as &dyn Any).downcast_ref::<Replicated>()?.replicas.requester)
@@ -39,6 +58,14 @@ impl Replicated {
 impl PageSource for Replicated {
     fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply> {
         pages::read(&self.replicas.requester, key, self.single_copy.is_some())
+    }
+
+    fn read_pages(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
+        match self.replicas.copies {
+            Copies::Linearizable => pages::read_all(&self.replicas.requester, keys),
+            // Without consensus, each key is a request of its own.
+            _ => keys.iter().map(|key| self.read_page(key)).collect(),
+        }
     }
 }
 
@@ -51,9 +78,14 @@ impl Pages for Replicated {
     }
 
     fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
+        let requester = &self.replicas.requester;
         match &self.single_copy {
             Some(copy) => copy.remove_pages(keys),
-            None => pages::remove(&self.replicas.requester, keys),
+            None if self.is_shared() => pages::remove(requester, keys),
+            None => keys.chunks(DELETED_AT_ONCE).try_for_each(|keys| {
+                let deletes = keys.iter().map(|key| requester.write(key[..].into(), Change::Delete, None));
+                wait_for(requester.write_all(deletes.collect::<Result<_, _>>()?))
+            }),
         }
     }
 
@@ -86,9 +118,10 @@ impl Keyspace for Replicated {
         }
         self.replicas.requester.id()?;
         Err(ErrorReply::new(format!(
-            "ERR {} is not possible here: the keyspace has copies on several nodes, which cannot run several commands \
-             atomically; {instead}, or run `esker cluster keyspace NAME --conflicts linearizable`",
-            command.to_uppercase()
+            "ERR {} is not possible here: the keyspace `{}` has copies on several nodes, which cannot run several commands \
+             atomically; {instead}, or {TO_LINEARIZABLE}",
+            command.to_uppercase(),
+            self.replicas.requester.keyspace.name
         )))
     }
 
@@ -117,6 +150,9 @@ impl Keyspace for Replicated {
     }
 
     fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply> {
-        Ok(Cleared::Later(Box::pin(async move { key_scan::clear(&self.replicas.requester).await })))
+        Ok(Cleared::Later(Box::pin(async move {
+            key_scan::clear(&self.replicas.requester).await?;
+            if self.is_shared() { self.delete_broken_collections().await } else { Ok(()) }
+        })))
     }
 }

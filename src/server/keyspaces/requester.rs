@@ -37,6 +37,7 @@ pub(crate) struct Requester {
     /// `None` while the node is not part of a cluster that has the keyspace.
     pub(super) id: Option<KeyspaceId>,
     pub(crate) levels: Levels,
+    pub(super) siblings: Siblings,
     /// How many replicas acknowledged the last write, for `WAIT`. A write first resets it, so that it is 0 after a failure.
     pub(super) acks: Arc<AtomicU32>,
 }
@@ -49,7 +50,7 @@ impl Requester {
     /// What a Redis command does if a key has several siblings.
     pub(super) fn siblings(&self) -> Siblings {
         let shows_newest = || self.server.node.cluster_state().is_some_and(|state| state.shows_newest());
-        match self.server.config.siblings {
+        match self.siblings {
             Siblings::ByCluster if shows_newest() => Siblings::Newest,
             Siblings::ByCluster => Siblings::Error,
             chosen => chosen,
@@ -160,6 +161,10 @@ impl Connection for Requester {
 
     fn has_old_nodes(&self) -> bool {
         self.server.has_old_nodes.load(Ordering::Relaxed)
+    }
+
+    fn all_read_receipts(&self) -> bool {
+        self.server.all_read_receipts.load(Ordering::Relaxed)
     }
 
     fn record_acks(&self, acks: u32) {

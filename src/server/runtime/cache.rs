@@ -8,6 +8,7 @@ use crate::config::Config;
 use esker::Db;
 use esker_cluster::formation;
 use esker_cluster::store::{Offline, OpenError, Store, is_internal};
+use esker_redis::keyspace::owner_of_page;
 
 /// Creates the store in memory, if the server is a cache. `store` is the store in the data directory.
 pub(super) fn open(config: &Config, store: &Store) -> Result<Option<Db>, ServeError> {
@@ -29,7 +30,7 @@ pub(super) fn open(config: &Config, store: &Store) -> Result<Option<Db>, ServeEr
         return refuse(format!("has durable pairs in the keyspace `{name}`"));
     }
     let builder = Db::builder().memory_budget(usize::try_from(config.memory_budget).unwrap_or(usize::MAX));
-    let cache = builder.in_memory_limited(config.maxmemory, config.maxmemory_policy);
+    let cache = builder.key_owner(owner_of_page).in_memory_limited(config.maxmemory, config.maxmemory_policy);
     cache.map(Some).map_err(|error| ServeError::Store(OpenError::Engine(error)))
 }
 

@@ -1,6 +1,6 @@
-//! [`CollectionClients`]: the commands of clients on two collections of one hash tag, and the servers that run them.
+//! [`CollectionClients`]: the commands of clients on collections, and the servers that run them.
 
-use super::model::{Command, draw, whole_reads};
+use super::model::{Command, Keys, draw, whole_reads};
 use super::order::Call;
 use super::runtime::{Runtime, on_thread};
 use super::server::{NodeHandle, Notes, ReplicatedKeyspace, Requester};
@@ -40,10 +40,12 @@ pub(crate) struct CollectionClients {
 }
 
 impl World {
-    /// The types of the two keys. The seeds go through all pairs, and through all focuses with each.
-    fn types(&self) -> [usize; 2] {
-        let turn = (self.plan.seed + self.plan.seed / 20) as usize;
-        [turn % 5, if (turn / 5).is_multiple_of(2) { turn % 5 } else { turn / 10 % 5 }]
+    /// The seeds go through all pairs of types, and through all focuses with each. A key without a tag is mostly a list.
+    fn collection_keys(&self) -> Keys {
+        let (turn, has_tag) = ((self.plan.seed + self.plan.seed / 20) as usize, !self.plan.is_untagged);
+        let first = if has_tag || turn.is_multiple_of(3) { turn % 5 } else { 0 };
+        let second = if (turn / 5).is_multiple_of(2) { turn % 5 } else { turn / 10 % 5 };
+        Keys { types: [first, second], has_tag }
     }
 
     /// Starts a client's next command, and sometimes a pass of the collector.
@@ -51,9 +53,9 @@ impl World {
         // Clients of one server share rounds.
         let machine = running[if self.random.chance(400) { 0 } else { self.random.index(running.len()) }];
         let commands = if self.random.chance(60) {
-            whole_reads(self.types())
+            whole_reads(self.collection_keys())
         } else {
-            draw(self.types(), &mut self.random)
+            draw(self.collection_keys(), &mut self.random)
         };
         self.call(Some(client), machine, commands);
         if self.random.chance(40) {
@@ -205,7 +207,7 @@ impl World {
         for machine in 0..self.plan.machines.len() {
             let is_read = (0..10).any(|_| {
                 let before = self.collections.last_reads;
-                self.call(None, machine, whole_reads(self.types()));
+                self.call(None, machine, whole_reads(self.collection_keys()));
                 self.run_until(self.now + Duration::from_secs(2), |world| {
                     world.collections.last_reads > before
                 })

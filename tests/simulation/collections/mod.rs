@@ -46,6 +46,15 @@ fn collections_and_streams_are_linearizable() {
     all_pass(|seed| plan(seed, None), 20, &events);
 }
 
+pub(crate) fn untagged_plan(seed: u64) -> Plan {
+    Plan { is_untagged: true, ..plan(seed, None) }
+}
+
+#[test]
+fn a_collection_that_carries_its_receipts_is_linearizable() {
+    all_pass(untagged_plan, 20, &["attempts lost", "headers doomed", "receipts read"]);
+}
+
 /// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {

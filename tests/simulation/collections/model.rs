@@ -44,27 +44,45 @@ pub(super) struct Command {
     form: &'static str,
     key: usize,
     numbers: [i64; 3],
+    has_tag: bool,
 }
 
-/// The commands that read both keys whole. `types` are those of the keys.
-pub(super) fn whole_reads(types: [usize; 2]) -> Vec<Command> {
-    let of =
-        |key: usize| TYPES[types[key]][..2].iter().map(move |form| Command { form, key, numbers: [0; 3] });
-    (0..2).flat_map(of).collect()
+/// The keys of a schedule: two with one hash tag, or only the first, without a tag.
+#[derive(Clone, Copy)]
+pub(super) struct Keys {
+    pub(super) types: [usize; 2],
+    pub(super) has_tag: bool,
+}
+
+impl Keys {
+    fn count(self) -> usize {
+        if self.has_tag { 2 } else { 1 }
+    }
+}
+
+/// The commands that read the keys whole.
+pub(super) fn whole_reads(keys: Keys) -> Vec<Command> {
+    let Keys { types, has_tag } = keys;
+    let of = |key: usize| {
+        TYPES[types[key]][..2].iter().map(move |form| Command { form, key, numbers: [0; 3], has_tag })
+    };
+    (0..keys.count()).flat_map(of).collect()
 }
 
 /// Draws one command, or those of a transaction.
-pub(super) fn draw(types: [usize; 2], random: &mut Random) -> Vec<Command> {
-    let count = 1 + random.weighted(&[7, 1, 2]);
+pub(super) fn draw(keys: Keys, random: &mut Random) -> Vec<Command> {
+    let (Keys { types, has_tag }, count) = (keys, 1 + random.weighted(&[7, 1, 2]));
     let mut draw = || loop {
-        let (key, numbers) = (random.index(2), [(); 3].map(|()| random.below(32) as i64));
+        let (key, numbers) = (random.index(keys.count()), [(); 3].map(|()| random.below(32) as i64));
         let form = match random.below(if count > 1 { 40 } else { 1 }) {
             1 => "DEL K",
             2 | 3 => "COPY K O REPLACE",
+            // Receipts are hardest to keep in a list that often runs empty.
+            _ if !has_tag && types[key] == 0 && random.chance(400) => "LPOP K 2",
             _ => TYPES[types[key]][random.index(TYPES[types[key]].len())],
         };
-        if types[0] == types[1] || !form.contains(" O ") {
-            return Command { form, key, numbers };
+        if has_tag && types[0] == types[1] || !form.contains(" O ") {
+            return Command { form, key, numbers, has_tag };
         }
     };
     (0..count).map(|_| draw()).collect()
@@ -85,6 +103,7 @@ pub(super) fn numbers_in(reply: &str) -> Result<Numbers, &str> {
 impl Command {
     pub(super) fn words(&self) -> Vec<String> {
         let word = |word: &str| match word.as_bytes() {
+            b"K" if !self.has_tag => format!("key{}", self.key),
             b"K" => format!("{{tag}}{}", self.key),
             b"O" => format!("{{tag}}{}", 1 - self.key),
             &[at @ b'a'..=b'c'] => self.numbers[usize::from(at - b'a')].to_string(),

@@ -10,7 +10,7 @@ use esker_cluster::consensus::is_bookkeeping;
 use esker_cluster::request::{AtomicKey, Condition, Level, Operation, Request, Response};
 use esker_cluster::store::{Change, KeyspaceId, Store};
 use esker_redis::keyspace::*;
-use esker_redis::value::StoredValue;
+use esker_redis::value::{Receipted, StoredValue};
 use esker_redis::{Args, COMMANDS, ErrorReply, Table};
 use esker_replicated::{Connection, Env, Receipts, Rounds, linearizable, pages};
 use std::borrow::Cow;
@@ -75,6 +75,9 @@ impl NodeHandle {
         {
             self.count("rounds shared", usize::from(std::mem::take(&mut *self.joined.lock().unwrap()) > 1));
             for AtomicKey { condition, change, .. } in keys {
+                if let Some(Change::Put { value, .. }) = change {
+                    self.count("headers doomed", Receipted::of(value).is_doomed.into());
+                }
                 headers.extend(if let Some(Change::Put { value, .. }) = change {
                     Some(value.clone())
                 } else {
@@ -166,6 +169,10 @@ impl Connection for Requester {
         false
     }
 
+    fn all_read_receipts(&self) -> bool {
+        true
+    }
+
     /// No simulated client sends `WAIT`.
     fn record_acks(&self, _: u32) {}
 }
@@ -174,6 +181,12 @@ impl PageSource for Requester {
     fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply> {
         pages::read(self, key, false)
             .inspect(|page| self.keyspace.node.count("pages not found", page.is_none().into()))
+    }
+
+    fn read_pages(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
+        let pages = pages::read_all(self, keys)?;
+        self.keyspace.node.count("pages not found", pages.iter().filter(|page| page.is_none()).count());
+        Ok(pages)
     }
 }
 
@@ -261,6 +274,10 @@ impl Attempt for Timed {
             *requester.headers.lock().unwrap() = Headers::default();
             Ok(Some(Box::new(Timed { attempt, requester, began: now(), is_skipped }) as _))
         }))
+    }
+
+    fn missed_page(&mut self) {
+        self.attempt.missed_page();
     }
 
     fn is_confirmed(&self) -> bool {

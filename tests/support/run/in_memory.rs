@@ -14,18 +14,28 @@ use std::time::Duration;
 const EVICTIONS: [Eviction; 3] =
     [Eviction::LeastRecentlyUsed, Eviction::LeastFrequentlyUsed, Eviction::ByExpiry];
 
+const PART: &[u8] = b"a part of ";
+
 impl World {
     /// A store that evicts keeps its limit, and counts each entry that it no longer has.
     fn cache(&self, map: &Map, variant: Variant) -> Check {
         let sizes = || map.iter().map(|(key, held)| stored_size(key.len(), held.bytes().len()));
         let limit = (sizes().sum::<u64>() / 4).max(4 * sizes().max().unwrap_or(1));
         let eviction = EVICTIONS[usize::from(variant) % EVICTIONS.len()];
-        let db = Builder::new().memory_budget(self.store.memory).in_memory_limited(limit, eviction)?;
+        let builder = Builder::new().memory_budget(self.store.memory);
+        // Each key gets a part, which is the key behind a prefix.
+        let builder = call!(Builder::key_owner(builder, |key| key.strip_prefix(PART)));
+        let db = builder.in_memory_limited(limit, eviction)?;
+        let part_of = |key: &[u8]| Some([PART, key].concat()).filter(|part| part.len() <= esker::MAX_KEY_LEN);
         for (key, held) in map {
+            part_of(key).map_or(Ok(()), |part| db.put(part, ""))?;
             db.put_expiring(key, held.bytes(), Duration::from_secs(1 << 20))?;
         }
         let mut missing = 0;
         for (key, held) in map {
+            if let Some(part) = part_of(key) {
+                ensure!(db.contains_key(part)? == db.contains_key(key)?, "{eviction:?} divides {key:?}");
+            }
             match db.get(key)? {
                 Some(value) => ensure!(value[..] == held.bytes()[..], "{eviction:?} changes {held:?}"),
                 None => missing += 1,

@@ -177,6 +177,7 @@ impl World {
         let db = ok("open", call!(Builder::open(builder, DIR)))?;
         count("openings", 1);
         call!(Db::set_compaction_rate(&db, (self.store.switches == 7).then_some(200 << 20)))?;
+        call!(Db::lend_memory(&db, usize::from(self.store.switches) * self.store.memory / 16));
         let stats = db.stats();
         self.replayed_bytes = stats.memtable_bytes + stats.sealed_bytes;
         let torn = &db.recovery().torn;

@@ -83,6 +83,7 @@ fn create(stream: &mut Collection, reply: &mut Reply<'_>, args: Args<'_>, entrie
         return Err(ErrorReply::fixed("BUSYGROUP Consumer Group name already exists"));
     }
     stream.create();
+    stream.count_as_growth();
     Group { name: args.get(3).to_vec(), last_delivered, entries_read }.store(&mut stream.side)?;
     reply.ok();
     Ok(Some("xgroup-create"))
@@ -110,6 +111,9 @@ fn create_consumer(stream: &mut Collection, reply: &mut Reply<'_>, args: Args<'_
     let (group, name) = (group_of_subcommand(stream, args)?, args.get(4));
     let is_new =
         group.seen_at(&stream.side, name)?.is_none() && group.see(&mut stream.side, name, now_ms())?;
+    if is_new {
+        stream.count_as_growth();
+    }
     reply.flag(is_new);
     Ok(is_new.then_some(NEW_CONSUMER))
 }

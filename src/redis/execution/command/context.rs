@@ -145,6 +145,13 @@ impl<'a> CommandContext<'a> {
         }
     }
 
+    /// Tells the host if the command needs to run atomically.
+    pub(crate) fn note_access(&self) {
+        if self.access == KeyAccess::Atomic {
+            self.host.note_atomic(self.session.database);
+        }
+    }
+
     pub(crate) fn storage(&self) -> Storage<'a> {
         self.redis.collections.of(self.keyspace)
     }

@@ -35,6 +35,9 @@ pub trait Host: Any + Send {
         false
     }
 
+    /// Says that a command needs to run atomically in a database. It may be said several times, and also if it is then refused.
+    fn note_atomic(&self, _database: usize) {}
+
     /// Counts the calls and errors in a transaction or script of the command with this index in the table.
     fn count_calls(&self, _command: usize, _calls: u64, _errors: u64) {}
 

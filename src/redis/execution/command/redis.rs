@@ -46,6 +46,11 @@ impl Redis {
         })
     }
 
+    /// About how much memory the cached pages of collections take. A server passes that to [`esker::Db::lend_memory`].
+    pub fn cached_page_bytes(&self) -> usize {
+        self.collections.pages.held_bytes()
+    }
+
     /// How many clients are blocked.
     pub fn blocked_clients(&self) -> usize {
         self.waiters.count()

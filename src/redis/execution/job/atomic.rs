@@ -42,6 +42,7 @@ impl Job {
             context.session.script_time = Duration::ZERO;
             return Ok(after_others());
         }
+        context.note_access();
         let is_compound = self.is_transaction || context.command.has(Flag::Eval);
         if is_compound && let Some(wait) = self.prepare_compound(context)? {
             return Ok(wait);
@@ -61,6 +62,7 @@ impl Job {
     fn prepare_compound(&self, context: &mut CommandContext<'_>) -> Result<Option<Completion>, ErrorReply> {
         self.commands.iter().for_each(|queued| context.will_read(queued.command, queued.args.args()));
         context.access = KeyAccess::Atomic;
+        context.note_access();
         let possible =
             context.keyspace.check_atomic(context.command.name, "use a plain keyspace or a single node");
         possible.map_err(|error| if self.is_transaction { ABORTED } else { error })?;

@@ -5,6 +5,7 @@ use crate::args::{Args, KeptArgs};
 use crate::execution::command::{Command, Flag, PipelineWrites, Role};
 use crate::execution::storage::{Terms, WatchedKeys, write};
 use crate::execution::waits::Reservation;
+use crate::keyspace::KeyAccess;
 use std::ops::Range;
 
 /// A batch ends at this many commands, or at this many bytes of arguments.
@@ -65,6 +66,9 @@ impl Batch {
             reservation: &Reservation::default(),
             is_locked: true,
         };
+        if commands().any(|(command, _)| command.access == KeyAccess::Atomic) {
+            run.host.note_atomic(run.session.database);
+        }
         let keys = commands().flat_map(|(command, args)| command.keys_of(args));
         // One by one, the commands can wait for the end of a pause, or run again.
         let Ok(_held) = storage.collections.headers.lock(keys) else { return false };

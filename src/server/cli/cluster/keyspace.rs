@@ -1,11 +1,12 @@
 //! `esker cluster keyspace`: shows and changes a replicated keyspace.
 
 use super::at::encoded;
-use super::document::{number, text};
+use super::document::{list, number, text};
 use super::login::Login;
-use crate::cli::failure::RunResult;
-use crate::cli::output::finish_with;
+use crate::cli::failure::{Failure, Outcome, RunResult};
+use crate::cli::output::{finish_with, print_line};
 use clap::Args;
+use serde_json::Value;
 
 /// Change the number of copies of a replicated keyspace, or how it resolves concurrent writes. Without options, show both.
 ///
@@ -16,7 +17,11 @@ use clap::Args;
 #[derive(Args)]
 pub(crate) struct Keyspace {
     /// The keyspace.
-    name: String,
+    #[arg(required_unless_present = "all")]
+    name: Option<String>,
+    /// Take the replicated keyspaces of all databases, one after the other.
+    #[arg(long, conflicts_with = "name")]
+    all: bool,
     /// On how many nodes each key is stored, if there are as many.
     #[arg(long, value_name = "N")]
     replicas: Option<String>,
@@ -29,7 +34,25 @@ pub(crate) struct Keyspace {
 
 impl Keyspace {
     pub(crate) fn run(&self) -> RunResult {
-        let mut path = format!("/keyspace?name={}", encoded(&self.name));
+        if let Some(name) = &self.name {
+            return finish_with(self.change(name)?);
+        }
+        let status = self.login.at.status()?;
+        let is_plain = |name: &str| {
+            list(&status, "databases")
+                .iter()
+                .any(|database| database["keyspace"] == name && database["kind"] == "plain")
+        };
+        for name in list(&status, "keyspaces").iter().filter_map(Value::as_str).filter(|name| !is_plain(name))
+        {
+            print_line(self.change(name)?)?;
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Changes one keyspace, and describes it.
+    fn change(&self, name: &str) -> Result<String, Failure> {
+        let mut path = format!("/keyspace?name={}", encoded(name));
         for (option, value) in [("replicas", &self.replicas), ("conflicts", &self.conflicts)] {
             if let Some(value) = value {
                 path.push_str(&format!("&{option}={}", encoded(value)));
@@ -42,7 +65,7 @@ impl Keyspace {
         let verb = if nodes == 1 { "is" } else { "are" };
         let few = if nodes < replicas { format!(", of which there {verb} {nodes}") } else { String::new() };
         let word = if replicas == 1 { "node" } else { "nodes" };
-        let (name, conflicts) = (&self.name, text(&done, "conflicts"));
-        finish_with(format!("{name}: each key on {replicas} {word}{few}; conflicts {conflicts}"))
+        let conflicts = text(&done, "conflicts");
+        Ok(format!("{name}: each key on {replicas} {word}{few}; conflicts {conflicts}"))
     }
 }

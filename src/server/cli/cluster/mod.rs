@@ -60,7 +60,7 @@ impl Cluster {
             Command::AcceptLoss(c) => c.run(),
             Command::Repair(c) => c.run(),
             Command::Checkpoint(c) => c.run(),
-            Command::Backup(c) => c.run(),
+            Command::Backup(c) => c.run(restore::damaged_collections),
             Command::Restore(c) => c.run(),
         })
     }

@@ -20,7 +20,9 @@ pub(super) fn show(at: &At, query: &str) -> RunResult {
         print_line(format!("it cannot begin now: {reason}"))?;
         return Ok(Outcome::Negative);
     }
-    finish_with(lines(&plan).join("\n"))
+    let mut lines = lines(&plan);
+    lines.extend(plan["warning"].as_str().map(|warning| format!("warning: {warning}")));
+    finish_with(lines.join("\n"))
 }
 
 /// Formats a plan: a summary line, a table of the nodes, and the number of copies of each key.

@@ -5,9 +5,11 @@ use super::connection::Answer;
 use super::growing::{drain, joins, members, wait_until_grown};
 use super::process::Process;
 use super::repair::repair;
+use esker_redis::keyspace::is_page;
+use esker_test_depth::by_depth;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 const FLAGS: [&str; 2] = ["--conflicts=linearizable", "--request-timeout=20s"];
 
@@ -138,7 +140,8 @@ fn pops_get_each_element_once_while_their_proposer_is_killed() {
     say(&cluster.nodes[0], "SET ready 1");
     cluster.heal();
     // Each node is the proposer of some of these.
-    let queues: Vec<String> = (0..16).map(|queue| format!("{{{queue}}}queue")).collect();
+    let queues: Vec<String> =
+        (0..8).flat_map(|queue| [format!("{{{queue}}}queue"), format!("queue{queue}")]).collect();
     let elements: Vec<String> = (0..ELEMENTS).map(|n| n.to_string()).collect();
     queues
         .iter()
@@ -172,4 +175,90 @@ fn pops_get_each_element_once_while_their_proposer_is_killed() {
     cluster.nodes[0].kill();
     let data = cluster.nodes[0].data().to_str().unwrap();
     assert_eq!(printed(&super::cluster::esker(&["scan", "--db", data])).lines().count(), 1);
+}
+
+#[test]
+fn a_flush_beside_writers_leaves_only_whole_collections() {
+    let mut cluster = Cluster::start_with(3, &FLAGS);
+    say(&cluster.nodes[0], "SET ready 1");
+    cluster.heal();
+    let keys: Vec<String> = (0..6).map(|key| format!("list{key}")).collect();
+    for _ in 0..by_depth(3, 10) {
+        // So many elements need pages. The later pushes change only the header.
+        keys.iter()
+            .for_each(|key| drop(say(&cluster.nodes[0], &format!("RPUSH {key}{}", " element".repeat(600)))));
+        let (is_flushed, nodes) = (&AtomicBool::new(false), &cluster.nodes);
+        std::thread::scope(|scope| {
+            for (key, node) in keys.iter().zip(nodes.iter().cycle()) {
+                let mut connection = node.connect().unwrap();
+                scope.spawn(move || {
+                    while !is_flushed.load(Ordering::Relaxed) {
+                        connection.say(&format!("RPUSH {key} element")).unwrap();
+                    }
+                });
+            }
+            let flushed = nodes[0].say("FLUSHDB");
+            is_flushed.store(true, Ordering::Relaxed);
+            assert_eq!(flushed.unwrap().text(), "OK");
+        });
+        for (key, node) in keys.iter().zip(nodes.iter().cycle().skip(1)) {
+            let elements = say(node, &format!("LRANGE {key} 0 -1")).matches("element").count();
+            assert_eq!(elements.to_string(), say(node, &format!("LLEN {key}")));
+        }
+    }
+}
+
+#[test]
+fn a_join_that_stops_commands_says_so_and_one_command_mends_all_databases() {
+    const REMEDY: &str = "`esker cluster keyspace --all --conflicts linearizable`";
+    let mut cluster = Cluster::start(1);
+    let at = cluster.nodes[0].settings.addresses.http;
+    let mut other = cluster.nodes[0].connect().unwrap();
+    assert_eq!(other.say("SELECT 1").unwrap().text(), "OK");
+    assert_eq!(other.say("INCR visits").unwrap().text(), "1");
+    say(&cluster.nodes[0], "SET plain string");
+    let plan = printed(&esker_cluster(at, &["join", "--dry-run"]));
+    assert!(plan.contains("in `default.1`, and a second node stops them") && plan.contains(REMEDY), "{plan}");
+
+    cluster.nodes.push(Process::start(joins(&cluster, "second")));
+    wait_until_grown(&mut cluster, 2);
+    let refusal = other.say("INCR visits").unwrap().to_string();
+    assert!(refusal.contains("`default.1`") && refusal.contains(REMEDY), "{refusal}");
+    for node in &mut cluster.nodes {
+        node.until("warn", |node| node.log().contains(REMEDY) && http(node, "/status").1.contains(REMEDY));
+        node.until("see the change end", |node| members(node).1);
+    }
+
+    let changed = printed(&esker_cluster(at, &["keyspace", "--all", "--conflicts", "linearizable"]));
+    assert_eq!(changed.matches("conflicts linearizable").count(), 2, "{changed}");
+    assert_eq!(other.say("INCR visits").unwrap().text(), "2");
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|node| node.until("stop warning", |node| !http(node, "/status").1.contains(REMEDY)));
+}
+
+#[test]
+fn a_backup_that_lacks_a_page_says_so_and_removes_no_generation() {
+    let mut cluster = Cluster::start(1);
+    let (at, backup) = (cluster.nodes[0].settings.addresses.http, cluster.scratch.path().join("backup"));
+    let back_up = || esker_cluster(at, &["backup", "--keep", "1", backup.to_str().unwrap()]);
+    say(&cluster.nodes[0], &format!("RPUSH list{}", " element".repeat(2000)));
+    assert!(back_up().status.success());
+
+    cluster.nodes[0].kill();
+    let db = esker::Db::builder().read_only(true).open(cluster.nodes[0].data()).unwrap();
+    let stored =
+        db.keyspaces().into_iter().flat_map(|name| db.keyspace(&name).unwrap().keys()).map(Result::unwrap);
+    let page_in = |key: esker::Slice| (0..key.len()).map(|at| key[at..].to_vec()).find(|rest| is_page(rest));
+    let page = stored.filter_map(page_in).next().unwrap();
+    drop(db);
+    cluster.restart(0);
+    assert_eq!(cluster.nodes[0].connect().unwrap().ask(&[b"DEL", &page]).unwrap(), Answer::Integer(1));
+
+    let second = back_up();
+    assert_eq!(second.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&second.stderr).contains("the collection `list`"), "{second:?}");
+    let first = esker_cluster(at, &["restore", "--dry-run", "--generation", "1", backup.to_str().unwrap()]);
+    assert!(first.status.success(), "{first:?}");
 }

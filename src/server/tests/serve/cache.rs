@@ -90,6 +90,51 @@ fn volatile_ttl_evicts_only_keys_that_expire() {
     assert_eq!(set(&mut client, 102, &[]), OOM);
 }
 
+/// Adds 300 fields of a kilobyte to a hash, which takes three tenths of the cache.
+fn fill_hash(client: &mut Client, key: &str) {
+    for field in 0..300 {
+        assert_eq!(client.say(&format!("HSET {key} {field} {}", "v".repeat(1000))), ":1");
+    }
+}
+
+#[test]
+fn a_collection_stays_or_goes_with_all_its_pages() {
+    for policy in ["allkeys-lru", "allkeys-lfu", "volatile-ttl"] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = start(&dir, policy);
+        let mut client = server.client();
+        for (key, seconds) in [("hot", 9000), ("cold", 1000)] {
+            fill_hash(&mut client, key);
+            client.play(&format!("EXPIRE {key} {seconds} => :1"));
+        }
+        // Only the header of the hot one is used. The strings are read so often that they outrank the cold one.
+        for number in 0..150 {
+            assert_eq!(set(&mut client, number, &[b"EX", b"5000"]), "+OK");
+            client.say(&format!("EXISTS {}", format!("hot k{number:03} ").repeat(255).trim_end()));
+        }
+        client.play("EXISTS cold => :0");
+        assert_eq!(client.say("HVALS hot").matches("$v").count(), 300, "{policy}");
+        let strings: usize = client.say("DBSIZE")[1..].parse().unwrap();
+        assert!(strings > 50, "{policy}: pages of the cold one leave room for only {strings} keys");
+    }
+}
+
+#[test]
+fn a_full_cache_refuses_new_groups_and_has_room_once_a_collection_is_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(&dir, "noeviction");
+    let mut client = server.client();
+    fill_hash(&mut client, "hash");
+    let bytes: usize = client.say("MEMORY USAGE hash")[1..].parse().unwrap();
+    assert!((300_000..310_000).contains(&bytes), "{bytes}");
+    client.say("XADD stream * a 1");
+    let mut create = |number| client.say(&format!("XGROUP CREATE stream {number}{} 0", "g".repeat(1000)));
+    assert!((0..1000).any(|number| create(number) == OOM));
+    assert_eq!(set(&mut client, 0, &[]), OOM);
+    client.play("DEL hash => :1");
+    (0..25).for_each(|number| assert_eq!(set(&mut client, number, &[]), "+OK"));
+}
+
 #[test]
 fn a_restore_and_a_large_transaction_are_refused_with_the_option_as_the_reason() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());

@@ -145,6 +145,17 @@ fn keys_that_expire_are_announced_also_after_a_restart() {
 }
 
 #[test]
+fn a_script_that_reads_tracks_all_keys_that_it_declares() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir, &BUFFERED);
+    server.client().play("SET other 1 => +OK");
+    let (mut cache, mut invalidated) = tracker(&server, "");
+    assert_eq!(cache.ask(&[b"EVAL", b"return redis.call('GET', KEYS[1])", b"2", b"read", b"unread"]), "_");
+    server.client().play("SET unread 1 => +OK");
+    assert_eq!(invalidated.answer(), invalidation("[$unread]"));
+}
+
+#[test]
 fn a_tracked_key_is_invalidated_when_it_expires() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &BUFFERED);

@@ -12,9 +12,9 @@ pub(super) use earlier::Earlier;
 
 use super::login::Login;
 use super::remote::in_parallel;
-use crate::cli::failure::{Failure, RunResult};
+use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::generations::Kept;
-use crate::cli::output::finish_with;
+use crate::cli::output::{finish_with, say};
 use crate::cli::progress;
 use crate::database::now_ms;
 use checkpoints::{Checkpoint, Download, Leniency};
@@ -22,12 +22,13 @@ use clap::{Args, ValueHint};
 use esker::{BackupReport, ClusterBackup, Generation};
 use esker_tools::size::human_size;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Add a verified generation with all data of a running cluster to a directory of this machine.
 ///
 /// The generation has every write that replicas acknowledged before it began. Only what the directory lacks is copied. Earlier
-/// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store.
+/// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store. Exit status 1 if a
+/// collection lacks pages; --keep then removes nothing.
 #[derive(Args)]
 pub(crate) struct Backup {
     #[command(flatten)]
@@ -50,7 +51,11 @@ pub(crate) struct Backup {
 }
 
 impl Backup {
-    pub(crate) fn run(&self) -> RunResult {
+    /// `damaged_collections` counts those of a generation that lack pages.
+    pub(crate) fn run(
+        &self,
+        damaged_collections: fn(&Path, &Generation) -> Result<usize, Failure>,
+    ) -> RunResult {
         let leniency = match (self.force, self.allow_missing) {
             (true, _) => Leniency::Forced,
             (_, true) => Leniency::Quorum,
@@ -73,6 +78,15 @@ impl Backup {
                 format!("{why}. Earlier generations are kept; run the command again to continue")
             })
         })?;
+        let damaged = damaged_collections(&self.destination, &report.generation)?;
+        if damaged > 0 {
+            say(&format!(
+                "generation {} is written, but {damaged} of its collections are not whole. Earlier generations are kept. Run the \
+                 command again; if a key is named again, restore it from an earlier generation, or delete it",
+                report.generation.number
+            ));
+            return Ok(Outcome::Negative);
+        }
         self.report(&report, &cluster, &Kept::after(&self.destination, &report.generation, self.keep)?)
     }
 

@@ -15,14 +15,16 @@ mod upload;
 use super::login::Login;
 use super::remote::Remote;
 use crate::backup::protocol::Announcement;
-use crate::cli::failure::{Outcome, RunResult};
+use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::{finish_with, print_line, say};
+use crate::cli::{generations, progress};
 use clap::{Args, ValueHint};
 use contents::{Contents, Part};
+use esker::Generation;
 use esker_redis::keyspace::is_page;
 use members::Members;
 use source::Source;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use upload::Upload;
 
 /// Write a backup into a running, empty cluster of any size.
@@ -115,6 +117,17 @@ impl Restore {
             }
         }
     }
+}
+
+/// Reads a generation as a restore would. Names the collections that lack pages, and returns their number.
+pub(super) fn damaged_collections(path: &Path, generation: &Generation) -> Result<usize, Failure> {
+    let _spinner = progress::spinner("checking collections");
+    let source = Source::of_generation(path, &generations::open(path)?, generation.clone())?;
+    let contents = Contents::of(&source)?;
+    for part in contents.parts()? {
+        contents.pairs(&part)?.try_for_each(|pair| pair.map(drop))?;
+    }
+    Ok(contents.damaged.get())
 }
 
 /// Says which backup this is, and what it lacks.

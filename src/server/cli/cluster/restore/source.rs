@@ -44,8 +44,8 @@ impl Source {
         let backups = generations::open(path)?;
         let generation = wanted
             .map_or_else(|| newest(&backups, path), |number| backups.generation(number).map_err(plain))?;
-        let Generation { number, created_millis, nodes, state, .. } = generation;
-        if nodes.is_empty() {
+        let number = generation.number;
+        if generation.nodes.is_empty() {
             return Err(Failure::new(format!(
                 "generation {number} is of a single store; restore it with `esker restore`"
             )));
@@ -54,16 +54,26 @@ impl Source {
         if !problems.is_empty() {
             return Ok(Err(problems.iter().map(ToString::to_string).collect()));
         }
+        Source::of_generation(path, &backups, generation).map(Ok)
+    }
+
+    /// Opens a generation that has been verified.
+    pub(super) fn of_generation(
+        path: &Path,
+        backups: &Backups,
+        generation: Generation,
+    ) -> Result<Source, Failure> {
+        let Generation { number, created_millis, nodes, state, .. } = generation;
         let open = |node: &String| {
             Ok((node.parse().map_err(unreadable)?, backups.open_node(number, node, reader()).map_err(plain)?))
         };
-        Ok(Ok(Source {
+        Ok(Source {
             name: format!("generation {number} in {} ({})", path.display(), utc(created_millis)),
             began_millis: created_millis,
             cluster: Description::decode(&state, &nodes)?,
             stores: nodes.iter().map(open).collect::<Result<_, Failure>>()?,
             _earlier: None,
-        }))
+        })
     }
 
     fn of_earlier(path: &Path) -> Result<Verified, Failure> {
