@@ -78,13 +78,14 @@ impl fmt::Display for ErrorReply {
     }
 }
 
+/// A cache has no room for a write.
+pub(crate) const OUT_OF_MEMORY: ErrorReply = ErrorReply::fixed("OOM command not allowed when used memory > 'maxmemory'.");
+
 impl From<esker::Error> for ErrorReply {
     /// `READONLY` and `BUSY` are for states that may need an operator. `LOADING` is for a closed store.
     fn from(error: esker::Error) -> ErrorReply {
         let code = match &error {
-            esker::Error::Full { .. } => {
-                return ErrorReply::fixed("OOM command not allowed when used memory > 'maxmemory'.");
-            }
+            esker::Error::Full { .. } => return OUT_OF_MEMORY,
             esker::Error::ReadOnly { .. } => "READONLY",
             _ if error.is_out_of_space() => "READONLY",
             esker::Error::Busy { .. } => "BUSY",

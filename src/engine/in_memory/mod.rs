@@ -42,6 +42,8 @@ pub struct MemoryUsage {
     pub used_bytes: u64,
     /// The limit in bytes.
     pub max_bytes: u64,
+    /// What the store does when it is full.
+    pub eviction: Eviction,
     /// The number of keys in all keyspaces.
     pub keys: u64,
     /// How many keys were evicted.

@@ -65,6 +65,11 @@ pub trait Keyspace: Any + Pages {
         false
     }
 
+    /// Whether this is a cache whose policy may evict a key that holds `stored`.
+    fn may_evict(&self, _stored: &StoredValue) -> bool {
+        false
+    }
+
     /// If this is a cache: the same keyspace, but its writes succeed even if it is full.
     fn without_limit(&self) -> Option<Arc<dyn Keyspace>> {
         None

@@ -14,7 +14,7 @@ use crate::keyspace::{
     Scan, ScanPage, Stripes, Transaction, Watch, Work, scan_on_thread, wait_for_store,
 };
 use crate::value::{StoredValue, millis_of, time_of};
-use esker::{Commit, Db, Durability, ReadOptions, Slice, WriteBatch, WriteOptions};
+use esker::{Commit, Db, Durability, Eviction, ReadOptions, Slice, WriteBatch, WriteOptions};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -176,6 +176,14 @@ impl Pages for PlainKeyspace {
 impl Keyspace for PlainKeyspace {
     fn evicts(&self) -> bool {
         self.is_cache
+    }
+
+    fn may_evict(&self, stored: &StoredValue) -> bool {
+        self.db.memory_usage().is_some_and(|usage| match usage.eviction {
+            Eviction::None => false,
+            Eviction::ByExpiry => stored.expires_at.is_some(),
+            _ => true,
+        })
     }
 
     fn without_limit(&self) -> Option<Arc<dyn Keyspace>> {

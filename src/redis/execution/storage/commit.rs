@@ -5,7 +5,7 @@ use super::locked::{Purpose, Unwritten, locked, sorted};
 use super::watched::{WatchedKeys, check_watches};
 use super::workspace::Workspace;
 use crate::collection::PAGE_MISSING;
-use crate::error_reply::ErrorReply;
+use crate::error_reply::{ErrorReply, OUT_OF_MEMORY};
 use crate::execution::waits::Reservation;
 use crate::keyspace::{Keyspace, PageChanges, Transaction, by_collection};
 use crate::value::{MARK, StoredValue, now_ms};
@@ -62,7 +62,29 @@ pub(crate) fn write(
     // If a removal fails, the collector finds the pages.
     let garbage = if written.is_ok() { &pages.replaced } else { &pages.written };
     by_collection(garbage).for_each(|keys| drop(storage.keyspace.remove_pages(keys)));
+    if matches!(&written, Err(Unwritten::Failed(error)) if *error == OUT_OF_MEMORY)
+        && evict_own(&**storage.keyspace, workspace)?
+    {
+        return Err(Unwritten::Changed);
+    }
     written
+}
+
+/// Evicts a collection that the workspace changes, if the policy allows that, and returns whether there was one. The store never
+/// evicts a key to make room for its own pages, but Redis does.
+fn evict_own(keyspace: &dyn Keyspace, workspace: &Workspace) -> Result<bool, Unwritten> {
+    let is_evictable = |key: &&[u8]| {
+        workspace.first_read(key).is_some_and(|read| read.value.starts_with(MARK) && keyspace.may_evict(read))
+    };
+    let mut kept = workspace.changed_keys().filter_map(|(key, exists)| exists.then_some(key));
+    let Some(key) = kept.find(is_evictable) else { return Ok(false) };
+    locked(keyspace, &[key], Purpose::Command, &mut |transaction| {
+        if is_same(workspace.first_read(key), transaction.get(key)?.as_ref()) {
+            transaction.delete(key);
+        }
+        Ok(())
+    })?;
+    Ok(true)
 }
 
 fn is_same(before: Option<&StoredValue>, now: Option<&StoredValue>) -> bool {
@@ -98,7 +120,7 @@ fn compare_and_write(
 }
 
 /// Finds out whether a job that has failed with `error` should run again. It should if it has missed a page because the collection
-/// has changed. If a cache has evicted the page, the rest of the collection goes too.
+/// has changed. If a cache has lost the page, the rest of the collection goes too.
 fn explain(keyspace: &dyn Keyspace, workspace: &Workspace, error: ErrorReply) -> Unwritten {
     let Some(key) = workspace.broken_key().filter(|_| error == PAGE_MISSING) else {
         return Unwritten::Failed(error);

@@ -251,7 +251,8 @@ fn a_backup_that_lacks_a_page_says_so_and_removes_no_generation() {
     let stored =
         db.keyspaces().into_iter().flat_map(|name| db.keyspace(&name).unwrap().keys()).map(Result::unwrap);
     let page_in = |key: esker::Slice| (0..key.len()).map(|at| key[at..].to_vec()).find(|rest| is_page(rest));
-    let page = stored.filter_map(page_in).next().unwrap();
+    // The key of a separate value has more behind the page's key.
+    let page = stored.filter_map(page_in).min_by_key(Vec::len).unwrap();
     drop(db);
     cluster.restart(0);
     assert_eq!(cluster.nodes[0].connect().unwrap().ask(&[b"DEL", &page]).unwrap(), Answer::Integer(1));

@@ -180,7 +180,7 @@ fn commands_scripts_and_expiries_on_one_collection_lose_no_change() {
 }
 
 #[test]
-fn a_cache_that_has_evicted_a_page_drops_the_collection() {
+fn a_collection_that_outgrows_its_cache_is_evicted() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"]);
     let (mut client, element) = (server.client(), "x".repeat(1000));
