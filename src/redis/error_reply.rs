@@ -79,7 +79,8 @@ impl fmt::Display for ErrorReply {
 }
 
 /// A cache has no room for a write.
-pub(crate) const OUT_OF_MEMORY: ErrorReply = ErrorReply::fixed("OOM command not allowed when used memory > 'maxmemory'.");
+pub(crate) const OUT_OF_MEMORY: ErrorReply =
+    ErrorReply::fixed("OOM command not allowed when used memory > 'maxmemory'.");
 
 impl From<esker::Error> for ErrorReply {
     /// `READONLY` and `BUSY` are for states that may need an operator. `LOADING` is for a closed store.

@@ -63,6 +63,7 @@ pub struct Pair {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyVersion {
     clock: VectorClock,
+    has_siblings: bool,
     /// If the key has no siblings, the count of removals in its stripe; otherwise 0. Without it, the version would be unchanged
     /// after a record was created and removed again.
     removals: u64,
@@ -71,16 +72,31 @@ pub struct KeyVersion {
 }
 
 impl KeyVersion {
-    /// `removals` gives the two counts.
-    fn of(set: &SiblingSet, removals: impl FnOnce() -> (u64, u64)) -> KeyVersion {
-        let (removals, last_removal) = if set.siblings().is_empty() { removals() } else { (0, 0) };
-        KeyVersion { clock: set.clock().clone(), removals, last_removal }
+    /// `set` is what the key holds, and `removals` gives the two counts.
+    fn of(
+        replicated: &ReplicatedKeyspace,
+        storage_key: &[u8],
+        set: &SiblingSet,
+        removals: impl FnOnce() -> (u64, u64),
+    ) -> Result<KeyVersion, StoreFailure> {
+        if !set.siblings().is_empty() {
+            return Ok(KeyVersion {
+                clock: set.clock().clone(),
+                has_siblings: true,
+                ..KeyVersion::default()
+            });
+        }
+        // A clear does not write a key that has nothing to delete.
+        let own = replicated.read_uncleared(storage_key)?;
+        let (clock, (removals, last_removal)) = (own.as_ref().unwrap_or(set).clock().clone(), removals());
+        Ok(KeyVersion { clock, has_siblings: false, removals, last_removal })
     }
 
     /// Whether the key was not written since it had the version `earlier`. For a version that [`Store::update_all`] has given,
     /// this is more exact than `==`: it ignores some ten thousand removals of other keys.
     pub fn is_unwritten_since(&self, earlier: &KeyVersion) -> bool {
         self.clock == earlier.clock
+            && self.has_siblings == earlier.has_siblings
             && self.last_removal <= earlier.removals
             && earlier.removals <= self.removals
     }
@@ -154,7 +170,7 @@ impl Store {
         let removals = self.records.stripes.lock(Stripes::index_of(token)).removals.count;
         let set = self.records.read_at(&replicated, &storage_key, true)?;
         let value = replicated.newest_value(&storage_key, &set, wall_millis, &ReadOptions::new())?;
-        Ok(Seen { value, version: KeyVersion::of(&set, || (removals, removals)) })
+        Ok(Seen { value, version: KeyVersion::of(&replicated, &storage_key, &set, || (removals, removals))? })
     }
 
     /// Lists keys that have a value, in the order of their storage keys, from `from` on. Returns up to `limit` keys and
@@ -280,7 +296,7 @@ impl Store {
             let stripe = held.binary_search_by_key(&Stripes::index_of(token), |(index, _)| *index);
             let removals = stripe.map(|at| &held[at].1.removals);
             let removals = || removals.map_or((0, 0), |removals| (removals.count, removals.last_of(token)));
-            seen.push(Seen { value, version: KeyVersion::of(&set, removals) });
+            seen.push(Seen { value, version: KeyVersion::of(&replicated, &storage_key, &set, removals)? });
             before.push((replaced, set));
         }
         let (updates, given) = change(&seen)?;

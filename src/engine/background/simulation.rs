@@ -81,7 +81,8 @@ fn number_of(key: &[u8]) -> u64 {
 }
 
 impl Simulation {
-    fn run(plan: Plan) -> Outcome {
+    /// Runs until the last flush.
+    fn load(plan: Plan) -> Simulation {
         let memtable_bytes =
             Settings { memory_budget: plan.budget, ..Settings::default() }.limits().memtable_bytes as u64;
         let load = Load::new(plan.threads);
@@ -103,8 +104,7 @@ impl Simulation {
             outcome: Outcome::default(),
         };
         simulation.fill(memtable_bytes / PAIR_IN_MEMTABLE * PAIR_IN_TABLE);
-        simulation.rest();
-        simulation.outcome
+        simulation
     }
 
     fn fill(&mut self, flush_bytes: u64) {
@@ -126,9 +126,11 @@ impl Simulation {
         }
         self.outcome.load_seconds = self.now;
         self.outcome.busy_threads /= self.now;
+        self.outcome.tables = self.sketch.version.tables().count();
     }
 
-    fn rest(&mut self) {
+    /// Lets all merges finish.
+    fn rest(mut self) -> Outcome {
         const SAMPLES: u64 = 1000;
         (self.sketch.is_filling, self.sketch.is_idle) = (false, true);
         self.start_jobs();
@@ -136,6 +138,7 @@ impl Simulation {
         self.outcome.runs_at_rest =
             (0..SAMPLES).map(|seed| self.runs_met(seed)).sum::<usize>() as f64 / SAMPLES as f64;
         self.outcome.tables = self.sketch.version.tables().count();
+        self.outcome
     }
 
     /// Returns the writer's delay in seconds for each byte.
@@ -294,12 +297,9 @@ impl Simulation {
 #[test]
 fn ten_times_the_data_keeps_the_same_bounds_and_stops_no_writer() {
     for gigabytes in [5, 50] {
-        let outcome = Simulation::run(Plan {
-            bytes: gigabytes * 1000 * MB,
-            threads: 5,
-            budget: 128 << 20,
-            writer_rate: 400 * MB,
-        });
+        let plan =
+            Plan { bytes: gigabytes * 1000 * MB, threads: 5, budget: 128 << 20, writer_rate: 400 * MB };
+        let outcome = Simulation::load(plan).rest();
         assert!(outcome.largest_merge < 2500 * MB && outcome.peak_disk < 1.25, "{outcome:?}");
         assert!(outcome.written < 7.0 && outcome.runs_at_rest < 7.0, "{outcome:?}");
         assert!(
@@ -315,12 +315,14 @@ fn any_size() {
     let plan = std::env::var("ESKER_SIMULATE").unwrap_or("10000 32 4096 2000".to_owned());
     let numbers: Vec<f64> = plan.split(' ').map(|number| number.parse().unwrap()).collect();
     let [gigabytes, threads, budget, rate] = numbers[..] else { panic!("ESKER_SIMULATE needs four numbers") };
-    let outcome = Simulation::run(Plan {
+    let loaded = Simulation::load(Plan {
         bytes: (gigabytes * 1e9) as u64,
         threads: threads as usize,
         budget: (budget as usize) << 20,
         writer_rate: rate as u64 * MB,
     });
-    println!("{plan}: {outcome:.2?}");
+    println!("{plan}, after the load: {:.2?}", loaded.outcome);
+    let outcome = loaded.rest();
+    println!("{plan}, at rest: {outcome:.2?}");
     assert_eq!(outcome.stopped_seconds, 0.0);
 }

@@ -88,7 +88,14 @@ impl Limit {
         let ledger = self.current_ledger(core);
         let Ledger { bytes, evicted, expired, .. } = *ledger;
         let keys = ledger.entries().len() as u64;
-        MemoryUsage { used_bytes: bytes, max_bytes: self.max_bytes, eviction: self.eviction, keys, evicted, expired }
+        MemoryUsage {
+            used_bytes: bytes,
+            max_bytes: self.max_bytes,
+            eviction: self.eviction,
+            keys,
+            evicted,
+            expired,
+        }
     }
 
     /// Locks the ledger and removes its expired keys.

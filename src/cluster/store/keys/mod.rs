@@ -260,6 +260,8 @@ impl Records {
             seen += 1;
             // What cannot be read stays until it is healed.
             if head.is_some_and(|head| newest::has_any(head, is_cleared).unwrap_or(false)) {
+                let token = layout::token(storage_key);
+                stripes[Stripes::index_of(token)].removals.add(token);
                 match replicated.read_previous(storage_key) {
                     Ok((before, set)) => batch.put(&replicated, storage_key, &before, &set),
                     Err(StoreFailure::Unreadable(_)) => {}
@@ -288,7 +290,6 @@ impl Records {
         }
         if forgets {
             replicated.cleared.replace(SiblingSet::new());
-            stripes.iter_mut().for_each(|stripe| stripe.removals.add_all());
         }
         Ok(next)
     }

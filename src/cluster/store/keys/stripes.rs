@@ -24,7 +24,7 @@ pub(crate) struct Stripe {
     pub(crate) removals: Removals,
 }
 
-/// The records of a stripe that were removed without a trace: neither a tombstone nor the clock of a clear remains.
+/// The records of a stripe that were removed without a tombstone.
 #[derive(Default)]
 pub(crate) struct Removals {
     pub(crate) count: u64,
@@ -37,12 +37,6 @@ impl Removals {
             self.latest.pop_front();
         }
         self.latest.push_back(token);
-        self.count += 1;
-    }
-
-    /// Records that any key may have been removed.
-    pub(crate) fn add_all(&mut self) {
-        self.latest.clear();
         self.count += 1;
     }
 
@@ -109,7 +103,5 @@ mod tests {
         assert_eq!([0, 1, 9].map(|key| removals.last_of(Token(key))), [0, 1, 9]);
         removals.add(Token(9));
         assert_eq!([0, 1, 9].map(|key| removals.last_of(Token(key))), [1, 1, removals.count]);
-        removals.add_all();
-        assert_eq!(removals.last_of(Token(0)), removals.count);
     }
 }

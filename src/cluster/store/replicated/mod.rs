@@ -103,6 +103,16 @@ impl ReplicatedKeyspace {
         head.map_or(Ok(SiblingSet::new()), |head| stored_set(storage_key, &head))
     }
 
+    /// What a key would hold without the clears. `None` if there were none.
+    pub(crate) fn read_uncleared(&self, storage_key: &[u8]) -> Result<Option<SiblingSet>> {
+        if self.cleared.get().is_none() {
+            return Ok(None);
+        }
+        let mut set = self.read_stored(storage_key)?;
+        self.watermark.apply(self.heads.name(), storage_key, &mut set);
+        Ok(Some(set))
+    }
+
     /// Like [`read_head`](Self::read_head), for a record whose bytes are at hand.
     pub(crate) fn decode(&self, storage_key: &[u8], head: &Slice) -> Result<SiblingSet> {
         Ok(self.with_store_wide(storage_key, stored_set(storage_key, head)?))

@@ -308,3 +308,24 @@ fn an_overlong_key_does_not_cancel_the_watch_on_the_others() {
         other.play("GET a => $2");
     });
 }
+
+#[test]
+fn a_flush_breaks_the_watch_of_a_missing_key_only_if_that_was_written_before() {
+    for start in [Server::start_plain, Server::start] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = start(&dir, &[]);
+        for (written, reply) in [("other", "[+PONG]"), ("missing", "_")] {
+            server.client().play(&format!(
+                "
+                SET first 1 => +OK
+                WATCH missing => +OK
+                SET {written} 1 => +OK
+                FLUSHDB => +OK
+                MULTI => +OK
+                PING => +QUEUED
+                EXEC => {reply}
+                "
+            ));
+        }
+    }
+}

@@ -84,7 +84,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         what: "`EXEC` may return nil although no watched key was written.",
-        why: "If a watched key did not exist, a flush or some ten thousand deletes may look like a write to it. Try again, as after any nil.",
+        why: "If a watched key did not exist, some ten thousand deleted or flushed keys may look like a write to it. So may a flush that has just deleted it. Try again, as after any nil.",
         applies: |name, _, redis, esker| {
             name == "exec" && redis.first() == Some(&b'*') && [&b"*-1\r\n"[..], b"_\r\n"].contains(&esker)
         },
