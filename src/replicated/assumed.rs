@@ -127,6 +127,18 @@ impl<C: Connection> Keys<C> {
         Some(RoundReceipt::Key(key))
     }
 
+    /// Writes one of the collections that were read once more.
+    pub(crate) fn rewrite_a_header(&mut self) {
+        for key in Vec::from_iter(self.entries.keys().cloned()) {
+            if let Ok(Slot { stored: Some(StoredValue { value, expires_at }), .. }) = self.slot(&key)
+                && is_collection(&value)
+            {
+                self.entry(&key).change = Some(Change::Put { value, expires_at });
+                return;
+            }
+        }
+    }
+
     /// Adds a key without a condition, unless it is there.
     pub(crate) fn entry(&mut self, key: &[u8]) -> &mut Entry {
         self.entries.entry(Slice::copy_from(key)).or_insert(Entry {

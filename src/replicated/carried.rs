@@ -30,8 +30,8 @@ const MOST_RECEIPTS: usize = 16;
 /// A key without a hash tag, which holds a collection and is about to change.
 pub(crate) struct Carrier<'a, E> {
     env: &'a E,
-    /// That of this process's receipts.
-    writer: u64,
+    /// That of this process's receipts, if the round has the key's lock. Its earlier rounds have then learnt their outcome.
+    writer: Option<u64>,
     keyspace: KeyspaceId,
     key: &'a Slice,
     /// When the current step gives up.
@@ -77,7 +77,12 @@ fn receipts_in(version: Option<&Version>) -> Vec<Receipt> {
 }
 
 impl<'a, E: Env> Carrier<'a, E> {
-    pub(crate) fn new(env: &'a E, writer: u64, keyspace: KeyspaceId, key: &'a Slice) -> Carrier<'a, E> {
+    pub(crate) fn new(
+        env: &'a E,
+        writer: Option<u64>,
+        keyspace: KeyspaceId,
+        key: &'a Slice,
+    ) -> Carrier<'a, E> {
         Carrier { env, writer, keyspace, key, deadline: E::now() + env.timeout() }
     }
 
@@ -92,15 +97,16 @@ impl<'a, E: Env> Carrier<'a, E> {
         let before = Receipted::of(&held.value);
         if before.is_doomed {
             // The commands have seen elements that are already taken.
-            return self.delete_doomed(before.receipts.last()).await.map_or_else(unsent, |()| lost());
+            return self.delete_doomed(before.receipts.last()).await.unwrap_or_else(unsent);
         }
         let dooms = own.is_some() && change == Change::Delete;
         let (change, dropped) = carry(held, change, own);
         if dropped.iter().any(|receipt| self.is_foreign(receipt)) {
-            // A receipt in a value that was never chosen must not be filed. The read also keeps the turn for the write.
-            match self.insist(self.key, Condition::Any, None, losses.max(1)).await {
+            // A receipt in a value that was never chosen must not be filed. This delete changes nothing, and returns the value.
+            // Unlike a read, it keeps the turn for the write.
+            match self.insist(self.key, holds(None), Some(Change::Delete), losses.max(1)).await {
                 Ok(read) if holds(value_in(&read).as_ref()) == holds(Some(held)) => {}
-                other => return other.unwrap_or_else(unsent),
+                other => return other.map_or_else(unsent, |response| self.as_read(response)),
             }
             if let Err(failure) = self.file(&dropped).await {
                 return unsent(failure);
@@ -130,8 +136,8 @@ impl<'a, E: Env> Carrier<'a, E> {
         response
     }
 
-    /// Returns once the key no longer holds the header that the round with `receipt` has doomed.
-    async fn delete_doomed(&self, receipt: Option<&Receipt>) -> Result<(), Response> {
+    /// Returns what the key holds, once that is no longer the header that the round with `receipt` has doomed.
+    async fn delete_doomed(&self, receipt: Option<&Receipt>) -> Result<Response, Response> {
         let mut response = self.insist(self.key, Condition::Any, None, 0).await?;
         while let Some(held) = value_in(&response)
             && let Receipted { receipts, is_doomed: true, .. } = Receipted::of(&held.value)
@@ -140,12 +146,21 @@ impl<'a, E: Env> Carrier<'a, E> {
             self.file(&receipts).await?;
             response = self.insist(self.key, holds(Some(&held)), Some(Change::Delete), 0).await?;
         }
-        Ok(())
+        Ok(self.as_read(response))
     }
 
-    /// This process has learnt the outcome of its own earlier rounds, or has given up.
+    /// Turns the response to a successful delete into that of a read. The next attempt then need not trust this node's store.
+    fn as_read(&self, response: Response) -> Response {
+        match response {
+            Response::Written { .. } => {
+                Response::Scanned { pairs: vec![(self.key.clone(), Vec::new())], next: None }
+            }
+            read => read,
+        }
+    }
+
     fn is_foreign(&self, receipt: &Receipt) -> bool {
-        receipt.writer != self.writer
+        Some(receipt.writer) != self.writer
     }
 
     /// Files those of `receipts` that other processes may still ask for. They must come from a chosen value.
@@ -175,7 +190,7 @@ impl<'a, E: Env> Carrier<'a, E> {
     /// Whether the round was done that replaces `earlier` and has the receipt `own`. If not, it never will be. `None` if the
     /// cluster cannot tell.
     async fn was_done(&self, own: Receipt, earlier: &Version) -> Option<bool> {
-        let mut now = value_in(&self.insist(self.key, Condition::Any, None, 1).await.ok()?);
+        let mut now = value_in(&self.insist(self.key, Condition::Any, None, 0).await.ok()?);
         loop {
             if receipts_in(now.as_ref()).contains(&own) {
                 return Some(true);

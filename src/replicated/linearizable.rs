@@ -37,7 +37,6 @@ struct CompareAndSet<C> {
     course: Course<C>,
     assumed: Assumed<C>,
     began: Instant,
-    claims_turn: bool,
 }
 
 /// Whether the reply to a command may have the only copy of what it removes.
@@ -87,7 +86,7 @@ impl<C: Connection> Course<C> {
             round = given_back.await.map_err(|_| STOPPING)?;
         }
         let assumed = Assumed::new(self.connection.clone(), round, self.group.clone(), answer);
-        Ok(Box::new(CompareAndSet { course: self, assumed, began: C::now(), claims_turn: false }))
+        Ok(Box::new(CompareAndSet { course: self, assumed, began: C::now() }))
     }
 
     /// Sends the round once its lock is free.
@@ -129,7 +128,7 @@ impl<C: Connection> CompareAndSet<C> {
             return Ok(None);
         };
         round.receipt = receipt.or(round.receipt.take());
-        round.claims_turn |= self.claims_turn;
+        round.is_private = course.group.is_none();
         let (is_first, verdict) =
             (round.is_empty(), round.join(std::mem::take(&mut keys.entries), course.losses));
         if is_first {
@@ -180,9 +179,11 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
         self.assumed.keys().is_confirmed
     }
 
-    /// Only a write ends a kept turn early, so a command that only reads claims none.
+    /// The proposer keeps the turn only after a write that has lost. So the attempt writes the header as it is.
     fn missed_page(&mut self) {
-        self.claims_turn = self.course.may_write;
+        if self.course.may_write {
+            self.assumed.keys().rewrite_a_header();
+        }
     }
 
     fn allow_for(&mut self, long_run: Duration) {

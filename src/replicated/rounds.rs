@@ -77,8 +77,8 @@ pub(crate) struct Round {
     /// The answer to the last round, if that was lost.
     pub(crate) known: Option<Known>,
     pub(crate) receipt: Option<RoundReceipt>,
-    /// Whether a member that has no changes yet needs the next turn, as one with changes does.
-    pub(crate) claims_turn: bool,
+    /// Whether its lock is not that of its group.
+    pub(crate) is_private: bool,
     members: Vec<oneshot::Sender<Verdict>>,
     /// The most losses that a member claims.
     losses: u8,
@@ -136,7 +136,7 @@ async fn outcome_of(
     receipt: Option<RoundReceipt>,
     losses: u8,
     env: &impl Env,
-    receipts: &Receipts,
+    receipts: Option<&Receipts>,
     keyspace: KeyspaceId,
 ) -> Response {
     let gets_receipt = matches!(receipt, Some(RoundReceipt::Carried));
@@ -145,10 +145,9 @@ async fn outcome_of(
         && is_collection(&held.value)
         && (gets_receipt || !Receipted::of(&held.value).receipts.is_empty())
     {
-        let own = gets_receipt.then(|| receipts.next());
-        return Carrier::new(env, receipts.writer, keyspace, key)
-            .write(held, change.clone(), own, losses)
-            .await;
+        let own = receipts.filter(|_| gets_receipt).map(Receipts::next);
+        let writer = receipts.map(|receipts| receipts.writer);
+        return Carrier::new(env, writer, keyspace, key).write(held, change.clone(), own, losses).await;
     }
     let key = |(key, entry): (&Slice, &Entry)| AtomicKey {
         key: key.clone(),
@@ -177,9 +176,10 @@ pub(crate) async fn send_round(
     if round.is_empty() {
         return;
     }
-    let Round { entries, receipt, claims_turn, members, losses, .. } = std::mem::take(&mut **round);
+    let Round { entries, receipt, is_private, members, losses, .. } = std::mem::take(&mut **round);
     let writes = entries.values().any(|entry| entry.change.is_some());
-    let losses = if writes || claims_turn { losses } else { 0 };
+    let losses = if writes { losses } else { 0 };
+    let receipts = (!is_private).then_some(receipts);
     let response = outcome_of(&entries, receipt, losses, env, receipts, keyspace).await;
     let is_shared = members.len() > 1;
     if let Response::Scanned { pairs, .. } = &response {

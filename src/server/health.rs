@@ -10,6 +10,7 @@ use crate::server::{Server, why_no_writes};
 use esker_cluster::membership::Liveness;
 use esker_cluster::request::Level;
 use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem, Severity};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -239,44 +240,35 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// The members that have not announced a bit, because they run an earlier release.
-struct Lacking {
-    bit: u64,
-    known: Vec<NodeId>,
-}
-
-impl Lacking {
-    /// Takes up the latest announcements, and returns whether there may be such a member.
-    fn update(&mut self, node: &NodeStatus, announced: &[(NodeId, u64)]) -> bool {
-        // Releases before 0.1.2 announce nothing at all.
-        let has_bit = |id| {
-            id == node.id || announced.iter().any(|(member, theirs)| *member == id && theirs & self.bit != 0)
-        };
-        // A member that fails may come back as it was.
-        let judged = node
-            .members
-            .iter()
-            .filter(|member| member.liveness == Liveness::Alive || self.known.contains(&member.id));
-        let known = judged.map(|member| member.id).filter(|id| !has_bit(*id)).collect();
-        let is_unheard = |member: &MemberStatus| member.liveness == Liveness::Suspect && !has_bit(member.id);
-        let has_unheard = node.members.is_empty() || node.members.iter().any(is_unheard);
-        self.known = known;
-        has_unheard || !self.known.is_empty()
-    }
-}
-
 /// Announces this server's state to the other members, and logs their problems and each option that differs. Runs until the future is dropped.
 pub(crate) async fn watch(server: Arc<Server>) {
-    let [mut collections, mut receipts] =
-        [KNOWS_COLLECTIONS, READS_RECEIPTS].map(|bit| Lacking { bit, known: Vec::new() });
-    let mut logged = Vec::new();
+    let (mut logged, mut old) = (Vec::new(), Vec::new());
+    let mut readers = BTreeSet::new();
     for look in 0u32.. {
         let bits = announcement(&server, &own_problems(&server));
         server.node.call(move |node| node.announce(bits)).await;
         let (announced, node) =
             server.node.call(|node| (node.announced(), node.status())).await.unwrap_or_default();
-        server.has_old_nodes.store(collections.update(&node, &announced), Ordering::Relaxed);
-        server.all_read_receipts.store(!receipts.update(&node, &announced), Ordering::Relaxed);
+        // Releases before 0.1.2 announce nothing at all.
+        let is_new = |id| {
+            id == node.id
+                || announced.iter().any(|(member, theirs)| *member == id && theirs & KNOWS_COLLECTIONS != 0)
+        };
+        // A member that fails may come back as it was.
+        let judged = node
+            .members
+            .iter()
+            .filter(|member| member.liveness == Liveness::Alive || old.contains(&member.id));
+        old = judged.map(|member| member.id).filter(|id| !is_new(*id)).collect();
+        let is_unheard = |member: &MemberStatus| member.liveness == Liveness::Suspect && !is_new(member.id);
+        let may_have_old = node.members.is_empty() || !old.is_empty() || node.members.iter().any(is_unheard);
+        server.has_old_nodes.store(may_have_old, Ordering::Relaxed);
+        // A member that is down counts too: receipts stay in a header, and it could not read them when it returns.
+        readers.extend(
+            announced.iter().filter(|(_, theirs)| theirs & READS_RECEIPTS != 0).map(|(member, _)| *member),
+        );
+        let all_read = node.members.iter().all(|member| member.id == node.id || readers.contains(&member.id));
+        server.all_read_receipts.store(all_read && !node.members.is_empty(), Ordering::Relaxed);
         if look % LOG_EVERY == 1 {
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));
             let all = differing_keyspaces(&server).into_iter().chain(stopped_commands(&server)).chain(others);

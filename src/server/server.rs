@@ -41,7 +41,7 @@ pub(crate) struct Server {
     pub(crate) is_restoring: AtomicBool,
     /// Whether a member that is or was up has not said that it knows large collections and events.
     pub(crate) has_old_nodes: AtomicBool,
-    /// Whether all such members have said that they read headers with receipts.
+    /// Whether all members have said that they read headers with receipts.
     pub(crate) all_read_receipts: AtomicBool,
     ready: AtomicBool,
     /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.

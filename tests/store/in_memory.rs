@@ -427,7 +427,7 @@ fn a_key_stays_or_goes_with_all_its_parts() {
     use Eviction::{ByExpiry, LeastFrequentlyUsed, LeastRecentlyUsed};
     for eviction in [Eviction::None, LeastRecentlyUsed, LeastFrequentlyUsed, ByExpiry] {
         let db = Db::builder().key_owner(before_hash_sign).in_memory_limited(LIMIT, eviction).unwrap();
-        let (mut random, mut refused) = (esker_table::random::Random::new(5), 0);
+        let mut random = esker_table::random::Random::new(5);
         for _ in 0..600 {
             // An owner holds the number of its parts. One of them grows until it is refused.
             let owner = if random.below(3) == 0 { 0 } else { random.below(40) }.to_string();
@@ -442,7 +442,6 @@ fn a_key_stays_or_goes_with_all_its_parts() {
                 });
                 if let Err(error) = written {
                     assert!(matches!(error, Error::Full { .. }), "{error}");
-                    refused += 1;
                     db.delete(&part).and_then(|()| db.delete(&owner)).unwrap();
                 }
             }
@@ -460,7 +459,18 @@ fn a_key_stays_or_goes_with_all_its_parts() {
         }
         let evicted = db.memory_usage().unwrap().evicted;
         assert_eq!(evicted > 0, eviction != Eviction::None, "{eviction:?}");
-        assert!(refused > 0 || eviction == ByExpiry, "{eviction:?}");
+    }
+}
+
+#[test]
+fn parts_cannot_exceed_the_limit_with_or_without_an_owner() {
+    for part in [|n: u32| format!("film#{n}"), |n| format!("{n}#waits")] {
+        let builder = Db::builder().key_owner(before_hash_sign);
+        let db = builder.in_memory_limited(10_000, Eviction::LeastRecentlyUsed).unwrap();
+        db.put("film", "").unwrap();
+        (0..8).for_each(|n| db.put(part(n), [0; 1000]).unwrap());
+        assert!(matches!(db.put(part(8), [0; 1000]), Err(Error::Full { .. })));
+        db.put(part(7), [0; 1100]).unwrap();
     }
 }
 

@@ -69,11 +69,11 @@ impl Builder {
     }
 
     /// Makes a store with a [size limit](Builder::in_memory_limited) treat several keys as one. `owner_of` returns the key that a key is
-    /// a *part* of, in the same keyspace, or `None` for an ordinary key. An owner must not be a part itself.
+    /// a *part* of, in the same keyspace, or `None` for an ordinary key. A part cannot own parts.
     ///
     /// A part is never evicted alone, and its use is a use of its owner. Once the owner is evicted, is deleted or has expired, the
     /// next write deletes its parts. So write the parts first, and then the owner: parts that still wait for one stay. A write fails
-    /// with [`Error::Full`] if an owner and its parts would exceed the limit.
+    /// with [`Error::Full`] if an owner and its parts, with all parts that wait, would exceed the limit.
     ///
     /// ```
     /// use esker::{Db, Eviction};

@@ -264,7 +264,8 @@ impl Limit {
                     + changes.attached_bytes(&ledger, |id| ledger.expires(id))
             }
             Eviction::LeastRecentlyUsed | Eviction::LeastFrequentlyUsed => {
-                changes.attached_bytes(&ledger, |_| true)
+                let waiting = ledger.waiting_bytes - before_if(&|id| ledger.is_waiting(id));
+                waiting + changes.attached_bytes(&ledger, |id| ledger.entry(id).is_some())
             }
         };
         self.check_fits(staying + after)

@@ -104,6 +104,8 @@ pub(super) struct Ledger {
     pub(super) bytes: u64,
     /// The bytes of the keys that expire, with their parts.
     pub(super) expiring_bytes: u64,
+    /// The bytes of the parts that wait for their owner.
+    pub(super) waiting_bytes: u64,
     pub(super) evicted: u64,
     pub(super) expired: u64,
 }
@@ -115,7 +117,8 @@ impl Ledger {
 
     /// The id of the key that a key is a part of.
     pub(super) fn owner_id(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<KeyId> {
-        Some(self.id(keyspace, self.key_owner?(key)?))
+        let owner_of = self.key_owner?;
+        owner_of(key).filter(|owner| owner_of(owner).is_none()).map(|owner| self.id(keyspace, owner))
     }
 
     /// The keys that must stay as long as the `written` ones do: these themselves, or their owners.
@@ -126,6 +129,11 @@ impl Ledger {
     /// The owner of a key that has a value.
     pub(super) fn owner(&self, id: KeyId) -> Option<KeyId> {
         self.entry(id)?.owner
+    }
+
+    /// Whether a key is a part whose owner is not written yet.
+    pub(super) fn is_waiting(&self, id: KeyId) -> bool {
+        self.owner(id).is_some_and(|owner| self.entry(owner).is_none() && !self.parts.is_orphan(id))
     }
 
     /// Whether a key has an expiry. A part has that of its owner.
@@ -227,6 +235,10 @@ impl Ledger {
         if self.expires(id) {
             self.expiring_bytes += size.bytes + self.parts.bytes_of(id);
         }
+        if self.is_waiting(id) {
+            self.waiting_bytes += size.bytes;
+        }
+        self.waiting_bytes -= self.parts.bytes_of(id);
     }
 
     fn swap(&mut self, one: usize, other: usize) {
@@ -236,7 +248,10 @@ impl Ledger {
 
     /// Removes a key that has gone. Its parts become orphans.
     pub(super) fn remove(&mut self, id: KeyId) -> Option<TrackedKey> {
-        self.take(id).inspect(|_| self.parts.orphan(id))
+        let entry = self.take(id)?;
+        self.waiting_bytes -= self.parts.bytes_of(id);
+        self.parts.orphan(id);
+        Some(entry)
     }
 
     /// Removes a key that is about to be added again.
@@ -246,6 +261,10 @@ impl Ledger {
         if self.expires(id) {
             self.expiring_bytes -= size.bytes + self.parts.bytes_of(id);
         }
+        if self.is_waiting(id) {
+            self.waiting_bytes -= size.bytes;
+        }
+        self.waiting_bytes += self.parts.bytes_of(id);
         if let Some(owner) = owner {
             self.parts.remove(owner, id, size.bytes);
             self.part_count -= 1;
@@ -349,6 +368,7 @@ impl Ledger {
             self.add(victim);
             if let Some(owner) = gone {
                 self.parts.disown(owner, id, bytes);
+                self.waiting_bytes -= bytes;
             }
         }
     }

@@ -7,7 +7,8 @@
 //! - In a linearizable keyspace it writes the header again, or a delete. That makes all writes fail that rest on an earlier read
 //!   of the header, also one that a minority has accepted. A write that rests on the absence of the key cannot be made to fail. So
 //!   a writer gives up [`PAGE_LEASE`] after its first page, and the collector leaves trees and pages alone for twice that time.
-//! - In another replicated keyspace, no command writes pages. The keyspace must read the header from all replicas.
+//! - In another replicated keyspace, no command writes pages. The keyspace must read the header from all replicas. An `EXPIRE` that
+//!   is under way may still bring back a deleted header, so a tree must be found unused in two passes.
 
 use super::command::Redis;
 use super::storage::Storage;
@@ -16,7 +17,7 @@ use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace, PAGE_LEASE, PageKey, Reach, Remote, read, wait_for};
 use crate::value::{Kind, StoredValue, now_ms};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -29,6 +30,8 @@ pub struct Collector {
     from: Vec<u8>,
     /// Pages that are not judged yet.
     listed: Vec<Vec<u8>>,
+    /// The trees in which the last pass, and this one, have found unused pages. Only kept without consensus.
+    suspects: [BTreeSet<u64>; 2],
     /// How many pages the pass has seen.
     pub seen: usize,
     /// How many of them it has removed.
@@ -36,6 +39,12 @@ pub struct Collector {
 }
 
 impl Collector {
+    /// The pass after this one.
+    pub fn next_pass(self) -> Collector {
+        let [_, suspects] = self.suspects;
+        Collector { suspects: [suspects, BTreeSet::new()], ..Collector::default() }
+    }
+
     /// Looks at some more pages. Returns whether the pass goes on. Blocks the thread, which must belong to a runtime.
     ///
     /// # Errors
@@ -94,7 +103,7 @@ impl Collector {
             }
         }
         for (owner, pages) in owners {
-            match collect(storage, owner, pages) {
+            match collect(storage, owner, pages, &mut self.suspects) {
                 Ok(removed) => self.removed += removed,
                 Err(error) => tracing::debug!("the pages of `{}` stay: {error}", owner.escape_ascii()),
             }
@@ -104,7 +113,12 @@ impl Collector {
 }
 
 /// Removes those of `pages` that the collection `owner` does not use, and returns their number.
-fn collect(storage: Storage<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> Result<usize, ErrorReply> {
+fn collect(
+    storage: Storage<'_>,
+    owner: &[u8],
+    mut pages: Vec<(u64, u128)>,
+    [earlier, suspects]: &mut [BTreeSet<u64>; 2],
+) -> Result<usize, ErrorReply> {
     pages.sort_unstable();
     let unused = match storage.keyspace.reach() {
         Reach::Local(local) => {
@@ -125,7 +139,12 @@ fn collect(storage: Storage<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> R
         }
         Reach::Remote(remote) => {
             match unused(storage, owner, wait_for(read(storage.keyspace.clone(), owner.to_vec()))?, pages)? {
-                all if all.is_empty() || !storage.keyspace.is_shared() => all,
+                none if none.is_empty() => none,
+                mut some if !storage.keyspace.is_shared() => {
+                    suspects.extend(some.iter().map(|(tree, _)| tree));
+                    some.retain(|(tree, _)| earlier.contains(tree));
+                    some
+                }
                 some => unused(storage, owner, wait_for(fence(remote, owner))?, some)?,
             }
         }

@@ -22,17 +22,23 @@ const IDLE_FACTOR: u32 = 50;
 
 /// Removes unused pages, and counts the cached ones within the memory budget, until the future is dropped.
 pub(crate) async fn collect_pages(server: Arc<Server>) {
-    let mut due = vec![Instant::now(); server.databases.count()];
+    let mut passes =
+        Vec::from_iter((0..server.databases.count()).map(|_| (Instant::now(), Collector::default())));
     loop {
         sleep(PAUSE).await;
         server.db.lend_memory(server.redis.cached_page_bytes());
-        for (database, due) in due.iter_mut().enumerate().filter(|(_, due)| **due <= Instant::now()) {
+        for (database, (due, next)) in
+            passes.iter_mut().enumerate().filter(|(_, (due, _))| *due <= Instant::now())
+        {
             let began = Instant::now();
-            let Some((choice, collector)) = pass(&server, database).await else { continue };
+            let Some((choice, collector)) = pass(&server, database, std::mem::take(next)).await else {
+                continue;
+            };
             let pause =
                 began.elapsed() * if collector.removed > collector.seen / 4 { 1 } else { IDLE_FACTOR };
             *due = Instant::now()
                 + pause.max(if choice.kind == Kind::Plain { Duration::ZERO } else { REPLICATED_PAUSE });
+            *next = collector.next_pass();
         }
     }
 }
@@ -45,8 +51,12 @@ fn choose(server: &Server, database: usize) -> Option<Choice> {
     (is_reliable && !server.is_restoring.load(Ordering::Relaxed)).then_some(choice)
 }
 
-async fn pass(server: &Arc<Server>, database: usize) -> Option<(Choice, Collector)> {
-    let (choice, mut collector, mut goes_on) = (choose(server, database)?, Collector::default(), true);
+async fn pass(
+    server: &Arc<Server>,
+    database: usize,
+    mut collector: Collector,
+) -> Option<(Choice, Collector)> {
+    let (choice, mut goes_on) = (choose(server, database)?, true);
     let keyspace = choice.keyspace_with(server, &Arc::default(), Siblings::Error)?;
     while goes_on && choose(server, database) == Some(choice) {
         let (began, redis, keyspace) = (Instant::now(), server.redis.clone(), keyspace.clone());
