@@ -58,7 +58,7 @@ pub(super) fn other_states(
 
 /// Fills in which members can lead, and which can vote. Normally the leader handles changes. It needs a successor if it is
 /// down, has lost its directory, runs at a new address or is leaving. The successor is the first voter that is not leaving
-/// and can make promises.
+/// and can win a claim.
 fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> OtherStates {
     let note = |node: NodeId| peers.note(node).unwrap_or_default();
     let is_up = |node: NodeId| node == me || peers.liveness(node).is_some_and(|l| l != Liveness::Down);
@@ -84,7 +84,10 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
     // then records the new addresses, even if it has moved itself.
     let is_reachable = is_at_home(&state.founder) || promising.len() < majority(state.voters().count());
     let can_lead = stays(&state.founder) && vote(state.founder) != Vote::Lost && is_reachable;
-    let successor = || promising.iter().copied().find(stays).unwrap_or(state.founder);
+    // A candidate counts its own promise wherever it is. So if just one promise is missing, only a member that has moved can win.
+    let lacks_one = promising.len() + 1 == majority(state.voters().count());
+    let moved = || state.voters().filter(stays).filter(promises).find(|node| lacks_one && !is_at_home(node));
+    let successor = || moved().or_else(|| promising.iter().copied().find(stays)).unwrap_or(state.founder);
     OtherStates {
         acting: Some(if can_lead { state.founder } else { successor() }),
         is_rejected: promising.iter().any(|node| *node != me && vote(*node) == Vote::Promised),

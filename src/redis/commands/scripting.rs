@@ -8,7 +8,7 @@ pub(super) const SCRIPT: &[(&str, i64)] = &[("EXISTS", -3), ("FLUSH", -2), ("KIL
 
 /// Runs the current command as a job of its own.
 pub(super) fn eval(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    Job::single(context, args).run(context, &mut WatchedKeys::new())
+    Job::single(context, args).run(context, &WatchedKeys::new())
 }
 
 pub(super) fn script(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {

@@ -58,6 +58,19 @@ fn a_node_moves_while_the_leader_has_lost_its_directory() {
     assert_eq!(cluster.nodes[0].say("GET key").unwrap().text(), "value");
 }
 
+/// The member that stayed has no majority without the one that moved, which makes no promises to others. So the latter must lead.
+#[test]
+fn a_node_moves_while_the_leader_is_down() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[0].say("SET key value").unwrap(), ok());
+    cluster.heal();
+    cluster.nodes[0].kill();
+    move_node(&mut cluster, 2, 1);
+    cluster.nodes[2]
+        .until("be known where it is", |node| node.log().contains("the cluster knows this node at"));
+    cluster.nodes[2].until("read", |node| node.say("GET key").is_ok_and(|said| said.text() == "value"));
+}
+
 #[test]
 fn copies_of_all_directories_form_a_cluster() {
     let mut cluster = Cluster::start(3);
