@@ -61,7 +61,7 @@ impl Deref for Db {
 
 impl Db {
     /// Leaves `bytes` of the [memory budget](crate::Builder::memory_budget) to your program, for a cache of its own, until the next call.
-    /// The store's cache shrinks by as much, but by at most a quarter of the budget. The cache of a [pool](crate::Pool) keeps its size.
+    /// The store's cache shrinks by as much, but by at most a quarter of the budget. The cache of a [pool](crate::memory::Pool) keeps its size.
     pub fn lend_memory(&self, bytes: usize) {
         let core = self.core();
         if !core.is_inherited() {
