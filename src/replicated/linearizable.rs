@@ -19,6 +19,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
+/// A command's deadline moves by the time of its long runs, until it has lost this many. Other nodes wait for a kept turn only until
+/// they try another proposer. So beside a steady writer, a run of several seconds would lose for ever.
+const LONG_LOSSES: u8 = 3;
+
 /// What a command keeps from one attempt to the next.
 struct Course<C> {
     connection: C,
@@ -30,6 +34,8 @@ struct Course<C> {
     is_alone: bool,
     /// How many losses the request claims. The more it has, the longer the proposer waits for the next attempt.
     losses: u8,
+    /// How many long runs it has lost.
+    long_losses: u8,
     deadline: Instant,
 }
 
@@ -37,6 +43,8 @@ struct CompareAndSet<C> {
     course: Course<C>,
     assumed: Assumed<C>,
     began: Instant,
+    /// How far this attempt has moved the deadline.
+    allowed: Duration,
 }
 
 /// Whether the reply to a command may have the only copy of what it removes.
@@ -57,7 +65,17 @@ pub async fn begin<C: Connection>(
         _ if keys.len() > MAX_KEYS => return Err(too_many_keys(keys.len())),
         group => group,
     };
-    let course = Course { connection, id, group, may_write, pops, is_alone: false, losses: 0, deadline };
+    let course = Course {
+        connection,
+        id,
+        group,
+        may_write,
+        pops,
+        is_alone: false,
+        losses: 0,
+        long_losses: 0,
+        deadline,
+    };
     let attempt = course.attempt(None, None).await?;
     if may_write || keys.is_empty() {
         return Ok(attempt);
@@ -86,7 +104,22 @@ impl<C: Connection> Course<C> {
             round = given_back.await.map_err(|_| STOPPING)?;
         }
         let assumed = Assumed::new(self.connection.clone(), round, self.group.clone(), answer);
-        Ok(Box::new(CompareAndSet { course: self, assumed, began: C::now() }))
+        Ok(Box::new(CompareAndSet { course: self, assumed, began: C::now(), allowed: Duration::ZERO }))
+    }
+
+    /// Counts a lost attempt that has moved the deadline by `allowed`. Fails if there is no time for another.
+    fn count_loss(&mut self, allowed: Duration) -> Result<(), ErrorReply> {
+        self.losses = self.losses.saturating_add(1);
+        if !allowed.is_zero() {
+            self.long_losses = self.long_losses.saturating_add(1);
+        }
+        if self.long_losses >= LONG_LOSSES {
+            self.deadline -= allowed;
+            if C::now() >= self.deadline {
+                return Err(ErrorReply::CONTENDED);
+            }
+        }
+        Ok(())
     }
 
     /// Sends the round once its lock is free.
@@ -152,7 +185,7 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
                 Some(verdict) => verdict.await.map_err(|_| STOPPING)?,
                 None => Verdict::Refused,
             };
-            let CompareAndSet { mut course, assumed, .. } = *self;
+            let CompareAndSet { mut course, assumed, allowed, .. } = *self;
             let pages = std::mem::take(&mut assumed.keys().pages);
             let group = assumed.keys().group.clone();
             let (answer, place) = match verdict {
@@ -170,7 +203,8 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
             };
             pages::remove_later(&course.connection, pages.written);
             course.is_alone |= answer.is_none();
-            (course.group, course.losses) = (group, course.losses.saturating_add(1));
+            course.group = group;
+            course.count_loss(allowed)?;
             Ok(Some(course.attempt(answer, place).await? as Box<dyn Attempt>))
         })
     }
@@ -188,6 +222,7 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
 
     fn allow_for(&mut self, long_run: Duration) {
         self.course.deadline += long_run;
+        self.allowed += long_run;
         // Claim enough losses that the proposer waits for the next run, even if that takes twice as long.
         let losses = (2.0 * long_run.div_duration_f64(KEPT_TURN)).sqrt().ceil() as u8;
         self.course.losses = self.course.losses.max(losses);

@@ -2,6 +2,8 @@
 
 use super::cluster::{Cluster, esker_cluster, info};
 use super::connection::Connection;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 fn connections(cluster: &Cluster) -> Vec<Connection> {
     cluster.nodes.iter().map(|node| node.connect().unwrap()).collect()
@@ -93,4 +95,38 @@ fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
         let answer = clients[0].say(command).unwrap().text();
         assert!(answer.starts_with("CLUSTERDOWN") && answer.contains("majority"), "{command}: {answer}");
     }
+}
+
+/// The script runs for longer than the writer waits for a proposer, so the writer does not respect its turn.
+#[test]
+fn a_long_script_ends_beside_a_steady_writer() {
+    const SCRIPT: &str = "
+        local function now() local time = redis.call('time') return time[1] + time[2] / 1e6 end
+        local began, count = now(), redis.call('get', KEYS[1])
+        while now() < began + 2 do end
+        return redis.call('set', KEYS[2], count)";
+    let mut cluster = Cluster::start_with(
+        3,
+        &["--conflicts=linearizable", "--request-timeout=2s", "--script-time-limit=60s"],
+    );
+    cluster.nodes[0].until("count", |node| node.say("SET {a}count 0").unwrap().text() == "OK");
+    let (mut clients, is_over) = (connections(&cluster), AtomicBool::new(false));
+    let mut writers = clients.split_off(1);
+    let answer = thread::scope(|scope| {
+        for writer in &mut writers {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    writer.say("INCR {a}count").unwrap();
+                    thread::sleep(super::pause());
+                }
+            });
+        }
+        let answer = clients[0].ask(&[b"EVAL", SCRIPT.as_bytes(), b"2", b"{a}count", b"{a}copy"]);
+        is_over.store(true, Ordering::Relaxed);
+        answer.expect("the script ends").text()
+    });
+    if answer.starts_with("TRYAGAIN") {
+        cluster.nodes[0].until("have no copy", |node| node.say("EXISTS {a}copy").unwrap().text() == "0");
+    }
+    assert!(!answer.starts_with("ERR"), "{answer}");
 }
