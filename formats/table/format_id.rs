@@ -20,6 +20,8 @@ impl FormatId {
     pub const ROCKSDB: FormatId = FormatId(4);
     /// `dict`, the default format, which compresses each value by itself.
     pub const DICT: FormatId = FormatId(5);
+    /// `segment`, a segment of the engine's log that has become a table of long values.
+    pub const SEGMENT: FormatId = FormatId(6);
 }
 
 impl fmt::Display for FormatId {

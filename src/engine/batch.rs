@@ -22,19 +22,17 @@
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
-use crate::read::Bounds;
 use crate::{MAX_KEY_LEN, MAX_VALUE_LEN};
 use esker_table::codec::varint::{self, Reader};
 use esker_table::{Kind, SeqNo, Trailer};
 use std::cmp::Ordering;
-use std::ops::Bound;
 
 /// The id of the default keyspace, which every store has.
 pub(crate) const DEFAULT_KEYSPACE: KeyspaceId = 0;
 
 /// The maximum length of a payload's header, which precedes the first op. A sequence number has 56 bits, which take 8 bytes
 /// as a varint.
-const MAX_PAYLOAD_HEADER_LEN: usize = 8 + 5;
+pub(crate) const MAX_PAYLOAD_HEADER_LEN: usize = 8 + 5;
 
 /// The maximum length of a commit's time.
 pub(crate) const MAX_TIME_HEADER_LEN: usize = 1 + varint::MAX_LEN;
@@ -321,21 +319,18 @@ impl<'a> Op<'a> {
         self.range_end().is_some_and(<[u8]>::is_empty)
     }
 
-    /// The keys that this operation of a batch that is not committed yet can change.
-    pub(crate) fn bounds(&self) -> Bounds {
-        let end = match self.range_end() {
-            Some([]) => Bound::Unbounded,
-            Some(end) => Bound::Excluded(end),
-            None => Bound::Included(self.key),
-        };
-        Bounds::new(Bound::Included(self.key), end)
-    }
-
     fn encode(&self, out: &mut Vec<u8>) {
         for part in self.parts(&mut ShortBuffer::<MAX_OP_HEADER_LEN>::default(), &mut ShortBuffer::default())
         {
             out.extend_from_slice(part);
         }
+    }
+
+    /// Appends all of the encoding that comes before the bytes of the value.
+    pub(crate) fn encode_without_value(&self, out: &mut Vec<u8>) {
+        let (mut head, mut len) = (ShortBuffer::<MAX_OP_HEADER_LEN>::default(), ShortBuffer::default());
+        let [front @ .., _] = self.parts(&mut head, &mut len);
+        front.iter().for_each(|part| out.extend_from_slice(part));
     }
 
     /// The encoding in four parts. The fields before the key are appended to `head`, and the value's length to `len`.

@@ -43,7 +43,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine",
         "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < record \
-         workers < manifest wal < context image tables < salvage < value_tables < read < batch compaction \
+         workers < manifest wal < batch < context image tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
          changes tools transaction < scope < typed",
     ),
@@ -100,7 +100,7 @@ const FLOORS: &[(&str, &str)] = &[
          merge_cursor snapshot_list < estimate newer_writes operand_chain options skipped_deletes < \
          saved_value tombstones < visible < cursor scan < count range",
     ),
-    ("src/engine/record", "reader text < salvage writer"),
+    ("src/engine/record", "packed < reader text < salvage writer"),
     ("src/engine/retention", "frontier ledger"),
     ("src/engine/salvage", "entries < candidate"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
@@ -110,8 +110,9 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/tables",
-        "admission new_files read_mode registry sharded table < pair_cache < block_cache table_file < table_cache < level_view",
+        "admission new_files read_mode segment sharded table < pair_cache registry < block_cache table_file < table_cache < level_view",
     ),
+    ("src/engine/tables/segment", "index < salvage values < cursor < reader"),
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
@@ -121,8 +122,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools/repair", "knowledge rebuild report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
     ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
-    ("src/engine/value_tables", "reader repair writer < moves"),
-    ("src/engine/wal", "follow replay segment"),
+    ("src/engine/value_tables", "adoption repair < reader writer < moves"),
+    ("src/engine/wal", "follow replay segment < value_segment"),
     ("src/engine/watches", "queue < prefixes"),
     ("src/engine/workers", "load side_by_side"),
     (
@@ -130,7 +131,7 @@ const FLOORS: &[(&str, &str)] = &[
         "limits log options publish_queue < backpressure commit_state < committer < failures group_commit \
          rotation seal submitted sync_thread unbounded_deletes validation watching < awaiting",
     ),
-    ("src/engine/write/log", "log_index requests sync_turn < buffer < segments"),
+    ("src/engine/write/log", "log_index packing requests sync_turn < buffer < segments"),
     (
         "src/cluster",
         "component id random tree < bytes < causality ring < config consensus membership < store < request \

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod adopted_segments;
 mod at_once;
 mod backup;
 mod bypass;

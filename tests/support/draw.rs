@@ -9,9 +9,9 @@ use crate::op::{
     At, Case, Failure, Family, How, Load, Move, Op, Reopen, Route, Then, Trouble, Update, Waits,
 };
 use crate::settings::{KeyspaceChoice, StoreChoice};
-use esker::MAX_KEY_LEN;
 use esker::random::Random;
 use esker::testing::{CrashMode, Fault};
+use esker::{MAX_KEY_LEN, MIN_MEMORY_BUDGET};
 use std::ops::Bound;
 
 /// The most operations in one case.
@@ -125,6 +125,8 @@ struct Draw<'a> {
     routes: Vec<Route>,
     keyspaces: usize,
     has_threads: bool,
+    /// Whether the default keyspace often gets loads of long values, with settings under which flushes adopt segments.
+    has_long_loads: bool,
     has_unlogged: bool,
     has_synced: bool,
     has_failures: bool,
@@ -144,7 +146,8 @@ impl Case {
         // Small disks take long, so they come at fixed intervals. Then a short run has one of each kind, and no more.
         let (crowds, fills) = (seed.is_multiple_of(64), seed % 64 == 1);
         let has_threads = random.index(12) == 0 && !crowds && !fills;
-        let mut case = Draw::new(&random.bytes(len), has_threads).case();
+        let has_long_loads = seed % 8 == 5;
+        let mut case = Draw { has_long_loads, ..Draw::new(&random.bytes(len), has_threads) }.case();
         if crowds || fills {
             case.ops.insert(
                 random.index(case.ops.len()),
@@ -167,6 +170,7 @@ impl Draw<'_> {
             routes: subset(&mut bytes, ROUTES),
             keyspaces: 1 + bytes.below(KEYSPACES),
             has_threads,
+            has_long_loads: false,
             has_unlogged: bytes.one_in(3),
             has_synced: bytes.one_in(2),
             has_failures: bytes.one_in(2),
@@ -180,7 +184,11 @@ impl Draw<'_> {
         let mut ops: Vec<Op> =
             (1..self.keyspaces).map(|number| Op::Create(number, self.options(), self.bytes.u8())).collect();
         while !self.bytes.is_empty() && ops.len() < MAX_OPS {
-            let op = self.bytes.pick(&self.ops)(&mut self);
+            let op = if self.has_long_loads && self.bytes.one_in(6) {
+                Op::Load(0, self.long_load(), self.how())
+            } else {
+                self.bytes.pick(&self.ops)(&mut self)
+            };
             if let Op::DropTables(keyspace, span) = &op
                 && !self.bytes.one_in(3)
             {
@@ -210,11 +218,17 @@ impl Draw<'_> {
     }
 
     fn store(&mut self) -> StoreChoice {
-        StoreChoice::decode(&mut self.bytes, self.has_threads)
+        let choice = StoreChoice::decode(&mut self.bytes, self.has_threads);
+        if self.has_long_loads {
+            StoreChoice { memory: MIN_MEMORY_BUDGET, segment: 1 << 20, ..choice }
+        } else {
+            choice
+        }
     }
 
     fn options(&mut self) -> KeyspaceChoice {
-        KeyspaceChoice::decode(&mut self.bytes, self.has_threads)
+        let choice = KeyspaceChoice::decode(&mut self.bytes, self.has_threads);
+        if self.has_long_loads && !self.bytes.one_in(8) { choice.with_values_apart() } else { choice }
     }
 
     fn keyspace(&mut self) -> usize {
@@ -310,6 +324,13 @@ impl Draw<'_> {
             len,
             flushed: self.bytes.one_in(3),
         }
+    }
+
+    /// Up to six memtables of the smallest budget.
+    fn long_load(&mut self) -> Load {
+        let (commits, puts, len) =
+            (1 + self.bytes.below(24), 1 + self.bytes.below(3), 8192 + 16 * self.bytes.below(256));
+        Load { first: self.bytes.below(256), commits, puts, len, flushed: false }
     }
 
     fn update(&mut self) -> Update {

@@ -193,14 +193,19 @@ impl KeyspaceChoice {
             keep_unreadable: bytes.one_in(4),
         };
         // Chance alone would seldom give the settings with which long values are kept apart.
-        let apart = bytes.one_in(3);
+        let choice = if bytes.one_in(3) { choice.with_values_apart() } else { choice };
         let rewrites = matches!(choice.hook, Hook::Filter | Hook::Fold);
         KeyspaceChoice {
-            format: if apart { ("dict", "dict") } else { choice.format },
-            collector: choice.collector && !apart && choice.hook != Hook::Operator,
-            hook: if rewrites && (apart || has_threads) { Hook::None } else { choice.hook },
+            collector: choice.collector && choice.hook != Hook::Operator,
+            hook: if rewrites && has_threads { Hook::None } else { choice.hook },
             ..choice
         }
+    }
+
+    /// The same without the formats and hooks that keep long values in their tables.
+    pub(crate) fn with_values_apart(self) -> KeyspaceChoice {
+        let hook = if self.hook == Hook::Operator { Hook::Operator } else { Hook::None };
+        KeyspaceChoice { format: ("dict", "dict"), collector: false, hook, ..self }
     }
 
     /// The options as the engine takes them.

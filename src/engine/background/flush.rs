@@ -21,7 +21,7 @@ use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
 use crate::tables::UnsyncedTable;
 use crate::workers::{Duty, side_by_side};
-use esker_table::SeqNo;
+use esker_table::{FormatId, SeqNo};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -72,6 +72,7 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     } else if seal_small(core) {
         waiting = waiting_keyspaces(core);
     }
+    core.committer.populate_memtable();
     let enough = core.committer.limits.memtable_bytes / 2;
     let mut bytes = 0;
     let together = waiting.iter().take(MOST_TOGETHER).take_while(|keyspace| {
@@ -166,7 +167,8 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
         let mems: Vec<_> = flush.sealed.iter().map(|s| s.mem.clone()).collect();
         let context = job_context(core, flush.keyspace, None);
-        let (added, tables) = core.note_failure(compaction::flush(&context, &mems))?;
+        let segments = core.committer.take_value_segments(&flush.sealed)?;
+        let (added, tables) = core.note_failure(compaction::flush(&context, &mems, segments))?;
         flush.added = added;
         unsynced.extend(tables);
     }
@@ -265,7 +267,9 @@ fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
         }
         flush.keyspace.work.flushes.fetch_add(1, Ordering::Relaxed);
         core.store.metrics.write.flushes.add(1);
-        core.store.metrics.write.flush_bytes.add(bytes);
+        // The log has counted the bytes of adopted segments.
+        let written = flush.added.iter().filter(|file| file.meta.format != FormatId::SEGMENT);
+        core.store.metrics.write.flush_bytes.add(written.map(|file| file.meta.size).sum());
         let keyspace = flush.keyspace.name().to_owned();
         core.store.events.emit(&Event::FlushEnd { keyspace, tables: flush.added.len(), bytes, took });
     }

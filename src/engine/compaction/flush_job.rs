@@ -10,10 +10,12 @@ use crate::Result;
 use crate::manifest::AddedFile;
 use crate::memtable::Memtable;
 use crate::tables::UnsyncedTable;
+use crate::wal::ValueSegment;
 use esker_table::Fragments;
 use std::sync::Arc;
 
-/// Merges sealed memtables of a keyspace into one table of L0, and value tables for long values. Makes several tables if there are very many range tombstones, and
+/// Merges sealed memtables of a keyspace into one table of L0, and value tables for long values. Those of `segments` may become
+/// value tables. Makes several tables if there are very many range tombstones, and
 /// none if the memtables are empty. The run's id is the number of its first table. The memtables may come in any order. Before it
 /// adds the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
 ///
@@ -26,6 +28,7 @@ use std::sync::Arc;
 pub(crate) fn flush(
     context: &JobContext<'_>,
     memtables: &[Arc<Memtable>],
+    segments: Vec<ValueSegment>,
 ) -> Result<(Vec<AddedFile>, Vec<UnsyncedTable>)> {
     let stripes = Stripes::new(&context.snapshots, context.visible);
     let ranges = memtables.iter().flat_map(|memtable| memtable.range_deletes());
@@ -45,6 +48,7 @@ pub(crate) fn flush(
     let mut outputs = Outputs::new(context, 0, None, Splitter::never(), kept)?
         .for_entries_that(|| has_expiring)?
         .above(runs.map(|run| run.tables.totals()))
+        .adopting(segments, memtables)?
         .without_syncs();
     // It would keep replaced tables on disk.
     drop(version);

@@ -3,6 +3,7 @@
 use crate::manifest::MAX_LEVELS;
 use crate::options::KeyspaceOptions;
 use crate::tables::Table;
+use crate::value_tables::value_compression;
 
 /// The name of the collected property. A table with operands has none, because a merge may still apply them.
 const LAYOUT: &str = "esker.layout";
@@ -21,7 +22,7 @@ pub(super) fn of_table(options: &KeyspaceOptions, level: usize) -> (String, Vec<
 
 /// The property for a value table.
 pub(super) fn of_values(options: &KeyspaceOptions) -> (String, Vec<u8>) {
-    (LAYOUT.to_owned(), format!("{:?}", options.compression.at(MAX_LEVELS - 1)).into_bytes())
+    (LAYOUT.to_owned(), format!("{:?}", value_compression(options)).into_bytes())
 }
 
 /// Whether a merge into the last level would write a table, or a value table, with the layout that it has.

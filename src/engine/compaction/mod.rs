@@ -68,10 +68,10 @@ pub(crate) use trim::Trim;
 
 use crate::Result;
 use crate::fs::Env;
-use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, Stamp, VersionSet};
+use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, Stamp, VersionSet};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::tables::{FormatRegistry, NewFiles, TableCache};
-use crate::value_tables::{NewValues, OldValues, ValueTables};
+use crate::value_tables::{NewValues, OldValues, ValueTables, value_compression};
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
@@ -123,8 +123,7 @@ impl JobContext<'_> {
 
     /// The writer of the job's value tables, if the keyspace keeps values apart.
     fn new_values<'t>(&self) -> Option<NewValues<'t>> {
-        // A value stays in its table while its pointer goes down to the last level.
-        let compression = *self.options.compression.at(MAX_LEVELS - 1);
+        let compression = value_compression(&self.options);
         let collected = || vec![Stamp::encode(self.keyspace, &self.record), layout::of_values(&self.options)];
         let new = || NewValues::new(collected(), compression, self.max_table_bytes);
         self.options.keeps_values_apart().then(new)

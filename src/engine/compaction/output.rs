@@ -19,8 +19,10 @@ use crate::expiry::{Amount, ExpiryTally};
 use crate::fs::filename::FileName;
 use crate::hook::Collector;
 use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp, Totals};
+use crate::memtable::Memtable;
 use crate::tables::{NewFiles, NewTable, UnsyncedTable};
-use crate::value_tables::{LONG, NewValues, OldValues};
+use crate::value_tables::{Adoption, LONG, NewValues, OldValues};
+use crate::wal::ValueSegment;
 use esker_table::range_tombstone::Fragment;
 use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer, WriteOptions};
 use std::sync::Arc;
@@ -163,6 +165,19 @@ impl<'a> Outputs<'a> {
         self
     }
 
+    /// Leaves the long values of `memtables` in those of the log's `segments` that are worth it.
+    pub(super) fn adopting(
+        mut self,
+        segments: Vec<ValueSegment>,
+        memtables: &[Arc<Memtable>],
+    ) -> Result<Outputs<'a>> {
+        let is_known = !self.context.registry.is_added(FormatId::SEGMENT);
+        if let Some(values) = self.new_values.as_mut().filter(|_| is_known) {
+            values.adoptions = Adoption::begin(segments, memtables, &mut self.files)?;
+        }
+        Ok(self)
+    }
+
     /// Gives the files the names of spills, instead of the temporary names of tables.
     pub(super) fn name_like_spills(&mut self) {
         self.files.name = FileName::Spill;
@@ -226,6 +241,7 @@ impl<'a> Outputs<'a> {
     /// table and the directory, together with the tables of other keyspaces.
     pub(crate) fn finish_unsynced(mut self) -> Result<(Vec<AddedFile>, Vec<UnsyncedTable>)> {
         self.cut(None)?;
+        self.new_values.as_mut().map_or(Ok(()), |values| values.close_adoptions(&mut self.files))?;
         Ok((self.files.hand_over(), self.files.unsynced.take().unwrap_or_default()))
     }
 

@@ -1,5 +1,6 @@
 //! [`Bounds`]: the range of keys that a read may see, always as `[lower, upper)`.
 
+use crate::batch::Op;
 use esker_table::Slice;
 use std::ops::Bound;
 
@@ -8,6 +9,18 @@ use std::ops::Bound;
 pub struct Bounds {
     pub(crate) lower: Option<Slice>,
     pub(crate) upper: Option<Slice>,
+}
+
+impl Op<'_> {
+    /// The keys that this operation of a batch that is not committed yet can change.
+    pub(crate) fn bounds(&self) -> Bounds {
+        let end = match self.range_end() {
+            Some([]) => Bound::Unbounded,
+            Some(end) => Bound::Excluded(end),
+            None => Bound::Included(self.key),
+        };
+        Bounds::new(Bound::Included(self.key), end)
+    }
 }
 
 impl Bounds {

@@ -8,11 +8,13 @@
 //!   unsynced sectors survive in any combination, so a bad record followed by good ones may be just a torn tail. But if a
 //!   good record proves that the bad one was synced, the damage is corruption.
 
+mod packed;
 mod reader;
 mod salvage;
 pub(crate) mod text;
 mod writer;
 
+pub(crate) use packed::{INDEX, Packed};
 pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record, peek_header};
 pub(crate) use salvage::{Damage, Salvage};
 pub(crate) use writer::{append_link, append_record, append_tagged, encode_header, encode_header_with};
@@ -52,6 +54,14 @@ const OPERANDS_OR_EXPIRIES: u32 = 2;
 /// mistake them for damage.
 const COMMIT_TIMES: u32 = 4;
 
+/// An incompatible feature of the write-ahead log: commits may be [`Packed`], and the segment may also be a table.
+const PACKED_VALUES: u32 = 8;
+
+/// Adds [`PACKED_VALUES`] to the features of a segment if `has_packed` is set.
+pub(crate) fn with_packed(features: Features, has_packed: bool) -> Features {
+    Features { incompatible: features.incompatible | if has_packed { PACKED_VALUES } else { 0 }, ..features }
+}
+
 /// Adds [`COMMIT_TIMES`] to the features of a segment if `has_times` is set.
 pub(crate) fn with_times(features: Features, has_times: bool) -> Features {
     Features { incompatible: features.incompatible | if has_times { COMMIT_TIMES } else { 0 }, ..features }
@@ -79,7 +89,7 @@ impl LogKind {
     /// The feature bits that this version of Esker knows.
     fn features(self) -> Features {
         match self {
-            LogKind::Wal => with_times(segment_features(true, true), true),
+            LogKind::Wal => with_packed(with_times(segment_features(true, true), true), true),
             LogKind::Manifest => Features { read_only_compatible: RECORDED_OPTIONS, ..Features::default() },
         }
     }

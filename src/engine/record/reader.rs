@@ -109,6 +109,7 @@ pub(crate) struct LogReader {
     tag: u32,
     header: Option<LogHeader>,
     read_only: bool,
+    may_be_table: bool,
     /// The offset of the next record, or the end of the records.
     at: u64,
     end: Option<LogEnd>,
@@ -176,6 +177,7 @@ impl LogReader {
             expect,
             header: None,
             read_only: false,
+            may_be_table: false,
             at: HEADER_LEN as u64,
             end: None,
         }
@@ -190,6 +192,11 @@ impl LogReader {
     /// Whether the log uses a feature that this version of Esker can read but not write.
     pub(crate) fn is_read_only(&self) -> bool {
         self.read_only
+    }
+
+    /// Whether a flush may have adopted the file as a value table.
+    pub(crate) fn may_be_table(&self) -> bool {
+        self.may_be_table
     }
 
     /// The offset of the next record. After the last one, the end of the records.
@@ -258,6 +265,7 @@ impl LogReader {
         };
         self.read_only =
             features.check(&self.expect.kind.features()).map_err(|e| Error::table(&self.path, e))?;
+        self.may_be_table = features.incompatible & super::PACKED_VALUES != 0;
         if LogKind::from_code(raw.u32_at(12)) != Some(self.expect.kind) {
             return Err(self.corruption(12, format!("a log of kind {} has this file's name", raw.u32_at(12))));
         }
@@ -300,8 +308,12 @@ impl LogReader {
             actual = crc32c_append(actual, &piece);
             done += piece.len();
             if done == len && piece.len() == len {
-                let record = Record { offset, end, payload: piece, synced };
-                return Ok((actual == crc).then_some(record));
+                return Ok((actual == crc).then(|| Record {
+                    offset,
+                    end,
+                    payload: self.unpack(piece),
+                    synced,
+                }));
             }
         }
         if actual != crc {
@@ -309,7 +321,11 @@ impl LogReader {
         }
         // The record is empty or larger than the window. Its checksum is correct, so its length is too.
         let payload = if len == 0 { Slice::new() } else { self.read(payload_at, len)? };
-        Ok(Some(Record { offset, end, payload, synced }))
+        Ok(Some(Record { offset, end, payload: self.unpack(payload), synced }))
+    }
+
+    fn unpack(&self, payload: Slice) -> Slice {
+        if self.expect.kind == LogKind::Wal { super::packed::unpack(payload) } else { payload }
     }
 
     /// Classifies the rest of the file as a clean end, a torn tail or corruption. Called when there is no valid record at

@@ -6,7 +6,7 @@
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, WritableFile};
+use crate::fs::{Env, WritableFile, refuses_links};
 use crate::manifest::{AddedFile, FileMeta, VersionSet};
 use crate::sync::std_lock;
 use esker_table::{FormatId, Properties, TableFormat, TableWriter, Trailer, WriteOptions};
@@ -138,8 +138,29 @@ impl<'a> NewFiles<'a> {
             _ => table.sync()?,
         }
         amend(&mut summary.properties);
-        let (now, guard) = (self.now_millis, self.set.guard(number));
-        Ok(FileMeta::written(number, format, len, summary.properties, now, guard))
+        Ok(self.record(number, format, len, summary.properties))
+    }
+
+    /// The record of a complete table of `len` bytes.
+    pub(crate) fn record(&self, number: u64, format: FormatId, len: u64, properties: Properties) -> FileMeta {
+        FileMeta::written(number, format, len, properties, self.now_millis, self.set.guard(number))
+    }
+
+    /// Makes an existing file one of the job's, by a second name. Returns its number, or `None` if the file system has no links.
+    pub(crate) fn link(&mut self, existing: FileName) -> Result<Option<u64>> {
+        let number = self.set.new_file_number();
+        let path = (self.name)(number).path(self.dir);
+        match self.env.hard_link(&existing.path(self.dir), &path) {
+            Err(error) if refuses_links(error.kind()) => return Ok(None),
+            linked => linked.map_err(|e| Error::io(&path, "link", e))?,
+        }
+        self.written.push(number);
+        Ok(Some(number))
+    }
+
+    /// Removes a file of the job. If that fails, the next opening removes it.
+    pub(crate) fn remove(&self, number: u64) {
+        let _ = self.env.remove_file(&(self.name)(number).path(self.dir));
     }
 
     pub(crate) fn bytes_written(&self) -> u64 {
@@ -173,10 +194,7 @@ impl Drop for NewFiles<'_> {
         if self.origin.is_inherited() {
             return;
         }
-        for &number in &self.written {
-            // A file that cannot be removed now is removed at the next opening.
-            let _ = self.env.remove_file(&(self.name)(number).path(self.dir));
-        }
+        self.written.iter().for_each(|&number| self.remove(number));
     }
 }
 

@@ -1,11 +1,15 @@
 //! [`FormatRegistry`]: the table formats that a store knows, by number and by name.
 
+use super::segment::SegmentFormat;
 use crate::error::{Error, Result};
 use esker_table::{BlockSource, FormatId, TableError, TableFormat};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// How many bytes at the end of a file are read to recognise its table format.
 const TAIL_LEN: u64 = 64;
+
+/// It is in no registry's list, because no keyspace can choose it, and a program's format may have its name or its number.
+static SEGMENT: LazyLock<Arc<dyn TableFormat>> = LazyLock::new(|| Arc::new(SegmentFormat));
 
 /// The table formats that a store can read and write. There are few, so searching a list is faster than a map.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +83,11 @@ impl FormatRegistry {
 
     /// The format with this number.
     pub(crate) fn by_id(&self, id: FormatId) -> Option<&Arc<dyn TableFormat>> {
-        self.formats.iter().find(|f| f.id() == id)
+        self.readable().find(|f| f.id() == id)
+    }
+
+    fn readable(&self) -> impl Iterator<Item = &Arc<dyn TableFormat>> {
+        self.formats.iter().chain([&*SEGMENT])
     }
 
     /// The format with this name.
@@ -107,7 +115,7 @@ impl FormatRegistry {
     ) -> Result<Option<&Arc<dyn TableFormat>>, TableError> {
         let len = source.len().min(TAIL_LEN);
         let tail = source.read_at(source.len() - len, len as usize)?;
-        let mut candidates = self.formats.iter().filter(|f| f.recognizes(&tail)).peekable();
+        let mut candidates = self.readable().filter(|f| f.recognizes(&tail)).peekable();
         while let Some(format) = candidates.next() {
             if candidates.peek().is_none()
                 || !matches!(format.open(source.clone()), Err(TableError::Unsupported { .. }))

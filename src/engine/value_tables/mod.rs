@@ -1,6 +1,6 @@
 //! Long values, which are kept apart from their keys.
 //!
-//! A long value is written to a *value table*: a table in the format `block` that is in no level. The table in the level gets a
+//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](Adoption) segment of the log, that is in no level. The table in the level gets a
 //! [pointer](crate::entry::ValuePlace), so merges copy only that. A version needs a value table as long as one of its tables points into it.
 //!
 //! ```text
@@ -11,12 +11,14 @@
 //!
 //! The MANIFEST [counts](crate::manifest::Pointers) the live bytes. From these, the picker `value_gc` chooses the [`Moves`].
 
+mod adoption;
 mod moves;
 mod reader;
 mod repair;
 mod writer;
 
+pub(crate) use adoption::Adoption;
 pub(crate) use moves::{Moves, OldValues};
 pub(crate) use reader::ValueTables;
 pub(crate) use repair::ValueRepair;
-pub(crate) use writer::{LONG, NewValues, VALUE_TABLE_BYTES};
+pub(crate) use writer::{LONG, NewValues, VALUE_TABLE_BYTES, value_compression};

@@ -1,5 +1,6 @@
 //! [`ValueTables`]: the value tables of a version, in which pointers are followed.
 
+use super::adoption::UNLISTED;
 use crate::entry::{ValuePlace, is_lasting};
 use crate::error::{Error, Result};
 use crate::manifest::{FileMeta, Version};
@@ -78,13 +79,16 @@ impl ValueTables {
         }
     }
 
-    /// The numbers of the tables that have a key from `start` (inclusive) to `end` (exclusive), or cannot be read there.
+    /// The numbers of the tables that may have a key from `start` (inclusive) to `end` (exclusive), or cannot be read there.
     pub(crate) fn with_keys_in(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> BTreeSet<u64> {
         let has_key = |slot: &TableSlot| -> Result<bool> {
             // A table whose first key is in the range need not be read.
             let Some(start) = start.filter(|&start| start > &slot.meta().smallest[..]) else {
                 return Ok(true);
             };
+            if slot.table()?.collected(UNLISTED).is_some() {
+                return Ok(true);
+            }
             let (mut run, options) = (Run::new(), ReadOptions::default().with_fill_cache(false));
             slot.table()?.runs(&options).seek(start, Trailer::FIRST, &mut run, 1)?;
             Ok(!run.is_empty() && end.is_none_or(|end| run.key(0) < end))

@@ -1,9 +1,10 @@
 //! [`NewValues`]: writes long values to [value tables](super).
 
+use super::adoption::Adoption;
 use crate::entry::{Entry, ValuePlace};
 use crate::error::Result;
-use crate::manifest::{AddedFile, FileMeta};
-use crate::options::Compression;
+use crate::manifest::{AddedFile, FileMeta, MAX_LEVELS};
+use crate::options::{Compression, KeyspaceOptions};
 use crate::tables::{NewFiles, NewTable};
 use esker_format_block::BlockFormat;
 use esker_table::{SeqNo, Trailer, WriteOptions};
@@ -16,6 +17,11 @@ pub(crate) const LONG: usize = 8 << 10;
 /// A value table ends at this size. Space is freed one value table at a time.
 pub(crate) const VALUE_TABLE_BYTES: u64 = 64 << 20;
 
+/// The compression of value tables. A value stays in its table while its pointer goes down to the last level.
+pub(crate) fn value_compression(options: &KeyspaceOptions) -> Compression {
+    *options.compression.at(MAX_LEVELS - 1)
+}
+
 /// The value table that a job is writing.
 pub(crate) struct NewValues<'a> {
     /// The properties that each table gets.
@@ -25,6 +31,8 @@ pub(crate) struct NewValues<'a> {
     table: Option<NewTable<'a>>,
     /// The bytes of its values.
     bytes: u64,
+    /// The segments of the log whose values need not be written.
+    pub(crate) adoptions: Vec<Adoption>,
 }
 
 impl<'a> NewValues<'a> {
@@ -35,7 +43,14 @@ impl<'a> NewValues<'a> {
     ) -> NewValues<'a> {
         // No lookup comes in vain, so there is no filter.
         let options = WriteOptions::default().with_compression(compression).with_filter_bits(0);
-        NewValues { collected, options, max_bytes: max_bytes.min(VALUE_TABLE_BYTES), table: None, bytes: 0 }
+        NewValues {
+            collected,
+            options,
+            max_bytes: max_bytes.min(VALUE_TABLE_BYTES),
+            table: None,
+            bytes: 0,
+            adoptions: Vec::new(),
+        }
     }
 
     /// Stores the value of a put. Puts must come in the order of a table.
@@ -46,6 +61,9 @@ impl<'a> NewValues<'a> {
         seqno: SeqNo,
         value: &[u8],
     ) -> Result<ValuePlace> {
+        if let Some(place) = self.adoptions.iter_mut().find_map(|adoption| adoption.take(key, seqno)) {
+            return Ok(place);
+        }
         if self.bytes >= self.max_bytes {
             self.close(files)?;
         }
@@ -60,6 +78,11 @@ impl<'a> NewValues<'a> {
             u32::try_from(table.writer.estimated_size().saturating_sub(before)).unwrap_or(u32::MAX).max(1);
         self.bytes += u64::from(bytes);
         Ok(ValuePlace { table: table.number, bytes })
+    }
+
+    /// Finishes the adopted segments. No value may follow.
+    pub(crate) fn close_adoptions(&mut self, files: &mut NewFiles<'a>) -> Result<()> {
+        self.adoptions.drain(..).try_for_each(|adoption| adoption.finish(self.collected.clone(), files))
     }
 
     /// Finishes the value table, if there is one.

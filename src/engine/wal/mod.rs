@@ -19,11 +19,13 @@
 mod follow;
 mod replay;
 mod segment;
+mod value_segment;
 
 pub(crate) use follow::{Follower, LogPlace};
 pub use replay::TornLog;
 pub(crate) use replay::{Known, Progress, Replay, replay, replay_after, settle};
 pub(crate) use segment::Segment;
+pub(crate) use value_segment::{LoggedValue, ValueSegment};
 
 use crate::fs::Env;
 use crate::fs::filename::FileName;

@@ -109,6 +109,8 @@ pub(crate) struct Unsettled {
     pub(crate) synced: u64,
     /// The end of its records.
     pub(crate) end: u64,
+    /// Whether its file may also be a value table, which must not be cut.
+    pub(crate) may_be_table: bool,
 }
 
 /// A segment whose records are discarded, because an earlier segment is torn.
@@ -249,7 +251,15 @@ fn read_segment(
         // page cache, if its own sync failed. So end the log where the closing record begins.
         // Only the header of a new segment can say so. If an empty segment follows already, the record must be made durable.
         Some(seal) if is_last && torn.is_none() && segment.end.is_none() => end = seal,
-        _ => report.unsettled.push(Unsettled { number: segment.number, synced: synced.min(end), end }),
+        _ => {
+            let may_be_table = reader.may_be_table() && !is_last;
+            report.unsettled.push(Unsettled {
+                number: segment.number,
+                synced: synced.min(end),
+                end,
+                may_be_table,
+            })
+        }
     }
     report.last = Some((segment.number, end));
     Ok(torn.map(|(offset, bytes, records)| TornLog { path: segment.path.clone(), offset, bytes, records }))
@@ -326,6 +336,10 @@ fn drop_behind(
 /// `Io`.
 pub(crate) fn settle(env: &dyn Env, dir: &Path, replay: &Replay) -> Result<()> {
     for unsettled in &replay.unsettled {
+        if unsettled.may_be_table {
+            rewrite(env, dir, unsettled.number, unsettled.end)?;
+            continue;
+        }
         let path = FileName::Wal(unsettled.number).path(dir);
         match env.write_again(&path, unsettled.synced, unsettled.end) {
             Err(e) if e.kind() == io::ErrorKind::Unsupported => {

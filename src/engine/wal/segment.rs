@@ -3,7 +3,7 @@
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::options::TableIo;
-use crate::record::{HEADER_LEN, LogHeader, LogKind, encode_header_with};
+use crate::record::{HEADER_LEN, INDEX, LogHeader, LogKind, append_record, encode_header_with};
 use crate::sync::{AtomicU64, Mutex, Ordering, lock};
 use crate::{Error, Result};
 use esker_table::footer::Features;
@@ -36,6 +36,8 @@ pub(crate) struct Segment {
     is_mapped: bool,
     /// Held during a sync. True after a sync has failed.
     sync_failed: Mutex<bool>,
+    /// Held while the zeros are cut off, and while an index is appended. Background threads do both.
+    ending: Mutex<()>,
 }
 
 impl Segment {
@@ -83,12 +85,26 @@ impl Segment {
         let (len, synced) = (AtomicU64::new(len), AtomicU64::new(len));
         let (room_end, sync_failed) = (AtomicU64::new(0), Mutex::new(false));
         let is_mapped = io == TableIo::Mmap;
-        Ok(Segment { number, path, file, len, synced, room_end, is_mapped, sync_failed })
+        Ok(Segment {
+            number,
+            path,
+            file,
+            len,
+            synced,
+            room_end,
+            is_mapped,
+            sync_failed,
+            ending: Mutex::new(()),
+        })
     }
 
     /// The number in the file's name.
     pub(crate) fn number(&self) -> u64 {
         self.number
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// How many bytes were appended, including the header. The next record goes here.
@@ -166,6 +182,23 @@ impl Segment {
     /// # Errors
     /// `Io`.
     pub(crate) fn end_here(&self) -> Result<()> {
+        let _ending = lock(&self.ending);
+        self.cut_zeros()
+    }
+
+    /// Ends the file of a closed segment with a record that holds `index`, which makes it a table.
+    ///
+    /// # Errors
+    /// `Io`. The records stay intact.
+    pub(crate) fn end_with_index(&self, index: &[u8]) -> Result<()> {
+        let _ending = lock(&self.ending);
+        self.cut_zeros()?;
+        let mut record = Vec::new();
+        append_record(&mut record, self.number, self.len(), HEADER_LEN as u64, &[&INDEX, index]);
+        self.append(&record)
+    }
+
+    fn cut_zeros(&self) -> Result<()> {
         if self.room_end.swap(u64::MAX, Ordering::Relaxed) > 0 || self.is_mapped {
             self.file.take_back(self.len()).map_err(|e| Error::io(&self.path, "shorten", e))?;
         }

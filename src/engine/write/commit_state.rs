@@ -12,7 +12,7 @@ use crate::options::Durability;
 use crate::watches::Watches;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The state under the commit lock.
 pub(crate) struct CommitState {
@@ -20,6 +20,8 @@ pub(crate) struct CommitState {
     pub(super) log: LogBuffer,
     pub(super) active: BTreeMap<KeyspaceId, ActiveMemtable>,
     pub(super) active_bytes: usize,
+    /// A new memtable that long values are about to fill.
+    pub(super) unpopulated: Option<Weak<Memtable>>,
     pub(super) recent: Option<Box<RecentWrites>>,
     pub(super) searches: Searches,
     pub(super) expiry_conflicts: ExpiryConflicts,
@@ -38,6 +40,8 @@ pub(super) struct ActiveMemtable {
     pub(super) last_unlogged: Option<SeqNo>,
     /// The estimated memory of its entries.
     pub(super) bytes: usize,
+    /// The estimated memory of all other active memtables when this one began.
+    pub(super) bytes_of_others: usize,
 }
 
 /// The estimated memory of an entry, besides its key and value. In a memtable an entry takes 42 bytes if keys come in
@@ -154,9 +158,10 @@ impl CommitState {
     pub(super) fn new(next_seqno: SeqNo, segment: u64) -> CommitState {
         CommitState {
             next_seqno,
-            log: LogBuffer::new(segment),
+            log: LogBuffer::new(segment, next_seqno),
             active: BTreeMap::new(),
             active_bytes: 0,
+            unpopulated: None,
             recent: None,
             searches: Searches::default(),
             expiry_conflicts: ExpiryConflicts::default(),

@@ -1,6 +1,6 @@
 //! [`Committer`]: the write path. [`Committer::write`] runs every put, delete and batch from start to end.
 //!
-//! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`].
+//! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`]. Then [pack](super::log::packing) long values.
 //! 2. *Append* under the commit lock, which is held only briefly: check the reads of a [transaction](super::validation),
 //!    reserve memory in the memtables, assign sequence numbers, encode the record into the log's buffer, and tell the
 //!    [watches](crate::watches).
@@ -15,7 +15,7 @@
 use super::backpressure::{Backpressure, Step};
 use super::commit_state::{ActiveMemtable, CommitState, Needs, NotReady, Reserved};
 use super::limits::WriteLimits;
-use super::log::{Log, SyncRequests};
+use super::log::{Log, PackedOps, SyncRequests};
 use super::options::WriteOptions;
 use super::publish_queue::{PublishQueue, Ticket};
 use crate::batch::{MAX_TIME_HEADER_LEN, Ops};
@@ -116,6 +116,8 @@ impl Committer {
         self.store.health.check_writable()?;
         self.backpressure.wait(keyspace, ops, options.no_stall, step)?;
         Committer::check_size(ops, self.limits.batch_bytes)?;
+        let is_final = !options.unlogged && !matches!(ops, Ops::Encoded { has_open_end: true, .. });
+        let packed = is_final.then(|| self.log.packing.pack(ops)).flatten();
         let state = self.lock_for(reads, options.no_stall)?;
         let (closed, closed_ops);
         let ops = if let Ops::Encoded { has_open_end: true, .. } = ops {
@@ -130,7 +132,8 @@ impl Committer {
         } else {
             ops
         };
-        let Appended { reserved, first_seqno, ticket, lsn, watches } = self.append(state, ops, options)?;
+        let Appended { reserved, first_seqno, ticket, lsn, watches } =
+            self.append(state, ops, packed.as_deref(), options)?;
         reserved.insert(ops, first_seqno);
         self.publish.publish(ticket);
         watches.iter().for_each(|watch| watch.wake());
@@ -171,6 +174,7 @@ impl Committer {
         &self,
         mut state: MutexGuard<'_, CommitState>,
         ops: &Ops<'_>,
+        packed: Option<&PackedOps>,
         options: WriteOptions,
     ) -> Result<Appended> {
         let (reserved, Needs { logged, dated, bytes }) = loop {
@@ -195,13 +199,14 @@ impl Committer {
         let mut watches = Vec::new();
         let millis = dated.then(|| self.date(&state, ops, first_seqno));
         let (lsn, is_nearly_full) = if logged {
-            let len = ops.byte_len() + usize::from(dated) * MAX_TIME_HEADER_LEN;
+            let len =
+                packed.map_or(ops.byte_len(), PackedOps::len) + usize::from(dated) * MAX_TIME_HEADER_LEN;
             if state.log.is_full(len, self.limits.segment_bytes) {
                 state.log.rotate(|| self.store.versions.new_file_number());
             }
             let was_nearly_full = state.log.is_nearly_full(self.limits.segment_bytes);
             let start = state.log.end();
-            let lsn = state.log.append(millis, first_seqno, ops);
+            let lsn = state.log.append(millis, first_seqno, ops, packed);
             if !state.watches.is_empty() {
                 let record = start..state.log.end();
                 watches = state.watches.tell(ops, first_seqno, record);
@@ -302,10 +307,11 @@ impl Committer {
         let mem = keyspace.memtable();
         let bytes = mem.bytes_used();
         let mut state = lock(&self.state);
+        let (id, bytes_of_others) = (keyspace.id, state.active_bytes);
         state.active_bytes += bytes;
-        state
-            .active
-            .insert(keyspace.id, ActiveMemtable { keyspace, mem, first_segment, last_unlogged: None, bytes });
+        let active =
+            ActiveMemtable { keyspace, mem, first_segment, last_unlogged: None, bytes, bytes_of_others };
+        state.active.insert(id, active);
     }
 
     /// Removes a dropped keyspace.

@@ -16,7 +16,7 @@ use crate::context::StoreContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::manifest::VersionEdit;
-use crate::record::{segment_features, with_times};
+use crate::record::{segment_features, with_packed, with_times};
 use crate::sync::{Ordering, lock, std_lock};
 use crate::wal::Segment;
 use std::sync::Arc;
@@ -63,6 +63,11 @@ impl Committer {
         };
         let closed = std::mem::replace(&mut writer.segment, Arc::new(next));
         std_lock(&self.log.closed).insert(before, len);
+        if let Some(offered) =
+            lock(&self.state).log.value_segments.iter_mut().find(|one| one.number == before)
+        {
+            offered.file = Some(closed.clone());
+        }
         let overdue = {
             let mut untrimmed = std_lock(&self.log.untrimmed);
             untrimmed.push(closed.clone());
@@ -87,7 +92,10 @@ impl Committer {
         let keeps_changes = self.log.keeps_changes.load(Ordering::SeqCst);
         let features = {
             let log = &lock(&self.state).log;
-            with_times(segment_features(keeps_changes, log.is_marked), log.has_times)
+            with_packed(
+                with_times(segment_features(keeps_changes, log.is_marked), log.has_times),
+                log.has_packed,
+            )
         };
         Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features)
     }
@@ -260,8 +268,10 @@ impl Committer {
             let is_old = |segment: &mut Arc<Segment>| segment.number() < oldest;
             let unsynced: Vec<_> = lock(writer).unsynced.extract_if(.., is_old).collect();
             let untrimmed: Vec<_> = std_lock(&self.log.untrimmed).extract_if(.., is_old).collect();
+            let offered: Vec<_> =
+                lock(&self.state).log.value_segments.extract_if(.., |one| one.number < oldest).collect();
             // These files are closed and unmapped here, after the locks were released.
-            drop((unsynced, untrimmed));
+            drop((unsynced, untrimmed, offered));
         }
         let mut closed = std_lock(&self.log.closed);
         let needed = closed.split_off(&oldest);

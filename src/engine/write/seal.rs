@@ -9,7 +9,10 @@ use crate::error::Result;
 use crate::keyspaces::Sealed;
 use crate::manifest::KeyspaceId;
 use crate::memtable::Memtable;
+use crate::options::Compression;
 use crate::sync::{lock, std_lock};
+use crate::value_tables::{LONG, value_compression};
+use crate::wal::ValueSegment;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,12 +20,23 @@ use std::sync::Arc;
 /// segment.
 const WORTH_REMOVING: u64 = 1 << 20;
 
+/// A memtable counts as one of long values if its entries have this many bytes on average. So each may come with a few short ones.
+const LONG_ON_AVERAGE: u64 = LONG as u64 / 4;
+
 impl Committer {
     /// Seals the largest memtable.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
         if let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) {
             largest.keyspace.activity.note_filled(self.store.env.monotonic());
+            // A populated memtable has more memory than is counted, so it must not stay when other keyspaces take over.
+            if let Some(other) = self.log.packing.keyspace().filter(|&other| other != id)
+                && state.active.get(&other).is_some_and(|active| active.bytes > 0)
+            {
+                self.seal_locked(state, other, 0);
+            }
             self.seal_locked(state, id, 0);
+            let next = state.active.get(&id).filter(|_| self.log.packing.keyspace() == Some(id));
+            state.unpopulated = next.map(|active| Arc::downgrade(&active.mem));
         }
     }
 
@@ -37,6 +51,7 @@ impl Committer {
 
     /// Replaces a keyspace's active memtable by a new one with space for at least `room` bytes.
     pub(super) fn seal_locked(&self, state: &mut CommitState, id: KeyspaceId, room: usize) {
+        self.plan_packing(state, id);
         let (seqno, lsn) = (state.next_seqno - 1, state.log.appended);
         let Some(active) = state.active.get_mut(&id) else { return };
         let fresh = Arc::new(Memtable::new(self.limits.memtable_capacity(room)));
@@ -50,10 +65,57 @@ impl Committer {
             bytes: active.bytes,
         };
         state.active_bytes = state.active_bytes.saturating_sub(active.bytes);
-        active.bytes = 0;
+        (active.bytes, active.bytes_of_others) = (0, state.active_bytes);
         self.backpressure.add_sealed_bytes(sealed.bytes);
         active.keyspace.seal(sealed, fresh);
         self.workers.wake();
+    }
+
+    /// Decides by a memtable that is about to be sealed whether the next one's values are [packed](super::log::packing). If so,
+    /// closes the segment, so that none has records of both.
+    fn plan_packing(&self, state: &mut CommitState, id: KeyspaceId) {
+        let least = WORTH_REMOVING.min(self.limits.memtable_bytes as u64 / 2);
+        let Some(active) = state.active.get(&id).filter(|active| active.bytes as u64 >= least) else {
+            return;
+        };
+        let options = active.keyspace.options();
+        let compression = value_compression(&options);
+        let is_alone = state.active_bytes.checked_sub(active.bytes) == Some(active.bytes_of_others);
+        let is_long = active.bytes as u64 >= active.mem.entries() * LONG_ON_AVERAGE;
+        // Writers should not wait for Zstandard. Other systems cannot remove one name of a mapped file.
+        let is_possible =
+            options.keeps_values_apart() && !matches!(compression, Compression::Zstd(_)) && cfg!(unix);
+        let packs = is_possible
+            && is_alone
+            && is_long
+            && active.first_segment.is_some()
+            && self.limits.segment_bytes >= least;
+        let number = || self.store.versions.new_file_number();
+        if packs && !std::mem::replace(&mut state.log.has_packed, true) {
+            state.log.mark(number);
+        } else if packs && state.log.holds_records() {
+            state.log.rotate(number);
+        }
+        self.log.packing.choose(packs.then_some((id, compression)));
+    }
+
+    /// Takes the memory for the memtable that is being filled with long values. Their writer would spend a third of its time in page
+    /// faults, while the flush has little to do.
+    pub(crate) fn populate_memtable(&self) {
+        let unpopulated = lock(&self.state).unpopulated.take();
+        if let Some(mem) = unpopulated.and_then(|mem| mem.upgrade()) {
+            mem.populate(self.limits.memtable_bytes);
+        }
+    }
+
+    /// Takes the segments that a flush of these memtables may adopt. Each is offered once, so it gets at most one index.
+    pub(crate) fn take_value_segments(&self, sealed: &[Sealed]) -> Result<Vec<ValueSegment>> {
+        let first = sealed.iter().find_map(|sealed| sealed.first_segment);
+        let (Some(first), Some(last)) = (first, sealed.last()) else { return Ok(Vec::new()) };
+        // After this, the next segment says where the records of each end.
+        self.write_to_os(last.lsn)?;
+        let is_theirs = |one: &mut ValueSegment| one.number >= first && one.seqnos.end <= last.seqno + 1;
+        Ok(lock(&self.state).log.value_segments.extract_if(.., is_theirs).collect())
     }
 
     /// Seals the memtable of a keyspace, unless it is empty.

@@ -201,6 +201,11 @@ impl World {
         count("hits of cached pairs", stats.pair_cache_hits);
         count("flushes", stats.flushes);
         count("compactions", stats.compactions);
+        let is_adopted =
+            |path: &str| self.env.read_file(path).is_ok_and(|bytes| bytes.starts_with(b"ESKERLOG"));
+        let adopted =
+            self.env.files().into_iter().filter(|(path, _)| path.ends_with(".sst") && is_adopted(path));
+        count("adopted segments", adopted.count() as u64);
         count("value tables", stats.keyspaces.iter().map(|keyspace| keyspace.value_tables).sum());
         count(
             "trees of five levels or more",

@@ -184,7 +184,7 @@ impl Store {
     }
 
     pub(super) fn flush(&mut self) -> Result<usize> {
-        let (added, unsynced) = flush(&self.job(), std::slice::from_ref(&self.mem))?;
+        let (added, unsynced) = flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
         unsynced.iter().try_for_each(UnsyncedTable::sync)?;
         let tables = added.len();
         let edit = KeyspaceEdit { id: ID, flushed_seqno: Some(self.seqno), added, ..KeyspaceEdit::default() };
@@ -216,7 +216,7 @@ impl Store {
             if flushed.swap(true, Ordering::Relaxed) {
                 return Ok(());
             }
-            let (added, unsynced) = flush(&self.job(), std::slice::from_ref(&self.mem))?;
+            let (added, unsynced) = flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
             unsynced.iter().try_for_each(UnsyncedTable::sync)?;
             self.install(KeyspaceEdit { id: ID, added, ..KeyspaceEdit::default() })
         };

@@ -175,7 +175,9 @@ pub(crate) fn inspect_in(
         Some(FileName::Manifest(number)) => Some((LogKind::Manifest, number)),
         _ => None,
     });
-    if let Some((kind, number)) = log {
+    // An adopted segment is both.
+    let is_table = format.is_some() && !matches!(name, Some(FileName::Wal(_)));
+    if let Some((kind, number)) = log.filter(|&(kind, _)| !(kind == LogKind::Wal && is_table)) {
         let salvage = Salvage::open(source, path, kind, number)?;
         let mut records = Records { path, salvage, shown: 0, damage: None };
         match kind {

@@ -1,15 +1,19 @@
 //! [`LogBuffer`]: the records that are appended and not yet written.
 
 use super::log_index::{LogIndex, SPACING};
+use super::packing::PackedOps;
 use crate::batch::{Ops, PayloadHeader};
 use crate::record;
 use crate::record::{HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
-use crate::wal::{LogPlace, Lsn};
+use crate::wal::{LogPlace, LoggedValue, Lsn, ValueSegment};
 use esker_table::SeqNo;
 use std::collections::VecDeque;
 
 /// The initial capacity of a buffer, in bytes. It holds the records of a few small puts.
 pub(crate) const FIRST_BUFFER: usize = 4 << 10;
+
+/// The most segments that wait for a flush to adopt them. Their files stay open.
+const MOST_VALUE_SEGMENTS: usize = 64;
 
 /// Records that were appended to the log and not yet written. Belongs to the commit state.
 #[derive(Debug)]
@@ -39,13 +43,21 @@ pub(crate) struct LogBuffer {
     pub(crate) is_marked: bool,
     /// Whether this segment and all later ones may hold commits that carry [their time](record::with_times).
     pub(crate) has_times: bool,
+    /// Whether this segment and all later ones may hold [packed](super::packing) commits.
+    pub(crate) has_packed: bool,
+    /// No record of this segment has a lower sequence number.
+    since: SeqNo,
+    /// The packed values of this segment.
+    values: Vec<LoggedValue>,
+    /// The closed segments that a flush may adopt, ascending.
+    pub(crate) value_segments: Vec<ValueSegment>,
     /// The last sequence number that has a record, or 0 if none was appended since the store was opened.
     pub(crate) logged: SeqNo,
     pub(crate) index: LogIndex,
 }
 
 impl LogBuffer {
-    pub(crate) fn new(segment: u64) -> LogBuffer {
+    pub(crate) fn new(segment: u64, next_seqno: SeqNo) -> LogBuffer {
         LogBuffer {
             segment,
             tag: record::tag(segment),
@@ -58,6 +70,10 @@ impl LogBuffer {
             next: None,
             is_marked: false,
             has_times: false,
+            has_packed: false,
+            since: next_seqno,
+            values: Vec::new(),
+            value_segments: Vec::new(),
             logged: 0,
             index: LogIndex::new(),
         }
@@ -98,12 +114,24 @@ impl LogBuffer {
         debug_assert!(link.end <= u64::from(u32::MAX), "a segment is longer than its link can say");
         let records = std::mem::replace(&mut self.records, Vec::with_capacity(FIRST_BUFFER));
         self.closed.push_back((self.segment, records));
+        self.offer_values();
         self.segment = self.next.take().unwrap_or_else(number);
         self.tag = record::tag(self.segment);
         record::append_link(&mut self.records, self.segment, link);
         self.begin = (HEADER_LEN + self.records.len()) as u64;
         self.appended += self.records.len() as u64;
         self.offset = self.begin;
+    }
+
+    /// Offers the segment to the next flush, if it is mostly long values. Called when it is closed.
+    fn offer_values(&mut self) {
+        let (values, seqnos) =
+            (std::mem::take(&mut self.values), self.since..self.since.max(self.logged + 1));
+        self.since = seqnos.end;
+        let bytes = values.iter().map(|value| u64::from(value.len)).sum();
+        if ValueSegment::is_dense(bytes, self.offset) && self.value_segments.len() < MOST_VALUE_SEGMENTS {
+            self.value_segments.push(ValueSegment { number: self.segment, seqnos, values, file: None });
+        }
     }
 
     /// Switches to a [marked](record::segment_features) segment, which may hold merge operands and entries with an expiry.
@@ -122,16 +150,37 @@ impl LogBuffer {
         self.is_marked = true;
     }
 
-    /// Appends one commit as one record. `millis` is its time, if it carries one.
+    /// Appends one commit as one record. `millis` is its time, if it carries one. `packed` stands for `ops`, if it is given.
     #[inline(always)]
-    pub(crate) fn append(&mut self, millis: Option<u64>, first_seqno: SeqNo, ops: &Ops<'_>) -> Lsn {
+    pub(crate) fn append(
+        &mut self,
+        millis: Option<u64>,
+        first_seqno: SeqNo,
+        ops: &Ops<'_>,
+        packed: Option<&PackedOps>,
+    ) -> Lsn {
         let (mut header, start) = (PayloadHeader::dated(millis, first_seqno, ops.count()), self.offset);
-        let lsn = header.with_ops(ops, |parts| self.append_payload(parts));
+        let lsn = match packed {
+            Some(packed) => self.append_packed(header.bytes(), first_seqno, packed),
+            None => header.with_ops(ops, |parts| self.append_payload(parts)),
+        };
         self.logged = first_seqno + u64::from(ops.count()) - 1;
         if start / SPACING != self.offset / SPACING {
             self.index.add(self.logged + 1, self.end());
         }
         lsn
+    }
+
+    #[inline(never)]
+    fn append_packed(&mut self, header: &[u8], first_seqno: SeqNo, packed: &PackedOps) -> Lsn {
+        let blocks = packed.payload.append_with(header, |parts| {
+            self.append_payload(parts);
+            self.offset
+        });
+        for ((offset, len), position) in blocks.into_iter().zip(&packed.positions) {
+            self.values.push(LoggedValue { seqno: first_seqno + position, offset, len });
+        }
+        self.appended
     }
 
     /// How far this segment is synced.
@@ -170,7 +219,7 @@ mod tests {
             let mut salvage = Salvage::open(source, Path::new("log"), LogKind::Wal, buffer.segment).unwrap();
             salvage.next().unwrap().unwrap().link().unwrap()
         };
-        let mut buffer = LogBuffer::new(1);
+        let mut buffer = LogBuffer::new(1, 1);
         buffer.append_payload(&[b"first"]);
         let first = buffer.offset;
         buffer.rotate(|| 2);
@@ -190,7 +239,7 @@ mod tests {
 
     #[test]
     fn the_mark_passes_a_segment_that_was_prepared_without_it() {
-        let mut buffer = LogBuffer::new(1);
+        let mut buffer = LogBuffer::new(1, 1);
         buffer.append_payload(&[b"first"]);
         buffer.next = Some(2);
         buffer.mark(|| 3);

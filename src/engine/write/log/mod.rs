@@ -2,10 +2,12 @@
 
 mod buffer;
 mod log_index;
+pub(crate) mod packing;
 mod requests;
 mod segments;
 mod sync_turn;
 
 pub(crate) use buffer::{FIRST_BUFFER, LogBuffer};
+pub(crate) use packing::PackedOps;
 pub(crate) use requests::{Awaited, Callback, Requested, SyncRequests};
 pub(crate) use segments::{Log, LogWriter};

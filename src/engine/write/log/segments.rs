@@ -1,6 +1,7 @@
 //! [`Log`]: the segments of an open store, and how far they are written and synced.
 
 use super::buffer::FIRST_BUFFER;
+use super::packing::Packing;
 use super::sync_turn::SyncTurn;
 use crate::options::TableIo;
 use crate::sync::{AtomicU64, Mutex, lock, std_lock};
@@ -32,6 +33,7 @@ pub(crate) struct Log {
     pub(crate) keeps_changes: AtomicBool,
     /// Whether a keyspace with a log has got an unlogged write since the store was opened.
     pub(crate) is_bypassed: AtomicBool,
+    pub(crate) packing: Packing,
 }
 
 impl Log {
@@ -57,6 +59,7 @@ impl Log {
             io,
             keeps_changes: AtomicBool::new(false),
             is_bypassed: AtomicBool::new(false),
+            packing: Packing::default(),
         }
     }
 

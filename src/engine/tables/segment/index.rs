@@ -1,0 +1,157 @@
+//! The end of an adopted segment: [`SegmentIndex`] writes it, and [`Index`] reads it.
+
+use crate::entry::Entry;
+use crate::wal::LoggedValue;
+use esker_format_block::BlockFormat;
+use esker_table::codec::varint::Reader;
+use esker_table::footer::{BODY_LEN, FOOTER_LEN, Features, Footer};
+use esker_table::{
+    BlockSource, ByteSource, FormatId, Properties, Result, Slice, TableError, TableFormat, TableReader,
+    Trailer, WriteOptions,
+};
+use std::io;
+use std::sync::Arc;
+
+const VERSION: u32 = 1;
+
+/// The value of an entry of the index: where a stored block is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Handle {
+    pub(super) offset: u64,
+    pub(super) len: u32,
+    /// The position of its entry in the index.
+    pub(super) ordinal: u32,
+}
+
+impl Handle {
+    fn encode(self) -> Vec<u8> {
+        [&self.offset.to_le_bytes()[..], &self.len.to_le_bytes(), &self.ordinal.to_le_bytes()].concat()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Handle> {
+        let mut reader = Reader::new(bytes);
+        Some(Handle { offset: reader.u64()?, len: reader.u32()?, ordinal: reader.u32()? })
+            .filter(|_| reader.is_empty())
+    }
+}
+
+/// The values of a segment that a flush points to, in the order of a table.
+#[derive(Default)]
+pub(crate) struct SegmentIndex(Vec<(Vec<u8>, LoggedValue)>);
+
+impl SegmentIndex {
+    pub(crate) fn add(&mut self, key: &[u8], value: LoggedValue) {
+        self.0.push((key.to_vec(), value));
+    }
+
+    pub(crate) fn entries(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    pub(crate) fn value_bytes(&self) -> u64 {
+        self.0.iter().map(|(_, value)| u64::from(value.len)).sum()
+    }
+
+    /// The bytes with which the segment must end, and the properties of the table that it then is.
+    pub(crate) fn encode(
+        &self,
+        segment: u64,
+        collected: Vec<(String, Vec<u8>)>,
+    ) -> Result<(Vec<u8>, Properties)> {
+        let (mut bytes, options) = (Vec::new(), WriteOptions::default().with_filter_bits(0));
+        let mut writer = BlockFormat::new().writer(Box::new(&mut bytes), &options)?;
+        for ((key, value), ordinal) in self.0.iter().zip(0..) {
+            let handle = Handle { offset: value.offset, len: value.len, ordinal }.encode();
+            let (kind, stored) = Entry::lasting(&handle).encode();
+            writer.add(key, Trailer::new(value.seqno, kind), &stored)?;
+        }
+        let summary = writer.finish(collected)?;
+        let mut body = [0; BODY_LEN];
+        body[..16].copy_from_slice([summary.file_size, segment].map(u64::to_le_bytes).as_flattened());
+        bytes.extend(
+            Footer { format: FormatId::SEGMENT, version: VERSION, features: Features::default(), body }
+                .encode(),
+        );
+        Ok((bytes, summary.properties))
+    }
+}
+
+/// The index of an open table.
+pub(super) struct Index {
+    pub(super) table: Arc<dyn TableReader>,
+    /// Its offset in the file.
+    pub(super) start: u64,
+    /// The number that the file had in the log.
+    pub(super) segment: u64,
+}
+
+impl Index {
+    pub(super) fn open(source: &BlockSource) -> Result<Index> {
+        let end = source.len().saturating_sub(FOOTER_LEN as u64);
+        let footer = Footer::decode(&source.read_at(end, (source.len() - end) as usize)?, source.len())?;
+        if footer.format != FormatId::SEGMENT || footer.version > VERSION {
+            let what = format!(
+                "the table has version {} of format {}; open it with a newer Esker",
+                footer.version, footer.format
+            );
+            return Err(TableError::unsupported(what));
+        }
+        footer.features.check(&Features::default())?;
+        let mut body = Reader::new(&footer.body);
+        let (len, segment) = (body.u64().unwrap_or(0), body.u64().unwrap_or(0));
+        let start = end
+            .checked_sub(len)
+            .ok_or_else(|| TableError::corruption(end, "the index is longer than the file"))?;
+        let part = Part { file: source.bytes().clone(), start, len };
+        let table =
+            BlockFormat::new().open(BlockSource::new(Arc::new(part))).map_err(|error| moved(error, start))?;
+        Ok(Index { table, start, segment })
+    }
+
+    /// Gives an error of [`table`](Index::table) its offset in the file.
+    pub(super) fn fail(&self, error: TableError) -> TableError {
+        moved(error, self.start)
+    }
+
+    /// Decodes the value of an entry.
+    pub(super) fn handle(&self, stored: &[u8]) -> Result<Handle> {
+        Handle::decode(stored)
+            .ok_or_else(|| TableError::corruption(self.start, "an entry of the index is no handle"))
+    }
+}
+
+fn moved(error: TableError, by: u64) -> TableError {
+    match error {
+        TableError::Corruption { offset, what } => TableError::corruption(offset.saturating_add(by), what),
+        error => error,
+    }
+}
+
+/// A range of a file. [`BlockSource`] keeps each read within it.
+struct Part {
+    file: Arc<dyn ByteSource>,
+    start: u64,
+    len: u64,
+}
+
+impl ByteSource for Part {
+    fn len(&self) -> u64 {
+        self.len
+    }
+
+    fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
+        self.file.read(self.start + offset, len)
+    }
+
+    fn is_mapped(&self) -> bool {
+        self.file.is_mapped()
+    }
+
+    fn whole(&self) -> Option<Slice> {
+        Some(self.file.whole()?.slice(self.start as usize..(self.start + self.len) as usize))
+    }
+
+    fn populate(&self, offset: u64, len: usize) -> io::Result<()> {
+        self.file.populate(self.start + offset, len)
+    }
+}
