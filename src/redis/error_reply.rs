@@ -82,6 +82,10 @@ impl fmt::Display for ErrorReply {
 pub(crate) const OUT_OF_MEMORY: ErrorReply =
     ErrorReply::fixed("OOM command not allowed when used memory > 'maxmemory'.");
 
+/// A cache has lost a collection while it was written. The command runs again, so no client gets this.
+pub(crate) const EVICTED: ErrorReply =
+    ErrorReply::fixed("TRYAGAIN the collection was evicted, and nothing was done");
+
 impl From<esker::Error> for ErrorReply {
     /// `READONLY` and `BUSY` are for states that may need an operator. `LOADING` is for a closed store.
     fn from(error: esker::Error) -> ErrorReply {

@@ -134,17 +134,6 @@ impl<C: Connection> Course<C> {
 }
 
 impl<C: Connection> CompareAndSet<C> {
-    /// Whether a flush has deleted the attempt's first pages. The condition on the header does not notice that if the key was absent.
-    /// If so, the attempt leaves its round.
-    async fn has_lost_pages(&mut self) -> bool {
-        let Some(first) = self.assumed.keys().pages.written.first().cloned() else { return false };
-        let is_gone = pages::is_gone(&self.course.connection, self.course.id, &first).await;
-        if is_gone {
-            self.assumed.keys().round = None;
-        }
-        is_gone
-    }
-
     /// Adds the attempt to its round. Returns `None` if it is too large to share one.
     fn join(&mut self) -> Result<Option<oneshot::Receiver<Verdict>>, ErrorReply> {
         let (course, mut keys) = (&self.course, self.assumed.keys());
@@ -180,8 +169,7 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
 
     fn commit(mut self: Box<Self>) -> Later<Option<Box<dyn Attempt>>> {
         Box::pin(async move {
-            let joined = if self.has_lost_pages().await { None } else { self.join()? };
-            let verdict = match joined {
+            let verdict = match self.join()? {
                 Some(verdict) => verdict.await.map_err(|_| STOPPING)?,
                 None => Verdict::Refused,
             };

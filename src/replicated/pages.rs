@@ -8,7 +8,7 @@ use crate::responses::{failed, found, unexpected, written};
 use esker::Slice;
 use esker_cluster::consensus::MAX_KEYS;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response};
-use esker_cluster::store::{Change, KeyspaceId};
+use esker_cluster::store::Change;
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{PageList, by_collection, wait_for};
 use esker_redis::value::now_ms;
@@ -44,15 +44,6 @@ pub fn read(
             Ok(versions.pop().map(|page| page.value))
         }
     }
-}
-
-/// Whether a page that was written has been deleted since, as by `FLUSHDB`. If the replicas do not answer, it counts as there.
-pub(crate) async fn is_gone(connection: &impl Connection, id: KeyspaceId, key: &[u8]) -> bool {
-    if matches!(connection.store().get(id, key, now_ms()), Ok(Some(_))) {
-        return false;
-    }
-    let get = Operation::Get { key: key.into(), context: None };
-    found(connection.ask(id, get, connection.timeout()).await).is_ok_and(|(versions, _)| versions.is_empty())
 }
 
 /// Like [`read`], for pages of one collection in a linearizable keyspace. Those that this node lacks are fetched together.

@@ -102,6 +102,21 @@ impl Handle {
     ) -> Result<Committed> {
         let core = &*self.core;
         let options = options.or_durability(|| self.durability_of(ops));
+        self.admitted(ops, options, || match &self.limit {
+            None => core.committer.write(keyspace, ops, reads, options, until, &|| background::step(core)),
+            Some(limit) => limit.write(core, keyspace, ops, reads, options, until),
+        })
+    }
+
+    /// Calls `write` once the disk, the transactions and the pool allow the operations.
+    #[inline(always)]
+    pub(super) fn admitted(
+        &self,
+        ops: &Ops<'_>,
+        options: WriteOptions,
+        write: impl FnOnce() -> Result<Committed>,
+    ) -> Result<Committed> {
+        let core = &*self.core;
         let is_in_closure = OutsideWrites::are_watched();
         if is_in_closure {
             OutsideWrites::check(core.id, ops)?;
@@ -116,10 +131,7 @@ impl Handle {
         if let Some(pool) = &self.pool {
             pool.admit(core, ops, options.no_stall)?;
         }
-        let committed = match &self.limit {
-            None => core.committer.write(keyspace, ops, reads, options, until, &|| background::step(core)),
-            Some(limit) => limit.write(core, keyspace, ops, reads, options, until),
-        }?;
+        let committed = write()?;
         if is_in_closure {
             OutsideWrites::note(core.id, ops, committed.last_seqno);
         }

@@ -1,10 +1,13 @@
 //! Opens stores in memory: the ordinary engine over [`MemoryEnv`], with a size limit if the caller wants one.
 
-use super::{Builder, Db};
+use super::{Builder, Db, Keyspace};
+use crate::batch::WriteBatch;
 use crate::error::{Error, Result};
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::in_memory::{Eviction, Limit, MemoryUsage};
 use crate::sync::std_lock;
+use crate::write::committer::Until;
+use crate::write::{Commit, WriteOptions};
 use std::sync::Arc;
 
 /// The memory budget of a store with a limit is an eighth of the limit, but at least this.
@@ -34,6 +37,34 @@ impl Db {
             .as_ref()
             .filter(|_| !self.core().is_inherited())
             .map(|limit| limit.usage(self.core()))
+    }
+}
+
+impl Keyspace {
+    /// Like [`Db::submit`], for a batch that rests on keys of this keyspace which a [size limit](Builder::in_memory_limited) may take
+    /// at any time. To write an [owner](Builder::key_owner) of parts, name the owner if you have read it, and the first new part.
+    /// In a store without a limit, `needed` has no effect.
+    ///
+    /// # Errors
+    /// `Conflict` if one of the `needed` keys is absent, has expired, or is a part whose owner has gone. Nothing is written then. Those
+    /// of [`Db::submit`].
+    pub fn submit_if_kept(
+        &self,
+        batch: &WriteBatch,
+        needed: &[&[u8]],
+        options: WriteOptions,
+    ) -> Result<Commit> {
+        let (core, handle) = (self.core(), &self.handle);
+        let ops = batch.checked(core.id)?;
+        let options = options.or_durability(|| handle.durability_of(&ops));
+        let committed = match &handle.limit {
+            _ if batch.is_empty() => core.store.health.check_writable().map(|()| None)?,
+            Some(limit) => Some(handle.admitted(&ops, options, || {
+                limit.write_if_kept(core, &ops, (&self.state, needed), options)
+            })?),
+            None => Some(self.run_write(None, &ops, options, Until::Visible)?),
+        };
+        Ok(Commit::submitted(&core.committer, committed, options))
     }
 }
 
@@ -73,7 +104,8 @@ impl Builder {
     ///
     /// A part is never evicted alone, and its use is a use of its owner. Once the owner is evicted, is deleted or has expired, the
     /// next write deletes its parts. So write the parts first, and then the owner: parts that still wait for one stay. A write fails
-    /// with [`Error::Full`] if an owner and its parts, with all parts that wait, would exceed the limit.
+    /// with [`Error::Full`] if an owner and its parts, with all parts that wait, would exceed the limit. Beside other writers, write
+    /// the owner with [`submit_if_kept`](Keyspace::submit_if_kept).
     ///
     /// ```
     /// use esker::{Db, Eviction};

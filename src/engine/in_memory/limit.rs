@@ -57,6 +57,15 @@ struct Turn {
     checked_at: u64,
 }
 
+/// Ends [`Ledger::is_held`] when it is dropped.
+struct Held<'a>(&'a Mutex<Ledger>);
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        std_lock(self.0).is_held = false;
+    }
+}
+
 impl Limit {
     pub(crate) fn new(max_bytes: u64, eviction: Eviction, key_owner: Option<KeyOwner>) -> Limit {
         Limit { max_bytes, eviction, turn: Mutex::default(), ledger: Mutex::new(Ledger::new(key_owner)) }
@@ -101,6 +110,9 @@ impl Limit {
     /// Locks the ledger and removes its expired keys.
     fn current_ledger(&self, core: &Core) -> MutexGuard<'_, Ledger> {
         let mut ledger = std_lock(&self.ledger);
+        if ledger.is_held {
+            return ledger;
+        }
         let now = core.store.env.now_millis();
         if now != ledger.now_millis {
             for keyspace in core.keyspaces.read().iter().filter(|keyspace| keyspace.ttl_buckets.can_expire())
@@ -139,17 +151,54 @@ impl Limit {
             core.committer.check_reads(reads, options.no_stall)?;
         }
         let mut turn = self.take_turn(core, options.no_stall)?;
-        let sizes = || NewSizes::of(core, &self.ledger, ops);
-        let changes = if options.unlimited { sizes() } else { self.admit(core, &mut turn, sizes)? };
-        let committed = core
-            .committer
-            .write(keyspace, ops, reads, options, Until::Visible, &|| background::step(core))?;
-        self.record(core, &changes, options.no_stall);
+        let committed = self.write_in_turn(core, &mut turn, keyspace, ops, reads, options)?;
         // Callbacks of other commits may run from here on, and may write.
         drop(turn);
         if until == Until::Durable {
             core.committer.persist(committed.lsn, options.durability)?;
         }
+        Ok(committed)
+    }
+
+    /// Like [`write`](Limit::write), until the write is visible. Fails with `Conflict` unless all `needed` keys still count.
+    pub(crate) fn write_if_kept(
+        &self,
+        core: &Core,
+        ops: &Ops<'_>,
+        (keyspace, needed): (&KeyspaceState, &[&[u8]]),
+        options: WriteOptions,
+    ) -> Result<Committed> {
+        core.store.health.check_writable()?;
+        let mut turn = self.take_turn(core, options.no_stall)?;
+        let mut ledger = self.current_ledger(core);
+        let is_gone = |key: &&&[u8]| {
+            let id = ledger.id(keyspace.id, key);
+            ledger.entry(id).is_none() || ledger.parts.is_orphan(id)
+        };
+        if let Some(key) = needed.iter().find(is_gone) {
+            return Err(Error::Conflict { keyspace: keyspace.name().to_owned(), key: key.to_vec() });
+        }
+        ledger.is_held = true;
+        drop(ledger);
+        let _held = Held(&self.ledger);
+        self.write_in_turn(core, &mut turn, None, ops, None, options)
+    }
+
+    fn write_in_turn(
+        &self,
+        core: &Core,
+        turn: &mut Turn,
+        keyspace: Option<&KeyspaceState>,
+        ops: &Ops<'_>,
+        reads: Option<&mut ReadSet>,
+        options: WriteOptions,
+    ) -> Result<Committed> {
+        let sizes = || NewSizes::of(core, &self.ledger, ops);
+        let changes = if options.unlimited { sizes() } else { self.admit(core, turn, sizes)? };
+        let committed = core
+            .committer
+            .write(keyspace, ops, reads, options, Until::Visible, &|| background::step(core))?;
+        self.record(core, &changes, options.no_stall);
         Ok(committed)
     }
 

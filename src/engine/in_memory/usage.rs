@@ -93,6 +93,8 @@ pub(super) struct Ledger {
     writes: usize,
     /// The keys with a [`SMALL`] size that is partly guessed.
     pub(super) guessed: BTreeSet<KeyId>,
+    /// Whether a write has found the keys that it needs, and is not entered yet. No key expires meanwhile.
+    pub(super) is_held: bool,
     /// The keyspaces whose operator has made a value larger than the guess.
     pub(super) expanding: BTreeSet<KeyspaceId>,
     /// A logical clock that ticks at each use of any key.

@@ -91,11 +91,6 @@ impl Collection {
         })
     }
 
-    /// Fails if a page is missing or damaged.
-    pub(crate) fn read_all_pages(&self) -> Result<(), ErrorReply> {
-        [&self.main.base, &self.side.base].into_iter().try_for_each(|base| base.each(&mut |_, _| Ok(())))
-    }
-
     /// Whether one of its trees has pages with this id.
     pub(crate) fn has_tree(&self, id: u64) -> bool {
         [&self.main.base, &self.side.base].iter().any(|base| base.id == id)

@@ -19,7 +19,6 @@ use crate::value::{Kind, StoredValue, now_ms};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
 
 /// So many pages are judged together. Each time, all inner pages of their collections are read.
 const PAGES_AT_ONCE: usize = 100_000;
@@ -57,39 +56,6 @@ impl Collector {
         (is_over || self.listed.len() >= PAGES_AT_ONCE).then(|| self.judge(storage));
         self.from = list.next.unwrap_or_default();
         Ok(!is_over)
-    }
-
-    /// Deletes a collection of a linearizable keyspace if a page of it is missing. `FLUSHDB` does that to the collections that were
-    /// written while it ran: it has deleted their older pages. Blocks the thread, which must belong to a runtime.
-    ///
-    /// # Errors
-    /// If the collection cannot be read or deleted.
-    pub fn delete_if_broken(
-        redis: &Redis,
-        keyspace: &Arc<dyn Keyspace>,
-        key: &[u8],
-    ) -> Result<(), ErrorReply> {
-        let Reach::Remote(remote) = keyspace.reach() else { return Ok(()) };
-        let mut next = Some(wait_for(remote.begin(&[key], KeyAccess::Atomic, "del")?)?);
-        while let Some(mut attempt) = next {
-            let began = Instant::now();
-            if let Some(header) = attempt.transaction().get(key)?
-                && let Some(kind) = Kind::of(&header.value)
-            {
-                // The cache may still have the deleted pages.
-                let home = redis.collections.of(keyspace).uncached_home(key, kind, &header.value);
-                match Collection::open(kind, &header.value, home)?.read_all_pages() {
-                    // Later headers have only these pages, and newer ones.
-                    Ok(()) if attempt.is_confirmed() => break,
-                    Ok(()) => {}
-                    Err(error) if error == PAGE_MISSING => attempt.transaction().delete(key),
-                    Err(error) => return Err(error),
-                }
-            }
-            attempt.allow_for(began.elapsed());
-            next = wait_for(attempt.commit())?;
-        }
-        Ok(())
     }
 
     fn judge(&mut self, storage: Storage<'_>) {

@@ -41,6 +41,9 @@ pub trait Transaction {
         None
     }
 
+    /// Names a new page that the changes need. The transaction of a cache fails if the page goes before the commit.
+    fn rest_on(&mut self, _page: &[u8]) {}
+
     /// Hands the transaction of an [`Attempt`] the pages to remove once its outcome is known.
     fn add_pages(&mut self, _pages: PageChanges) {}
 

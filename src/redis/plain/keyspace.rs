@@ -8,12 +8,12 @@
 use super::scan;
 use super::watch::{KeyWatch, Watches};
 use crate::args::Args;
-use crate::error_reply::ErrorReply;
+use crate::error_reply::{EVICTED, ErrorReply};
 use crate::keyspace::{
     Cleared, KeyCounts, KeyLocks, Keyspace, Later, Local, Matches, PageList, PageSource, Pages, Put, Reach,
     Scan, ScanPage, Stripes, Transaction, Watch, Work, scan_on_thread, wait_for_store,
 };
-use crate::value::{StoredValue, millis_of, time_of};
+use crate::value::{StoredValue, is_collection, millis_of, time_of};
 use esker::{Commit, Db, Durability, Eviction, ReadOptions, Slice, WriteBatch, WriteOptions};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -128,16 +128,33 @@ impl PlainKeyspace {
     /// Writes `batch` and makes it visible, without waiting for durability. If `is_deferred`, it becomes durable only on request,
     /// such as a call of [`Commit::begin`]. Blocks during a write stall, but first moves this thread's other tasks to another.
     fn submit(&self, batch: &WriteBatch, is_deferred: bool) -> Result<Commit, ErrorReply> {
+        self.submit_if_kept(batch, &[], is_deferred)
+    }
+
+    /// The same, unless a cache has lost one of the `needed` keys.
+    fn submit_if_kept(
+        &self,
+        batch: &WriteBatch,
+        needed: &[&[u8]],
+        is_deferred: bool,
+    ) -> Result<Commit, ErrorReply> {
         if self.closed.load(Ordering::Acquire)
             && let Some(why) = self.why_closed.get()
         {
             return Err(why.clone());
         }
         let options = self.options.deferred(is_deferred);
-        match self.db.submit(batch, options.no_stall(true)) {
-            Err(esker::Error::Busy { .. }) => Ok(wait_for_store(|| self.db.submit(batch, options))?),
-            other => Ok(other?),
-        }
+        let submit = |options| match needed {
+            [] => self.db.submit(batch, options),
+            needed => self.data.submit_if_kept(batch, needed, options),
+        };
+        let submitted = match submit(options.no_stall(true)) {
+            Err(esker::Error::Busy { .. }) => wait_for_store(|| submit(options)),
+            other => other,
+        };
+        submitted.map_err(
+            |error| if matches!(error, esker::Error::Conflict { .. }) { EVICTED } else { error.into() },
+        )
     }
 }
 
@@ -255,8 +272,12 @@ impl Local for PlainKeyspace {
 
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
         let _held = self.locks.exclusive(Stripes::of(keys.iter().copied()));
-        let mut locked = Locked { plain: self, batch: WriteBatch::new() };
-        (work(&mut locked) && locked.has_changes()).then(|| self.submit(&locked.batch, false)).transpose()
+        let mut locked = Locked { plain: self, batch: WriteBatch::new(), needed: Vec::new() };
+        if !(work(&mut locked) && locked.has_changes()) {
+            return Ok(None);
+        }
+        let needed: Vec<&[u8]> = locked.needed.iter().map(Vec::as_slice).collect();
+        self.submit_if_kept(&locked.batch, &needed, false).map(Some)
     }
 }
 
@@ -264,11 +285,23 @@ impl Local for PlainKeyspace {
 struct Locked<'a> {
     plain: &'a PlainKeyspace,
     batch: WriteBatch,
+    /// In a cache, the headers and pages that the changes rest on. Evictions take no locks.
+    needed: Vec<Vec<u8>>,
 }
 
 impl Transaction for Locked<'_> {
     fn get(&mut self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
-        self.plain.get(key)
+        let stored = self.plain.get(key)?;
+        if stored.as_ref().is_some_and(|stored| is_collection(&stored.value)) {
+            self.rest_on(key);
+        }
+        Ok(stored)
+    }
+
+    fn rest_on(&mut self, key: &[u8]) {
+        if self.plain.is_cache {
+            self.needed.push(key.to_vec());
+        }
     }
 
     fn put(&mut self, key: &[u8], value: Cow<'_, [u8]>, expires_at: Option<u64>) {
@@ -290,5 +323,37 @@ impl Transaction for Locked<'_> {
         Ok(watch
             .downcast_ref::<KeyWatch>()
             .is_some_and(|watch| watch.is_intact(&self.plain.watches, is_there)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::{PageKey, owner_of_page};
+    use crate::value::MARK;
+
+    #[test]
+    fn a_header_is_not_written_once_a_cache_has_taken_its_pages() {
+        let builder = Db::builder().key_owner(owner_of_page);
+        let db = builder.in_memory_limited(100_000, Eviction::LeastRecentlyUsed).unwrap();
+        let plain = PlainKeyspace::open(&db, "default", Durability::Buffered).unwrap();
+        let (header, page) = ([MARK, b"h"].concat(), PageKey { owner: b"k", tree: 1, page: 1 }.encode());
+        let write = |meanwhile: &dyn Fn()| {
+            plain.write_pages(&[(page.clone(), Slice::new())]).unwrap();
+            let mut work = |transaction: &mut dyn Transaction| {
+                if transaction.get(b"k").unwrap().is_none() {
+                    transaction.rest_on(&page);
+                }
+                meanwhile();
+                transaction.put(b"k", Cow::Borrowed(&header), None);
+                true
+            };
+            (plain.transact(&[b"k"], &mut work).err(), db.contains_key("k").unwrap())
+        };
+        let evict_all = || (0..1000u32).for_each(|i| db.put(i.to_be_bytes(), [0; 1000]).unwrap());
+        let set_and_delete = || db.put("k", "").and_then(|()| db.delete("k")).unwrap();
+        assert_eq!(write(&|| ()), (None, true));
+        assert_eq!(write(&evict_all), (Some(EVICTED), false));
+        assert_eq!(write(&set_and_delete), (Some(EVICTED), false));
     }
 }

@@ -12,7 +12,7 @@ use esker_redis::ErrorReply;
 use esker_redis::keyspace::{
     KeyCounts, ScanFilter, ScanPage, ScanPosition, cursor_bits, first_token, scan_on_thread,
 };
-use esker_redis::value::{is_collection, now_ms};
+use esker_redis::value::now_ms;
 use esker_replicated::responses::{failed, found, unexpected, written};
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -88,34 +88,28 @@ pub(super) async fn page(
     };
     keys.retain(|key: &Slice| wanted.is_wanted(key));
     if wanted.type_name.is_some() {
-        keys = with_value(requester, &keys, &|value| wanted.is_wanted_value(value)).await?;
+        keys = of_wanted_type(requester, &keys, &wanted).await?;
     }
     Ok(ScanPage { keys: keys.iter().map(|key| key.to_vec()).collect(), next })
 }
 
-/// Reads the values of these keys, and returns the keys whose newest value `is_wanted`.
-async fn with_value(
+/// Reads the values of these keys, and returns the keys whose newest value has the wanted type.
+async fn of_wanted_type(
     requester: &Requester,
     keys: &[Slice],
-    is_wanted: &(dyn Fn(&[u8]) -> bool + Sync),
+    wanted: &ScanFilter,
 ) -> Result<Vec<Slice>, ErrorReply> {
     let mut kept = Vec::new();
     for keys in keys.chunks(VALUES_AT_ONCE) {
         let reads = keys.iter().map(|key| requester.read(key.clone())).collect::<Result<_, _>>()?;
         for (key, response) in keys.iter().zip(requester.request_all(reads).await) {
             let stored = single_value(found(response)?.0, Siblings::Newest)?;
-            if stored.is_some_and(|stored| is_wanted(&stored.value)) {
+            if stored.is_some_and(|stored| wanted.is_wanted_value(&stored.value)) {
                 kept.push(key.clone());
             }
         }
     }
     Ok(kept)
-}
-
-/// Returns the keys of the collections among some keys from `from` on, and where to continue.
-pub(super) async fn next_collections(requester: &Requester, from: Vec<u8>) -> Result<Keys, ErrorReply> {
-    let Keys { keys, next } = next_keys(requester, from, PAGE).await?;
-    Ok(Keys { keys: with_value(requester, &keys, &is_collection).await?, next })
 }
 
 /// Passes keys to `visit` until it returns `false`.
@@ -185,8 +179,8 @@ pub(super) async fn random_key(requester: &Requester, random: u64) -> Result<Opt
     Ok(None)
 }
 
-/// Deletes all keys with one request. Replicas that are unreachable catch up later. If a node runs 0.1.0, which lacks
-/// that request, deletes each key separately.
+/// Deletes all keys with one request. Replicas that are unreachable catch up later. A linearizable keyspace, and a node of
+/// 0.1.0, lack that request. Each key is then deleted separately, and pages are left to the collector.
 pub(super) async fn clear(requester: &Requester) -> Result<(), ErrorReply> {
     let mut clear = requester.keyspace.request(requester.id()?, Operation::Clear, requester.levels.write);
     clear.timeout = CLEARING;

@@ -7,11 +7,11 @@ use super::single_copy::SingleCopy;
 use crate::database::TO_LINEARIZABLE;
 use esker::Slice;
 use esker_cluster::store::Change;
+use esker_redis::ErrorReply;
 use esker_redis::keyspace::{
     Cleared, KeyCounts, Keyspace, Later, Matches, PageList, PageSource, Pages, Reach, Scan, ScanPage,
-    scan_on_thread, wait_for,
+    wait_for,
 };
-use esker_redis::{Collector, ErrorReply};
 use esker_replicated::{Connection as _, pages};
 use std::any::Any;
 use std::sync::Arc;
@@ -34,19 +34,6 @@ impl Replicated {
             _ => None,
         };
         Replicated { replicas: Replicas { requester, copies }, single_copy }
-    }
-
-    /// A clear deletes what was written before it began. So a header that was written meanwhile has lost its older pages.
-    async fn delete_broken_collections(self: Arc<Self>) -> Result<(), ErrorReply> {
-        let (requester, mut from) = (&self.replicas.requester, Some(Vec::new()));
-        while let Some(at) = from {
-            let found = key_scan::next_collections(requester, at).await?;
-            let (redis, keyspace) = (requester.server.redis.clone(), self.clone() as Arc<dyn Keyspace>);
-            let delete = move |key: &Slice| Collector::delete_if_broken(&redis, &keyspace, key);
-            scan_on_thread(move || found.keys.iter().try_for_each(delete)).await??;
-            from = found.next;
-        }
-        Ok(())
     }
 
     /// Returns the way to the node if `keyspace` is replicated, for commands that only such a keyspace has.
@@ -150,9 +137,6 @@ impl Keyspace for Replicated {
     }
 
     fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply> {
-        Ok(Cleared::Later(Box::pin(async move {
-            key_scan::clear(&self.replicas.requester).await?;
-            if self.is_shared() { self.delete_broken_collections().await } else { Ok(()) }
-        })))
+        Ok(Cleared::Later(Box::pin(async move { key_scan::clear(&self.replicas.requester).await })))
     }
 }

@@ -8,7 +8,7 @@ use crate::model::Map;
 use crate::op::Variant;
 use crate::tally::{call, set};
 use esker::memory::Eviction;
-use esker::{Builder, Db, Error, WriteOptions};
+use esker::{Builder, Db, Error, Keyspace, WriteBatch, WriteOptions};
 use std::time::Duration;
 
 const EVICTIONS: [Eviction; 3] =
@@ -36,6 +36,11 @@ impl World {
             if let Some(part) = part_of(key) {
                 ensure!(db.contains_key(part)? == db.contains_key(key)?, "{eviction:?} divides {key:?}");
             }
+            let mut batch = WriteBatch::new();
+            batch.delete("must not be there");
+            let is_kept =
+                call!(Keyspace::submit_if_kept(&db, &batch, &[key], WriteOptions::default())).is_ok();
+            ensure!(is_kept == db.contains_key(key)?, "{eviction:?} is wrong about keeping {key:?}");
             match db.get(key)? {
                 Some(value) => ensure!(value[..] == held.bytes()[..], "{eviction:?} changes {held:?}"),
                 None => missing += 1,

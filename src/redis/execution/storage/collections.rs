@@ -75,11 +75,6 @@ impl Storage<'_> {
         }
     }
 
-    /// Like [`home`](Storage::home), but each page is read from the keyspace.
-    pub(crate) fn uncached_home(&self, key: &[u8], kind: Kind, header: &[u8]) -> Home {
-        Home { cache: self.collections.no_pages.clone(), ..self.home(key, kind, header) }
-    }
-
     /// Whether `collection` is a list that stays one value as long as it fits into a pair, as in 0.1.1. It does if nodes of that
     /// release must read it, or if `key` is so long that a header or the key of a page could exceed a limit.
     fn keeps_short(&self, key: &[u8], collection: &Collection) -> bool {

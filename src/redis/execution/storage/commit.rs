@@ -52,7 +52,7 @@ pub(crate) fn write(
     let _held = held.transpose().map_err(Unwritten::Paused)?;
     let mut pages = PageChanges::default();
     let written = match workspace.save(storage, &mut pages) {
-        Ok(()) => compare_and_write(&**storage.keyspace, workspace, terms),
+        Ok(()) => compare_and_write(&**storage.keyspace, workspace, &pages, terms),
         Err(error) => Err(explain(&**storage.keyspace, workspace, error)),
     };
     // After an error of the store, the header may still become durable.
@@ -94,6 +94,7 @@ fn is_same(before: Option<&StoredValue>, now: Option<&StoredValue>) -> bool {
 fn compare_and_write(
     keyspace: &dyn Keyspace,
     workspace: &Workspace,
+    pages: &PageChanges,
     terms: Terms<'_>,
 ) -> Result<Option<Commit>, Unwritten> {
     let Terms { watched, database, reservation, is_locked } = terms;
@@ -114,6 +115,8 @@ fn compare_and_write(
                 return Err(Unwritten::Changed);
             }
         }
+        // The pages of a collection go together, so the first stands for all.
+        by_collection(&pages.written).for_each(|keys| transaction.rest_on(&keys[0]));
         workspace.write_to(transaction);
         Ok(())
     })

@@ -1,7 +1,7 @@
 //! [`locked`]: runs work while its keys are locked in a local keyspace. [`Unwritten`]: why it may write nothing.
 
 use super::header_locks::Paused;
-use crate::error_reply::ErrorReply;
+use crate::error_reply::{EVICTED, ErrorReply};
 use crate::keyspace::{Keyspace, Later, Reach, Transaction};
 use esker::Commit;
 
@@ -61,6 +61,10 @@ pub(crate) fn locked(
         local.update(keys, &mut checked)
     } else {
         local.transact(keys, &mut checked)
-    }?;
-    result.map(|()| commit)
+    };
+    match commit {
+        // The command must run again, and has nothing to wait for.
+        Err(error) if error == EVICTED => Err(Unwritten::Unprepared(Box::pin(async { Ok(()) }))),
+        commit => commit.map_err(Unwritten::Failed).and_then(|commit| result.map(|()| commit)),
+    }
 }

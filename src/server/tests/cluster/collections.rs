@@ -177,23 +177,34 @@ fn pops_get_each_element_once_while_their_proposer_is_killed() {
     assert_eq!(printed(&super::cluster::esker(&["scan", "--db", data])).lines().count(), 1);
 }
 
+/// Adds so many members that the set needs pages. A list would stay short until the node knows that no member is old.
+fn add_paged(node: &Process, key: &str) {
+    let members: String = (0..1000).map(|n| format!(" member-{n:020}")).collect();
+    say(node, &format!("SADD {key}{members}"));
+}
+
+#[track_caller]
+fn assert_whole(node: &Process, key: &str) {
+    let members = say(node, &format!("SMEMBERS {key}")).matches("member").count();
+    assert_eq!(members.to_string(), say(node, &format!("SCARD {key}")));
+}
+
 #[test]
 fn a_flush_beside_writers_leaves_only_whole_collections() {
     let mut cluster = Cluster::start_with(3, &FLAGS);
     say(&cluster.nodes[0], "SET ready 1");
     cluster.heal();
-    let keys: Vec<String> = (0..6).map(|key| format!("list{key}")).collect();
+    let keys: Vec<String> = (0..6).map(|key| format!("set{key}")).collect();
     for _ in 0..by_depth(3, 10) {
-        // So many elements need pages. The later pushes change only the header.
-        keys.iter()
-            .for_each(|key| drop(say(&cluster.nodes[0], &format!("RPUSH {key}{}", " element".repeat(600)))));
+        keys.iter().for_each(|key| add_paged(&cluster.nodes[0], key));
         let (is_flushed, nodes) = (&AtomicBool::new(false), &cluster.nodes);
         std::thread::scope(|scope| {
             for (key, node) in keys.iter().zip(nodes.iter().cycle()) {
                 let mut connection = node.connect().unwrap();
                 scope.spawn(move || {
-                    while !is_flushed.load(Ordering::Relaxed) {
-                        connection.say(&format!("RPUSH {key} element")).unwrap();
+                    // Most of these change only the header.
+                    for n in (0..).take_while(|_| !is_flushed.load(Ordering::Relaxed)) {
+                        connection.say(&format!("SADD {key} member-{n}")).unwrap();
                     }
                 });
             }
@@ -201,10 +212,7 @@ fn a_flush_beside_writers_leaves_only_whole_collections() {
             is_flushed.store(true, Ordering::Relaxed);
             assert_eq!(flushed.unwrap().text(), "OK");
         });
-        for (key, node) in keys.iter().zip(nodes.iter().cycle().skip(1)) {
-            let elements = say(node, &format!("LRANGE {key} 0 -1")).matches("element").count();
-            assert_eq!(elements.to_string(), say(node, &format!("LLEN {key}")));
-        }
+        keys.iter().zip(nodes.iter().cycle().skip(1)).for_each(|(key, node)| assert_whole(node, key));
     }
 }
 
