@@ -256,7 +256,8 @@ fn a_flush_ends_though_writers_go_on() {
     let written_to = store.clone();
     // During each flush, another memtable fills.
     let listener = move |event: &esker::Event| {
-        if let (esker::Event::FlushEnd { .. }, Some(db)) = (event, &*written_to.lock().unwrap())
+        if let esker::Event::FlushEnd { .. } = event
+            && let Some(db) = &*written_to.lock().unwrap()
             && db.seqno() < ROUNDS
         {
             db.put("key", vec![1; esker::MIN_MEMORY_BUDGET / 5]).unwrap();
