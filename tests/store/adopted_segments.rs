@@ -2,7 +2,10 @@
 
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
-use esker::{ChangeKind, Db, Durability, Env, InspectOptions, Readable, RepairOptions, Writable, WriteBatch};
+use esker::{
+    ByLevel, ChangeKind, Compression, Db, Durability, Env, InspectOptions, KeyspaceOptions, Readable,
+    RepairOptions, Writable, WriteBatch,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,6 +156,29 @@ fn a_segment_of_overwritten_values_is_not_adopted() {
     let mut store = Store::new();
     (0..KEYS).for_each(|number| store.put(number % 10));
     assert!(store.adopted().is_empty());
+    store.assert_whole();
+}
+
+#[test]
+fn shorter_values_leave_the_log_as_older_releases_know_it() {
+    let store = Store::new();
+    (0..KEYS).for_each(|number| store.db.put(number.to_be_bytes(), [7; 8000]).unwrap());
+    for (path, _) in store.env.files().iter().filter(|(path, _)| path.ends_with(".wal")) {
+        assert_eq!(store.env.read_file(path).unwrap()[16..20], [0; 4], "the incompatible features of {path}");
+    }
+}
+
+#[test]
+fn values_that_were_packed_before_a_change_of_compression_get_the_new_one() {
+    let compression = |codec| KeyspaceOptions::new().compression(ByLevel::all(codec));
+    let mut store = Store::new();
+    store.db.set_options(compression(Compression::None)).unwrap();
+    // The last of three memtables is nearly full.
+    (0..87).for_each(|number| store.put(number));
+    store.db.set_options(compression(Compression::Lz4)).unwrap();
+    store.db.compact(..).unwrap();
+    let bytes = store.db.approximate_size(..).unwrap();
+    assert!(bytes < 87 * LEN as u64 * 55 / 100, "{bytes}");
     store.assert_whole();
 }
 

@@ -77,7 +77,8 @@ fn what_was_deleted_leaves_the_disk_though_nobody_flushes() {
                 db = open(&env, strategy);
             }
             idle(&env, &db);
-            assert!(size(&env) < 200_000, "{strategy:?}, {how}: {} bytes are left", size(&env));
+            // A segment of the log stays if it has less than a quarter of its 2 MiB.
+            assert!(size(&env) < 530_000, "{strategy:?}, {how}: {} bytes are left", size(&env));
             is_at_rest(&env, &db);
         }
     }

@@ -435,7 +435,8 @@ impl Keyspace {
     /// has nothing to drop, was written with the present options, and the keyspace has neither a filter nor a fold.
     ///
     /// [Long values](crate#long-values) of the range may lie in many value tables. Each of them that has a dead value is rewritten whole.
-    /// So is a former file of the log that has dead entries, and keys on both sides of the range.
+    /// So is each that was a segment of the log, if it holds anything besides its live long values, and if its smallest and largest
+    /// key enclose a part of the range. With random keys, the first `compact` of a narrow range may thus rewrite all long values.
     ///
     /// # Errors
     /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Corruption`, `MissingFile` or `Unsupported` if a table cannot be read.

@@ -72,7 +72,6 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     } else if seal_small(core) {
         waiting = waiting_keyspaces(core);
     }
-    core.committer.populate_memtable();
     let enough = core.committer.limits.memtable_bytes / 2;
     let mut bytes = 0;
     let together = waiting.iter().take(MOST_TOGETHER).take_while(|keyspace| {

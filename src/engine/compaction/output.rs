@@ -21,7 +21,7 @@ use crate::hook::Collector;
 use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp, Totals};
 use crate::memtable::Memtable;
 use crate::tables::{NewFiles, NewTable, UnsyncedTable};
-use crate::value_tables::{Adoption, LONG, NewValues, OldValues};
+use crate::value_tables::{LONG, NewValues, OldValues};
 use crate::wal::ValueSegment;
 use esker_table::range_tombstone::Fragment;
 use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer, WriteOptions};
@@ -165,7 +165,7 @@ impl<'a> Outputs<'a> {
         self
     }
 
-    /// Leaves the long values of `memtables` in those of the log's `segments` that are worth it.
+    /// Lets a flush [adopt](NewValues::adopt) segments of the log, unless a program's format has the number of theirs.
     pub(super) fn adopting(
         mut self,
         segments: Vec<ValueSegment>,
@@ -173,7 +173,7 @@ impl<'a> Outputs<'a> {
     ) -> Result<Outputs<'a>> {
         let is_known = !self.context.registry.is_added(FormatId::SEGMENT);
         if let Some(values) = self.new_values.as_mut().filter(|_| is_known) {
-            values.adoptions = Adoption::begin(segments, memtables, &mut self.files)?;
+            values.adopt(segments, memtables, &mut self.files)?;
         }
         Ok(self)
     }

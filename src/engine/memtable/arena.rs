@@ -272,22 +272,6 @@ mod native {
             let _ = self.map.advise(memmap2::Advice::HugePage);
         }
 
-        /// Makes the system provide the pages for the first `bytes` of nodes. It changes no byte, so writers may go on.
-        pub(crate) fn populate(&self, bytes: usize) {
-            #[cfg(target_os = "linux")]
-            {
-                let first = self.units.addr().get() - self.map.as_ptr().addr();
-                let end = first + bytes.min(self.unit_limit * UNIT);
-                // In pieces, for the same reason as in `drop`. Linux before 5.14 refuses, and writers then fault the pages in.
-                let populate = |at: usize| {
-                    self.map.advise_range(memmap2::Advice::PopulateWrite, at, PIECE.min(end - at))
-                };
-                let _ = (first + self.used()..end).step_by(PIECE).try_for_each(populate);
-            }
-            #[cfg(not(target_os = "linux"))]
-            let _ = bytes;
-        }
-
         /// The bytes allocated to nodes.
         #[inline]
         pub(crate) fn used(&self) -> usize {
@@ -590,8 +574,6 @@ mod modelled {
         }
 
         pub(crate) fn prefer_huge_pages(&self) {}
-
-        pub(crate) fn populate(&self, _: usize) {}
 
         pub(crate) fn used(&self) -> usize {
             self.used.load(Ordering::Acquire) as u32 as usize * UNIT

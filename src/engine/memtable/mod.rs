@@ -255,14 +255,6 @@ impl Memtable {
         self.arena.used() + self.tree.used() + self.range_deletes.bytes() - self.empty.0
     }
 
-    /// Takes the memory for `bytes` of entries now, so that writers need not wait for the system.
-    pub(crate) fn populate(&self, bytes: usize) {
-        if self.huge_from.swap(usize::MAX, Ordering::Relaxed) != usize::MAX {
-            self.arena.prefer_huge_pages();
-        }
-        self.arena.populate(bytes);
-    }
-
     /// Like [`bytes_used`](Memtable::bytes_used), with what it takes while it is empty.
     pub(crate) fn memory(&self) -> usize {
         self.bytes_used() + self.empty.0 + size_of::<Memtable>()

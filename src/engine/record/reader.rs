@@ -109,7 +109,6 @@ pub(crate) struct LogReader {
     tag: u32,
     header: Option<LogHeader>,
     read_only: bool,
-    may_be_table: bool,
     /// The offset of the next record, or the end of the records.
     at: u64,
     end: Option<LogEnd>,
@@ -177,7 +176,6 @@ impl LogReader {
             expect,
             header: None,
             read_only: false,
-            may_be_table: false,
             at: HEADER_LEN as u64,
             end: None,
         }
@@ -192,11 +190,6 @@ impl LogReader {
     /// Whether the log uses a feature that this version of Esker can read but not write.
     pub(crate) fn is_read_only(&self) -> bool {
         self.read_only
-    }
-
-    /// Whether a flush may have adopted the file as a value table.
-    pub(crate) fn may_be_table(&self) -> bool {
-        self.may_be_table
     }
 
     /// The offset of the next record. After the last one, the end of the records.
@@ -265,7 +258,6 @@ impl LogReader {
         };
         self.read_only =
             features.check(&self.expect.kind.features()).map_err(|e| Error::table(&self.path, e))?;
-        self.may_be_table = features.incompatible & super::PACKED_VALUES != 0;
         if LogKind::from_code(raw.u32_at(12)) != Some(self.expect.kind) {
             return Err(self.corruption(12, format!("a log of kind {} has this file's name", raw.u32_at(12))));
         }

@@ -158,6 +158,19 @@ impl<'a> NewFiles<'a> {
         Ok(Some(number))
     }
 
+    /// Makes sure that the file [linked](NewFiles::link) as `number` has the `len` bytes that `existing` has now. A program's
+    /// environment may make a copy instead of a link.
+    pub(crate) fn renew_link(&self, existing: FileName, number: u64, len: u64) -> Result<()> {
+        let path = (self.name)(number).path(self.dir);
+        if self.env.file_len(&path).map_err(|e| Error::io(&path, "look at", e))? == len {
+            return Ok(());
+        }
+        self.remove(number);
+        let linked =
+            self.env.hard_link(&existing.path(self.dir), &path).and_then(|()| self.env.sync_file(&path));
+        linked.map_err(|e| Error::io(&path, "link", e))
+    }
+
     /// Removes a file of the job. If that fails, the next opening removes it.
     pub(crate) fn remove(&self, number: u64) {
         let _ = self.env.remove_file(&(self.name)(number).path(self.dir));

@@ -72,7 +72,7 @@ impl fmt::Display for VerifyReport {
 }
 
 impl Db {
-    /// Reads and checks everything that the store needs: every byte of every live table, the MANIFEST, and the log. Syncs the
+    /// Reads and checks everything that the store needs: every byte that a live table uses, the MANIFEST, and the log. Syncs the
     /// log first if the store accepts writes.
     ///
     /// # Errors

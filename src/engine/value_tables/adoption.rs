@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(super) const UNLISTED: &str = "esker.unlisted";
 
 /// A segment that a flush adopts.
-pub(crate) struct Adoption {
+pub(super) struct Adoption {
     segment: ValueSegment,
     file: Arc<Segment>,
     contents: Contents,
@@ -40,7 +40,7 @@ impl Adoption {
     /// Adopts those of the ascending `segments` that are mostly live values of `memtables`.
     ///
     /// A segment must hold no other writes. Those would stay on the disk after their own keyspace has removed them.
-    pub(crate) fn begin(
+    pub(super) fn begin(
         segments: Vec<ValueSegment>,
         memtables: &[Arc<Memtable>],
         files: &mut NewFiles<'_>,
@@ -86,6 +86,7 @@ impl Adoption {
             index.encode(segment.number, collected).map_err(|e| Error::table(file.path(), e))?;
         file.end_with_index(&bytes)?;
         file.sync()?;
+        files.renew_link(FileName::Wal(segment.number), number, file.len())?;
         let meta = files.record(number, FormatId::SEGMENT, file.len(), properties);
         files.done.push(AddedFile::value_table(Arc::new(FileMeta { smallest, largest, ..meta })));
         Ok(())

@@ -1,6 +1,6 @@
 //! Long values, which are kept apart from their keys.
 //!
-//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](Adoption) segment of the log, that is in no level. The table in the level gets a
+//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](adoption) segment of the log, that is in no level. The table in the level gets a
 //! [pointer](crate::entry::ValuePlace), so merges copy only that. A version needs a value table as long as one of its tables points into it.
 //!
 //! ```text
@@ -17,7 +17,6 @@ mod reader;
 mod repair;
 mod writer;
 
-pub(crate) use adoption::Adoption;
 pub(crate) use moves::{Moves, OldValues};
 pub(crate) use reader::ValueTables;
 pub(crate) use repair::ValueRepair;

@@ -4,8 +4,10 @@ use super::adoption::Adoption;
 use crate::entry::{Entry, ValuePlace};
 use crate::error::Result;
 use crate::manifest::{AddedFile, FileMeta, MAX_LEVELS};
+use crate::memtable::Memtable;
 use crate::options::{Compression, KeyspaceOptions};
 use crate::tables::{NewFiles, NewTable};
+use crate::wal::ValueSegment;
 use esker_format_block::BlockFormat;
 use esker_table::{SeqNo, Trailer, WriteOptions};
 use std::sync::Arc;
@@ -32,7 +34,7 @@ pub(crate) struct NewValues<'a> {
     /// The bytes of its values.
     bytes: u64,
     /// The segments of the log whose values need not be written.
-    pub(crate) adoptions: Vec<Adoption>,
+    adoptions: Vec<Adoption>,
 }
 
 impl<'a> NewValues<'a> {
@@ -51,6 +53,22 @@ impl<'a> NewValues<'a> {
             bytes: 0,
             adoptions: Vec::new(),
         }
+    }
+
+    /// Leaves the long values of `memtables` in those of the log's `segments` that are worth it.
+    pub(crate) fn adopt(
+        &mut self,
+        mut segments: Vec<ValueSegment>,
+        memtables: &[Arc<Memtable>],
+        files: &mut NewFiles<'a>,
+    ) -> Result<()> {
+        // It must be a table that this could have written.
+        segments.retain(|segment| {
+            segment.file.as_ref().is_some_and(|file| file.len() <= self.max_bytes)
+                && segment.values.iter().all(|value| value.compression == self.options.compression)
+        });
+        self.adoptions = Adoption::begin(segments, memtables, files)?;
+        Ok(())
     }
 
     /// Stores the value of a put. Puts must come in the order of a table.

@@ -12,7 +12,8 @@ use crate::fs::{self, Env};
 use crate::options::Recovery;
 use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Record, Salvage};
 use crate::{Error, Result};
-use esker_table::ByteSource;
+use esker_table::footer::{FOOTER_LEN, Footer};
+use esker_table::{ByteSource, FormatId};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -109,8 +110,6 @@ pub(crate) struct Unsettled {
     pub(crate) synced: u64,
     /// The end of its records.
     pub(crate) end: u64,
-    /// Whether its file may also be a value table, which must not be cut.
-    pub(crate) may_be_table: bool,
 }
 
 /// A segment whose records are discarded, because an earlier segment is torn.
@@ -251,15 +250,7 @@ fn read_segment(
         // page cache, if its own sync failed. So end the log where the closing record begins.
         // Only the header of a new segment can say so. If an empty segment follows already, the record must be made durable.
         Some(seal) if is_last && torn.is_none() && segment.end.is_none() => end = seal,
-        _ => {
-            let may_be_table = reader.may_be_table() && !is_last;
-            report.unsettled.push(Unsettled {
-                number: segment.number,
-                synced: synced.min(end),
-                end,
-                may_be_table,
-            })
-        }
+        _ => report.unsettled.push(Unsettled { number: segment.number, synced: synced.min(end), end }),
     }
     report.last = Some((segment.number, end));
     Ok(torn.map(|(offset, bytes, records)| TornLog { path: segment.path.clone(), offset, bytes, records }))
@@ -336,11 +327,11 @@ fn drop_behind(
 /// `Io`.
 pub(crate) fn settle(env: &dyn Env, dir: &Path, replay: &Replay) -> Result<()> {
     for unsettled in &replay.unsettled {
-        if unsettled.may_be_table {
+        let path = FileName::Wal(unsettled.number).path(dir);
+        if is_table(env, &path)? {
             rewrite(env, dir, unsettled.number, unsettled.end)?;
             continue;
         }
-        let path = FileName::Wal(unsettled.number).path(dir);
         match env.write_again(&path, unsettled.synced, unsettled.end) {
             Err(e) if e.kind() == io::ErrorKind::Unsupported => {
                 rewrite(env, dir, unsettled.number, unsettled.end)?;
@@ -358,6 +349,14 @@ pub(crate) fn settle(env: &dyn Env, dir: &Path, replay: &Replay) -> Result<()> {
         env.remove_file(&path).map_err(|e| Error::io(&path, "remove", e))?;
     }
     if replay.unborn.is_empty() { Ok(()) } else { env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e)) }
+}
+
+/// Whether a flush has adopted a segment. Its file may then be a value table too, and must not be cut.
+fn is_table(env: &dyn Env, path: &Path) -> Result<bool> {
+    let file = open_file(env, path)?;
+    let len = file.len().min(FOOTER_LEN as u64);
+    let tail = file.read(file.len() - len, len as usize).map_err(|e| Error::io(path, "read", e))?;
+    Ok(Footer::format_of(&tail) == Some(FormatId::SEGMENT))
 }
 
 /// Replaces a segment by a durable copy of its first `end` bytes.

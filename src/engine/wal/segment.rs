@@ -36,8 +36,8 @@ pub(crate) struct Segment {
     is_mapped: bool,
     /// Held during a sync. True after a sync has failed.
     sync_failed: Mutex<bool>,
-    /// Held while the zeros are cut off, and while an index is appended. Background threads do both.
-    ending: Mutex<()>,
+    /// Whether the file is a table, which nothing may touch. Held while it becomes one, and while its zeros are cut off.
+    has_index: Mutex<bool>,
 }
 
 impl Segment {
@@ -94,7 +94,7 @@ impl Segment {
             room_end,
             is_mapped,
             sync_failed,
-            ending: Mutex::new(()),
+            has_index: Mutex::new(false),
         })
     }
 
@@ -182,8 +182,8 @@ impl Segment {
     /// # Errors
     /// `Io`.
     pub(crate) fn end_here(&self) -> Result<()> {
-        let _ending = lock(&self.ending);
-        self.cut_zeros()
+        let has_index = lock(&self.has_index);
+        if *has_index { Ok(()) } else { self.cut_zeros() }
     }
 
     /// Ends the file of a closed segment with a record that holds `index`, which makes it a table.
@@ -191,11 +191,13 @@ impl Segment {
     /// # Errors
     /// `Io`. The records stay intact.
     pub(crate) fn end_with_index(&self, index: &[u8]) -> Result<()> {
-        let _ending = lock(&self.ending);
+        let mut has_index = lock(&self.has_index);
         self.cut_zeros()?;
         let mut record = Vec::new();
         append_record(&mut record, self.number, self.len(), HEADER_LEN as u64, &[&INDEX, index]);
-        self.append(&record)
+        self.append(&record)?;
+        *has_index = true;
+        Ok(())
     }
 
     fn cut_zeros(&self) -> Result<()> {

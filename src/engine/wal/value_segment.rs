@@ -1,6 +1,7 @@
 //! [`ValueSegment`]: a closed segment that is mostly packed long values, so that a flush may adopt it as a value table.
 
 use super::segment::Segment;
+use crate::options::Compression;
 use esker_table::SeqNo;
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,6 +12,8 @@ pub(crate) struct LoggedValue {
     pub(crate) seqno: SeqNo,
     pub(crate) offset: u64,
     pub(crate) len: u32,
+    /// What the keyspace asked for when the value was written.
+    pub(crate) compression: Compression,
 }
 
 /// A closed segment and its long values.

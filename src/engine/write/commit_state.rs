@@ -12,7 +12,7 @@ use crate::options::Durability;
 use crate::watches::Watches;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 /// The state under the commit lock.
 pub(crate) struct CommitState {
@@ -20,8 +20,6 @@ pub(crate) struct CommitState {
     pub(super) log: LogBuffer,
     pub(super) active: BTreeMap<KeyspaceId, ActiveMemtable>,
     pub(super) active_bytes: usize,
-    /// A new memtable that long values are about to fill.
-    pub(super) unpopulated: Option<Weak<Memtable>>,
     pub(super) recent: Option<Box<RecentWrites>>,
     pub(super) searches: Searches,
     pub(super) expiry_conflicts: ExpiryConflicts,
@@ -161,7 +159,6 @@ impl CommitState {
             log: LogBuffer::new(segment, next_seqno),
             active: BTreeMap::new(),
             active_bytes: 0,
-            unpopulated: None,
             recent: None,
             searches: Searches::default(),
             expiry_conflicts: ExpiryConflicts::default(),

@@ -11,7 +11,7 @@ use crate::manifest::KeyspaceId;
 use crate::memtable::Memtable;
 use crate::options::Compression;
 use crate::sync::{lock, std_lock};
-use crate::value_tables::{LONG, value_compression};
+use crate::value_tables::value_compression;
 use crate::wal::ValueSegment;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,23 +20,12 @@ use std::sync::Arc;
 /// segment.
 const WORTH_REMOVING: u64 = 1 << 20;
 
-/// A memtable counts as one of long values if its entries have this many bytes on average. So each may come with a few short ones.
-const LONG_ON_AVERAGE: u64 = LONG as u64 / 4;
-
 impl Committer {
     /// Seals the largest memtable.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
         if let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) {
             largest.keyspace.activity.note_filled(self.store.env.monotonic());
-            // A populated memtable has more memory than is counted, so it must not stay when other keyspaces take over.
-            if let Some(other) = self.log.packing.keyspace().filter(|&other| other != id)
-                && state.active.get(&other).is_some_and(|active| active.bytes > 0)
-            {
-                self.seal_locked(state, other, 0);
-            }
             self.seal_locked(state, id, 0);
-            let next = state.active.get(&id).filter(|_| self.log.packing.keyspace() == Some(id));
-            state.unpopulated = next.map(|active| Arc::downgrade(&active.mem));
         }
     }
 
@@ -75,13 +64,14 @@ impl Committer {
     /// closes the segment, so that none has records of both.
     fn plan_packing(&self, state: &mut CommitState, id: KeyspaceId) {
         let least = WORTH_REMOVING.min(self.limits.memtable_bytes as u64 / 2);
+        let long_bytes = self.log.packing.take_long_bytes();
         let Some(active) = state.active.get(&id).filter(|active| active.bytes as u64 >= least) else {
             return;
         };
         let options = active.keyspace.options();
         let compression = value_compression(&options);
         let is_alone = state.active_bytes.checked_sub(active.bytes) == Some(active.bytes_of_others);
-        let is_long = active.bytes as u64 >= active.mem.entries() * LONG_ON_AVERAGE;
+        let is_long = ValueSegment::is_dense(long_bytes, active.bytes as u64);
         // Writers should not wait for Zstandard. Other systems cannot remove one name of a mapped file.
         let is_possible =
             options.keeps_values_apart() && !matches!(compression, Compression::Zstd(_)) && cfg!(unix);
@@ -97,15 +87,6 @@ impl Committer {
             state.log.rotate(number);
         }
         self.log.packing.choose(packs.then_some((id, compression)));
-    }
-
-    /// Takes the memory for the memtable that is being filled with long values. Their writer would spend a third of its time in page
-    /// faults, while the flush has little to do.
-    pub(crate) fn populate_memtable(&self) {
-        let unpopulated = lock(&self.state).unpopulated.take();
-        if let Some(mem) = unpopulated.and_then(|mem| mem.upgrade()) {
-            mem.populate(self.limits.memtable_bytes);
-        }
     }
 
     /// Takes the segments that a flush of these memtables may adopt. Each is offered once, so it gets at most one index.

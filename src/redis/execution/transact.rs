@@ -34,7 +34,7 @@ pub(crate) struct Ran {
 type Work<'w> =
     &'w mut dyn FnMut(&mut CommandContext<'_>, &mut dyn Transaction) -> Result<Option<Later<Ran>>, Unwritten>;
 
-/// Runs `work` atomically on `keys`, which are [`sorted`], and commits. The command, and so `work`, may run several times.
+/// Runs `work` atomically on `keys`, which are sorted, and commits. The command, and so `work`, may run several times.
 pub(crate) fn transact(
     context: &mut CommandContext<'_>,
     keys: &[&[u8]],

@@ -152,9 +152,15 @@ impl PlainKeyspace {
             Err(esker::Error::Busy { .. }) => wait_for_store(|| submit(options)),
             other => other,
         };
-        submitted.map_err(
-            |error| if matches!(error, esker::Error::Conflict { .. }) { EVICTED } else { error.into() },
-        )
+        match submitted {
+            Err(esker::Error::Conflict { key, .. }) => {
+                // An expired header is back if the clock has gone back, and the command would meet it again.
+                let mut deletion = WriteBatch::new();
+                self.data.delete_to(&mut deletion, key);
+                self.submit(&deletion, true).and(Err(EVICTED))
+            }
+            other => Ok(other?),
+        }
     }
 }
 

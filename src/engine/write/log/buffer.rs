@@ -178,7 +178,12 @@ impl LogBuffer {
             self.offset
         });
         for ((offset, len), position) in blocks.into_iter().zip(&packed.positions) {
-            self.values.push(LoggedValue { seqno: first_seqno + position, offset, len });
+            self.values.push(LoggedValue {
+                seqno: first_seqno + position,
+                offset,
+                len,
+                compression: packed.compression,
+            });
         }
         self.appended
     }

@@ -4,7 +4,7 @@
 //! time. It begins when that keyspace has filled a memtable with long values while no other was written, and ends when that is no
 //! longer so. Otherwise the values would be compressed twice.
 
-use crate::batch::{MAX_PAYLOAD_HEADER_LEN, Ops};
+use crate::batch::{MAX_PAYLOAD_HEADER_LEN, Op, Ops};
 use crate::entry::Entry;
 use crate::manifest::KeyspaceId;
 use crate::options::Compression;
@@ -12,27 +12,37 @@ use crate::record::{MAX_PAYLOAD_LEN, Packed};
 use crate::sync::std_lock;
 use crate::value_tables::LONG;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The keyspace whose long values are packed, and their compression. No other lock is taken under this one.
+/// A commit is looked at if its operations have this many bytes on average. So each long value may come with some short ones.
+const LONG_ON_AVERAGE: usize = LONG / 16;
+
+/// Whether commits are packed.
 #[derive(Debug, Default)]
-pub(crate) struct Packing(Mutex<Option<(KeyspaceId, Compression)>>);
+pub(crate) struct Packing {
+    /// The keyspace whose long values are packed, and their compression. No other lock is taken under this one.
+    chosen: Mutex<Option<(KeyspaceId, Compression)>>,
+    /// The bytes of the long values that were written since the last seal.
+    long_bytes: AtomicU64,
+}
 
 /// The packed operations of a commit.
 pub(crate) struct PackedOps {
     pub(super) payload: Packed,
     /// For each block, the position of its operation in the commit.
     pub(super) positions: Vec<u64>,
+    pub(super) compression: Compression,
 }
 
 impl Packing {
     /// All segments from the current one on must allow packed commits, unless `chosen` is `None`.
     pub(crate) fn choose(&self, chosen: Option<(KeyspaceId, Compression)>) {
-        *std_lock(&self.0) = chosen;
+        *std_lock(&self.chosen) = chosen;
     }
 
-    /// The keyspace that is being filled with long values.
-    pub(crate) fn keyspace(&self) -> Option<KeyspaceId> {
-        std_lock(&self.0).map(|(keyspace, _)| keyspace)
+    /// The bytes of the long values that were written since the last call.
+    pub(crate) fn take_long_bytes(&self) -> u64 {
+        self.long_bytes.swap(0, Ordering::Relaxed)
     }
 
     /// Compresses and checksums the long values of a commit. `None` if it has none that is to be packed.
@@ -44,24 +54,35 @@ impl Packing {
 
     #[inline(never)]
     fn pack_long(&self, ops: &Ops<'_>) -> Option<Box<PackedOps>> {
-        let (keyspace, compression) = (*std_lock(&self.0))?;
+        if ops.byte_len() / LONG_ON_AVERAGE < ops.count() as usize {
+            return None;
+        }
+        let long_bytes: usize = ops.iter().filter_map(|op| long_value(&op)).map(<[u8]>::len).sum();
+        self.long_bytes.fetch_add(long_bytes as u64, Ordering::Relaxed);
+        let (keyspace, compression) = (*std_lock(&self.chosen))?;
+        if long_bytes == 0 || ops.iter().any(|op| op.keyspace != keyspace) {
+            return None;
+        }
         let (mut payload, mut positions) = (Packed::default(), Vec::new());
         for (op, position) in ops.iter().zip(0..) {
-            if op.keyspace != keyspace {
-                return None;
-            }
             op.encode_without_value(&mut payload.plain);
             let mut rest = op.value;
-            if let Some(Entry::Value { bytes, .. }) = op.entry()
-                && bytes.len() >= LONG
-            {
-                payload.add_block(bytes, compression);
+            if let Some(value) = long_value(&op) {
+                payload.add_block(value, compression);
                 positions.push(position);
-                rest = &op.value[bytes.len()..];
+                rest = &op.value[value.len()..];
             }
             payload.plain.extend_from_slice(rest);
         }
-        (!positions.is_empty()).then(|| Box::new(PackedOps { payload, positions }))
+        Some(Box::new(PackedOps { payload, positions, compression }))
+    }
+}
+
+/// The value of a put without its expiry, if it is long.
+fn long_value<'a>(op: &Op<'a>) -> Option<&'a [u8]> {
+    match op.entry()? {
+        Entry::Value { bytes, .. } if bytes.len() >= LONG => Some(bytes),
+        _ => None,
     }
 }
 
