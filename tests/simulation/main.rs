@@ -128,6 +128,11 @@ fn nodes_leave_a_cluster_with_more_nodes_than_copies() {
 }
 
 #[test]
+fn members_return_at_new_addresses() {
+    changes_lose_nothing(Focus::Addresses, 10, &[]);
+}
+
+#[test]
 fn the_number_of_copies_changes() {
     changes_lose_nothing(Focus::Copies, PLAIN / 10, &["resize done"]);
 }

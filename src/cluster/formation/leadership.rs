@@ -412,7 +412,7 @@ impl Formation {
             is_waiting && now >= *self.leadership.rejected_since.get_or_insert(now) + CLAIM_PATIENCE;
         let is_blocked = !self.leads(me, known.vote) && self.queue.iter().any(StateChange::creates_epoch);
         let is_moving = self.is_moving(me);
-        let voters = known.promising.len() + usize::from(is_moving);
+        let voters = known.promising.len() + usize::from(is_moving && !known.promising.contains(&me));
         let may_claim = voters >= majority(state.voters().count())
             && (!known.address_mismatch || is_moving)
             && now >= self.leadership.try_at;
@@ -494,6 +494,7 @@ fn ask(
         |member: &&MemberRecord| nodes.contains(&member.id) && known.knows_claims.contains(&member.id);
     for member in state.members.iter().filter(is_asked) {
         let claim = Message::Claim { epoch, state: (epoch > 0).then(|| state.clone()) };
-        out.send(&Address::from(member.peer_address.as_str()), claim);
+        let recorded = Address::from(member.peer_address.as_str());
+        out.send(known.new_addresses.get(&member.id).unwrap_or(&recorded), claim);
     }
 }

@@ -1,8 +1,8 @@
 //! [`OtherStates`]: the facts about the other members on which each step of a change depends.
 
-use crate::id::NodeId;
+use crate::id::{Address, NodeId};
 use crate::membership::Vote;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What this node knows of the cluster states of the other members.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +28,8 @@ pub(crate) struct OtherStates {
     pub(crate) vote: Vote,
     /// The voters that are up and can promise to follow another leader, this node among them.
     pub(crate) promising: BTreeSet<NodeId>,
+    /// Where those of them are that have moved.
+    pub(crate) new_addresses: BTreeMap<NodeId, Address>,
     /// The members whose release supports claims (attempts to take the lead), as far as this node has heard from them.
     pub(crate) knows_claims: BTreeSet<NodeId>,
     /// Whether another live voter has promised an epoch later than its own state, and so rejects the leader's states.

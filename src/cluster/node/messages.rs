@@ -177,11 +177,9 @@ impl Node {
             }
             Message::NotSealed { probe } => self.queue.on_not_sealed(from, probe),
             Message::StateKept { epoch } => formation.on_stored_by(from, epoch),
-            // A node that may run on a copy of a member's directory makes no promises. Once its new address is ready to be
-            // recorded, it does answer claims with epoch 0, which only ask for its existing promises.
+            // A node that may run on a copy of a member's directory makes no promises until its new address is ready to be recorded.
             Message::Claim { epoch, state }
-                if identity.stored.vouched
-                    && (!view.address_mismatch || epoch == 0 && formation.is_moving(view.me)) =>
+                if identity.stored.vouched && (!view.address_mismatch || formation.is_moving(view.me)) =>
             {
                 formation.on_claim(from, reply_to, (epoch, state), out);
             }

@@ -5,7 +5,7 @@ use super::peers::Peers;
 use crate::causality::Actor;
 use crate::cluster_view::ClusterView;
 use crate::formation::OtherStates;
-use crate::id::NodeId;
+use crate::id::{Address, NodeId};
 use crate::membership::{Liveness, Vote};
 use crate::request::majority;
 use crate::state::ClusterState;
@@ -58,7 +58,7 @@ pub(super) fn other_states(
 
 /// Fills in which members can lead, and which can vote. Normally the leader handles changes. It needs a successor if it is
 /// down, has lost its directory, runs at a new address or is leaving. The successor is the first voter that is not leaving
-/// and can win a claim.
+/// and can make promises, at its recorded address if there is one.
 fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> OtherStates {
     let note = |node: NodeId| peers.note(node).unwrap_or_default();
     let is_up = |node: NodeId| node == me || peers.liveness(node).is_some_and(|l| l != Liveness::Down);
@@ -69,28 +69,28 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
         return OtherStates { acting: Some(state.founder), knows_claims, ..OtherStates::default() };
     }
     let promises = |node: &NodeId| matches!(vote(*node), Vote::Promised | Vote::Follows);
-    // A node at another address may be a copy of the member, and makes no promises.
-    let is_at_home = |node: &NodeId| {
-        peers
-            .info(*node)
-            .zip(state.member(*node))
-            .is_none_or(|(info, member)| info.peer == member.peer_address)
+    let new_address = |node: NodeId| {
+        let (info, member) = peers.info(node).zip(state.member(node))?;
+        (info.peer != member.peer_address).then(|| (node, Address::from(info.peer.as_str())))
     };
-    let promising: BTreeSet<NodeId> =
-        state.voters().filter(|node| is_up(*node)).filter(promises).filter(is_at_home).collect_tree();
+    let is_at_home = |node: &NodeId| new_address(*node).is_none();
+    let able = || state.voters().filter(|node| is_up(*node)).filter(promises);
+    // A node at another address may be a copy of the member. So it is asked for a promise only if there is no majority without it.
+    let are_too_few = able().filter(is_at_home).count() < majority(state.voters().count());
+    let promising: BTreeSet<NodeId> = able().filter(|node| are_too_few || is_at_home(node)).collect_tree();
     let leaves = |node: NodeId| note(node).drained || note(node).leaves || state.leaving() == Some(node);
     let stays = |node: &NodeId| is_up(*node) && !leaves(*node);
-    // Members at new addresses make no promises. So if most members have moved, no member can replace the leader. The leader
-    // then records the new addresses, even if it has moved itself.
-    let is_reachable = is_at_home(&state.founder) || promising.len() < majority(state.voters().count());
+    // If most members have moved, the leader records the new addresses, even if it has moved itself.
+    let is_reachable = is_at_home(&state.founder) || are_too_few;
     let can_lead = stays(&state.founder) && vote(state.founder) != Vote::Lost && is_reachable;
-    // A candidate counts its own promise wherever it is. So if just one promise is missing, only a member that has moved can win.
-    let lacks_one = promising.len() + 1 == majority(state.voters().count());
-    let moved = || state.voters().filter(stays).filter(promises).find(|node| lacks_one && !is_at_home(node));
-    let successor = || moved().or_else(|| promising.iter().copied().find(stays)).unwrap_or(state.founder);
+    let successor = || {
+        let candidates = promising.iter().copied().filter(stays);
+        candidates.min_by_key(|node| !is_at_home(node)).unwrap_or(state.founder)
+    };
     OtherStates {
         acting: Some(if can_lead { state.founder } else { successor() }),
         is_rejected: promising.iter().any(|node| *node != me && vote(*node) == Vote::Promised),
+        new_addresses: promising.iter().copied().filter_map(new_address).collect_tree(),
         promising,
         knows_claims,
         ..OtherStates::default()

@@ -58,9 +58,13 @@ fn a_collection_that_carries_its_receipts_is_linearizable() {
 /// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    for first in [68, 133] {
-        all_pass_from(first, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
-    }
+    all_pass_from(319, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
+}
+
+/// Four of five members move within seconds, after most have promised a claim that failed.
+#[test]
+fn members_that_have_moved_end_a_failed_election() {
+    all_pass_from(211, |seed| plan(seed, None), 1, |_| true);
 }
 
 #[test]

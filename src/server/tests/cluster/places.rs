@@ -58,7 +58,7 @@ fn a_node_moves_while_the_leader_has_lost_its_directory() {
     assert_eq!(cluster.nodes[0].say("GET key").unwrap().text(), "value");
 }
 
-/// The member that stayed has no majority without the one that moved, which makes no promises to others. So the latter must lead.
+/// The member that stayed has no majority without the promise of the one that moved.
 #[test]
 fn a_node_moves_while_the_leader_is_down() {
     let mut cluster = Cluster::start(3);
