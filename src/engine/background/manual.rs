@@ -65,7 +65,12 @@ pub(crate) fn compact_range(
         bounds.upper(),
         core.store.versions.new_file_number(),
     );
-    plan.values = keyspace.read_state().values().with_keys_in(bounds.lower(), bounds.upper());
+    {
+        // The state would keep replaced tables on disk.
+        let state = keyspace.read_state();
+        let all = state.values().slots().iter().map(|slot| slot.meta().number);
+        plan.set_values(all, state.values().with_keys_in(bounds.lower(), bounds.upper()));
+    }
     let all = plan.bytes_left(&keyspace.version());
     let mut done = 0;
     loop {

@@ -39,7 +39,9 @@ pub(crate) struct ManualPlan {
     /// Tables with this number or a higher one were written after the plan began and need not be rewritten.
     fresh: u64,
     /// The value tables that had values of the range when the plan began.
-    pub(crate) values: BTreeSet<u64>,
+    values: BTreeSet<u64>,
+    /// Those that had none. A merge that was running then may add others, even with numbers below `fresh`.
+    spared: BTreeSet<u64>,
     /// Whether only value tables are left to do.
     has_merged: bool,
 }
@@ -56,11 +58,18 @@ impl ManualPlan {
             start: start.unwrap_or_default().to_vec(),
             end: end.map(<[u8]>::to_vec),
             is_whole: start.is_none() && end.is_none(),
-            seqno: version.runs().map(|run| run.tables.extremes().max_seqno).max().unwrap_or(0),
+            seqno: newest_seqno(version),
             fresh: next_file,
             values: BTreeSet::new(),
+            spared: BTreeSet::new(),
             has_merged: false,
         }
+    }
+
+    /// Says which of `all` value tables have values of the range.
+    pub(crate) fn set_values(&mut self, all: impl Iterator<Item = u64>, of_range: BTreeSet<u64>) {
+        self.spared = all.filter(|number| !of_range.contains(number)).collect();
+        self.values = of_range;
     }
 
     /// Returns the next step, or `None` when the range is done. It may meet a running compaction.
@@ -150,21 +159,24 @@ impl ManualPlan {
         context: &PickContext<'_>,
         is_done: IsDone<'_>,
     ) -> Option<Choice> {
-        if !std::mem::replace(&mut self.has_merged, true) {
-            let is_wanted = |values: &&ValueTable| {
-                // A step may also have written a value, as the result of operands or of a filter, that a later step has dropped.
-                if values.meta.number >= self.fresh {
-                    return values.dead() > 0;
-                }
-                self.values.contains(&values.meta.number)
-                    && (values.dead() > 0
-                        || !context.options.keeps_values_apart()
-                        || (self.is_whole && !is_done(&values.meta)))
-            };
-            self.values =
-                version.values.values().filter(is_wanted).map(|values| values.meta.number).collect();
+        let gc = ValueGc::of(version, context);
+        if std::mem::replace(&mut self.has_merged, true) {
+            let step = gc.empty(|values| self.values.contains(&values.meta.number));
+            // A step may have left other values dead, by applying operands. But beside a writer, there would always be more.
+            if step.is_some() || newest_seqno(version) > self.seqno {
+                return step;
+            }
         }
-        ValueGc::of(version, context).empty(|values| self.values.contains(&values.meta.number))
+        let is_wanted = |values: &&ValueTable| {
+            let number = values.meta.number;
+            let is_outdated =
+                || !context.options.keeps_values_apart() || (self.is_whole && !is_done(&values.meta));
+            // A step may also have written a value, as the result of operands or of a filter, that a later step has dropped.
+            (values.dead() > 0 && !self.spared.contains(&number))
+                || (number < self.fresh && self.values.contains(&number) && is_outdated())
+        };
+        self.values = version.values.values().filter(is_wanted).map(|values| values.meta.number).collect();
+        gc.empty(|values| self.values.contains(&values.meta.number))
     }
 
     fn tables_in<'v>(&self, run: &'v SortedRun) -> impl Iterator<Item = &'v Arc<FileMeta>> {
@@ -183,6 +195,10 @@ impl ManualPlan {
     fn has_old(&self, run: &SortedRun) -> bool {
         self.tables_in(run).any(|table| self.is_old(table))
     }
+}
+
+fn newest_seqno(version: &Version) -> SeqNo {
+    version.runs().map(|run| run.tables.extremes().max_seqno).max().unwrap_or(0)
 }
 
 #[cfg(test)]
