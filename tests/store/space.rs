@@ -77,8 +77,7 @@ fn what_was_deleted_leaves_the_disk_though_nobody_flushes() {
                 db = open(&env, strategy);
             }
             idle(&env, &db);
-            // A segment of the log stays if it has less than a quarter of its 2 MiB.
-            assert!(size(&env) < 530_000, "{strategy:?}, {how}: {} bytes are left", size(&env));
+            assert!(size(&env) < 200_000, "{strategy:?}, {how}: {} bytes are left", size(&env));
             is_at_rest(&env, &db);
         }
     }

@@ -395,8 +395,9 @@ pub fn wal_replay(data: &[u8]) {
         assert_eq!(absolute, tolerant);
         assert!(!absolute.torn);
     }
-    // Packed commits and indexes begin with three zeros, and are not read as they were written.
-    if mode % 2 == 1 && !written.iter().any(|payload| payload.starts_with(&[0; 3])) {
+    // Packed commits and indexes are not read as they were written.
+    let is_unpacked = |payload: &Vec<u8>| matches!(payload[..], [0, 0, 0, 1 | 2, ..]);
+    if mode % 2 == 1 && !written.iter().any(is_unpacked) {
         let got: Vec<&Vec<u8>> = tolerant.records.iter().map(|(_, payload)| payload).collect();
         assert!(got.len() <= written.len() && got.iter().zip(&written).all(|(got, written)| *got == written));
     }

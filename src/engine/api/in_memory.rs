@@ -43,7 +43,7 @@ impl Db {
 impl Keyspace {
     /// Like [`Db::submit`], for a batch that rests on keys of this keyspace which a [size limit](Builder::in_memory_limited) may take
     /// at any time. To write an [owner](Builder::key_owner) of parts, name the owner if you have read it, and the first new part.
-    /// In a store without a limit, `needed` has no effect.
+    /// In a store without a limit, and for an empty batch, `needed` has no effect.
     ///
     /// # Errors
     /// `Conflict` if one of the `needed` keys is absent, has expired, or is a part whose owner has gone. Nothing is written then. Those

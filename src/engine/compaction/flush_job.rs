@@ -15,8 +15,8 @@ use esker_table::Fragments;
 use std::sync::Arc;
 
 /// Merges sealed memtables of a keyspace into one table of L0, and value tables for long values. Those of `segments` may become
-/// value tables. Makes several tables if there are very many range tombstones, and
-/// none if the memtables are empty. The run's id is the number of its first table. The memtables may come in any order. Before it
+/// value tables. Makes several tables if there are very many range tombstones, and none if the memtables are empty.
+/// The run's id is the number of its first table. The memtables may come in any order. Before it
 /// adds the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
 ///
 /// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The compaction filter is not

@@ -1,6 +1,6 @@
 //! [`Adoption`]: a flush makes a segment of the log a value table, instead of copying its long values.
 //!
-//! The segment gets an index and a second name. The log keeps its own name as long as it needs the segment, so recovery, feeds and
+//! The segment gets an index and a second name. The log keeps its own name as long as it needs the segment, so feeds and
 //! backups know nothing of this. The memtables have whole values, so a flush that cannot adopt a segment just copies them.
 
 use crate::entry::ValuePlace;

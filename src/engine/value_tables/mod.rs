@@ -1,7 +1,8 @@
 //! Long values, which are kept apart from their keys.
 //!
-//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](adoption) segment of the log, that is in no level. The table in the level gets a
-//! [pointer](crate::entry::ValuePlace), so merges copy only that. A version needs a value table as long as one of its tables points into it.
+//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](adoption) segment of the log, that is in
+//! no level. The table in the level gets a [pointer](crate::entry::ValuePlace), so merges copy only that.
+//! A version needs a value table as long as one of its tables points into it.
 //!
 //! ```text
 //!   L0   table 21 ─────────────────────────► value table 20   all values live

@@ -20,6 +20,9 @@ use std::sync::Arc;
 /// segment.
 const WORTH_REMOVING: u64 = 1 << 20;
 
+/// Seals close the segments of packed commits, so the last one is seldom long. It is closed early at this fraction of that length.
+const SHORTER_IF_PACKED: u64 = 8;
+
 impl Committer {
     /// Seals the largest memtable.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
@@ -148,8 +151,9 @@ impl Committer {
     /// Continues in a new log segment if no active memtable has entries in the current one. The current segment can then
     /// be removed once the sealed memtables are flushed. Otherwise it would stay on disk until it is full.
     pub(crate) fn leave_idle_segment(&self) -> Result<()> {
-        let least = WORTH_REMOVING.min(self.limits.segment_bytes / 4);
+        let usual = WORTH_REMOVING.min(self.limits.segment_bytes / 4);
         let is_idle = |state: &CommitState| {
+            let least = if state.log.has_packed { usual / SHORTER_IF_PACKED } else { usual };
             state.log.offset > least && state.active.values().all(|active| active.first_segment.is_none())
         };
         // Usually the segment is not idle, so check once without taking the log writer's lock.

@@ -58,7 +58,9 @@ fn a_collection_that_carries_its_receipts_is_linearizable() {
 /// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    all_pass_from(319, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
+    for first in [319, 343] {
+        all_pass_from(first, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
+    }
 }
 
 /// Four of five members move within seconds, after most have promised a claim that failed.

@@ -38,8 +38,11 @@ impl World {
             }
             let mut batch = WriteBatch::new();
             batch.delete("must not be there");
-            let is_kept =
-                call!(Keyspace::submit_if_kept(&db, &batch, &[key], WriteOptions::default())).is_ok();
+            let submitted = call!(Keyspace::submit_if_kept(&db, &batch, &[key], WriteOptions::default()));
+            let is_kept = match submitted {
+                Err(Error::Conflict { .. }) => false,
+                other => other.map(|_| true)?,
+            };
             ensure!(is_kept == db.contains_key(key)?, "{eviction:?} is wrong about keeping {key:?}");
             match db.get(key)? {
                 Some(value) => ensure!(value[..] == held.bytes()[..], "{eviction:?} changes {held:?}"),
