@@ -13,7 +13,7 @@ use crate::rounds::{HeldRound, Known, QueuedLock, Verdict, queue_for, send_round
 use esker::Slice;
 use esker_cluster::consensus::{Group, KEPT_TURN, MAX_KEYS};
 use esker_cluster::store::KeyspaceId;
-use esker_redis::keyspace::{Attempt, Later, PAGE_LEASE, Transaction};
+use esker_redis::keyspace::{Attempt, LEASE_OVER, Later, PAGE_LEASE, Transaction};
 use esker_redis::{ErrorReply, Role, Table};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -140,9 +140,7 @@ impl<C: Connection> CompareAndSet<C> {
         if C::now() >= course.deadline {
             return Err(ErrorReply::CONTENDED);
         } else if !keys.pages.written.is_empty() && C::now() - self.began > PAGE_LEASE {
-            return Err(ErrorReply::fixed(
-                "ERR nothing was done: writing the collection took more than five minutes; use smaller steps",
-            ));
+            return Err(LEASE_OVER);
         }
         // The lock of a private round would not protect a receipt.
         let receipt = if course.group.is_some() { keys.add_receipt(course.pops) } else { None };

@@ -1,138 +1,179 @@
-//! [`flush`]: moves the changes that a header has collected into pages. It reads and rewrites only the pages that they touch.
+//! [`flush`]: moves the changes that a header has collected into pages.
+//!
+//! A few changes do not pay for a new page. So they wait in the page's parent, as a patch, until more have come. Then they move down
+//! one level together, as in a Bε-tree. A page that has many patches splits, so only trees with scattered changes get deeper.
 
 use super::base::Base;
 use super::home::malformed;
-use super::page::{Child, Entries, Page};
+use super::page::{Child, Entries, Page, patch_of};
+use super::patch::{Patch, Piece};
 use crate::error_reply::ErrorReply;
 use std::ops::Range;
 
-/// A part of a tree. The parts in order are its entries.
-#[derive(Clone, Debug)]
-pub(super) enum Piece {
-    /// One entry: these bytes of the tree's buffer.
-    Entry(Range<usize>),
-    /// These positions of the base. Runs are not empty, and ascend.
-    Run(Range<usize>),
-}
+/// A patch may remove this many entries, which still take space.
+pub(super) const REMOVED: usize = 256;
 
-impl Piece {
-    pub(super) fn len(&self) -> usize {
-        if let Piece::Run(run) = self { run.len() } else { 1 }
-    }
-}
+/// The patch for a page may also remove only one in this many of its entries.
+const REMOVED_SHARE: usize = 4;
 
-/// Makes `base` hold the entries of `pieces`. If they are few and fit into one page, `base` becomes empty, and they are returned instead.
-pub(super) fn flush(base: &mut Base, pieces: &mut [Piece], buffer: &[u8]) -> Result<Entries, ErrorReply> {
-    let (mut entries, mut level, root) = (Entries::default(), 0, base.root.take());
-    let size = base.home.page_bytes();
-    let has_runs = pieces.iter().any(|piece| matches!(piece, Piece::Run(_)));
-    let mut flush = Flush { base, pieces, buffer };
-    match root {
-        Some(root) if has_runs => {
-            let page = flush.take(root.id, None)?;
-            level = page.level();
-            flush.rewrite(&page, 0..root.len, &mut entries)?;
+/// An entry waits only if a patch has room for this many like it. With fewer, the larger parents cost more than they save.
+const ENTRIES_IN_PATCH: usize = 3;
+
+/// Makes `base` hold the entries of `patch`, and returns the patch that is left. If the entries are few and fit into one page,
+/// they stay in the patch, and `base` becomes empty.
+pub(super) fn flush(base: &mut Base, patch: &Patch<'_>) -> Result<Patch<'static>, ErrorReply> {
+    let (mut entries, mut level) = (Entries::default(), 0);
+    let sizes = base.home.sizes();
+    match base.root.take() {
+        Some(root) if patch.totals().kept > 0 => {
+            level = replace(base, root, None, patch, &mut entries)?;
         }
-        _ => {
-            root.map_or(Ok(()), |root| flush.release_all(root.id, None))?;
-            flush.rewrite_leaf(None, 0..0, &mut entries)?;
+        root => {
+            if let Some(root) = root {
+                base.release_all(root.id, None)?;
+            }
+            rewrite_leaf(None, patch, &mut entries)?;
         }
     }
     // A root with one child is replaced by that child.
     while level > 0 && entries.len() == 1 {
-        let page = flush.take(Child::of(&entries.bytes).id, Some(level))?;
-        (entries, level) = (Entries::default(), page.level());
-        (0..page.len()).for_each(|at| entries.push(page.entry(at)));
+        let only = std::mem::take(&mut entries);
+        let (child, patch) = opened(only.entry(0))?;
+        level = replace(base, child, Some(level), &patch, &mut entries)?;
     }
-    if level == 0 && entries.bytes.len() <= size && entries.len() <= size / 16 {
-        return Ok(entries);
+    if level == 0 && entries.bytes() <= sizes.page && entries.len() <= sizes.page / 16 {
+        let mut left = Patch::default();
+        (0..entries.len()).for_each(|at| left.push(Piece::Entry(entries.entry(at))));
+        return Ok(left);
     }
     loop {
         let mut parent = Entries::default();
-        entries.pack((level, size), &mut parent, &mut |page| base.add(page));
-        if parent.len() <= 1 {
-            base.root = Some(Child::of(&parent.bytes));
-            return Ok(entries);
+        entries.pack(level, sizes, &mut parent, &mut |page| base.add(page));
+        if parent.len() == 1 {
+            let root = Child::of(parent.entry(0));
+            base.root = Some(root);
+            return Ok(Patch::keeping(root.len));
         }
         (entries, level) = (parent, level + 1);
     }
 }
 
-struct Flush<'a> {
-    base: &'a mut Base,
-    /// The pieces that are in no page yet.
-    pieces: &'a mut [Piece],
-    buffer: &'a [u8],
+/// The page that an entry of an inner page names, and the patch for it.
+fn opened(entry: &[u8]) -> Result<(Child, Patch<'_>), ErrorReply> {
+    let child = Child::unpatched(entry);
+    Ok((child, patch_of(entry)?.unwrap_or_else(|| Patch::keeping(child.len))))
 }
 
-impl Flush<'_> {
-    /// Reads a page that is to be replaced.
-    fn take(&mut self, id: u128, above: Option<u8>) -> Result<Page, ErrorReply> {
-        self.base.read(id, above).inspect(|_| self.base.release(id))
+/// Releases a page, and adds to `out` the entries that it has with `patch`. Returns its level.
+fn replace(
+    base: &mut Base,
+    child: Child,
+    above: Option<u8>,
+    patch: &Patch<'_>,
+    out: &mut Entries,
+) -> Result<u8, ErrorReply> {
+    let page = base.read(child.id, above)?;
+    base.release(child.id);
+    if page.entries_below() != child.len {
+        return Err(malformed());
     }
+    if page.level() == 0 {
+        rewrite_leaf(Some(&page), patch, out)?;
+    } else {
+        rewrite_inner(base, &page, patch, out)?;
+    }
+    Ok(page.level())
+}
 
-    fn release_all(&mut self, id: u128, above: Option<u8>) -> Result<(), ErrorReply> {
-        let mut ids = Vec::new();
-        self.base.walk(id, above, &mut |id| {
-            ids.push(id);
-            Ok(())
-        })?;
-        ids.into_iter().for_each(|id| self.base.release(id));
-        Ok(())
+fn rewrite_leaf(page: Option<&Page>, patch: &Patch<'_>, out: &mut Entries) -> Result<(), ErrorReply> {
+    for piece in patch.pieces() {
+        match piece {
+            Piece::Entry(entry) => out.push(entry),
+            Piece::Run(run) => out.push_from(page.ok_or_else(malformed)?, run),
+        }
+    }
+    Ok(())
+}
+
+fn rewrite_inner(
+    base: &mut Base,
+    page: &Page,
+    patch: &Patch<'_>,
+    out: &mut Entries,
+) -> Result<(), ErrorReply> {
+    let (level, sizes) = (page.level(), base.home.sizes());
+    let mut pieces: Vec<_> = patch.pieces().collect();
+    let mut rest = Rest(&mut pieces);
+    // The entries of neighbouring children that are replaced. They are cut into pages together.
+    let mut changed = Entries::default();
+    let mut merged = Patch::default();
+    for (at, (_, own)) in page.children(0).enumerate() {
+        let entry = page.entry(at);
+        // What is too little for a page joins the next one.
+        let must_join = (1..sizes.page / 4).contains(&changed.bytes());
+        if !must_join && rest.keeps(&own) {
+            rest.advance(own.end);
+            changed.pack(level - 1, sizes, out, &mut |page| base.add(page));
+            out.push(entry);
+            continue;
+        }
+        let (child, earlier) = opened(entry)?;
+        rest.merge(&own, &earlier, &mut merged);
+        if merged.len() == 0 {
+            base.release_all(child.id, Some(level))?;
+        } else if !must_join && may_wait(&merged, child.len, sizes.patch) {
+            changed.pack(level - 1, sizes, out, &mut |page| base.add(page));
+            out.push_patched(entry, child, &merged);
+        } else {
+            replace(base, child, Some(level), &merged, &mut changed)?;
+        }
+    }
+    changed.pack(level - 1, sizes, out, &mut |page| base.add(page));
+    Ok(())
+}
+
+/// Whether the parent may keep `patch` for a child with `stored` entries. It has `room` bytes for it.
+fn may_wait(patch: &Patch<'_>, stored: usize, room: usize) -> bool {
+    let totals = patch.totals();
+    // Searches choose a child by its first key.
+    patch.keeps_first()
+        && totals.bytes + 2 * totals.pieces <= room
+        && totals.longest * ENTRIES_IN_PATCH <= room
+        && stored - totals.kept <= REMOVED.min(stored / REMOVED_SHARE)
+}
+
+/// The pieces of a page's patch that no child has got yet. A single entry between two children goes to the left one.
+struct Rest<'r, 'p>(&'r mut [Piece<&'p [u8]>]);
+
+impl Rest<'_, '_> {
+    /// Whether they change nothing in the child at the positions `own`.
+    fn keeps(&self, own: &Range<usize>) -> bool {
+        match &*self.0 {
+            [Piece::Run(run), Piece::Entry(_), ..] if run.end == own.end => false,
+            [Piece::Run(run), ..] => run.start == own.start && own.end <= run.end,
+            _ => false,
+        }
     }
 
     /// Drops the positions before `end` from the first piece, and the piece if nothing is left of it.
     fn advance(&mut self, end: usize) {
-        match self.pieces.first_mut() {
+        match self.0.first_mut() {
             Some(Piece::Run(run)) if run.end > end => run.start = end,
-            _ => drop(self.pieces.split_off_first_mut()),
+            _ => drop(self.0.split_off_first_mut()),
         }
     }
 
-    /// Adds to `out` the entries that replace those of `page`, which has the positions `own`.
-    fn rewrite(&mut self, page: &Page, own: Range<usize>, out: &mut Entries) -> Result<(), ErrorReply> {
-        let Some(below) = page.level().checked_sub(1) else { return self.rewrite_leaf(Some(page), own, out) };
-        // The entries of neighbouring children that have changed. They are cut into pages together.
-        let (mut changed, size) = (Entries::default(), self.base.home.page_bytes());
-        for (at, (child, own)) in page.children(own.start).enumerate() {
-            let (is_kept, is_gone) = match &*self.pieces {
-                [Piece::Run(run), Piece::Entry(_), ..] if run.end == own.end => (false, false),
-                [Piece::Run(run), ..] => (run.start <= own.start && own.end <= run.end, own.end <= run.start),
-                [Piece::Entry(_), ..] => (false, false),
-                [] => (false, true),
-            };
-            // What is too little for a page joins the next one.
-            if is_kept && !(1..size / 4).contains(&changed.bytes.len()) {
-                changed.pack((below, size), out, &mut |page| self.base.add(page));
-                out.push(page.entry(at));
-                self.advance(own.end);
-            } else if is_gone {
-                self.release_all(child.id, Some(page.level()))?;
-            } else {
-                let child = self.take(child.id, Some(page.level()))?;
-                self.rewrite(&child, own, &mut changed)?;
-            }
-        }
-        changed.pack((below, size), out, &mut |page| self.base.add(page));
-        Ok(())
-    }
-
-    fn rewrite_leaf(
-        &mut self,
-        page: Option<&Page>,
-        own: Range<usize>,
-        out: &mut Entries,
-    ) -> Result<(), ErrorReply> {
-        if page.map_or(0, Page::len) != own.len() {
-            return Err(malformed());
-        }
+    /// Takes the pieces for the child at the positions `own`. Makes `merged` one patch of them and of the child's `earlier` one.
+    fn merge(&mut self, own: &Range<usize>, earlier: &Patch<'_>, merged: &mut Patch<'_>) {
+        merged.clear();
         loop {
-            match (self.pieces.first(), page) {
-                (Some(Piece::Entry(bytes)), _) => out.push(&self.buffer[bytes.clone()]),
-                (Some(Piece::Run(run)), Some(page)) if own.contains(&run.start) => {
-                    (run.start..run.end.min(own.end)).for_each(|at| out.push(page.entry(at - own.start)));
+            match self.0.first() {
+                Some(Piece::Entry(entry)) => merged.push(Piece::Entry(entry)),
+                Some(Piece::Run(run)) if run.start < own.end => {
+                    let kept = run.start - own.start..run.end.min(own.end) - own.start;
+                    earlier.within(kept, false).for_each(|piece| merged.push(piece));
                 }
-                _ => return Ok(()),
+                _ => return,
             }
             self.advance(own.end);
         }

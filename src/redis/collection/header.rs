@@ -1,11 +1,10 @@
 //! [`Collection`]: the value of a key that is no string, opened. Its stored form is its *header*.
 
-use super::base::Sink;
+use super::base::Target;
 use super::home::{Home, Layout, malformed};
 use super::page::{put_varint, take_varint};
 use super::tree::Tree;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::PageChanges;
 use crate::value::{Kind, MARK, Receipted, list};
 use std::sync::Arc;
 
@@ -54,16 +53,14 @@ impl Collection {
         rest.is_empty().then_some(())
     }
 
-    /// Passes the pages that the key `owner` lacks to `sink`. Returns the header, or `None` if the collection does not exist.
+    /// Passes `target` the pages that it lacks. Returns the header, or `None` if the collection does not exist.
     pub(crate) fn save(
         mut self,
-        owner: &[u8],
         layout: Layout,
-        sink: Sink<'_>,
-        changes: &mut PageChanges,
+        target: &mut Target<'_>,
     ) -> Result<Option<Vec<u8>>, ErrorReply> {
-        self.main.save((owner, self.is_copy), layout, sink, changes)?;
-        self.side.save((owner, self.is_copy), layout, sink, changes)?;
+        self.main.save(self.is_copy, layout, target)?;
+        self.side.save(self.is_copy, layout, target)?;
         if !self.exists() {
             return Ok(None);
         }

@@ -1,6 +1,6 @@
 //! [`Home`]: where a collection is stored, and within which limits. [`PageCache`]: the pages that were used last.
 
-use super::page::{PAGE_BYTES, Page};
+use super::page::{Page, Sizes};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource};
 use crate::value::now_ms;
@@ -40,12 +40,17 @@ pub(crate) struct Layout {
     pub(super) whole: Room,
     /// For the latest changes of a tree with pages.
     pub(super) changes: Room,
+    /// Whether inner pages may get patches, which 0.1.2 cannot read.
+    pub(crate) may_patch: bool,
 }
 
 impl Layout {
     /// Each command rewrites the header, so it is small.
-    pub(crate) const LOCAL: Layout =
-        Layout { whole: Room { pieces: 128, bytes: 8 << 10 }, changes: Room { pieces: 48, bytes: 1 << 10 } };
+    pub(crate) const LOCAL: Layout = Layout {
+        whole: Room { pieces: 128, bytes: 8 << 10 },
+        changes: Room { pieces: 48, bytes: 1 << 10 },
+        may_patch: true,
+    };
     /// Pages cost rounds of consensus, so they are written seldom.
     pub(crate) const SHARED: Layout = Layout::of(Room { pieces: 512, bytes: 16 << 10 });
     /// Some nodes know no pages.
@@ -55,7 +60,7 @@ impl Layout {
     pub(crate) fn within(self, pair: usize) -> Layout {
         let within =
             |room: Room| Room { pieces: room.pieces.min(pair / 32), bytes: room.bytes.min(pair / 4) };
-        Layout { whole: within(self.whole), changes: within(self.changes) }
+        Layout { whole: within(self.whole), changes: within(self.changes), ..self }
     }
 
     pub(crate) fn is_whole(&self) -> bool {
@@ -63,7 +68,7 @@ impl Layout {
     }
 
     pub(crate) const fn of(room: Room) -> Layout {
-        Layout { whole: room, changes: room }
+        Layout { whole: room, changes: room, may_patch: true }
     }
 }
 
@@ -86,9 +91,8 @@ impl std::fmt::Debug for Home {
 }
 
 impl Home {
-    /// How many bytes of entries a page gets. With its offsets, it is within the limit for pairs.
-    pub(super) fn page_bytes(&self) -> usize {
-        (self.max_pair_bytes / 4).clamp(256, PAGE_BYTES)
+    pub(super) fn sizes(&self) -> Sizes {
+        Sizes::within(self.max_pair_bytes, self.layout.may_patch)
     }
 
     pub(super) fn read(&self, tree: u64, page: u128) -> Result<Page, ErrorReply> {

@@ -7,23 +7,29 @@
 //! | file | purpose |
 //! |---|---|
 //! | `header`, `stream` | a collection and its stored form; what a stream keeps in its trees |
-//! | `tree` | a sequence of entries: the latest changes, over those in pages |
-//! | `base`, `flush`, `page` | reads pages; moves changes into them; their bytes |
+//! | `tree`, `patch` | a sequence of entries; the latest changes, over those in pages |
+//! | `base`, `reader`, `flush`, `page` | searches pages; reads them in order; moves changes into them; their bytes |
+//! | `copies` | what a `RENAME` or `COPY` keeps from one attempt to the next |
 //! | `home` | where pages come from, and their cache |
 //! | `export` | a collection as commands |
 
 mod base;
+mod copies;
 mod export;
 mod flush;
 mod header;
 mod home;
 mod page;
+mod patch;
+mod reader;
 pub(crate) mod stream;
 #[cfg(test)]
 mod tests;
 mod tree;
 
 pub(crate) use crate::value::Kind;
+pub(crate) use base::Target;
+pub(crate) use copies::Copies;
 pub use export::Export;
 pub(crate) use header::{Collection, score_bytes, score_of};
 pub(crate) use home::{Home, Layout, PAGE_MISSING, PageCache};

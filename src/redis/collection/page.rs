@@ -1,13 +1,47 @@
 //! [`Page`]: a node of a tree, as it is stored. [`Entries`]: the entries of pages that are being built.
 
+use super::home::malformed;
+use super::patch::{Patch, take_count};
+use crate::error_reply::ErrorReply;
 use esker::Slice;
 use std::ops::Range;
 
-/// How many bytes of entries a page gets, unless a single entry has more. Each change of a page rewrites it.
-pub(super) const PAGE_BYTES: usize = 2048;
+/// How many bytes of entries a page gets, unless a single entry has more.
+const PAGE_BYTES: usize = 2048;
+
+/// The same for an inner page with patches.
+const PATCHED_PAGE_BYTES: usize = 6144;
+
+/// Such a page has room for this many full patches.
+const FULL_PATCHES: usize = 12;
+
+/// The level of a page with patches has this bit set. So 0.1.2, which would overlook them, refuses the page.
+const HAS_PATCHES: u8 = 0x80;
+
+/// The bytes of a child's id, and of its number of entries.
+const CHILD_BYTES: usize = 24;
 
 /// An inner page keeps this many bytes of each child's first key. So it has many children, however long the keys are.
 pub(super) const SEPARATOR_BYTES: usize = 64;
+
+/// How many bytes of entries go into pages and patches.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sizes {
+    pub(super) page: usize,
+    patched_page: usize,
+    /// 0 if no patch may be written.
+    pub(super) patch: usize,
+}
+
+impl Sizes {
+    /// With these, a page and its offsets are within the limit for pairs.
+    pub(super) fn within(max_pair_bytes: usize, may_patch: bool) -> Sizes {
+        let room = (max_pair_bytes / 4).max(256);
+        let patched_page = room.min(PATCHED_PAGE_BYTES);
+        let patch = if may_patch { patched_page / FULL_PATCHES } else { 0 };
+        Sizes { page: room.min(PAGE_BYTES), patched_page, patch }
+    }
+}
 
 pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
@@ -42,7 +76,7 @@ pub(super) fn split(mut entry: &[u8]) -> (&[u8], &[u8]) {
     take_varint(&mut entry).and_then(|len| entry.split_at_checked(len as usize)).unwrap_or_default()
 }
 
-/// A page, and the number of entries in the leaves below it.
+/// A page, and the number of entries below it. In an inner page, that includes the effect of its patch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Child {
     pub(super) id: u128,
@@ -56,6 +90,30 @@ impl Child {
         let (rest, len) = entry.split_last_chunk().unwrap_or((&[], &[0; 8]));
         let id = rest.last_chunk().map_or(0, |id| u128::from_be_bytes(*id));
         Child { id, len: u64::from_le_bytes(*len) as usize }
+    }
+
+    /// The same child, with the number of entries that it has without its patch.
+    pub(super) fn unpatched(entry: &[u8]) -> Child {
+        let child = Child::of(entry);
+        Child { len: take_count(&mut patch_bytes(entry)).unwrap_or(child.len), ..child }
+    }
+}
+
+fn patch_bytes(entry: &[u8]) -> &[u8] {
+    let value = split(entry).1;
+    &value[..value.len().saturating_sub(CHILD_BYTES)]
+}
+
+/// The patch in an entry of an inner page, if it has one.
+pub(super) fn patch_of(entry: &[u8]) -> Result<Option<Patch<'_>>, ErrorReply> {
+    let mut rest = patch_bytes(entry);
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    let stored = take_count(&mut rest).ok_or_else(malformed)?;
+    match Patch::decode(&mut rest, stored) {
+        Some(patch) if rest.is_empty() && patch.len() == Child::of(entry).len => Ok(Some(patch)),
+        _ => Err(malformed()),
     }
 }
 
@@ -74,7 +132,20 @@ impl Page {
 
     /// 0 for a leaf.
     pub(super) fn level(&self) -> u8 {
-        self.0[0]
+        self.0[0] & !HAS_PATCHES
+    }
+
+    /// Whether these are the bytes of a leaf.
+    pub(super) fn is_leaf(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&0)
+    }
+
+    /// The number of entries in a leaf, or below an inner page.
+    pub(super) fn entries_below(&self) -> usize {
+        match self.level() {
+            0 => self.len(),
+            _ => self.children(0).last().map_or(0, |(_, own)| own.end),
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -106,7 +177,7 @@ impl Page {
 /// Entries of one level, in order.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
-    pub(super) bytes: Vec<u8>,
+    bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
@@ -115,8 +186,12 @@ impl Entries {
         self.ends.len()
     }
 
-    pub(super) fn span(&self, at: usize) -> Range<usize> {
-        self.start(at)..self.ends[at]
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn entry(&self, at: usize) -> &[u8] {
+        &self.bytes[self.start(at)..self.ends[at]]
     }
 
     fn start(&self, at: usize) -> usize {
@@ -128,14 +203,40 @@ impl Entries {
         self.ends.push(self.bytes.len());
     }
 
+    /// Appends entries of a page.
+    pub(super) fn push_from(&mut self, page: &Page, entries: Range<usize>) {
+        entries.for_each(|at| self.push(page.entry(at)));
+    }
+
+    /// Appends an entry of an inner page, with `patch` in place of the one that it has. `child` is its page without any patch.
+    pub(super) fn push_patched(&mut self, entry: &[u8], child: Child, patch: &Patch<'_>) {
+        put_entry(&mut self.bytes, split(entry).0, &[]);
+        if patch.piece_count() > 1 || patch.len() != child.len {
+            put_varint(&mut self.bytes, child.len as u64);
+            patch.encode(&mut self.bytes);
+        }
+        self.end_with(Child { len: patch.len(), ..child });
+    }
+
+    fn end_with(&mut self, child: Child) {
+        self.bytes.extend_from_slice(&child.id.to_be_bytes());
+        self.push(&(child.len as u64).to_le_bytes());
+    }
+
+    fn has_patches(&self, level: u8, mut entries: Range<usize>) -> bool {
+        level > 0 && entries.any(|at| !patch_bytes(self.entry(at)).is_empty())
+    }
+
     /// Cuts the entries into pages of about equal size, and empties itself. Adds an entry for each page to `parent`. `name`
     /// gets each page, and returns its id.
     pub(super) fn pack(
         &mut self,
-        (level, size): (u8, usize),
+        level: u8,
+        sizes: Sizes,
         parent: &mut Entries,
         name: &mut dyn FnMut(Page) -> u128,
     ) {
+        let size = if self.has_patches(level, 0..self.len()) { sizes.patched_page } else { sizes.page };
         let mut first = 0;
         while first < self.len() {
             let (start, left) = (self.start(first), self.bytes.len() - self.start(first));
@@ -143,16 +244,10 @@ impl Entries {
             let mut end = self.ends.partition_point(|end| *end <= limit).max(first + 1);
             // Rounding down each time would leave a rest for one more page.
             end += usize::from(self.ends.get(end).is_some_and(|next| next - start <= size));
-            let entry = |at| &self.bytes[self.span(at)];
-            let len =
-                if level == 0 { end - first } else { (first..end).map(|at| Child::of(entry(at)).len).sum() };
-            let key = split(entry(first)).0;
-            put_entry(
-                &mut parent.bytes,
-                &key[..key.len().min(SEPARATOR_BYTES)],
-                &name(self.page(level, first..end)).to_be_bytes(),
-            );
-            parent.push(&(len as u64).to_le_bytes());
+            let (page, key) = (self.page(level, first..end), split(self.entry(first)).0);
+            let len = page.entries_below();
+            put_entry(&mut parent.bytes, &key[..key.len().min(SEPARATOR_BYTES)], &[]);
+            parent.end_with(Child { id: name(page), len });
             first = end;
         }
         self.bytes.clear();
@@ -162,7 +257,7 @@ impl Entries {
     fn page(&self, level: u8, entries: Range<usize>) -> Page {
         let (head, bytes) = (3 + 2 * entries.len(), self.start(entries.start)..self.start(entries.end));
         let mut page = Vec::with_capacity(head + bytes.len());
-        page.push(level);
+        page.push(if self.has_patches(level, entries.clone()) { level | HAS_PATCHES } else { level });
         page.extend_from_slice(&(entries.len() as u16).to_le_bytes());
         entries.for_each(|at| {
             page.extend_from_slice(&((head + self.start(at) - bytes.start) as u16).to_le_bytes())

@@ -13,14 +13,45 @@ use std::sync::{Arc, Mutex};
 struct Disk {
     pages: Mutex<BTreeMap<Vec<u8>, Slice>>,
     reads: AtomicUsize,
+    /// How many requests those reads took.
+    requests: AtomicUsize,
     writes: AtomicUsize,
+    written_bytes: AtomicUsize,
 }
 
 impl PageSource for Disk {
     fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply> {
-        self.reads.fetch_add(1, Ordering::Relaxed);
-        Ok(self.pages.lock().unwrap().get(key).cloned())
+        Ok(self.read_pages(&[key.to_vec()])?.remove(0))
     }
+
+    fn read_pages(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
+        self.reads.fetch_add(keys.len(), Ordering::Relaxed);
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let pages = self.pages.lock().unwrap();
+        Ok(keys.iter().map(|key| pages.get(key).cloned()).collect())
+    }
+}
+
+impl Disk {
+    fn write(&self, key: Vec<u8>, page: Slice) -> Result<(), ErrorReply> {
+        self.writes.fetch_add(1, Ordering::Relaxed);
+        self.written_bytes.fetch_add(key.len() + page.len(), Ordering::Relaxed);
+        assert!(self.pages.lock().unwrap().insert(key, page).is_none(), "a page was written twice");
+        Ok(())
+    }
+
+    /// How many pages have a level that 0.1.2 does not know.
+    fn patched_pages(&self) -> usize {
+        self.pages.lock().unwrap().values().filter(|page| page[0] >= 0x80).count()
+    }
+
+    fn stored_bytes(&self) -> usize {
+        self.pages.lock().unwrap().values().map(|page| page.len()).sum()
+    }
+}
+
+fn take(counter: &AtomicUsize) -> usize {
+    counter.swap(0, Ordering::Relaxed)
 }
 
 const TIGHT: Layout = Layout::of(Room { pieces: 6, bytes: 300 });
@@ -32,12 +63,10 @@ fn home(disk: &Arc<Disk>, layout: Layout) -> Home {
 
 fn header_of(disk: &Arc<Disk>, collection: Collection) -> Option<Vec<u8>> {
     let (layout, mut changes) = (collection.home().layout, PageChanges::default());
-    let mut sink = |key, page| {
-        disk.writes.fetch_add(1, Ordering::Relaxed);
-        assert!(disk.pages.lock().unwrap().insert(key, page).is_none(), "a page was written twice");
-        Ok(())
-    };
-    let header = collection.save(b"k", layout, &mut sink, &mut changes).unwrap();
+    let mut sink = |key, page| disk.write(key, page);
+    let header = collection
+        .save(layout, &mut Target { owner: b"k", sink: &mut sink, copies: None, changes: &mut changes })
+        .unwrap();
     changes.replaced.iter().for_each(|key| assert!(disk.pages.lock().unwrap().remove(key).is_some()));
     header
 }
@@ -125,7 +154,7 @@ fn ranks_and_pops_touch_few_pages_whatever_was_removed_before() {
     let mut set = Collection::new(Kind::Set, home(&disk, Layout::LOCAL));
     (0..100_000u64).for_each(|member| set.main.insert_at(usize::MAX, &member.to_be_bytes(), &[]).unwrap());
     set = saved(&disk, set);
-    let counts = || (disk.reads.swap(0, Ordering::Relaxed), disk.writes.swap(0, Ordering::Relaxed));
+    let counts = || (take(&disk.reads), take(&disk.writes));
     counts();
     assert_eq!(set.main.rank(&77_777u64.to_be_bytes()).unwrap(), (77_777, true));
     assert_eq!(counts(), (3, 0));
@@ -138,6 +167,172 @@ fn ranks_and_pops_touch_few_pages_whatever_was_removed_before() {
         set = saved(&disk, set);
     }
     assert!(matches!(counts(), (..9200, ..100)));
+}
+
+/// A hash with the fields 0 to `len`, which have values of this many bytes.
+fn loaded(disk: &Arc<Disk>, layout: Layout, len: usize, value_bytes: usize) -> Collection {
+    let mut hash = Collection::new(Kind::Hash, home(disk, layout));
+    (0..len).for_each(|number| hash.main.insert_at(number, &field(number), &vec![0; value_bytes]).unwrap());
+    saved(disk, hash)
+}
+
+fn field(number: usize) -> Vec<u8> {
+    format!("field:{number:08}").into_bytes()
+}
+
+/// Gives `count` random fields new values, 16 in each save.
+fn scattered(disk: &Arc<Disk>, mut hash: Collection, count: usize, value_bytes: usize) -> Collection {
+    let mut below = dice(count as u64);
+    for step in 1..=count {
+        let value: Vec<u8> = step.to_le_bytes().into_iter().cycle().take(value_bytes).collect();
+        hash.main.put(&field(below(hash.len())), &value).unwrap();
+        if step % 16 == 0 {
+            hash = saved(disk, hash);
+        }
+    }
+    saved(disk, hash)
+}
+
+#[test]
+fn deep_trees_with_patches_are_like_a_map() {
+    for seed in 0..6 {
+        let (disk, mut below, mut model) = (Arc::new(Disk::default()), dice(seed), BTreeMap::new());
+        let small = |may_patch| {
+            let max_pair_bytes = [2 << 10, 6 << 10][seed as usize % 2];
+            Home { max_pair_bytes, ..home(&disk, Layout { may_patch, ..TIGHT }) }
+        };
+        let (mut hash, mut most_patched) = (Collection::new(Kind::Hash, small(true)), 0);
+        for step in 0..24_000usize {
+            // Two stretches mostly remove. The second leaves few entries.
+            let removes = if matches!(step / 4000, 2 | 5) { below(8) > 0 } else { below(8) == 0 };
+            let key = (below(9000) as u16).to_be_bytes().to_vec();
+            assert_eq!(hash.main.get(&key).unwrap().as_ref(), model.get(&key), "seed {seed}");
+            if let Some(next) =
+                model.range(key.clone()..).next().filter(|_| removes).map(|(key, _)| Vec::clone(key))
+            {
+                assert_eq!(hash.main.remove(&next).unwrap(), model.remove(&next));
+            } else {
+                let value = vec![step as u8; if below(300) == 0 { 1500 } else { below(9) }];
+                assert_eq!(hash.main.put(&key, &value).unwrap(), model.insert(key.clone(), value));
+            }
+            if step % 40 == 0 {
+                let (rank, expected) =
+                    (hash.main.rank(&key).unwrap().0, model.range(key.clone()..).take(150));
+                let found = entries(&hash.main, rank..rank + 150, step % 80 == 0);
+                assert_eq!(rank, model.range(..key).count(), "seed {seed}");
+                assert!(found.iter().map(|(key, value)| (key, value)).eq(expected), "seed {seed}");
+                most_patched = most_patched.max(disk.patched_pages());
+            }
+            if step % 3 == 0 {
+                // For a while, a node is unsure of the other nodes' releases.
+                let home = small(!(13_000..14_000).contains(&step));
+                hash = match header_of(&disk, hash) {
+                    Some(header) => Collection::open(Kind::Hash, &header, home).unwrap(),
+                    None => Collection::new(Kind::Hash, home),
+                };
+            }
+        }
+        assert!(most_patched > 3, "seed {seed}");
+        assert_eq!(entries(&hash.main, 0..usize::MAX, true), Vec::from_iter(model));
+        hash.main.remove_range(0..usize::MAX).unwrap();
+        assert_eq!((header_of(&disk, hash), disk.stored_bytes()), (None, 0));
+    }
+}
+
+#[test]
+fn scattered_changes_share_the_pages_that_they_rewrite() {
+    let cost = |may_patch, value_bytes| {
+        let disk = Arc::new(Disk::default());
+        let hash = loaded(&disk, Layout { may_patch, ..Layout::LOCAL }, 20_000, value_bytes);
+        let hash = scattered(&disk, hash, 8000, value_bytes);
+        take(&disk.written_bytes);
+        scattered(&disk, hash, 4000, value_bytes);
+        assert!(may_patch || disk.patched_pages() == 0);
+        take(&disk.written_bytes) / 4000
+    };
+    let (with, without) = (cost(true, 16), cost(false, 16));
+    assert!(with < 800 && 3 * with < without, "{with} bytes for each change, and {without} without patches");
+    for value_bytes in [140, 400] {
+        let (with, without) = (cost(true, value_bytes), cost(false, value_bytes));
+        assert!(with < without + without / 10, "{with} and {without} for values of {value_bytes} bytes");
+    }
+}
+
+#[test]
+fn scattered_removals_free_their_space() {
+    let (disk, mut below) = (Arc::new(Disk::default()), dice(1));
+    let mut hash = loaded(&disk, Layout::LOCAL, 20_000, 100);
+    let full = disk.stored_bytes();
+    while hash.len() > 2000 {
+        let at = below(hash.len());
+        hash.main.remove_range(at..at + 1).unwrap();
+        hash = saved(&disk, hash);
+    }
+    assert!(disk.stored_bytes() < full / 6, "{} of {full} bytes", disk.stored_bytes());
+}
+
+#[test]
+fn a_whole_pass_reads_each_page_once_and_many_at_a_time() {
+    let disk = Arc::new(Disk::default());
+    let hash = loaded(&disk, Layout::SHARED, 20_000, 100);
+    let hash = scattered(&disk, hash, 3100, 100);
+    let pages = disk.pages.lock().unwrap().len();
+    for reverse in [false, true] {
+        (take(&disk.reads), take(&disk.requests));
+        assert_eq!(entries(&hash.main, 0..usize::MAX, reverse).len(), 20_000);
+        let (reads, requests) = (take(&disk.reads), take(&disk.requests));
+        assert!(reads == pages && requests < pages / 10, "{reads} of {pages} pages in {requests} requests");
+    }
+}
+
+#[test]
+fn a_second_attempt_copies_only_the_new_pages() {
+    let (disk, copies) = (Arc::new(Disk::default()), Copies::default());
+    let copy = |source: &Collection| {
+        let (mut copy, changes) = (source.clone(), &mut PageChanges::default());
+        copy.is_copy = true;
+        let sink = &mut |key: Vec<u8>, page: Slice| {
+            copies.add(&key, &page);
+            disk.write(key, page)
+        };
+        take(&disk.writes);
+        let header =
+            copy.save(Layout::LOCAL, &mut Target { owner: b"copy", sink, copies: Some(&copies), changes });
+        (header.unwrap().unwrap(), take(&disk.writes))
+    };
+    let hash = loaded(&disk, Layout::LOCAL, 20_000, 100);
+    let (_, first) = copy(&hash);
+    let hash = scattered(&disk, hash, 64, 100);
+    let (header, second) = copy(&hash);
+    assert!((1..first / 10).contains(&second), "{first} pages, then {second}");
+    let expected = entries(&hash.main, 0..usize::MAX, false);
+    disk.pages.lock().unwrap().retain(|key, _| PageKey::decode(key).unwrap().owner == b"copy");
+    let copied =
+        Collection::open(Kind::Hash, &header, Home { owner: b"copy".to_vec(), ..home(&disk, Layout::LOCAL) });
+    assert_eq!(entries(&copied.unwrap().main, 0..usize::MAX, false), expected);
+}
+
+#[test]
+fn a_damaged_page_with_patches_gives_an_error_or_some_answer() {
+    let disk = Arc::new(Disk::default());
+    let header = header_of(&disk, scattered(&disk, loaded(&disk, TIGHT, 300, 8), 32, 8)).unwrap();
+    let (key, root) =
+        disk.pages.lock().unwrap().clone().into_iter().find(|(_, page)| page[0] == 0x81).unwrap();
+    let mut refused = 0;
+    for (at, bit) in (0..root.len()).flat_map(|at| [0, 4, 7].map(|bit| (at, bit))) {
+        let mut damaged = root.to_vec();
+        damaged[at] ^= 1 << bit;
+        disk.pages.lock().unwrap().insert(key.clone(), damaged.into());
+        let mut hash = Collection::open(Kind::Hash, &header, home(&disk, TIGHT)).unwrap();
+        let read = hash.main.visit(0..usize::MAX, true, &mut |_, _| Ok(true));
+        let written =
+            (0..9).try_for_each(|number| hash.main.put(&field(33 * number), &[]).map(drop)).and_then(|()| {
+                let changes = &mut PageChanges::default();
+                hash.save(TIGHT, &mut Target { owner: b"k", sink: &mut |_, _| Ok(()), copies: None, changes })
+            });
+        refused += usize::from(read.is_err() || written.is_err());
+    }
+    assert!(refused > 24 * 3);
 }
 
 #[test]
@@ -154,7 +349,8 @@ fn a_damaged_header_gives_an_error_or_some_answer() {
         let used = Collection::open(Kind::Hash, &damaged, home(&disk, TIGHT)).and_then(|mut hash| {
             hash.main.visit(0..usize::MAX, true, &mut |_, _| Ok(true))?;
             (0..9u32).try_for_each(|field| hash.main.put(&(40 * field).to_be_bytes(), &[]).map(drop))?;
-            hash.save(b"k", TIGHT, &mut |_, _| Ok(()), &mut PageChanges::default())
+            let changes = &mut PageChanges::default();
+            hash.save(TIGHT, &mut Target { owner: b"k", sink: &mut |_, _| Ok(()), copies: None, changes })
         });
         refused += usize::from(used.is_err());
     }

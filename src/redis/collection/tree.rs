@@ -1,21 +1,16 @@
 //! [`Tree`]: a sequence of entries of any length, each with a key and a value.
 //!
-//! The header of a collection holds a tree as *pieces*: single entries, and runs of the entries that are in pages. A small tree has
-//! only single entries. A change edits only the pieces, so most commands write nothing but the header. Once the pieces outgrow the
-//! header, they are [flushed](super::flush) into pages, and one run is left.
-//!
-//! ```text
-//!   pieces   "a"   run 0..4000   "kiwi"   run 4001..9000   "zebra"
-//!   base           ────────────────────────────────────────
-//! ```
+//! The header of a collection holds a tree as a [patch](super::patch) for the entries that are in pages. A small tree has no pages. A
+//! change edits only the patch, so most commands write nothing but the header. Once the patch outgrows the header, it is
+//! [flushed](super::flush) into pages.
 
-use super::base::{Base, Sink};
-use super::flush::{Piece, flush};
+use super::base::{Base, Target};
+use super::flush::{REMOVED, flush};
 use super::home::{Home, Layout, Room};
-use super::page::{Child, put_entry, put_varint, split, take_varint};
+use super::page::{Child, put_varint, split};
+use super::patch::{Found, Patch, Totals, take_count};
+use super::reader::Reader;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::PageChanges;
-use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -24,9 +19,6 @@ const OPEN_PIECES: usize = 600;
 
 /// The same for the bytes of its buffer, which also has the entries that were removed.
 const OPEN_BYTES: usize = 1 << 20;
-
-/// Pages are rewritten once this many of their entries are removed, or half of them.
-const REMOVED: usize = 256;
 
 /// What a page with one entry needs besides that entry's key and value: 5 bytes for itself, and at most 5 for the key's length.
 /// It must not exceed the 31 bytes that a short list needs, or lists would refuse elements that 0.1.1 took.
@@ -48,9 +40,7 @@ pub type Words<'w> = &'w mut dyn FnMut(&[&[u8]]) -> Result<(), ErrorReply>;
 #[derive(Clone, Debug)]
 pub(crate) struct Tree {
     pub(super) base: Base,
-    pieces: Vec<Piece>,
-    buffer: Vec<u8>,
-    len: usize,
+    patch: Patch<'static>,
     /// How often it was changed.
     pub(super) changes: u64,
     /// Whether one of these changes has added or replaced an entry.
@@ -59,22 +49,15 @@ pub(crate) struct Tree {
 
 impl Tree {
     pub(super) fn new(home: Arc<Home>) -> Tree {
-        Tree {
-            base: Base::new(home),
-            pieces: Vec::new(),
-            buffer: Vec::new(),
-            len: 0,
-            changes: 0,
-            has_gained: false,
-        }
+        Tree { base: Base::new(home), patch: Patch::default(), changes: 0, has_gained: false }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.len
+        self.patch.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.len == 0
+        self.len() == 0
     }
 
     /// The entry at a position.
@@ -96,20 +79,8 @@ impl Tree {
         self.find(key).map(|(_, value)| value)
     }
 
-    fn find(&self, key: &[u8]) -> Result<(usize, Option<Vec<u8>>), ErrorReply> {
-        let entry = |bytes: &Range<usize>| split(&self.buffer[bytes.clone()]);
-        let (in_base, value) = self.base.find(key)?;
-        let is_before = |piece: &Piece| match piece {
-            Piece::Entry(bytes) => entry(bytes).0.cmp(key) == Ordering::Less,
-            Piece::Run(run) => run.end <= in_base,
-        };
-        let at = self.pieces.partition_point(is_before);
-        let before: usize = self.pieces[..at].iter().map(Piece::len).sum();
-        Ok(match self.pieces.get(at) {
-            Some(Piece::Entry(bytes)) if entry(bytes).0 == key => (before, Some(entry(bytes).1.to_vec())),
-            Some(Piece::Run(run)) if run.start <= in_base => (before + in_base - run.start, value),
-            _ => (before, None),
-        })
+    fn find(&self, key: &[u8]) -> Result<Found, ErrorReply> {
+        Ok(self.patch.find(key, self.base.find(key)?))
     }
 
     /// Visits the entries at those of `positions` that exist.
@@ -119,31 +90,10 @@ impl Tree {
         reverse: bool,
         visit: VisitPair<'_>,
     ) -> Result<(), ErrorReply> {
-        let mut visit = |entry: &[u8]| {
+        Reader::new(&self.base, reverse).visit(&self.patch, positions, &mut |entry| {
             let (key, value) = split(entry);
             visit(key, value)
-        };
-        let (mut pieces, mut rest) = (self.pieces.iter(), 0..self.len);
-        while rest.start < positions.end
-            && positions.start < rest.end
-            && let Some(piece) = if reverse { pieces.next_back() } else { pieces.next() }
-        {
-            let start = if reverse { rest.end - piece.len() } else { rest.start };
-            rest = if reverse { rest.start..start } else { start + piece.len()..rest.end };
-            let within =
-                positions.start.saturating_sub(start)..positions.end.saturating_sub(start).min(piece.len());
-            let goes_on = match piece {
-                _ if within.is_empty() => true,
-                Piece::Entry(bytes) => visit(&self.buffer[bytes.clone()])?,
-                Piece::Run(run) => {
-                    self.base.visit(run.start + within.start..run.start + within.end, reverse, &mut visit)?
-                }
-            };
-            if !goes_on {
-                break;
-            }
-        }
-        Ok(())
+        })
     }
 
     /// Sets the value of a key, and returns the old one. An equal value is no change.
@@ -163,13 +113,13 @@ impl Tree {
 
     /// Inserts an entry before the one at `position`, or at the end.
     pub(crate) fn insert_at(&mut self, position: usize, key: &[u8], value: &[u8]) -> Result<(), ErrorReply> {
-        let position = position.min(self.len);
+        let position = position.min(self.len());
         self.splice(position..position, Some((key, value)))
     }
 
     /// Removes the entries at those of `positions` that exist. It reads none of them.
     pub(crate) fn remove_range(&mut self, positions: Range<usize>) -> Result<(), ErrorReply> {
-        let positions = positions.start..positions.end.min(self.len);
+        let positions = positions.start..positions.end.min(self.len());
         if positions.is_empty() { Ok(()) } else { self.splice(positions, None) }
     }
 
@@ -181,50 +131,13 @@ impl Tree {
                 "ERR the element needs {bytes} bytes with its key and the limit is {limit}; the option max-pair-bytes sets it"
             )));
         }
-        let may_flush = !layout.is_whole();
-        let pieces = self.cut(positions.start)..self.cut(positions.end);
-        let piece = entry.map(|(key, value)| self.store(key, value));
-        self.len = self.len - positions.len() + usize::from(piece.is_some());
-        self.pieces.splice(pieces, piece);
+        self.patch.splice(positions, entry);
         self.changes += 1;
         self.has_gained |= entry.is_some();
-        if may_flush && (self.pieces.len() > OPEN_PIECES || self.buffer.len() > OPEN_BYTES) {
-            self.flush()?;
+        let is_large = self.patch.piece_count() > OPEN_PIECES || self.patch.held_bytes() > OPEN_BYTES;
+        if is_large && !layout.is_whole() {
+            self.patch = flush(&mut self.base, &self.patch)?;
         }
-        Ok(())
-    }
-
-    fn store(&mut self, key: &[u8], value: &[u8]) -> Piece {
-        let start = self.buffer.len();
-        put_entry(&mut self.buffer, key, value);
-        Piece::Entry(start..self.buffer.len())
-    }
-
-    /// Makes a piece begin at `position`, and returns its index.
-    fn cut(&mut self, mut position: usize) -> usize {
-        if position == self.len {
-            return self.pieces.len();
-        }
-        for at in 0..self.pieces.len() {
-            match &mut self.pieces[at] {
-                _ if position == 0 => return at,
-                Piece::Run(run) if position < run.len() => {
-                    let rest = run.start + position..run.end;
-                    run.end = rest.start;
-                    self.pieces.insert(at + 1, Piece::Run(rest));
-                    return at + 1;
-                }
-                piece => position -= piece.len(),
-            }
-        }
-        self.pieces.len()
-    }
-
-    fn flush(&mut self) -> Result<(), ErrorReply> {
-        let entries = flush(&mut self.base, &mut self.pieces, &self.buffer)?;
-        self.pieces = (0..entries.len()).map(|at| Piece::Entry(entries.span(at))).collect();
-        self.pieces.extend(self.base.root.map(|root| Piece::Run(0..root.len)));
-        self.buffer = entries.bytes;
         Ok(())
     }
 
@@ -235,99 +148,63 @@ impl Tree {
             bytes += key.len() + value.len() + STORED_OVERHEAD;
             Ok(true)
         };
-        if self.base.root.is_none() || !(1..self.len).contains(&samples) {
-            self.visit(0..self.len, false, &mut add)?;
+        if self.base.root.is_none() || !(1..self.len()).contains(&samples) {
+            self.visit(0..self.len(), false, &mut add)?;
             return Ok(bytes);
         }
-        let step = self.len / samples;
+        let step = self.len() / samples;
         for position in (step / 2..).step_by(step).take(samples) {
             self.visit(position..position + 1, false, &mut add)?;
         }
-        Ok((bytes / samples).saturating_mul(self.len))
+        Ok((bytes / samples).saturating_mul(self.len()))
     }
 
     /// About how much memory it holds.
     pub(super) fn held_bytes(&self) -> usize {
-        self.buffer.len() + self.base.fresh_bytes
+        self.patch.held_bytes() + self.base.fresh_bytes
     }
 
-    /// Flushes the tree if its header would be too large, and passes the pages that `owner` lacks to `sink`.
+    /// Flushes the tree if its header would be too large, and passes the pages that `target` lacks to it. A copy lacks all.
     pub(super) fn save(
         &mut self,
-        (owner, is_copy): (&[u8], bool),
+        is_copy: bool,
         layout: Layout,
-        sink: Sink<'_>,
-        changes: &mut PageChanges,
+        target: &mut Target<'_>,
     ) -> Result<(), ErrorReply> {
-        let (mut bytes, mut kept) = (0, 0);
-        self.pieces.iter().for_each(|piece| match piece {
-            Piece::Entry(entry) => bytes += entry.len(),
-            Piece::Run(run) => kept += run.len(),
-        });
-        let Room { pieces, bytes: room } = if kept == 0 { layout.whole } else { layout.changes };
+        let Totals { pieces, bytes, kept, .. } = self.patch.totals();
+        let room: Room = if kept == 0 { layout.whole } else { layout.changes };
         let removed = self.base.root.map_or(0, |root| root.len - kept);
-        if self.pieces.len() > pieces || bytes > room || removed > kept.min(REMOVED.max(pieces)) {
-            self.flush()?;
+        if pieces > room.pieces || bytes > room.bytes || removed > kept.min(REMOVED.max(room.pieces)) {
+            self.patch = flush(&mut self.base, &self.patch)?;
         }
-        self.base.save(owner, is_copy, sink, changes)
+        if is_copy { self.base.save_copy(target) } else { self.base.save(target) }
     }
 
     /// Appends the tree to a header.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        out.reserve(self.buffer.len() + 4 * self.pieces.len() + 48);
+        out.reserve(self.patch.held_bytes() + 4 * self.patch.piece_count() + 48);
         put_varint(out, self.base.root.map_or(0, |root| root.len as u64));
         if let Some(root) = self.base.root {
             out.extend_from_slice(&self.base.id.to_be_bytes());
             out.extend_from_slice(&root.id.to_be_bytes());
         }
-        put_varint(out, self.pieces.len() as u64);
-        for piece in &self.pieces {
-            match piece {
-                Piece::Entry(bytes) => {
-                    put_varint(out, 2 * bytes.len() as u64);
-                    out.extend_from_slice(&self.buffer[bytes.clone()]);
-                }
-                Piece::Run(run) => {
-                    put_varint(out, 2 * run.start as u64 + 1);
-                    put_varint(out, run.len() as u64);
-                }
-            }
-        }
+        self.patch.encode(out);
     }
 
     /// Fills an empty tree from the beginning of `rest`, and advances that. Returns `None` if it is malformed.
     pub(super) fn decode(&mut self, rest: &mut &[u8]) -> Option<()> {
-        let number = |rest: &mut &[u8]| usize::try_from(take_varint(rest)?).ok();
-        let len = number(rest).filter(|len| *len < usize::MAX / 2)?;
+        let len = take_count(rest)?;
         if len > 0 {
             let (tree, page) = rest.split_off(..24)?.split_first_chunk()?;
             self.base.id = u64::from_be_bytes(*tree);
             self.base.root = Some(Child { id: u128::from_be_bytes(page.try_into().ok()?), len });
         }
-        let (count, all, mut next) = (number(rest)?, *rest, 0);
-        self.pieces.reserve(count.min(all.len()) + 4);
-        for _ in 0..count {
-            let (tag, at) = (number(rest)?, all.len() - rest.len());
-            let piece = if tag % 2 == 0 {
-                Piece::Entry(at..at + rest.split_off(..tag / 2).filter(|entry| !entry.is_empty())?.len())
-            } else {
-                let run = tag / 2..(tag / 2).checked_add(number(rest)?)?;
-                (std::mem::replace(&mut next, run.end) <= run.start && !run.is_empty() && run.end <= len)
-                    .then_some(Piece::Run(run))?
-            };
-            self.len += piece.len();
-            self.pieces.push(piece);
-        }
-        let used = &all[..all.len() - rest.len()];
-        self.buffer.reserve(used.len() + 128);
-        self.buffer.extend_from_slice(used);
+        self.patch = Patch::decode(rest, len)?.into_owned();
         Some(())
     }
 
     /// Appends an entry without a key, as a short list has stored it.
     pub(super) fn decode_element(&mut self, element: &[u8]) {
-        let piece = self.store(&[], element);
-        self.pieces.push(piece);
-        self.len += 1;
+        self.patch.splice(self.len()..self.len(), Some((&[], element)));
     }
 }

@@ -21,7 +21,8 @@ pub use glob::Glob;
 pub(crate) use locks::{KeyLocks, StripeGuards, Stripes};
 pub(crate) use pages::PageKey;
 pub use pages::{
-    PAGE_LEASE, PAGE_PREFIX, PageChanges, PageList, PageSource, Pages, by_collection, is_page, owner_of_page,
+    LEASE_OVER, PAGE_LEASE, PAGE_PREFIX, PageChanges, PageList, PageSource, Pages, by_collection, is_page,
+    owner_of_page,
 };
 pub use reach::{
     Answer, AnswerAll, Cleared, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent, read,

@@ -10,6 +10,11 @@ use std::time::Duration;
 /// On several nodes, a header must be written within this time after its first page.
 pub const PAGE_LEASE: Duration = Duration::from_secs(300);
 
+/// The reply to a command that has passed [`PAGE_LEASE`].
+pub const LEASE_OVER: ErrorReply = ErrorReply::fixed(
+    "ERR nothing was done: writing the collection took more than five minutes; use smaller steps",
+);
+
 /// How the key of every page begins. It must never change. It sorts behind all text, so an adoption copies headers first.
 pub const PAGE_PREFIX: &[u8] = b"\xff\xffesker-page\x9c\x41\xe7\x0b\xd2\x58{\0";
 

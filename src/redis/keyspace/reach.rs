@@ -60,6 +60,11 @@ pub trait Keyspace: Any + Pages {
         false
     }
 
+    /// Whether all nodes that have its pages can read patches in them, as releases from 0.1.3 on do.
+    fn all_read_patches(&self) -> bool {
+        true
+    }
+
     /// Whether pairs may vanish, as they do in a cache.
     fn evicts(&self) -> bool {
         false

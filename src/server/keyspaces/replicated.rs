@@ -86,6 +86,11 @@ impl Keyspace for Replicated {
         self.is_shared() && self.replicas.requester.has_old_nodes()
     }
 
+    /// Patches came with the same release as receipts.
+    fn all_read_patches(&self) -> bool {
+        self.replicas.requester.all_read_receipts()
+    }
+
     fn reach(&self) -> Reach<'_> {
         self.single_copy.as_ref().map_or(Reach::Remote(&self.replicas), |copy| Reach::Local(copy))
     }

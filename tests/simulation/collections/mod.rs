@@ -39,6 +39,7 @@ fn collections_and_streams_are_linearizable() {
         "attempts lost",
         "rounds shared",
         "pages fetched",
+        "pages with patches",
         "pages collected",
         "receipts read",
         "receipts voided",

@@ -4,6 +4,7 @@ use super::event::Event;
 use super::host::Host;
 use super::multi::Multi;
 use super::outcome::{Effects, Lookups, Outcome};
+use crate::collection::Copies;
 use crate::execution::waits::{Reservation, Wait, Waiters};
 use crate::keyspace::{Attempt, Keyspace, ThreadPermit};
 use std::sync::Arc;
@@ -35,13 +36,15 @@ pub struct Trial {
     pub(crate) permit: Option<ThreadPermit>,
 }
 
-/// What a command on a local keyspace remembers from one run to the next.
+/// What a command remembers from one run to the next.
 #[derive(Default)]
 pub(crate) struct Runs {
-    /// How many have begun.
+    /// How many have begun on a local keyspace.
     pub(crate) count: u8,
     /// Whether one has written the destination of a `MOVE`, but could not delete the source.
     pub(crate) has_copied: bool,
+    /// On several nodes: the pages that they have copied.
+    pub(crate) copies: Option<Arc<Copies>>,
 }
 
 /// The state of a connection between commands.

@@ -23,7 +23,7 @@ use crate::execution::storage::{
 };
 use crate::execution::transact::{Ran, conclude, transact};
 use crate::execution::waits::Reservation;
-use crate::keyspace::{KeyAccess, Reach};
+use crate::keyspace::{KeyAccess, Reach, Transaction};
 use crate::scripts::{Limits, QUICK_TIME, Stopped};
 use std::time::{Duration, Instant};
 
@@ -110,10 +110,11 @@ impl Job {
                 return Err(Unwritten::WatchBroken);
             }
             // Locks do not stop an expiry or an eviction. With the reads first, one that the commands would see breaks the watch.
-            let workspace = Workspace::of(&keys, transaction)?;
+            let workspace = workspace_of(context, &keys, transaction)?;
             check_watches(transaction, watched, database)?;
             let Some(mut ran) = self.run_quick(context, workspace)? else {
-                let (mut long, workspace) = (LongJob::of(self, context), Workspace::of(&keys, transaction)?);
+                let (mut long, workspace) =
+                    (LongJob::of(self, context), workspace_of(context, &keys, transaction)?);
                 return Ok(Some(Box::pin(async move { long.run(workspace).await })));
             };
             ran.workspace.write_with_pages(context.storage(), transaction)?;
@@ -197,4 +198,17 @@ impl Job {
             Err(stopped) => Err(self.why(&redis.options, stopped)),
         }
     }
+}
+
+/// A workspace with what `keys` hold in `transaction`.
+fn workspace_of(
+    context: &mut CommandContext<'_>,
+    keys: &[&[u8]],
+    transaction: &mut dyn Transaction,
+) -> Result<Workspace, ErrorReply> {
+    let mut workspace = Workspace::of(keys, transaction)?;
+    if context.keyspace.is_shared() {
+        workspace.copies = Some(context.session.runs.copies.get_or_insert_default().clone());
+    }
+    Ok(workspace)
 }

@@ -2,10 +2,10 @@
 
 use super::header_locks::HeaderLocks;
 use super::options::Options;
-use crate::collection::{Collection, Home, Layout, PageCache};
+use crate::collection::{Collection, Copies, Home, Layout, PageCache, Target};
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{Keyspace, PageChanges};
-use crate::value::{Kind, MARK};
+use crate::keyspace::{Keyspace, LEASE_OVER, PAGE_LEASE, PageChanges};
+use crate::value::{Kind, MARK, now_ms};
 use esker::Slice;
 use std::sync::Arc;
 
@@ -57,7 +57,8 @@ pub(crate) struct Storage<'a> {
 
 impl Storage<'_> {
     fn layout(&self) -> Layout {
-        let layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
+        let mut layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
+        layout.may_patch = self.keyspace.all_read_patches();
         layout.within(self.collections.options.max_pair_bytes)
     }
 
@@ -85,15 +86,15 @@ impl Storage<'_> {
             && (collection.home().layout.is_whole() || is_key_long)
     }
 
-    /// Writes the new pages of a collection, and returns its header.
+    /// Writes the new pages of a collection, and returns its header. `copies` has what earlier attempts of the command have copied.
     pub(super) fn save(
         &self,
         key: &[u8],
         collection: Collection,
+        copies: Option<&Copies>,
         changes: &mut PageChanges,
     ) -> Result<Option<Vec<u8>>, ErrorReply> {
-        let (options, mut pages, mut bytes, mut written) =
-            (&self.collections.options, Vec::new(), 0, Vec::new());
+        let options = &self.collections.options;
         if self.keeps_short(key, &collection)
             && let Some(list) = collection.short_list(options.max_pair_bytes.saturating_sub(key.len()))?
         {
@@ -101,23 +102,59 @@ impl Storage<'_> {
             options.check_pair(key, list.len())?;
             return Ok(Some(list));
         }
-        let mut sink = |key: Vec<u8>, page: Slice| {
-            options.check_pair(&key, 0)?;
-            if written.len() < REMEMBERED_PAGES {
-                written.push(key.clone());
-            }
-            bytes += key.len() + page.len();
-            pages.push((key, page));
-            if pages.len() < PAGES_AT_ONCE.0 && bytes < PAGES_AT_ONCE.1 {
-                return Ok(());
-            }
-            bytes = 0;
-            self.keyspace.write_pages(&std::mem::take(&mut pages))
-        };
-        let header = collection.save(key, self.layout(), &mut sink, changes);
-        changes.written.append(&mut written);
+        let copies = copies.filter(|_| collection.is_copy);
+        let mut writer =
+            PageWriter { storage: *self, copies, pages: Vec::new(), bytes: 0, written: Vec::new() };
+        let sink = &mut |key, page| writer.add(key, page);
+        let header = collection.save(self.layout(), &mut Target { owner: key, sink, copies, changes });
+        changes.written.append(&mut writer.written);
         let header = header?;
         options.check_pair(key, header.as_ref().map_or(0, Vec::len))?;
-        if pages.is_empty() { Ok(header) } else { self.keyspace.write_pages(&pages).map(|()| header) }
+        writer.write()?;
+        let began = copies.and_then(Copies::began);
+        if began.is_some_and(|began| now_ms() / 1000 > began + PAGE_LEASE.as_secs()) {
+            return Err(LEASE_OVER);
+        }
+        Ok(header)
+    }
+}
+
+/// Writes the pages of one collection, many at a time.
+struct PageWriter<'a> {
+    storage: Storage<'a>,
+    /// If this is set, the pages stay for the next attempt.
+    copies: Option<&'a Copies>,
+    /// Those that are not written yet, and their bytes.
+    pages: Vec<(Vec<u8>, Slice)>,
+    bytes: usize,
+    /// The keys of those that are garbage if the commit fails.
+    written: Vec<Vec<u8>>,
+}
+
+impl PageWriter<'_> {
+    fn add(&mut self, key: Vec<u8>, page: Slice) -> Result<(), ErrorReply> {
+        self.storage.collections.options.check_pair(&key, 0)?;
+        if self.copies.is_none() && self.written.len() < REMEMBERED_PAGES {
+            self.written.push(key.clone());
+        }
+        self.bytes += key.len() + page.len();
+        self.pages.push((key, page));
+        if self.pages.len() >= PAGES_AT_ONCE.0 || self.bytes >= PAGES_AT_ONCE.1 {
+            self.write()?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self) -> Result<(), ErrorReply> {
+        if self.pages.is_empty() {
+            return Ok(());
+        }
+        self.storage.keyspace.write_pages(&self.pages)?;
+        if let Some(copies) = self.copies {
+            self.pages.iter().for_each(|(key, page)| copies.add(key, page));
+        }
+        self.pages.clear();
+        self.bytes = 0;
+        Ok(())
     }
 }

@@ -5,7 +5,7 @@
 //! pushes to a list cost n steps, and not n².
 
 use super::collections::Storage;
-use crate::collection::{Collection, Home, PAGE_MISSING};
+use crate::collection::{Collection, Copies, Home, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{Keyspace, PageChanges, Reach, Reader, Transaction};
 use crate::value::{Change, Expiry, Kind, MARK, StoredValue, is_collection};
@@ -28,6 +28,8 @@ pub(crate) struct Workspace {
     reader: Option<Reader>,
     /// Those of all collections that were opened.
     pub(crate) homes: Vec<Arc<Home>>,
+    /// On several nodes: what the earlier attempts of the job have copied.
+    pub(crate) copies: Option<Arc<Copies>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -315,7 +317,8 @@ impl Workspace {
             if let Some(Open::Collection(open)) =
                 state.open.take_if(|open| matches!(open, Open::Collection(_)))
             {
-                let header = storage.save(key, Arc::unwrap_or_clone(open), changes)?;
+                let header =
+                    storage.save(key, Arc::unwrap_or_clone(open), self.copies.as_deref(), changes)?;
                 state.apply(
                     header.map_or(Change::Delete, |header| Change::Put(Cow::Owned(header), Expiry::Keep)),
                 );
