@@ -59,7 +59,9 @@ impl Copying {
         });
         rebuild.tick(replica.served, cluster.config.copy_pause, view, out);
         let is_copied = joins && !protected!(cluster.config, CopyBeforeJoin);
-        if (is_copied || rebuild.check_done(view)) && !cluster.formation.has_unstored_loss() {
+        if (is_copied || rebuild.check_done(view, out.now.monotonic))
+            && !cluster.formation.has_unstored_loss()
+        {
             let what = format!("the rebuild is done, {} records were pulled", rebuild.records());
             out.notice(Notice::Info(what));
             self.rebuild = None;

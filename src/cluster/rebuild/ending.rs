@@ -4,11 +4,17 @@ use super::{Obstacle, Rebuild, SourceProgress};
 use crate::cluster_view::ClusterView;
 use crate::id::NodeId;
 use crate::request::majority;
+use std::time::Duration;
+
+/// Members must be absent for this long before an operator is asked about them. Nodes that restart together come up one by one,
+/// and advice that is withdrawn a moment later would invite a needless loss.
+const ABSENCE_PATIENCE: Duration = Duration::from_secs(10);
 
 impl Rebuild {
     /// Returns whether all partitions of this node are done, in every keyspace. If they cannot be, notes the obstacle.
-    pub(crate) fn check_done(&mut self, view: &ClusterView) -> bool {
+    pub(crate) fn check_done(&mut self, view: &ClusterView, now: Duration) -> bool {
         self.obstacle = None;
+        let absent_since = self.absent_since.take().unwrap_or(now);
         if self.keyspaces.len() < view.keyspaces.len() {
             return false;
         }
@@ -25,7 +31,10 @@ impl Rebuild {
         }
         let mut lists = view.keyspaces.iter().flat_map(|keyspace| view.my_replica_lists(keyspace));
         if !lists.all(|list| self.is_list_done(&list, view)) {
-            self.obstacle = unread.iter().all(is_absent).then_some(Obstacle::Absent(unread));
+            if unread.iter().all(is_absent) {
+                self.absent_since = Some(absent_since);
+                self.obstacle = (now >= absent_since + ABSENCE_PATIENCE).then_some(Obstacle::Absent(unread));
+            }
             return false;
         }
         let sets = view.keyspaces.iter().flat_map(|keyspace| view.replica_sets(keyspace));

@@ -130,6 +130,8 @@ pub(crate) struct Rebuild {
     senders: BTreeSet<NodeId>,
     /// What the rebuild waits for since its last tick, if only an operator can help.
     obstacle: Option<Obstacle>,
+    /// Since when it has waited only for members that cannot be reached.
+    absent_since: Option<Duration>,
 }
 
 impl Rebuild {

@@ -74,9 +74,13 @@ fn writes_that_only_lost_disks_had_are_not_dropped_in_silence() {
         std::fs::remove_dir_all(node.data()).unwrap();
     }
     (0..3).for_each(|number| cluster.restart(number));
-    // Until the two have heard from all others, they report that they wait for those. The loss is known only then.
     for node in &mut cluster.nodes[1..] {
-        node.until("know of the loss", |node| status(node).contains("acknowledged writes may be gone"));
+        node.until("advise to accept the loss", |node| status(node).contains("accept-loss"));
+        node.until("know of the loss", |node| {
+            let status = status(node);
+            assert!(status.contains("accept-loss"), "the advice is gone again: {status}");
+            status.contains("acknowledged writes may be gone")
+        });
     }
     let id = own_id(&cluster.nodes[1]);
     let advice = format!("`esker cluster accept-loss {id}`");
