@@ -37,7 +37,7 @@ const PAGES_UNDER_WAY: usize = 3;
 /// token.
 async fn next_keys(requester: &Requester, from: Vec<u8>, limit: usize) -> Result<Keys, ErrorReply> {
     if requester.keyspace.single_copy().is_some() {
-        return here(requester, move |store, id| store.keys(id, &from, limit, PASSED_OVER, now_ms())).await;
+        return here(requester, move |store, id| store.keys(id, &from, limit, PAGE, now_ms())).await;
     }
     match requester.keyspace.scan(requester.id()?, from, limit, requester.levels.read).await {
         Response::Scanned { pairs, next } => {

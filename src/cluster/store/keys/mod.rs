@@ -274,7 +274,8 @@ impl Records {
         result?;
         // The count of keys has left out the cleared writes since the clear.
         batch.counts.clear();
-        // If the store is alone, no other replica can bring a cleared write back.
+        // If the store is alone, no other replica can bring a cleared write back. So the clock is not saved any longer. It stays in
+        // memory, because readers take no stripe, and may still judge records that they have read before this step.
         let forgets = self.author.identity().alone && next.is_none();
         if next.is_none() {
             replicated.bodies.delete_to(&mut batch.writes, UNTIDY);
@@ -287,9 +288,6 @@ impl Records {
         match &next {
             Some(next) => *tidied_to = next.max(&tidied_to).clone(),
             None => replicated.cleared.set_untidy(false),
-        }
-        if forgets {
-            replicated.cleared.replace(SiblingSet::new());
         }
         Ok(next)
     }

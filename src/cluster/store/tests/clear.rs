@@ -118,6 +118,16 @@ fn a_single_replica_forgets_the_clock_after_the_clear() {
 }
 
 #[test]
+fn a_reader_that_the_tidying_overtakes_sees_no_cleared_write() {
+    let store = open(&SimEnv::new(), 1);
+    create_version(&store, "k", put("a"), None);
+    clear(&store, &look(&store));
+    // `get_all` takes its snapshot before it asks for the first key.
+    let keys = std::iter::once(&b"k"[..]).inspect(|_| assert_eq!(tidied(&store), 0));
+    assert_eq!(store.get_all(CAUSAL, keys, NOW).unwrap(), [None]);
+}
+
+#[test]
 fn a_clear_removes_only_what_its_clock_covers() {
     let store = open(&SimEnv::new(), 1);
     (0..30).for_each(|n| drop(create_version(&store, &format!("k{n}"), put("v"), None)));
