@@ -245,6 +245,21 @@ impl Store {
         durability: Durability,
         change: impl FnOnce(Option<&[u8]>, Option<u64>) -> (Update, T),
     ) -> Result<(T, Option<Commit>), StoreFailure> {
+        self.update_with(keyspace, key, wall_millis, WriteOptions::new(durability), change)
+    }
+
+    /// Like [`update`](Store::update), with options for the write. So it can be [deferred](WriteOptions::deferred).
+    ///
+    /// # Errors
+    /// Those of [`update`](Store::update).
+    pub fn update_with<T>(
+        &self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        wall_millis: u64,
+        options: WriteOptions,
+        change: impl FnOnce(Option<&[u8]>, Option<u64>) -> (Update, T),
+    ) -> Result<(T, Option<Commit>), StoreFailure> {
         let replicated = self.records.keyspaces.for_key(keyspace, key)?;
         let stripe = &mut *self.records.stripes.lock_key(key);
         let (before, mut set) = replicated.read_previous(&stripe.storage_key)?;
@@ -256,12 +271,12 @@ impl Store {
         let commit = match update.change_of(&value) {
             None => return Ok((given, None)),
             Some(Change::Delete) => {
-                self.records.remove(&replicated, stripe, &before, no_stall(durability))?
+                self.records.remove(&replicated, stripe, &before, options.no_stall(true))?
             }
             Some(change) => {
                 self.records.replace_all(&mut set, change, replicated.definition.mode, wall_millis)?;
                 stripe.batch.clear().put(&replicated, &stripe.storage_key, &before, &set);
-                stripe.batch.submit_or_wait(&self.engine, &replicated, no_stall(durability))?
+                stripe.batch.submit_or_wait(&self.engine, &replicated, options.no_stall(true))?
             }
         };
         Ok((given, Some(commit)))
@@ -282,6 +297,21 @@ impl Store {
         keys: &[&[u8]],
         wall_millis: u64,
         durability: Durability,
+        change: impl FnOnce(&[Seen]) -> Result<(Vec<Update>, T), E>,
+    ) -> Result<(T, Option<Commit>), E> {
+        self.update_all_with(keyspace, keys, wall_millis, WriteOptions::new(durability), change)
+    }
+
+    /// Like [`update_all`](Store::update_all), with options for the write. So it can be [deferred](WriteOptions::deferred).
+    ///
+    /// # Errors
+    /// Those of [`update_all`](Store::update_all).
+    pub fn update_all_with<T, E: From<StoreFailure>>(
+        &self,
+        keyspace: KeyspaceId,
+        keys: &[&[u8]],
+        wall_millis: u64,
+        options: WriteOptions,
         change: impl FnOnce(&[Seen]) -> Result<(Vec<Update>, T), E>,
     ) -> Result<(T, Option<Commit>), E> {
         let replicated = self.records.keyspaces.get(keyspace)?;
@@ -311,7 +341,7 @@ impl Store {
             layout::storage_key(&mut storage_key, Token::of_key(key), key);
             batch.put(&replicated, &storage_key, &replaced, &set);
         }
-        Ok((given, self.submit_any(&replicated, &batch, no_stall(durability))?))
+        Ok((given, self.submit_any(&replicated, &batch, options.no_stall(true))?))
     }
 
     /// Writes `pairs` atomically. If a key occurs more than once, its last pair wins. Each write replaces all siblings of its

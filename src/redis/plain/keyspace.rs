@@ -42,6 +42,8 @@ pub struct PlainKeyspace {
     why_closed: Arc<OnceLock<ErrorReply>>,
     options: WriteOptions,
     is_cache: bool,
+    /// Whether the commits of transactions are deferred.
+    defers: bool,
 }
 
 impl PlainKeyspace {
@@ -60,7 +62,15 @@ impl PlainKeyspace {
             why_closed: Arc::default(),
             options: WriteOptions::new(durability),
             is_cache: db.memory_usage().is_some(),
+            defers: false,
         })
+    }
+
+    /// Makes the commits of transactions [deferred](WriteOptions::deferred), as those of blind writes are. Then connections that run
+    /// their requests before any [confirms](crate::PipelineWrites::confirm) share a write of the log, and a sync.
+    #[must_use]
+    pub fn deferring(self) -> PlainKeyspace {
+        PlainKeyspace { defers: true, ..self }
     }
 
     /// The store.
@@ -283,7 +293,7 @@ impl Local for PlainKeyspace {
             return Ok(None);
         }
         let needed: Vec<&[u8]> = locked.needed.iter().map(Vec::as_slice).collect();
-        self.submit_if_kept(&locked.batch, &needed, false).map(Some)
+        self.submit_if_kept(&locked.batch, &needed, self.defers).map(Some)
     }
 }
 

@@ -255,7 +255,7 @@ pub(super) fn open_plain(
     if !is_plain {
         return Ok(None);
     }
-    let plain = PlainKeyspace::open(db, name, durability)?;
+    let plain = PlainKeyspace::open(db, name, durability)?.deferring();
     match adoption::recorded_stage(db, name)? {
         None => {}
         Some(Stage::Copying) => {

@@ -1,7 +1,7 @@
 //! [`SingleCopy`]: a replicated keyspace of which this node has the only copy. Commands use the store directly, under its locks.
 
 use crate::database::ReplicatedKeyspace;
-use esker::{Commit, Slice};
+use esker::{Commit, Slice, WriteOptions};
 use esker_cluster::store::{Change, KeyspaceId, Pair, Seen, StoreFailure, Update};
 use esker_redis::keyspace::{Local, Put, Watch, Work};
 use esker_redis::value::{StoredValue, now_ms};
@@ -67,6 +67,11 @@ impl SingleCopy {
         })
     }
 
+    /// The connection begins the commit once the others have run their requests. So they share a write of the log, and a sync.
+    fn deferred(&self) -> WriteOptions {
+        WriteOptions::new(self.keyspace.durability).deferred(true)
+    }
+
     fn update_all(
         &self,
         keys: &[&[u8]],
@@ -81,7 +86,7 @@ impl SingleCopy {
             Ok::<_, StoreFailure>((slots.into_iter().map(update).collect(), commits))
         };
         let updated =
-            self.keyspace.node.store().update_all(self.id, keys, now_ms(), self.keyspace.durability, decide);
+            self.keyspace.node.store().update_all_with(self.id, keys, now_ms(), self.deferred(), decide);
         updated.map_err(failed).and_then(|(commits, commit)| commits.map(|_| commit))
     }
 }
@@ -128,8 +133,7 @@ impl Local for SingleCopy {
             let commits = run(std::slice::from_mut(&mut slot), work, Some(&self.options));
             (if commits == Ok(true) { update_of(slot) } else { Update::Keep }, commits)
         };
-        let updated =
-            self.keyspace.node.store().update(self.id, key, now_ms(), self.keyspace.durability, decide);
+        let updated = self.keyspace.node.store().update_with(self.id, key, now_ms(), self.deferred(), decide);
         updated.map_err(failed).and_then(|(commits, commit)| commits.map(|_| commit))
     }
 }

@@ -48,7 +48,8 @@ impl LongJob {
             let terms =
                 Terms { watched: &watched, database: self.database, reservation: &held, is_locked: false };
             match self.commit(&mut workspace, terms).await {
-                Ok(commit) => outcome.commit = commit,
+                // The client may leave before it gets the outcome.
+                Ok(commit) => outcome.commit = commit.inspect(Commit::begin),
                 Err(Unwritten::WatchBroken) => {
                     outcome = Outcome::default();
                     Reply::new(&mut outcome.reply, self.resp3).null_array();
