@@ -84,3 +84,52 @@ impl Rebuild {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster_view::MemberView;
+    use crate::ring::{Ring, RingMember};
+    use crate::store::{KeyspaceDefinition, KeyspaceId};
+
+    fn view_with_others(are_up: bool) -> ClusterView {
+        let entry = |node: u64| MemberView {
+            address: format!("host-{node}:7000").as_str().into(),
+            dc: "dc1".to_owned(),
+            generation: None,
+            epoch: None,
+            alive: are_up,
+            ready: false,
+            writable: false,
+            empty: false,
+            periods: None,
+        };
+        let member =
+            |node| RingMember { id: NodeId(node), weight: 1, zone: "z1".to_owned(), dc: "dc1".to_owned() };
+        let mode = crate::causality::ConflictMode::Causal;
+        ClusterView {
+            me: NodeId(1),
+            members: (1..=3).map(|node| (NodeId(node), entry(node))).collect(),
+            ring: Some(Ring::place(16, 3, &[1, 2, 3].map(member), None).unwrap()),
+            keyspaces: vec![KeyspaceDefinition {
+                id: KeyspaceId(0),
+                name: "k".to_owned(),
+                mode,
+                replicas: 3,
+            }],
+            ..ClusterView::default()
+        }
+    }
+
+    #[test]
+    fn only_a_lasting_absence_needs_an_operator() {
+        let mut rebuild = Rebuild::begin(&view_with_others(false));
+        let mut obstacle = |are_up, seconds| {
+            assert!(!rebuild.check_done(&view_with_others(are_up), Duration::from_secs(seconds)));
+            rebuild.obstacle().cloned()
+        };
+        assert_eq!([obstacle(false, 100), obstacle(false, 109), obstacle(true, 109)], [None, None, None]);
+        assert_eq!([obstacle(false, 110), obstacle(false, 119)], [None, None]);
+        assert_eq!(obstacle(false, 120), Some(Obstacle::Absent(vec![NodeId(2), NodeId(3)])));
+    }
+}

@@ -77,7 +77,9 @@ pub(super) async fn accept_loss(Call { server, .. }: Call) -> Result<String, Ref
         return Err(conflict("this node is not missing any data that it knows of"));
     }
     if status.obstacle.is_none() && status.forgotten.is_none() {
-        return Err(conflict("this node is still copying data from the others: wait until that is done"));
+        return Err(conflict(
+            "this node is still copying data from the others, or looking for them: wait until its status advises this",
+        ));
     }
     server.node.tell(Event::AcceptLoss);
     let is_done = until(&server, &|status| status.ready && status.forgotten.is_none()).await;
