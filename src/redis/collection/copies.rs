@@ -28,7 +28,7 @@ impl Copies {
     }
 
     /// The id of the copy of the tree `source` in the key `owner`. It is `new` the first time.
-    pub(super) fn tree(&self, owner: &[u8], source: u64, new: u64) -> u64 {
+    pub(crate) fn tree(&self, owner: &[u8], source: u64, new: u64) -> u64 {
         *self.state().trees.entry((owner.to_vec(), source)).or_insert(new)
     }
 

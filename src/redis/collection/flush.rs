@@ -5,7 +5,7 @@
 
 use super::base::Base;
 use super::home::malformed;
-use super::page::{Child, Entries, Page, patch_of};
+use super::page::{Child, Entries, Page, Sizes, patch_of};
 use super::patch::{Patch, Piece};
 use crate::error_reply::ErrorReply;
 use std::ops::Range;
@@ -20,26 +20,28 @@ const REMOVED_SHARE: usize = 4;
 const ENTRIES_IN_PATCH: usize = 3;
 
 /// Makes `base` hold the entries of `patch`, and returns the patch that is left. If the entries are few and fit into one page,
-/// they stay in the patch, and `base` becomes empty.
-pub(super) fn flush(base: &mut Base, patch: &Patch<'_>) -> Result<Patch<'static>, ErrorReply> {
+/// they stay in the patch, and `base` becomes empty. Unless it `may_patch`, all changes go down to the leaves.
+pub(super) fn flush(
+    base: &mut Base,
+    patch: &Patch<'_>,
+    may_patch: bool,
+) -> Result<Patch<'static>, ErrorReply> {
+    let (root, sizes) = (base.root.take(), Sizes::within(base.home.max_pair_bytes, may_patch));
+    let mut flush = Flush { base, sizes };
     let (mut entries, mut level) = (Entries::default(), 0);
-    let sizes = base.home.sizes();
-    match base.root.take() {
-        Some(root) if patch.totals().kept > 0 => {
-            level = replace(base, root, None, patch, &mut entries)?;
-        }
-        root => {
-            if let Some(root) = root {
-                base.release_all(root.id, None)?;
-            }
+    match root {
+        Some(root) if patch.totals().kept > 0 => level = flush.replace(root, None, patch, &mut entries)?,
+        Some(root) => {
+            flush.base.release_all(root.id, None)?;
             rewrite_leaf(None, patch, &mut entries)?;
         }
+        None => rewrite_leaf(None, patch, &mut entries)?,
     }
     // A root with one child is replaced by that child.
     while level > 0 && entries.len() == 1 {
         let only = std::mem::take(&mut entries);
         let (child, patch) = opened(only.entry(0))?;
-        level = replace(base, child, Some(level), &patch, &mut entries)?;
+        level = flush.replace(child, Some(level), &patch, &mut entries)?;
     }
     if level == 0 && entries.bytes() <= sizes.page && entries.len() <= sizes.page / 16 {
         let mut left = Patch::default();
@@ -48,13 +50,77 @@ pub(super) fn flush(base: &mut Base, patch: &Patch<'_>) -> Result<Patch<'static>
     }
     loop {
         let mut parent = Entries::default();
-        entries.pack(level, sizes, &mut parent, &mut |page| base.add(page));
+        flush.pack(&mut entries, level, &mut parent);
         if parent.len() == 1 {
             let root = Child::of(parent.entry(0));
-            base.root = Some(root);
+            flush.base.root = Some(root);
             return Ok(Patch::keeping(root.len));
         }
         (entries, level) = (parent, level + 1);
+    }
+}
+
+struct Flush<'b> {
+    base: &'b mut Base,
+    sizes: Sizes,
+}
+
+impl Flush<'_> {
+    /// Releases a page, and adds to `out` the entries that it has with `patch`. Returns its level.
+    fn replace(
+        &mut self,
+        child: Child,
+        above: Option<u8>,
+        patch: &Patch<'_>,
+        out: &mut Entries,
+    ) -> Result<u8, ErrorReply> {
+        let page = self.base.read(child.id, above)?;
+        self.base.release(child.id);
+        if page.entries_below() != child.len {
+            return Err(malformed());
+        }
+        if page.level() == 0 {
+            rewrite_leaf(Some(&page), patch, out)?;
+        } else {
+            self.rewrite_inner(&page, patch, out)?;
+        }
+        Ok(page.level())
+    }
+
+    fn rewrite_inner(&mut self, page: &Page, patch: &Patch<'_>, out: &mut Entries) -> Result<(), ErrorReply> {
+        let level = page.level();
+        let mut pieces: Vec<_> = patch.pieces().collect();
+        let mut rest = Rest(&mut pieces);
+        // The entries of neighbouring children that are replaced. They are cut into pages together.
+        let mut changed = Entries::default();
+        let mut merged = Patch::default();
+        for (at, (_, own)) in page.children(0).enumerate() {
+            let entry = page.entry(at);
+            // What is too little for a page joins the next one.
+            let must_join = (1..self.sizes.page / 4).contains(&changed.bytes());
+            if !must_join && rest.keeps(&own) {
+                rest.advance(own.end);
+                self.pack(&mut changed, level - 1, out);
+                out.push(entry);
+                continue;
+            }
+            let (child, earlier) = opened(entry)?;
+            rest.merge(&own, &earlier, &mut merged);
+            if merged.len() == 0 {
+                self.base.release_all(child.id, Some(level))?;
+            } else if !must_join && may_wait(&merged, child.len, self.sizes.patch) {
+                self.pack(&mut changed, level - 1, out);
+                out.push_patched(entry, child, &merged);
+            } else {
+                self.replace(child, Some(level), &merged, &mut changed)?;
+            }
+        }
+        self.pack(&mut changed, level - 1, out);
+        Ok(())
+    }
+
+    fn pack(&mut self, entries: &mut Entries, level: u8, parent: &mut Entries) {
+        entries.pack(level, self.sizes, parent, &mut |page| self.base.add(page));
     }
 }
 
@@ -64,27 +130,6 @@ fn opened(entry: &[u8]) -> Result<(Child, Patch<'_>), ErrorReply> {
     Ok((child, patch_of(entry)?.unwrap_or_else(|| Patch::keeping(child.len))))
 }
 
-/// Releases a page, and adds to `out` the entries that it has with `patch`. Returns its level.
-fn replace(
-    base: &mut Base,
-    child: Child,
-    above: Option<u8>,
-    patch: &Patch<'_>,
-    out: &mut Entries,
-) -> Result<u8, ErrorReply> {
-    let page = base.read(child.id, above)?;
-    base.release(child.id);
-    if page.entries_below() != child.len {
-        return Err(malformed());
-    }
-    if page.level() == 0 {
-        rewrite_leaf(Some(&page), patch, out)?;
-    } else {
-        rewrite_inner(base, &page, patch, out)?;
-    }
-    Ok(page.level())
-}
-
 fn rewrite_leaf(page: Option<&Page>, patch: &Patch<'_>, out: &mut Entries) -> Result<(), ErrorReply> {
     for piece in patch.pieces() {
         match piece {
@@ -92,43 +137,6 @@ fn rewrite_leaf(page: Option<&Page>, patch: &Patch<'_>, out: &mut Entries) -> Re
             Piece::Run(run) => out.push_from(page.ok_or_else(malformed)?, run),
         }
     }
-    Ok(())
-}
-
-fn rewrite_inner(
-    base: &mut Base,
-    page: &Page,
-    patch: &Patch<'_>,
-    out: &mut Entries,
-) -> Result<(), ErrorReply> {
-    let (level, sizes) = (page.level(), base.home.sizes());
-    let mut pieces: Vec<_> = patch.pieces().collect();
-    let mut rest = Rest(&mut pieces);
-    // The entries of neighbouring children that are replaced. They are cut into pages together.
-    let mut changed = Entries::default();
-    let mut merged = Patch::default();
-    for (at, (_, own)) in page.children(0).enumerate() {
-        let entry = page.entry(at);
-        // What is too little for a page joins the next one.
-        let must_join = (1..sizes.page / 4).contains(&changed.bytes());
-        if !must_join && rest.keeps(&own) {
-            rest.advance(own.end);
-            changed.pack(level - 1, sizes, out, &mut |page| base.add(page));
-            out.push(entry);
-            continue;
-        }
-        let (child, earlier) = opened(entry)?;
-        rest.merge(&own, &earlier, &mut merged);
-        if merged.len() == 0 {
-            base.release_all(child.id, Some(level))?;
-        } else if !must_join && may_wait(&merged, child.len, sizes.patch) {
-            changed.pack(level - 1, sizes, out, &mut |page| base.add(page));
-            out.push_patched(entry, child, &merged);
-        } else {
-            replace(base, child, Some(level), &merged, &mut changed)?;
-        }
-    }
-    changed.pack(level - 1, sizes, out, &mut |page| base.add(page));
     Ok(())
 }
 

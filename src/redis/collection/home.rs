@@ -1,6 +1,6 @@
 //! [`Home`]: where a collection is stored, and within which limits. [`PageCache`]: the pages that were used last.
 
-use super::page::{Page, Sizes};
+use super::page::Page;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource};
 use crate::value::now_ms;
@@ -91,10 +91,6 @@ impl std::fmt::Debug for Home {
 }
 
 impl Home {
-    pub(super) fn sizes(&self) -> Sizes {
-        Sizes::within(self.max_pair_bytes, self.layout.may_patch)
-    }
-
     pub(super) fn read(&self, tree: u64, page: u128) -> Result<Page, ErrorReply> {
         if let Some(page) = self.cache.get(page) {
             return Ok(page);

@@ -15,8 +15,8 @@ const PATCHED_PAGE_BYTES: usize = 6144;
 /// Such a page has room for this many full patches.
 const FULL_PATCHES: usize = 12;
 
-/// The level of a page with patches has this bit set. So 0.1.2, which would overlook them, refuses the page.
-const HAS_PATCHES: u8 = 0x80;
+/// The count of a page with patches has this bit set. 0.1.2 would overlook them, but it finds too few offsets and refuses the page.
+const HAS_PATCHES: u16 = 0x8000;
 
 /// The bytes of a child's id, and of its number of entries.
 const CHILD_BYTES: usize = 24;
@@ -132,7 +132,7 @@ impl Page {
 
     /// 0 for a leaf.
     pub(super) fn level(&self) -> u8 {
-        self.0[0] & !HAS_PATCHES
+        self.0[0]
     }
 
     /// Whether these are the bytes of a leaf.
@@ -149,7 +149,7 @@ impl Page {
     }
 
     pub(super) fn len(&self) -> usize {
-        usize::from(u16::from_le_bytes([self.0[1], self.0[2]]))
+        usize::from(u16::from_le_bytes([self.0[1], self.0[2]]) & !HAS_PATCHES)
     }
 
     /// The entry at an index below `len`.
@@ -257,8 +257,9 @@ impl Entries {
     fn page(&self, level: u8, entries: Range<usize>) -> Page {
         let (head, bytes) = (3 + 2 * entries.len(), self.start(entries.start)..self.start(entries.end));
         let mut page = Vec::with_capacity(head + bytes.len());
-        page.push(if self.has_patches(level, entries.clone()) { level | HAS_PATCHES } else { level });
-        page.extend_from_slice(&(entries.len() as u16).to_le_bytes());
+        let flag = if self.has_patches(level, entries.clone()) { HAS_PATCHES } else { 0 };
+        page.push(level);
+        page.extend_from_slice(&(entries.len() as u16 | flag).to_le_bytes());
         entries.for_each(|at| {
             page.extend_from_slice(&((head + self.start(at) - bytes.start) as u16).to_le_bytes())
         });

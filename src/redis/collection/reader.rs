@@ -93,10 +93,10 @@ impl<'b> Reader<'b> {
         if self.reverse {
             children.reverse();
         }
-        for (at, own) in children {
+        for (done, (at, own)) in children.iter().enumerate() {
             let within = wanted.start.saturating_sub(own.start)..wanted.end.min(own.end) - own.start;
-            let mut read = |reader: &mut Self| reader.child(page, at);
-            let goes_on = match patch_of(page.entry(at))? {
+            let mut read = |reader: &mut Self| reader.child(page, *at, children.len() - done);
+            let goes_on = match patch_of(page.entry(*at))? {
                 Some(patch) => self.visit_patch(&patch, &mut read, within, visit)?,
                 None => read(self).and_then(|child| self.visit_page(&child, within, visit))?,
             };
@@ -136,14 +136,14 @@ impl<'b> Reader<'b> {
                 self.leaves = 0;
                 continue;
             }
-            let child = self.child(&page, at)?;
+            let child = self.child(&page, at, children - at)?;
             self.each_below(child_id, child, is_done, visit)?;
         }
         visit(id, page)
     }
 
-    /// Reads a child of an inner page.
-    fn child(&mut self, parent: &Page, at: usize) -> Result<Page, ErrorReply> {
+    /// Reads a child of an inner page. It is the first of `needed` children that the pass is known to need.
+    fn child(&mut self, parent: &Page, at: usize, needed: usize) -> Result<Page, ErrorReply> {
         let (id, above) = (Child::of(parent.entry(at)).id, parent.level());
         if let Some((_, page)) = self.held.iter().rfind(|(held, _)| *held == id) {
             return checked(page.clone(), Some(above));
@@ -153,7 +153,7 @@ impl<'b> Reader<'b> {
         if self.leaves <= 1 {
             self.held.push((id, self.base.read(id, Some(above))?));
         } else {
-            let ids = self.ahead(parent, at);
+            let ids = self.ahead(parent, at, needed);
             let pages = self.base.read_all(&ids, above)?;
             self.held.extend(ids.into_iter().zip(pages));
         }
@@ -164,15 +164,17 @@ impl<'b> Reader<'b> {
     }
 
     /// The ids of a child and of some that follow it.
-    fn ahead(&self, parent: &Page, at: usize) -> Vec<u128> {
+    fn ahead(&self, parent: &Page, at: usize, needed: usize) -> Vec<u128> {
         let left = if self.reverse { at + 1 } else { parent.len() - at };
         let (mut ids, mut long) = (Vec::new(), 0);
         for step in 0..left.min(self.leaves) {
             let child = Child::unpatched(parent.entry(if self.reverse { at - step } else { at + step }));
             // Only a leaf with one entry can be longer than the size of a page.
-            long += usize::from(child.len == 1);
-            if long > LONG_PAGES_AT_ONCE {
-                break;
+            if child.len == 1 {
+                long += 1;
+                if long > LONG_PAGES_AT_ONCE || step >= needed {
+                    break;
+                }
             }
             ids.push(child.id);
         }

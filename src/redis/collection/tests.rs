@@ -40,14 +40,18 @@ impl Disk {
         Ok(())
     }
 
-    /// How many pages have a level that 0.1.2 does not know.
+    /// How many pages have a count that 0.1.2 refuses: their offsets would not fit.
     fn patched_pages(&self) -> usize {
-        self.pages.lock().unwrap().values().filter(|page| page[0] >= 0x80).count()
+        self.pages.lock().unwrap().values().filter(|page| has_patches(page)).count()
     }
 
     fn stored_bytes(&self) -> usize {
         self.pages.lock().unwrap().values().map(|page| page.len()).sum()
     }
+}
+
+fn has_patches(page: &[u8]) -> bool {
+    2 * usize::from(u16::from_le_bytes([page[1], page[2]])) > page.len()
 }
 
 fn take(counter: &AtomicUsize) -> usize {
@@ -272,6 +276,41 @@ fn scattered_removals_free_their_space() {
 }
 
 #[test]
+fn long_values_free_their_space_at_once() {
+    let long = |number: usize| [&field(30 * number)[..], b"long"].concat();
+    let ways: [fn(&mut Tree, &[u8]); 3] = [
+        |tree, key| drop(tree.remove(key).unwrap()),
+        |tree, key| drop(tree.put(key, b"short").unwrap()),
+        |tree, key| tree.rank(key).and_then(|(at, _)| tree.remove_range(at..at + 1)).unwrap(),
+    ];
+    for shorten in ways {
+        let disk = Arc::new(Disk::default());
+        let mut hash = loaded(&disk, Layout::LOCAL, 6000, 8);
+        let before = disk.stored_bytes();
+        (0..200).for_each(|number| drop(hash.main.put(&long(number), &[1; 20_000]).unwrap()));
+        for number in 0..200 {
+            hash = saved(&disk, hash);
+            shorten(&mut hash.main, &long(number));
+        }
+        saved(&disk, hash);
+        assert!(
+            disk.stored_bytes() < before + before / 4,
+            "{} bytes, and {before} before",
+            disk.stored_bytes()
+        );
+    }
+}
+
+#[test]
+fn a_range_reads_no_long_element_beyond_its_end() {
+    let disk = Arc::new(Disk::default());
+    let hash = loaded(&disk, Layout::LOCAL, 20, 20_000);
+    take(&disk.reads);
+    assert_eq!(entries(&hash.main, 0..5, false).len(), 5);
+    assert_eq!(take(&disk.reads), 1 + 5);
+}
+
+#[test]
 fn a_whole_pass_reads_each_page_once_and_many_at_a_time() {
     let disk = Arc::new(Disk::default());
     let hash = loaded(&disk, Layout::SHARED, 20_000, 100);
@@ -317,7 +356,7 @@ fn a_damaged_page_with_patches_gives_an_error_or_some_answer() {
     let disk = Arc::new(Disk::default());
     let header = header_of(&disk, scattered(&disk, loaded(&disk, TIGHT, 300, 8), 32, 8)).unwrap();
     let (key, root) =
-        disk.pages.lock().unwrap().clone().into_iter().find(|(_, page)| page[0] == 0x81).unwrap();
+        disk.pages.lock().unwrap().clone().into_iter().find(|(_, page)| has_patches(page)).unwrap();
     let mut refused = 0;
     for (at, bit) in (0..root.len()).flat_map(|at| [0, 4, 7].map(|bit| (at, bit))) {
         let mut damaged = root.to_vec();

@@ -41,6 +41,8 @@ pub type Words<'w> = &'w mut dyn FnMut(&[&[u8]]) -> Result<(), ErrorReply>;
 pub(crate) struct Tree {
     pub(super) base: Base,
     patch: Patch<'static>,
+    /// Whether the patch may remove a long entry from the pages. That must not wait, because it takes much space.
+    frees_much: bool,
     /// How often it was changed.
     pub(super) changes: u64,
     /// Whether one of these changes has added or replaced an entry.
@@ -49,7 +51,13 @@ pub(crate) struct Tree {
 
 impl Tree {
     pub(super) fn new(home: Arc<Home>) -> Tree {
-        Tree { base: Base::new(home), patch: Patch::default(), changes: 0, has_gained: false }
+        Tree {
+            base: Base::new(home),
+            patch: Patch::default(),
+            frees_much: false,
+            changes: 0,
+            has_gained: false,
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -100,6 +108,7 @@ impl Tree {
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, ErrorReply> {
         let (position, old) = self.find(key)?;
         if old.as_deref() != Some(value) {
+            self.frees_much |= old.as_ref().is_some_and(|old| self.is_long(key, old));
             self.splice(position..position + usize::from(old.is_some()), Some((key, value)))?;
         }
         Ok(old)
@@ -108,7 +117,11 @@ impl Tree {
     /// Removes a key, and returns its value.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, ErrorReply> {
         let (position, old) = self.find(key)?;
-        self.remove_range(position..position + usize::from(old.is_some())).map(|()| old)
+        if let Some(old) = &old {
+            self.frees_much |= self.is_long(key, old);
+            self.splice(position..position + 1, None)?;
+        }
+        Ok(old)
     }
 
     /// Inserts an entry before the one at `position`, or at the end.
@@ -117,10 +130,38 @@ impl Tree {
         self.splice(position..position, Some((key, value)))
     }
 
-    /// Removes the entries at those of `positions` that exist. It reads none of them.
+    /// Removes the entries at those of `positions` that exist. It reads only a few of them.
     pub(crate) fn remove_range(&mut self, positions: Range<usize>) -> Result<(), ErrorReply> {
         let positions = positions.start..positions.end.min(self.len());
-        if positions.is_empty() { Ok(()) } else { self.splice(positions, None) }
+        if positions.is_empty() {
+            return Ok(());
+        }
+        // A removal at the front never waits in a page.
+        if self.base.home.layout.may_patch && positions.start > 0 {
+            self.frees_much |= positions.len() > REMOVED || self.has_long(positions.clone())?;
+        }
+        self.splice(positions, None)
+    }
+
+    fn has_long(&self, positions: Range<usize>) -> Result<bool, ErrorReply> {
+        let mut has_long = false;
+        self.visit(positions, false, &mut |key, value| {
+            has_long = self.is_long(key, value);
+            Ok(!has_long)
+        })?;
+        Ok(has_long)
+    }
+
+    /// Whether an entry is too long for a header, so that writing it has cost a flush too.
+    fn is_long(&self, key: &[u8], value: &[u8]) -> bool {
+        key.len() + value.len() > self.base.home.layout.changes.bytes
+    }
+
+    fn flush(&mut self) -> Result<(), ErrorReply> {
+        let may_patch = self.base.home.layout.may_patch && !self.frees_much;
+        self.patch = flush(&mut self.base, &self.patch, may_patch)?;
+        self.frees_much = false;
+        Ok(())
     }
 
     fn splice(&mut self, positions: Range<usize>, entry: Option<(&[u8], &[u8])>) -> Result<(), ErrorReply> {
@@ -136,7 +177,7 @@ impl Tree {
         self.has_gained |= entry.is_some();
         let is_large = self.patch.piece_count() > OPEN_PIECES || self.patch.held_bytes() > OPEN_BYTES;
         if is_large && !layout.is_whole() {
-            self.patch = flush(&mut self.base, &self.patch)?;
+            self.flush()?;
         }
         Ok(())
     }
@@ -174,8 +215,12 @@ impl Tree {
         let Totals { pieces, bytes, kept, .. } = self.patch.totals();
         let room: Room = if kept == 0 { layout.whole } else { layout.changes };
         let removed = self.base.root.map_or(0, |root| root.len - kept);
-        if pieces > room.pieces || bytes > room.bytes || removed > kept.min(REMOVED.max(room.pieces)) {
-            self.patch = flush(&mut self.base, &self.patch)?;
+        let is_large = pieces > room.pieces || bytes > room.bytes;
+        let is_wasteful = removed > kept.min(REMOVED.max(room.pieces));
+        // The next command would not know what the patch removes.
+        let is_urgent = self.frees_much && removed > 0 && self.base.home.layout.may_patch;
+        if is_large || is_wasteful || is_urgent {
+            self.flush()?;
         }
         if is_copy { self.base.save_copy(target) } else { self.base.save(target) }
     }

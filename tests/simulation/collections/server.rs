@@ -99,7 +99,7 @@ impl NodeHandle {
     }
 }
 
-/// The bit in the first byte of a page that says so.
+/// The bit in the third byte of a page that has patches.
 const HAS_PATCHES: u8 = 0x80;
 
 /// The keyspace, as all clients of a server share it.
@@ -195,7 +195,7 @@ impl PageSource for Requester {
 
 impl Pages for Requester {
     fn write_pages(&self, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
-        let with_patches = pages.iter().filter(|(_, page)| page[0] >= HAS_PATCHES);
+        let with_patches = pages.iter().filter(|(_, page)| page[2] >= HAS_PATCHES);
         self.keyspace.node.count("pages written", pages.len());
         self.keyspace.node.count("pages with patches", with_patches.count());
         pages::write(self, pages)

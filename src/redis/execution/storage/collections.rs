@@ -57,8 +57,7 @@ pub(crate) struct Storage<'a> {
 
 impl Storage<'_> {
     fn layout(&self) -> Layout {
-        let mut layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
-        layout.may_patch = self.keyspace.all_read_patches();
+        let layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
         layout.within(self.collections.options.max_pair_bytes)
     }
 
@@ -66,11 +65,14 @@ impl Storage<'_> {
     pub(crate) fn home(&self, key: &[u8], kind: Kind, header: &[u8]) -> Home {
         let Collections { pages, no_pages, .. } = self.collections;
         let stays_short = kind == Kind::List && !header.starts_with(MARK) && self.keyspace.has_old_nodes();
+        let mut layout = if stays_short { Layout::WHOLE } else { self.layout() };
+        // Lists and streams change at their ends, where changes share their pages anyway.
+        layout.may_patch = !matches!(kind, Kind::List | Kind::Stream) && self.keyspace.all_read_patches();
         Home {
             source: self.keyspace.clone(),
             cache: if self.keyspace.evicts() { no_pages.clone() } else { pages.clone() },
             owner: key.to_vec(),
-            layout: if stays_short { Layout::WHOLE } else { self.layout() },
+            layout,
             max_pair_bytes: self.collections.options.max_pair_bytes,
             misses_page: false.into(),
         }
@@ -156,5 +158,38 @@ impl PageWriter<'_> {
         self.pages.clear();
         self.bytes = 0;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plain::PlainKeyspace;
+    use esker::{Db, Durability, Readable};
+
+    #[test]
+    fn a_copy_keeps_its_pages_for_the_next_attempt_until_the_lease_is_over() {
+        let db = Db::in_memory().unwrap();
+        let keyspace: Arc<dyn Keyspace> =
+            Arc::new(PlainKeyspace::open(&db, "default", Durability::Buffered).unwrap());
+        let (collections, copies) = (Collections::new(Options::of(&db)), Copies::default());
+        let storage = collections.of(&keyspace);
+        let mut set = Collection::new(Kind::Set, storage.home(b"a", Kind::Set, &[]));
+        (0..5000u32).for_each(|member| drop(set.main.put(&member.to_be_bytes(), &[]).unwrap()));
+        let header = storage.save(b"a", set, Some(&copies), &mut PageChanges::default()).unwrap().unwrap();
+        let pages = db.len().unwrap();
+        let attempt = || {
+            let mut copy = Collection::open(Kind::Set, &header, storage.home(b"a", Kind::Set, &header))?;
+            copy.is_copy = true;
+            let mut changes = PageChanges::default();
+            let header = storage.save(b"b", copy, Some(&copies), &mut changes);
+            assert!(changes.written.is_empty(), "a lost attempt would remove them");
+            header
+        };
+        let first = attempt().unwrap();
+        let written = db.stats().user_bytes;
+        assert_eq!((attempt(), db.len().unwrap(), db.stats().user_bytes), (Ok(first), 2 * pages, written));
+        copies.tree(b"c", 1, (now_ms() / 1000 - PAGE_LEASE.as_secs() - 1) << 32);
+        assert_eq!(attempt(), Err(LEASE_OVER));
     }
 }

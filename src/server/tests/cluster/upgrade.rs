@@ -32,8 +32,13 @@ fn a_cluster_of_0_1_2_is_upgraded_while_its_collections_grow() {
             node.until("know that none is old", |node| {
                 http(node, "/status").1.contains(r#""has_old_nodes":false"#)
             });
-            add(node, added..added + KEYS);
-            add(&model.nodes[0], added..added + KEYS);
+            // Scattered changes become patches, which a node of 0.1.2 must never meet.
+            let scattered: String =
+                (0..=added).step_by(20).map(|field| format!(" {field} {added}")).collect();
+            for node in [&*node, &model.nodes[0]] {
+                node.say(&format!("HSET hash{scattered}")).unwrap();
+                add(node, added..added + KEYS);
+            }
             added += KEYS;
             assert!(contents(node) == contents(&model.nodes[0]), "after {added} elements");
         }
