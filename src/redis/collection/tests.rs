@@ -317,7 +317,8 @@ fn a_whole_pass_reads_each_page_once_and_many_at_a_time() {
     let hash = scattered(&disk, hash, 3100, 100);
     let pages = disk.pages.lock().unwrap().len();
     for reverse in [false, true] {
-        (take(&disk.reads), take(&disk.requests));
+        take(&disk.reads);
+        take(&disk.requests);
         assert_eq!(entries(&hash.main, 0..usize::MAX, reverse).len(), 20_000);
         let (reads, requests) = (take(&disk.reads), take(&disk.requests));
         assert!(reads == pages && requests < pages / 10, "{reads} of {pages} pages in {requests} requests");
