@@ -197,7 +197,10 @@ const FLOORS: &[(&str, &str)] = &[
         "error_reply numbers < args reply value < keyspace scripts < collection plain < execution < \
          commands < executor",
     ),
-    ("src/redis/collection", "page < home < base < flush < tree < header < stream < export"),
+    (
+        "src/redis/collection",
+        "encoding < patch < page < copies home < base < flush reader < tree < header < stream < export",
+    ),
     (
         "src/redis/scripts",
         "header limits < cache values < redis < failure < arguments < bits json msgpack patterns random \

@@ -4,10 +4,10 @@
 //! commits everything. An inner page may have a [patch](super::patch) for each child, with the changes that have not reached it yet.
 
 use super::copies::Copies;
-use super::home::{Home, PageMap, malformed};
-use super::page::{Child, Page, SEPARATOR_BYTES, patch_of, split};
+use super::encoding::{malformed, split};
+use super::home::{Home, PageMap};
+use super::page::{Child, Page, SEPARATOR_BYTES, patch_of};
 use super::patch::Found;
-use super::reader::Reader;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageChanges, PageKey};
 use esker::Slice;
@@ -158,21 +158,6 @@ impl Base {
             (target.sink)(PageKey { owner, tree: self.id, page }.encode(), bytes.0.clone())?;
             cache.add(page, bytes.clone());
         }
-        Ok(())
-    }
-
-    /// Passes all pages to `target`, as those of a new tree.
-    pub(super) fn save_copy(&mut self, target: &mut Target<'_>) -> Result<(), ErrorReply> {
-        if self.root.is_none() {
-            return Ok(());
-        }
-        let (owner, copies, new) = (target.owner, target.copies, self.home.cache.new_tree_id());
-        let tree = copies.map_or(new, |copies| copies.tree(owner, self.id, new));
-        let is_done = |page| copies.is_some_and(|copies| copies.has(tree, page));
-        Reader::new(self, false).each_page(&is_done, &mut |page, bytes| {
-            (target.sink)(PageKey { owner, tree, page }.encode(), bytes.0)
-        })?;
-        self.id = tree;
         Ok(())
     }
 }

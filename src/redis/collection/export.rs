@@ -1,7 +1,8 @@
 //! [`Export`]: a stored collection as commands, or as the pairs that it consists of.
 
+use super::encoding::malformed;
 use super::header::{Collection, score_of};
-use super::home::{Home, Layout, PAGE_MISSING, PageCache, malformed};
+use super::home::{Home, Layout, PAGE_MISSING, PageCache};
 use super::stream;
 use super::tree::Words;
 use crate::error_reply::ErrorReply;

@@ -4,7 +4,7 @@
 //! one level together, as in a Bε-tree. A page that has many patches splits, so only trees with scattered changes get deeper.
 
 use super::base::Base;
-use super::home::malformed;
+use super::encoding::malformed;
 use super::page::{Child, Entries, Page, Sizes, patch_of};
 use super::patch::{Patch, Piece};
 use crate::error_reply::ErrorReply;

@@ -1,8 +1,8 @@
 //! [`Collection`]: the value of a key that is no string, opened. Its stored form is its *header*.
 
 use super::base::Target;
-use super::home::{Home, Layout, malformed};
-use super::page::{put_varint, take_varint};
+use super::encoding::{malformed, put_varint, take_varint};
+use super::home::{Home, Layout};
 use super::tree::Tree;
 use crate::error_reply::ErrorReply;
 use crate::value::{Kind, MARK, Receipted, list};

@@ -1,5 +1,6 @@
 //! [`Home`]: where a collection is stored, and within which limits. [`PageCache`]: the pages that were used last.
 
+use super::encoding::malformed;
 use super::page::Page;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource};
@@ -14,12 +15,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(crate) const PAGE_MISSING: ErrorReply = ErrorReply::fixed(
     "ERR a page of the collection is missing, and nothing was done; try again, and if that does not help, restore the key from a backup",
 );
-
-pub(super) fn malformed() -> ErrorReply {
-    ErrorReply::refusal(
-        "ERR the collection is damaged, or a later release wrote it; upgrade this node, or restore the key from a backup",
-    )
-}
 
 /// As a refusal, an error undoes a command that is half done.
 fn undoing(error: ErrorReply) -> ErrorReply {

@@ -11,10 +11,12 @@
 //! | `base`, `reader`, `flush`, `page` | searches pages; reads them in order; moves changes into them; their bytes |
 //! | `copies` | what a `RENAME` or `COPY` keeps from one attempt to the next |
 //! | `home` | where pages come from, and their cache |
+//! | `encoding` | the bytes of numbers and entries |
 //! | `export` | a collection as commands |
 
 mod base;
 mod copies;
+mod encoding;
 mod export;
 mod flush;
 mod header;

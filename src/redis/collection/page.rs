@@ -1,7 +1,7 @@
 //! [`Page`]: a node of a tree, as it is stored. [`Entries`]: the entries of pages that are being built.
 
-use super::home::malformed;
-use super::patch::{Patch, take_count};
+use super::encoding::{malformed, put_entry, put_varint, split, take_count};
+use super::patch::Patch;
 use crate::error_reply::ErrorReply;
 use esker::Slice;
 use std::ops::Range;
@@ -41,39 +41,6 @@ impl Sizes {
         let patch = if may_patch { patched_page / FULL_PATCHES } else { 0 };
         Sizes { page: room.min(PAGE_BYTES), patched_page, patch }
     }
-}
-
-pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-#[inline]
-pub(super) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
-}
-
-pub(super) fn put_entry(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-    put_varint(out, key.len() as u64);
-    out.extend_from_slice(key);
-    out.extend_from_slice(value);
-}
-
-/// The key and the value of an entry. Both are empty if it is malformed.
-#[inline]
-pub(super) fn split(mut entry: &[u8]) -> (&[u8], &[u8]) {
-    take_varint(&mut entry).and_then(|len| entry.split_at_checked(len as usize)).unwrap_or_default()
 }
 
 /// A page, and the number of entries below it. In an inner page, that includes the effect of its patch.

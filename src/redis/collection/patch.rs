@@ -7,7 +7,7 @@
 //!   base           ────────────────────────────────────────
 //! ```
 
-use super::page::{put_entry, put_varint, split, take_varint};
+use super::encoding::{put_entry, put_varint, split, take_count, take_varint};
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -246,8 +246,3 @@ impl<'a> Patch<'a> {
 /// A decoded patch has room for this many more pieces and bytes, so that a usual command allocates nothing.
 const SPARE_PIECES: usize = 4;
 const SPARE_BYTES: usize = 128;
-
-/// Reads a number of entries. The sum of two such numbers does not overflow.
-pub(super) fn take_count(rest: &mut &[u8]) -> Option<usize> {
-    usize::try_from(take_varint(rest)?).ok().filter(|count| *count < usize::MAX / 2)
-}

@@ -1,7 +1,7 @@
 //! [`Reader`]: reads the pages of a tree in order, in either direction.
 
 use super::base::{Base, checked};
-use super::home::malformed;
+use super::encoding::malformed;
 use super::page::{Child, Page, patch_of};
 use super::patch::{Patch, Piece};
 use crate::error_reply::ErrorReply;

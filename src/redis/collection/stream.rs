@@ -15,9 +15,8 @@
 //!
 //! So each count is a difference of two ranks, and all that belongs to a group is one range.
 
+use super::encoding::{malformed, put_varint, take_varint};
 use super::header::Collection;
-use super::home::malformed;
-use super::page::{put_varint, take_varint};
 use super::tree::{Tree, Words};
 use crate::error_reply::ErrorReply;
 use std::cmp::Reverse;

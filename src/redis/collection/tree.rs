@@ -5,12 +5,14 @@
 //! [flushed](super::flush) into pages.
 
 use super::base::{Base, Target};
+use super::encoding::{put_varint, split, take_count};
 use super::flush::{REMOVED, flush};
 use super::home::{Home, Layout, Room};
-use super::page::{Child, put_varint, split};
-use super::patch::{Found, Patch, Totals, take_count};
+use super::page::Child;
+use super::patch::{Found, Patch, Totals};
 use super::reader::Reader;
 use crate::error_reply::ErrorReply;
+use crate::keyspace::PageKey;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -222,7 +224,22 @@ impl Tree {
         if is_large || is_wasteful || is_urgent {
             self.flush()?;
         }
-        if is_copy { self.base.save_copy(target) } else { self.base.save(target) }
+        if is_copy { self.save_copy(target) } else { self.base.save(target) }
+    }
+
+    /// Passes all pages to `target`, as those of a new tree.
+    fn save_copy(&mut self, target: &mut Target<'_>) -> Result<(), ErrorReply> {
+        if self.base.root.is_none() {
+            return Ok(());
+        }
+        let (owner, copies, new) = (target.owner, target.copies, self.base.home.cache.new_tree_id());
+        let tree = copies.map_or(new, |copies| copies.tree(owner, self.base.id, new));
+        let is_done = |page| copies.is_some_and(|copies| copies.has(tree, page));
+        Reader::new(&self.base, false).each_page(&is_done, &mut |page, bytes| {
+            (target.sink)(PageKey { owner, tree, page }.encode(), bytes.0)
+        })?;
+        self.base.id = tree;
+        Ok(())
     }
 
     /// Appends the tree to a header.

@@ -1,0 +1,47 @@
+//! The bytes that headers, patches and pages share: numbers and entries.
+
+use crate::error_reply::ErrorReply;
+
+pub(super) fn malformed() -> ErrorReply {
+    ErrorReply::refusal(
+        "ERR the collection is damaged, or a later release wrote it; upgrade this node, or restore the key from a backup",
+    )
+}
+
+pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+#[inline]
+pub(super) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = *rest.split_off_first()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+/// Reads a number of entries. The sum of two such numbers does not overflow.
+pub(super) fn take_count(rest: &mut &[u8]) -> Option<usize> {
+    usize::try_from(take_varint(rest)?).ok().filter(|count| *count < usize::MAX / 2)
+}
+
+pub(super) fn put_entry(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    put_varint(out, key.len() as u64);
+    out.extend_from_slice(key);
+    out.extend_from_slice(value);
+}
+
+/// The key and the value of an entry. Both are empty if it is malformed.
+#[inline]
+pub(super) fn split(mut entry: &[u8]) -> (&[u8], &[u8]) {
+    take_varint(&mut entry).and_then(|len| entry.split_at_checked(len as usize)).unwrap_or_default()
+}
