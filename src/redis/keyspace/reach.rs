@@ -60,9 +60,9 @@ pub trait Keyspace: Any + Pages {
         false
     }
 
-    /// Whether all nodes that have its pages can read patches in them, as releases from 0.1.3 on do.
+    /// Whether all nodes that have its pages can read patches in them, as releases from 0.1.3 on do. A shared keyspace must say so.
     fn all_read_patches(&self) -> bool {
-        true
+        !self.is_shared()
     }
 
     /// Whether pairs may vanish, as they do in a cache.

@@ -317,6 +317,10 @@ impl Remote for Requester {
 #[rustfmt::skip]
 impl Keyspace for Requester {
     fn reach(&self) -> Reach<'_> { Reach::Remote(self) }
+    fn all_read_patches(&self) -> bool {
+        true
+    }
+
     fn is_shared(&self) -> bool { true }
     fn scan(self: Arc<Self>, _: Scan) -> Later<ScanPage> { Box::pin(async { Err(UNUSED) }) }
     fn keys(self: Arc<Self>, _: Matches) -> Later<Matches> { Box::pin(async { Err(UNUSED) }) }
