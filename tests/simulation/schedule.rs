@@ -1,7 +1,7 @@
 //! A whole schedule: the cluster forms, is used while faults happen, is healed, comes to rest and is checked.
 
 use crate::history::{FinalCopy, History, KeyFacts, Known, Loss, MachineId, Outcome, Violation};
-use crate::machine::Machine;
+use crate::machine::{Machine, PERIODS};
 use crate::plan::{Focus, Plan};
 use crate::trace::{Trace, TraceMode};
 use crate::workload::KEYSPACE;
@@ -258,6 +258,7 @@ impl World {
         if self.plan.focus != Focus::Deletes && !self.plan.seed.is_multiple_of(4) && !damaged {
             return;
         }
+        self.reach_promised_time();
         let walls = self.machines[..count].iter().map(|machine| machine.moment(self.now).wall_millis);
         let (first, last) = (walls.clone().min().unwrap_or(0), walls.max().unwrap_or(0));
         if last - first > WRONG_CLOCKS {
@@ -305,6 +306,15 @@ impl World {
                 }
             }
         }
+    }
+
+    /// If all clocks were ahead and were set back, later writes carry the time that they showed. Such writes are settled only
+    /// when that time has come, so this skips to it.
+    fn reach_promised_time(&mut self) {
+        let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+        let promised = processes.map(|process| process.store.settlement().promised).max().unwrap_or_default();
+        let lead = PERIODS.begin_of(promised).saturating_sub(PERIODS.begin_of(self.last_period()));
+        self.machines.iter_mut().for_each(|machine| machine.ahead_millis += lead as i64);
     }
 
     /// Waits until every damaged table is replaced. Compactions find the damage.
