@@ -17,7 +17,7 @@ mod scripts;
 pub mod value;
 
 pub use args::{Args, integer, is, parse_integer};
-pub use collection::{Export, Words};
+pub use collection::{Export, Words, needs_0_1_3};
 pub use commands::{COMMANDS, check_flush, flush};
 pub use error_reply::ErrorReply;
 pub use execution::{

@@ -14,7 +14,11 @@ use esker_cluster::store::MAX_USER_KEY_LEN;
 use esker_redis::{Command, Lookups, Options, Redis, Table};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
+
+/// How long a node that has just started or joined may need to learn the releases of the others, and how often that is looked up.
+const ANNOUNCED_WITHIN: Duration = Duration::from_secs(5);
+const ANNOUNCEMENT_POLL: Duration = Duration::from_millis(100);
 
 /// The state that all connections share.
 #[derive(Debug)]
@@ -43,6 +47,8 @@ pub(crate) struct Server {
     pub(crate) has_old_nodes: AtomicBool,
     /// Whether all members have said that they read headers with receipts.
     pub(crate) all_read_receipts: AtomicBool,
+    /// Whether that was so at any time since the start.
+    pub(crate) was_upgraded: AtomicBool,
     ready: AtomicBool,
     /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.
     removed_at_reset: Mutex<RemovedKeys>,
@@ -131,6 +137,7 @@ impl Server {
             is_restoring: AtomicBool::new(false),
             has_old_nodes: AtomicBool::new(true),
             all_read_receipts: AtomicBool::new(false),
+            was_upgraded: AtomicBool::new(false),
             ready: AtomicBool::new(false),
             removed_at_reset: Mutex::default(),
             config,
@@ -139,6 +146,16 @@ impl Server {
             cache,
             databases,
         })
+    }
+
+    /// Whether all members run 0.1.3 or later. Waits some seconds before it says no.
+    pub(crate) async fn is_cluster_upgraded(&self) -> bool {
+        let upgraded = async {
+            while !self.all_read_receipts.load(Ordering::Relaxed) {
+                tokio::time::sleep(ANNOUNCEMENT_POLL).await;
+            }
+        };
+        tokio::time::timeout(ANNOUNCED_WITHIN, upgraded).await.is_ok()
     }
 
     /// Returns the store that serves clients' commands: the in-memory cache if there is one, otherwise the node's store.

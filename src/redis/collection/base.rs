@@ -4,9 +4,9 @@
 //! commits everything. An inner page may have a [patch](super::patch) for each child, with the changes that have not reached it yet.
 
 use super::copies::Copies;
-use super::encoding::{malformed, split};
+use super::encoding::{compare, malformed, split};
 use super::home::{Home, PageMap};
-use super::page::{Child, Page, SEPARATOR_BYTES, patch_of};
+use super::page::{Child, Page, SEPARATOR_BYTES, find_in_patch};
 use super::patch::Found;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageChanges, PageKey};
@@ -127,21 +127,25 @@ impl Base {
             return Ok(if found == key { (at, Some(value.to_vec())) } else { (low, None) });
         }
         let (child, own) = page.children(0).nth(at).ok_or_else(malformed)?;
-        let mut found = self.find_below(&self.read(child.id, Some(page.level()))?, key)?;
-        if let Some(patch) = patch_of(page.entry(at))? {
-            found = patch.find(key, found);
-        }
+        let in_child = self.find_below(&self.read(child.id, Some(page.level()))?, key)?;
+        let found = find_in_patch(page.entry(at), key, in_child)?;
         Ok((own.start.saturating_add(found.0), found.1))
     }
 
     /// Whether the first key of an entry of `page` is at most `key`. If the page has too little of it, the child decides.
+    #[inline(always)]
     fn begins_by(&self, page: &Page, at: usize, key: &[u8]) -> Result<bool, ErrorReply> {
         let entry = page.entry(at);
         let first = split(entry).0;
-        if page.level() > 0 && first.len() == SEPARATOR_BYTES && key.starts_with(first) {
-            return self.begins_by(&self.read(Child::of(entry).id, Some(page.level()))?, 0, key);
+        if first.len() == SEPARATOR_BYTES && page.level() > 0 && key.starts_with(first) {
+            return self.child_begins_by(Child::of(entry), page.level(), key);
         }
-        Ok(first <= key)
+        Ok(compare(first, key).is_le())
+    }
+
+    #[cold]
+    fn child_begins_by(&self, child: Child, above: u8, key: &[u8]) -> Result<bool, ErrorReply> {
+        self.begins_by(&self.read(child.id, Some(above))?, 0, key)
     }
 
     /// Passes the new pages to `target`, and notes those that they replace.

@@ -1,6 +1,7 @@
 //! The bytes that headers, patches and pages share: numbers and entries.
 
 use crate::error_reply::ErrorReply;
+use std::cmp::Ordering;
 
 pub(super) fn malformed() -> ErrorReply {
     ErrorReply::refusal(
@@ -44,4 +45,18 @@ pub(super) fn put_entry(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
 #[inline]
 pub(super) fn split(mut entry: &[u8]) -> (&[u8], &[u8]) {
     take_varint(&mut entry).and_then(|len| entry.split_at_checked(len as usize)).unwrap_or_default()
+}
+
+/// Compares two keys. Most are short, and for those a call of `memcmp` costs more than the comparison.
+#[inline]
+pub(super) fn compare(mut left: &[u8], mut right: &[u8]) -> Ordering {
+    while let (Some((a, left_rest)), Some((b, right_rest))) =
+        (left.split_first_chunk(), right.split_first_chunk())
+    {
+        if a != b {
+            return u64::from_be_bytes(*a).cmp(&u64::from_be_bytes(*b));
+        }
+        (left, right) = (left_rest, right_rest);
+    }
+    left.iter().cmp(right)
 }

@@ -3,12 +3,13 @@
 use super::encoding::malformed;
 use super::header::{Collection, score_of};
 use super::home::{Home, Layout, PAGE_MISSING, PageCache};
+use super::page::Page;
 use super::stream;
 use super::tree::Words;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{PageKey, PageSource};
+use crate::keyspace::{PageKey, PageSource, is_page};
 use crate::reply::show_score;
-use crate::value::{Kind, type_name};
+use crate::value::{Kind, Receipted, type_name};
 use std::sync::Arc;
 
 /// A command ends once it has this many elements, or this many bytes.
@@ -116,4 +117,9 @@ fn visit(
             &[&[stream::Id::of(field)?.to_string().as_bytes()][..], &stream::decode_fields(value)?].concat(),
         ),
     })
+}
+
+/// Whether a stored pair is a part of a collection that 0.1.2 cannot read: a page with patches, or a header with receipts.
+pub fn needs_0_1_3(key: &[u8], value: &[u8]) -> bool {
+    if is_page(key) { Page::has_patches(value) } else { !Receipted::of(value).receipts.is_empty() }
 }

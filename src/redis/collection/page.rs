@@ -1,7 +1,7 @@
 //! [`Page`]: a node of a tree, as it is stored. [`Entries`]: the entries of pages that are being built.
 
 use super::encoding::{malformed, put_entry, put_varint, split, take_count};
-use super::patch::Patch;
+use super::patch::{Found, Patch, find_encoded};
 use crate::error_reply::ErrorReply;
 use esker::Slice;
 use std::ops::Range;
@@ -84,6 +84,15 @@ pub(super) fn patch_of(entry: &[u8]) -> Result<Option<Patch<'_>>, ErrorReply> {
     }
 }
 
+/// Finds a key below an entry of an inner page, given what a search in its child has found.
+pub(super) fn find_in_patch(entry: &[u8], key: &[u8], in_child: Found) -> Result<Found, ErrorReply> {
+    let mut rest = patch_bytes(entry);
+    if rest.is_empty() {
+        return Ok(in_child);
+    }
+    take_count(&mut rest).and_then(|_| find_encoded(rest, key, in_child)).ok_or_else(malformed)
+}
+
 /// The bytes of a page. It has at least one entry.
 #[derive(Clone, Debug)]
 pub(super) struct Page(pub(super) Slice);
@@ -105,6 +114,11 @@ impl Page {
     /// Whether these are the bytes of a leaf.
     pub(super) fn is_leaf(bytes: &[u8]) -> bool {
         bytes.first() == Some(&0)
+    }
+
+    /// Whether these are the bytes of a page with patches.
+    pub(super) fn has_patches(bytes: &[u8]) -> bool {
+        matches!(bytes, &[_, low, high, ..] if u16::from_le_bytes([low, high]) & HAS_PATCHES != 0)
     }
 
     /// The number of entries in a leaf, or below an inner page.

@@ -7,8 +7,9 @@
 //!   base           ────────────────────────────────────────
 //! ```
 
-use super::encoding::{put_entry, put_varint, split, take_count, take_varint};
+use super::encoding::{compare, put_entry, put_varint, split, take_count, take_varint};
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::ops::Range;
 
 /// The number of smaller keys, and the value of a key.
@@ -132,7 +133,7 @@ impl<'a> Patch<'a> {
     pub(super) fn find(&self, key: &[u8], (in_base, value): Found) -> Found {
         let entry = |bytes: &Range<usize>| split(&self.buffer[bytes.clone()]);
         let at = self.pieces.partition_point(|piece| match piece {
-            Piece::Entry(bytes) => entry(bytes).0 < key,
+            Piece::Entry(bytes) => compare(entry(bytes).0, key).is_lt(),
             Piece::Run(run) => run.end <= in_base,
         });
         let before: usize = self.pieces[..at].iter().map(Piece::len).sum();
@@ -217,17 +218,16 @@ impl<'a> Patch<'a> {
         let mut pieces = Vec::with_capacity(count.min(all.len()) + SPARE_PIECES);
         let (mut len, mut next) = (0, 0);
         for _ in 0..count {
-            let tag = usize::try_from(take_varint(rest)?).ok()?;
-            let piece = if tag % 2 == 0 {
-                let at = all.len() - rest.len();
-                Piece::Entry(at..at + rest.split_off(..tag / 2).filter(|entry| !entry.is_empty())?.len())
-            } else {
-                let run = tag / 2..tag / 2 + take_count(rest)?;
-                if run.start < next || run.is_empty() || run.end > stored {
-                    return None;
+            let piece = match take_piece(rest)? {
+                Piece::Entry(entry) => {
+                    let end = all.len() - rest.len();
+                    Piece::Entry(end - entry.len()..end)
                 }
-                next = run.end;
-                Piece::Run(run)
+                Piece::Run(run) if run.start < next || run.end > stored => return None,
+                Piece::Run(run) => {
+                    next = run.end;
+                    Piece::Run(run)
+                }
             };
             len += piece.len();
             pieces.push(piece);
@@ -241,6 +241,48 @@ impl<'a> Patch<'a> {
         buffer.extend_from_slice(&self.buffer);
         Patch { pieces: self.pieces, buffer: Cow::Owned(buffer), len: self.len }
     }
+}
+
+/// Reads an encoded piece from the beginning of `rest`, and advances that. Returns `None` if it is malformed.
+#[inline]
+fn take_piece<'a>(rest: &mut &'a [u8]) -> Option<Piece<&'a [u8]>> {
+    let tag = usize::try_from(take_varint(rest)?).ok()?;
+    if tag % 2 == 0 {
+        rest.split_off(..tag / 2).filter(|entry| !entry.is_empty()).map(Piece::Entry)
+    } else {
+        Some(tag / 2..tag / 2 + take_count(rest)?).filter(|run| !run.is_empty()).map(Piece::Run)
+    }
+}
+
+/// Like [`Patch::find`], in an encoded patch. Reads only up to the key. Returns `None` if that part is malformed.
+pub(super) fn find_encoded(mut rest: &[u8], key: &[u8], (in_base, value): Found) -> Option<Found> {
+    take_count(&mut rest)?;
+    // Everything up to the last run that ends before the key is smaller, so only the entries behind that run are compared.
+    let (mut gap, mut before, mut passed) = (rest, 0usize, 0usize);
+    while !rest.is_empty() {
+        match take_piece(&mut rest)? {
+            Piece::Entry(_) => passed += 1,
+            Piece::Run(run) if run.end <= in_base => {
+                before = before.checked_add(passed + run.len())?;
+                (gap, passed) = (rest, 0);
+            }
+            Piece::Run(run) if run.start < in_base => {
+                return Some((before.checked_add(passed + in_base - run.start)?, value));
+            }
+            Piece::Run(_) => break,
+        }
+    }
+    while !gap.is_empty() {
+        match take_piece(&mut gap)? {
+            Piece::Entry(entry) => match compare(split(entry).0, key) {
+                Ordering::Less => before = before.checked_add(1)?,
+                Ordering::Equal => return Some((before, Some(split(entry).1.to_vec()))),
+                Ordering::Greater => break,
+            },
+            Piece::Run(run) => return Some((before, value.filter(|_| run.start == in_base))),
+        }
+    }
+    Some((before, None))
 }
 
 /// A decoded patch has room for this many more pieces and bytes, so that a usual command allocates nothing.

@@ -1,6 +1,7 @@
 //! Trees against a vector, through many saves, with the pages in a map.
 
 use super::home::Room;
+use super::page::Page;
 use super::*;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageChanges, PageKey, PageSource};
@@ -42,16 +43,12 @@ impl Disk {
 
     /// How many pages have a count that 0.1.2 refuses: their offsets would not fit.
     fn patched_pages(&self) -> usize {
-        self.pages.lock().unwrap().values().filter(|page| has_patches(page)).count()
+        self.pages.lock().unwrap().values().filter(|page| Page::has_patches(page)).count()
     }
 
     fn stored_bytes(&self) -> usize {
         self.pages.lock().unwrap().values().map(|page| page.len()).sum()
     }
-}
-
-fn has_patches(page: &[u8]) -> bool {
-    2 * usize::from(u16::from_le_bytes([page[1], page[2]])) > page.len()
 }
 
 fn take(counter: &AtomicUsize) -> usize {
@@ -357,7 +354,7 @@ fn a_damaged_page_with_patches_gives_an_error_or_some_answer() {
     let disk = Arc::new(Disk::default());
     let header = header_of(&disk, scattered(&disk, loaded(&disk, TIGHT, 300, 8), 32, 8)).unwrap();
     let (key, root) =
-        disk.pages.lock().unwrap().clone().into_iter().find(|(_, page)| has_patches(page)).unwrap();
+        disk.pages.lock().unwrap().clone().into_iter().find(|(_, page)| Page::has_patches(page)).unwrap();
     let mut refused = 0;
     for (at, bit) in (0..root.len()).flat_map(|at| [0, 4, 7].map(|bit| (at, bit))) {
         let mut damaged = root.to_vec();

@@ -4,7 +4,7 @@
 //! same path returns the progress. Older clients may add `&alone`, which has no effect.
 
 use super::call::{Call, Refused, bad_request, conflict, not_found, value};
-use crate::database::{AdoptionProgress, Database, ServedKeyspace};
+use crate::database::{Accepted, AdoptionProgress, Database, ServedKeyspace};
 use crate::server::Server;
 use crate::tasks;
 use serde_json::{Value, json};
@@ -35,7 +35,8 @@ pub(super) async fn adopt(Call { server, is_post, query, .. }: Call) -> Result<V
     let adoption = format!("the adoption of the keyspace `{name}`");
     tasks::spawn(async move {
         let Some(database) = server.databases.get(number) else { return };
-        database.adopt(server.config.max_pair_bytes).await;
+        let is_upgraded = server.is_cluster_upgraded().await;
+        database.adopt(Accepted { max_pair_bytes: server.config.max_pair_bytes, is_upgraded }).await;
         match database.adoption() {
             (AdoptionProgress::Failed(why), _) => tracing::warn!("{adoption} failed: {why}"),
             (_, pairs) => tracing::info!("{adoption} ended: {pairs} pairs"),

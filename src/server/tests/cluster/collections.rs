@@ -5,13 +5,19 @@ use super::connection::Answer;
 use super::growing::{drain, joins, members, wait_until_grown};
 use super::process::Process;
 use super::repair::repair;
+use esker_cluster::causality::Sibling;
+use esker_cluster::store::{Offline, Record};
 use esker_redis::keyspace::is_page;
+use esker_redis::needs_0_1_3;
 use esker_test_depth::by_depth;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 const FLAGS: [&str; 2] = ["--conflicts=linearizable", "--request-timeout=20s"];
+
+/// [`scatter`] changes one in this many fields.
+const SCATTER_STEP: usize = 20;
 
 #[track_caller]
 fn say(node: &Process, line: &str) -> String {
@@ -30,6 +36,23 @@ pub(crate) fn add(node: &Process, numbers: Range<usize>) {
     let added =
         node.connect().unwrap().ask(&[b"EVAL", script.as_bytes(), b"0", first.as_bytes(), last.as_bytes()]);
     assert_eq!(added.unwrap(), Answer::Nothing);
+}
+
+/// Changes fields all over the hash that [`add`] has filled up to `fields`. Such changes wait in patches.
+pub(crate) fn scatter(node: &Process, fields: usize) {
+    let pairs: String =
+        (0..=fields).step_by(SCATTER_STEP).map(|field| format!(" {field} {fields}")).collect();
+    say(node, &format!("HSET hash{pairs}"));
+}
+
+/// Whether a node stores pages with patches.
+pub(crate) fn has_patches(node: &Process) -> bool {
+    let db = esker::Db::open_reader(node.data()).unwrap();
+    let is_patched = |record: Record| {
+        let value = record.set.newest().and_then(Sibling::bytes);
+        is_page(&record.key) && value.is_some_and(|value| needs_0_1_3(&record.key, value))
+    };
+    Offline::of(&db).unwrap().records("default").map(Result::unwrap).any(is_patched)
 }
 
 pub(crate) fn contents(node: &Process) -> [String; 6] {
@@ -56,12 +79,15 @@ fn grow(cluster: &mut Cluster, name: &str) {
 fn a_single_node_grows_and_repairs_moves_and_restores_keep_its_collections() {
     let (mut cluster, model) = (Cluster::start_with(1, &FLAGS), Cluster::start(1));
     let add_to_both = |node: &Process, numbers: Range<usize>| {
-        add(node, numbers.clone());
-        add(&model.nodes[0], numbers);
+        for node in [node, &model.nodes[0]] {
+            add(node, numbers.clone());
+            scatter(node, numbers.end);
+        }
     };
     add_to_both(&cluster.nodes[0], 0..1500);
     grow(&mut cluster, "second");
     grow(&mut cluster, "third");
+    assert!(has_patches(&cluster.nodes[2]));
     assert_eq!(contents(&cluster.nodes[2]), contents(&model.nodes[0]));
 
     cluster.nodes[2].kill();
@@ -73,7 +99,8 @@ fn a_single_node_grows_and_repairs_moves_and_restores_keep_its_collections() {
     // Without a server, the store can use only its own pages.
     let data = cluster.nodes[2].data().to_str().unwrap();
     let shown = printed(&super::cluster::esker(&["scan", "--db", data, "--format", "text"]));
-    assert_eq!((shown.matches("member-").count(), shown.matches("XADD").count()), (4 * 3000, 3000));
+    let members = 4 * 3000 - 3000 / SCATTER_STEP;
+    assert_eq!((shown.matches("member-").count(), shown.matches("XADD").count()), (members, 3000));
     cluster.restart(2);
     cluster.heal();
 
@@ -88,6 +115,7 @@ fn a_single_node_grows_and_repairs_moves_and_restores_keep_its_collections() {
         let output = esker_cluster(node.settings.addresses.http, &[command, backup.to_str().unwrap()]);
         assert!(output.status.success(), "{output:?}");
     }
+    assert!(has_patches(&new.nodes[1]));
     add_to_both(&new.nodes[1], 3000..3600);
     assert_eq!(contents(&new.nodes[0]), contents(&model.nodes[0]));
 }

@@ -2,8 +2,8 @@
 //!
 //! Afterwards the cluster must change like a new one: it elects another leader, gains a node and drains its founder.
 
-use super::cluster::{Cluster, esker_cluster, http, info};
-use super::collections::{add, contents};
+use super::cluster::{Cluster, esker, esker_cluster, http, info};
+use super::collections::{add, contents, has_patches, scatter};
 use super::growing::{drain, joins, members, own_id, wait_until_grown};
 use super::process::{Process, Settings};
 use super::repair::{own_keys, repair};
@@ -33,10 +33,8 @@ fn a_cluster_of_0_1_2_is_upgraded_while_its_collections_grow() {
                 http(node, "/status").1.contains(r#""has_old_nodes":false"#)
             });
             // Scattered changes become patches, which a node of 0.1.2 must never meet.
-            let scattered: String =
-                (0..=added).step_by(20).map(|field| format!(" {field} {added}")).collect();
             for node in [&*node, &model.nodes[0]] {
-                node.say(&format!("HSET hash{scattered}")).unwrap();
+                scatter(node, added);
                 add(node, added..added + KEYS);
             }
             added += KEYS;
@@ -52,6 +50,69 @@ fn a_cluster_of_0_1_2_is_upgraded_while_its_collections_grow() {
         cluster.heal();
         use_collections(&mut cluster.nodes);
     }
+}
+
+/// Starts a single node of this release, and gives it collections with patches.
+fn with_patches() -> Cluster {
+    let mut single = Cluster::start(1);
+    single.nodes[0].until("know itself", |node| http(node, "/status").1.contains(r#""has_old_nodes":false"#));
+    add(&single.nodes[0], 0..3 * KEYS);
+    scatter(&single.nodes[0], 3 * KEYS);
+    assert!(has_patches(&single.nodes[0]));
+    single
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.2, which tests/upgrade/run builds"]
+fn no_patches_are_restored_or_adopted_beside_a_node_of_0_1_2() {
+    let (source, mut cluster) =
+        (with_patches(), start_old("ESKER_THIRD_RELEASE", &["--databases=default,old"]));
+    let path = |name: &str| source.scratch.path().join(name).to_str().unwrap().to_owned();
+    assert!(
+        esker_cluster(source.nodes[0].settings.addresses.http, &["backup", &path("backup")]).status.success()
+    );
+    std::fs::write(path("export"), esker(&["scan", "--db", source.nodes[0].data().to_str().unwrap()]).stdout)
+        .unwrap();
+    let upgrade = |cluster: &mut Cluster, number: usize| {
+        cluster.nodes[number].kill();
+        cluster.nodes[number].settings.binary = None;
+        cluster.restart(number);
+        // No node is ready while the restore is unfinished.
+        for node in &mut cluster.nodes {
+            node.until("see all", |node| info(node, "cluster_nodes_down").as_deref() == Some("0"));
+        }
+    };
+    cluster.nodes[0].kill();
+    let data = cluster.nodes[0].data().to_str().unwrap();
+    assert!(esker(&["load", "--db", data, "--keyspace", "old", &path("export")]).status.success());
+    upgrade(&mut cluster, 0);
+
+    let (at, backup) = (cluster.nodes[0].settings.addresses.http, path("backup"));
+    let commands = [["adopt", "old"], ["restore", &backup]];
+    for command in &commands {
+        let refused = esker_cluster(at, command);
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains("upgrade and start all nodes"),
+            "{refused:?}"
+        );
+    }
+    (1..3).for_each(|number| upgrade(&mut cluster, number));
+    for command in commands.iter().rev() {
+        let done = esker_cluster(at, command);
+        assert!(done.status.success(), "{done:?}");
+    }
+    assert!(contents(&cluster.nodes[1]) == contents(&source.nodes[0]));
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.2, which tests/upgrade/run builds"]
+fn a_later_node_of_0_1_2_is_reported() {
+    let mut cluster = with_patches();
+    let binary = std::env::var_os("ESKER_THIRD_RELEASE").map(Into::into);
+    cluster.nodes.push(Process::start(Settings { binary, ..joins(&cluster, "old") }));
+    wait_until_grown(&mut cluster, 2);
+    cluster.nodes[0].until("warn", |node| http(node, "/status").1.contains("older_release"));
+    assert_eq!(cluster.nodes[0].say("HGET hash 20").unwrap().text(), (3 * KEYS).to_string());
 }
 
 #[test]

@@ -4,8 +4,10 @@ use crate::client::{Client, request, words};
 use crate::lists::esker;
 use crate::process::Server;
 use crate::transactions::on_both;
-use esker_cluster::store::{Offline, is_collection_page};
+use esker_cluster::causality::Sibling;
+use esker_cluster::store::{Offline, Record, is_collection_page};
 use esker_redis::keyspace::is_page;
+use esker_redis::needs_0_1_3;
 use std::io::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -52,6 +54,16 @@ fn stored_pages(path: &str) -> usize {
     keys.iter().filter(|key| is_page(key)).count()
 }
 
+/// Whether the store of a server that has stopped has pages with patches.
+fn has_patches(path: &str) -> bool {
+    let db = esker::Db::builder().read_only(true).open(path).unwrap();
+    let is_patched = |record: Record| {
+        record.set.newest().and_then(Sibling::bytes).is_some_and(|value| needs_0_1_3(&record.key, value))
+    };
+    db.range(..).map(Result::unwrap).any(|(key, value)| needs_0_1_3(&key, &value))
+        || Offline::of(&db).unwrap().records("default").map(Result::unwrap).any(is_patched)
+}
+
 #[test]
 fn after_a_kill_each_count_equals_the_members_and_nothing_acknowledged_is_lost() {
     for start in [Server::start, Server::start_plain] {
@@ -94,8 +106,11 @@ fn pages_are_hidden_and_go_after_their_collection() {
     for start in [Server::start, Server::start_plain] {
         let dir = tempfile::tempdir().unwrap();
         let server = start(&dir, &BUFFERED);
+        fill(&mut server.client(), 1000);
+        let path = server.kill();
+        assert!(has_patches(&path));
+        let server = Server::start_in(&path, &BUFFERED);
         let mut client = server.client();
-        fill(&mut client, 1000);
         client.play("DBSIZE => :5\nKEYS *esker* => []\nSCAN 0 COUNT 1000 TYPE string => [$0, []]");
         let list = client.say("LRANGE list 0 -1");
         client.play("DEL set => :1\nSET hash text => +OK\nPEXPIRE zset 1 => :1\nRENAME list stream => +OK");
@@ -119,7 +134,7 @@ fn large_collections_stay_whole_through_export_adoption_and_backup() {
     let first = Server::start(&dirs[0], &BUFFERED);
     fill(&mut first.client(), 1000);
     let all = contents(&mut first.client());
-    assert!(first.stop().0.success());
+    assert!(first.stop().0.success() && has_patches(&path(0, "db")));
     let scan = |more: &[&str]| esker(&[&["scan", "--db", &path(0, "db")], more].concat());
     let shown = String::from_utf8(scan(&["--format", "text", "--prefix", "li"])).unwrap();
     assert!(shown.starts_with("DEL list\nRPUSH list member-00000000 member-9e3779b1 "), "{shown}");
@@ -190,6 +205,22 @@ fn a_collection_that_outgrows_its_cache_is_evicted() {
     let elements = client.say("LRANGE q 0 -1").matches('$').count();
     assert!(elements < 2000, "{elements}");
     assert_eq!(client.say("LLEN q"), format!(":{elements}"));
+}
+
+#[test]
+fn collections_with_scattered_changes_are_evicted_whole() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let model = Server::start(&dirs[0], &BUFFERED);
+    let cache = Server::start(&dirs[1], &["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"]);
+    let mut client = cache.client();
+    fill(&mut model.client(), 1000);
+    fill(&mut client, 1000);
+    for n in 0..400 {
+        client.play(&format!("SETRANGE {n} 20000 x => :20001\nEXISTS zset hash => :2"));
+    }
+    let [_, _, hash, zset, _] = contents(&mut model.client());
+    let [_, set, kept_hash, kept_zset, _] = contents(&mut client);
+    assert_eq!((set.0, kept_hash, kept_zset), (0, hash, zset));
 }
 
 #[test]
