@@ -241,8 +241,8 @@ impl Store {
     }
 
     /// The number of keys that have a value in this store, and how many of them expire. Keys that only other replicas
-    /// know are not included. The first query reads all records. Later ones read none, unless the keyspace was cleared,
-    /// the store removed partitions, or the wall clock went back.
+    /// know are not included. The first query reads all records. Later ones read none, unless the keyspace was cleared
+    /// beside a writer, the store removed partitions, or the wall clock went back.
     ///
     /// # Errors
     /// `NoSuchKeyspace`; `Unreadable` if a record is damaged; `Engine` for other errors of the engine.

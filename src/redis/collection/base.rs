@@ -115,6 +115,7 @@ impl Base {
     }
 
     fn find_below(&self, page: &Page, key: &[u8]) -> Result<Found, ErrorReply> {
+        page.prefetch();
         // The number of entries whose first key is not above the key.
         let (mut low, mut high) = (0, page.len());
         while low < high {

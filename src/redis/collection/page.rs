@@ -18,6 +18,9 @@ const FULL_PATCHES: usize = 12;
 /// The count of a page with patches has this bit set. 0.1.2 would overlook them, but it finds too few offsets and refuses the page.
 const HAS_PATCHES: u16 = 0x8000;
 
+/// A search prefetches at most this many entries of a page.
+const PREFETCHED: usize = 32;
+
 /// The bytes of a child's id, and of its number of entries.
 const CHILD_BYTES: usize = 24;
 
@@ -143,6 +146,16 @@ impl Page {
         };
         let end = if at + 1 < self.len() { start(at + 1) } else { bytes.len() };
         bytes.get(start(at)..end).unwrap_or_default()
+    }
+
+    /// Brings the entries that a search begins with into the processor's cache. These loads overlap, and those of a search do not.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        let (bytes, len) = (self.0.as_bytes(), self.len());
+        let offsets = bytes.get(3..3 + 2 * len).unwrap_or_default().as_chunks().0.iter();
+        let starts =
+            offsets.step_by(len / PREFETCHED + 1).map(|offset| usize::from(u16::from_le_bytes(*offset)));
+        std::hint::black_box(starts.fold(0, |all, start| all | bytes.get(start).unwrap_or(&0)));
     }
 
     /// The children of an inner page, each with the positions that it covers if the page begins at `start`.

@@ -162,6 +162,9 @@ impl RecordBatch {
     }
 
     fn note_written(&self, replicated: &ReplicatedKeyspace) {
+        if self.has_values {
+            replicated.survey.note_value();
+        }
         self.digests.iter().for_each(|change| replicated.digests.add(change));
         self.counts.iter().for_each(|(before, after)| replicated.key_counter.change(*before, *after));
     }

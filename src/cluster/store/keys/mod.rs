@@ -222,15 +222,18 @@ impl Records {
     /// starting at the storage key `from`, which is empty in the first step. Returns the clock of this step, and the storage key
     /// at which the next step begins.
     pub(crate) fn known_clock(&self, id: KeyspaceId, from: &[u8], records: usize) -> Result<StoreOutcome> {
-        let (replicated, mut clock) = (self.keyspaces.get(id)?, VectorClock::new());
-        if from.is_empty()
-            && let Some(dot) = self.author.last_dot()
-        {
+        let replicated = self.keyspaces.get(id)?;
+        let last_dot = self.author.last_dot().filter(|_| from.is_empty());
+        let (mut clock, next) = replicated.survey.step(from, || {
+            let mut clock = VectorClock::new();
+            let next = each_intact(&replicated.heads, from, records, |storage_key, head| {
+                newest::know_clock(head, &mut clock).map(|()| true).map_err(|error| error.at(storage_key))
+            })?;
+            Ok((clock, next))
+        })?;
+        if let Some(dot) = last_dot {
             clock.insert(dot);
         }
-        let next = each_intact(&replicated.heads, from, records, |storage_key, head| {
-            newest::know_clock(head, &mut clock).map(|()| true).map_err(|error| error.at(storage_key))
-        })?;
         Ok(StoreOutcome::Known { clock, next })
     }
 

@@ -117,6 +117,21 @@ impl KeyCounter {
         *locked(&self.counts) = None;
     }
 
+    /// Records that no key has a value. The caller must hold all stripes.
+    pub(crate) fn set_to_zero(&self) {
+        // A scan that is under way would add the keys of its snapshot.
+        let is_idle = self.counting.try_lock();
+        *locked(&self.counts) = is_idle.is_ok().then(|| KeyCounts { complete: true, ..KeyCounts::default() });
+    }
+
+    /// Whether it is known that no key has a value.
+    pub(crate) fn is_zero(&self, wall_millis: u64) -> bool {
+        // With longer intervals, keys leave the count before they expire.
+        let mut counts = locked(&self.counts);
+        let exact = counts.as_mut().filter(|counts| counts.complete && counts.interval_bits == 0);
+        exact.and_then(|counts| counts.count(wall_millis)) == Some((0, 0))
+    }
+
     fn known(&self, wall_millis: u64) -> Option<(u64, u64)> {
         locked(&self.counts).as_mut().filter(|counts| counts.complete)?.count(wall_millis)
     }

@@ -8,6 +8,7 @@ pub(crate) mod options;
 pub(crate) mod pages;
 pub(super) mod registry;
 pub(crate) mod size;
+mod survey;
 
 pub(crate) use cleared::{CLEARED, DELETED, MARKS, UNTIDY};
 pub(crate) use key_count::Expiry;
@@ -30,6 +31,7 @@ use esker::{Db, Durability, Keyspace, ReadOptions, Slice, WriteBatch};
 use key_count::KeyCounter;
 use std::ops::Range;
 use std::sync::Arc;
+use survey::Survey;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A value and when it expires, in milliseconds since 1970. `None` if no value is visible.
@@ -43,6 +45,7 @@ pub(crate) struct ReplicatedKeyspace {
     pub(crate) bodies: Keyspace,
     pub(crate) cleared: Arc<Cleared>,
     pub(crate) key_counter: Arc<KeyCounter>,
+    pub(crate) survey: Arc<Survey>,
     pub(crate) digests: Arc<RangeDigests>,
     pub(crate) watermark: Arc<Watermark>,
 }
@@ -64,8 +67,8 @@ impl ReplicatedKeyspace {
         watermark: &Arc<Watermark>,
     ) -> esker::Result<ReplicatedKeyspace> {
         let (cleared, watermark) = (Arc::new(Cleared::load(db, &bodies)?), watermark.clone());
-        let (key_counter, digests) = Default::default();
-        Ok(ReplicatedKeyspace { definition, heads, bodies, cleared, key_counter, digests, watermark })
+        let (key_counter, survey, digests) = Default::default();
+        Ok(ReplicatedKeyspace { definition, heads, bodies, cleared, key_counter, survey, digests, watermark })
     }
 
     /// Opens the two engine keyspaces of a replicated keyspace, and creates them if they are missing.
@@ -265,6 +268,7 @@ impl ReplicatedKeyspace {
             return joined(false, engine.barrier(Durability::Synced)?);
         }
         cleared.join(clock);
+        let leaves_nothing = self.survey.is_covered_by(&cleared);
         let cleared = SiblingSet::from_parts(cleared, Vec::new());
         let mut batch = cleared::batch_with(&self.bodies, Some(&cleared), true);
         self.bodies.put_to(&mut batch, DELETED, b"");
@@ -274,8 +278,12 @@ impl ReplicatedKeyspace {
         self.cleared.set_untidy(true);
         locked(&self.cleared.tidied_to).clear();
         self.doubt_files();
-        // The next query counts the remaining keys.
-        self.key_counter.reset();
+        if leaves_nothing {
+            self.key_counter.set_to_zero();
+        } else {
+            // The next query counts the remaining keys.
+            self.key_counter.reset();
+        }
         joined(true, commit)
     }
 

@@ -103,6 +103,9 @@ pub(crate) fn keys(
     wall_millis: u64,
 ) -> Result<Keys> {
     let mut keys = Vec::new();
+    if replicated.cleared.is_untidy() && replicated.key_counter.is_zero(wall_millis) {
+        return Ok(Keys { keys, next: None });
+    }
     let next = each_intact(&replicated.heads, from, records, |storage_key, head| {
         let has_room = keys.len() < limit;
         if has_room

@@ -128,6 +128,34 @@ fn a_reader_that_the_tidying_overtakes_sees_no_cleared_write() {
 }
 
 #[test]
+fn a_clear_that_leaves_nothing_spares_the_search_for_keys() {
+    let (store, foreign) = (open(&SimEnv::new(), 1), open(&SimEnv::new(), 9));
+    let fill = || (0..30).for_each(|n| drop(create_version(&store, &format!("k{n}"), put("v"), None)));
+    let keys = |records| store.keys(CAUSAL, &[], 100, records, NOW).unwrap();
+    let found = || (store.count(CAUSAL, NOW).unwrap().0, keys(100).keys.len());
+    fill();
+    clear(&store, &look(&store));
+    assert_eq!((keys(1).next, found()), (None, (0, 0)));
+    create_version(&store, "k1", put("again"), None);
+    assert_eq!(found(), (1, 1));
+
+    // A write after the pass.
+    fill();
+    let clock = look(&store);
+    join(&store, "late", &create_version(&foreign, "late", put("v"), None));
+    clear(&store, &clock);
+    assert_eq!(found(), (1, 1));
+
+    // A clear that covers less than the pass has seen.
+    fill();
+    let clock = look(&store);
+    create_version(&store, "later", put("v"), None);
+    look(&store);
+    clear(&store, &clock);
+    assert_eq!(found(), (1, 1));
+}
+
+#[test]
 fn a_clear_removes_only_what_its_clock_covers() {
     let store = open(&SimEnv::new(), 1);
     (0..30).for_each(|n| drop(create_version(&store, &format!("k{n}"), put("v"), None)));
