@@ -76,7 +76,6 @@ impl Health {
             .extend(of_cluster.into_iter().chain(differing_keyspaces(server)).chain(plain_keyspaces(server)));
         for (member, theirs) in announced {
             problems.extend(problems_of(member, theirs, mine));
-            problems.extend(older_release(server, member, theirs));
         }
         let none_is = |severity| {
             let found = problems.iter().find(|problem| problem.severity >= severity);
@@ -188,6 +187,13 @@ fn problems_of(member: NodeId, theirs: u64, mine: u64) -> Vec<Problem> {
         );
         problems.push(Problem::new(STOPPED_COMMANDS, Severity::Warning, text));
     }
+    // A request to join does not say its release, so such a node may come after collections got their new forms.
+    if theirs & READS_RECEIPTS == 0 {
+        let text = format!(
+            "node {member} runs 0.1.2, which cannot read all collections of later releases: upgrade it"
+        );
+        problems.push(Problem::new("older_release", Severity::Warning, text));
+    }
     let warning = |text| Problem::new("option_differs", Severity::Warning, text);
     if (theirs ^ mine) & HAS_PASSWORD != 0 {
         let (this, other) = ("this node".to_owned(), format!("node {member}"));
@@ -201,17 +207,6 @@ fn problems_of(member: NodeId, theirs: u64, mine: u64) -> Vec<Problem> {
         warning(format!("node {member} has another `{name}` than this node: give all nodes the same"))
     }));
     problems
-}
-
-/// Reports a member of 0.1.2 that has come after collections got their new forms. A request to join does not say its release.
-fn older_release(server: &Server, member: NodeId, theirs: u64) -> Option<Problem> {
-    let is_older = theirs & (ANNOUNCES | READS_RECEIPTS) == ANNOUNCES;
-    (is_older && server.was_upgraded.load(Ordering::Relaxed)).then(|| {
-        let text = format!(
-            "node {member} runs 0.1.2, and gives its clients errors for many collections: upgrade it"
-        );
-        Problem::new("older_release", Severity::Warning, text)
-    })
 }
 
 /// Reports the options `replicas` and `conflicts` if they are set and a served keyspace has other values. They count only when a
@@ -280,9 +275,7 @@ pub(crate) async fn watch(server: Arc<Server>) {
             announced.iter().filter(|(_, theirs)| theirs & READS_RECEIPTS != 0).map(|(member, _)| *member),
         );
         let all_read = node.members.iter().all(|member| member.id == node.id || readers.contains(&member.id));
-        let all_read = all_read && !node.members.is_empty();
-        server.all_read_receipts.store(all_read, Ordering::Relaxed);
-        server.was_upgraded.fetch_or(all_read, Ordering::Relaxed);
+        server.all_read_receipts.store(all_read && !node.members.is_empty(), Ordering::Relaxed);
         if look % LOG_EVERY == 1 {
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));
             let all = differing_keyspaces(&server).into_iter().chain(stopped_commands(&server)).chain(others);

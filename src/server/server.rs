@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 /// How long a node that has just started or joined may need to learn the releases of the others, and how often that is looked up.
-const ANNOUNCED_WITHIN: Duration = Duration::from_secs(5);
-const ANNOUNCEMENT_POLL: Duration = Duration::from_millis(100);
+pub(crate) const ANNOUNCED_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const ANNOUNCEMENT_POLL: Duration = Duration::from_millis(100);
 
 /// The state that all connections share.
 #[derive(Debug)]
@@ -47,8 +47,6 @@ pub(crate) struct Server {
     pub(crate) has_old_nodes: AtomicBool,
     /// Whether all members have said that they read headers with receipts.
     pub(crate) all_read_receipts: AtomicBool,
-    /// Whether that was so at any time since the start.
-    pub(crate) was_upgraded: AtomicBool,
     ready: AtomicBool,
     /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.
     removed_at_reset: Mutex<RemovedKeys>,
@@ -137,7 +135,6 @@ impl Server {
             is_restoring: AtomicBool::new(false),
             has_old_nodes: AtomicBool::new(true),
             all_read_receipts: AtomicBool::new(false),
-            was_upgraded: AtomicBool::new(false),
             ready: AtomicBool::new(false),
             removed_at_reset: Mutex::default(),
             config,

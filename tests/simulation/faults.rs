@@ -127,6 +127,7 @@ impl World {
                     vec![target]
                 };
                 let ahead = 50 * 3_600_000;
+                self.most_ahead_millis = ahead;
                 machines.iter().for_each(|id| self.machines[*id].ahead_millis = ahead);
                 let while_ = self.short_while();
                 self.after(while_, ScheduledEvent::FaultEnd(FaultEnd::Clocks(machines)));

@@ -314,7 +314,9 @@ impl World {
         let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let promised = processes.map(|process| process.store.settlement().promised).max().unwrap_or_default();
         let lead = PERIODS.begin_of(promised).saturating_sub(PERIODS.begin_of(self.last_period()));
-        self.machines.iter_mut().for_each(|machine| machine.ahead_millis += lead as i64);
+        // No store may promise a time that no clock has shown.
+        let lead = (lead as i64).min(self.most_ahead_millis);
+        self.machines.iter_mut().for_each(|machine| machine.ahead_millis += lead);
     }
 
     /// Waits until every damaged table is replaced. Compactions find the damage.

@@ -93,7 +93,9 @@ pub(super) fn find_in_patch(entry: &[u8], key: &[u8], in_child: Found) -> Result
     if rest.is_empty() {
         return Ok(in_child);
     }
-    take_count(&mut rest).and_then(|_| find_encoded(rest, key, in_child)).ok_or_else(malformed)
+    let stored = take_count(&mut rest).filter(|stored| in_child.0 <= *stored);
+    let found = stored.and_then(|stored| find_encoded(rest, stored, key, in_child));
+    found.filter(|(before, _)| *before <= Child::of(entry).len).ok_or_else(malformed)
 }
 
 /// The bytes of a page. It has at least one entry.

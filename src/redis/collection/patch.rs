@@ -254,17 +254,25 @@ fn take_piece<'a>(rest: &mut &'a [u8]) -> Option<Piece<&'a [u8]>> {
     }
 }
 
-/// Like [`Patch::find`], in an encoded patch. Reads only up to the key. Returns `None` if that part is malformed.
-pub(super) fn find_encoded(mut rest: &[u8], key: &[u8], (in_base, value): Found) -> Option<Found> {
+/// Like [`Patch::find`], in an encoded patch for a base of `stored` entries. Reads only up to the key. Returns `None` if that part
+/// is malformed.
+pub(super) fn find_encoded(
+    mut rest: &[u8],
+    stored: usize,
+    key: &[u8],
+    (in_base, value): Found,
+) -> Option<Found> {
     take_count(&mut rest)?;
     // Everything up to the last run that ends before the key is smaller, so only the entries behind that run are compared.
     let (mut gap, mut before, mut passed) = (rest, 0usize, 0usize);
+    let mut next = 0;
     while !rest.is_empty() {
         match take_piece(&mut rest)? {
             Piece::Entry(_) => passed += 1,
+            Piece::Run(run) if run.start < next || run.end > stored => return None,
             Piece::Run(run) if run.end <= in_base => {
                 before = before.checked_add(passed + run.len())?;
-                (gap, passed) = (rest, 0);
+                (gap, passed, next) = (rest, 0, run.end);
             }
             Piece::Run(run) if run.start < in_base => {
                 return Some((before.checked_add(passed + in_base - run.start)?, value));

@@ -10,15 +10,13 @@
 use super::call::{Call, Query, Refused, bad_request, conflict, unavailable};
 use super::node_state::until;
 use super::port::Reply;
-use crate::backup::protocol::{Announcement, BATCH_BYTES, Pair, RestoreBatch};
+use crate::backup::protocol::{Announcement, BATCH_BYTES, RestoreBatch};
 use crate::backup::{Mark, target, writing};
 use crate::config::parse_conflicts;
-use crate::database::NEEDS_UPGRADE;
 use crate::server::Server;
 use bytes::Bytes;
 use esker_cluster::membership::Liveness;
 use esker_cluster::store::StoreConfig;
-use esker_redis::needs_0_1_3;
 use http_body_util::{BodyExt as _, Limited};
 use prost::Message as _;
 use std::sync::atomic::Ordering;
@@ -89,10 +87,6 @@ pub(super) async fn pairs(Call { server, query, body, .. }: Call) -> Result<Repl
     let batch = RestoreBatch::decode(to_bytes(body, limit).await.map_err(too_large)?).map_err(malformed)?;
     if !server.is_restoring.load(Ordering::Relaxed) {
         return Err(conflict("the restore was abandoned, and clients may be using the cluster"));
-    }
-    let is_new = |pair: &Pair| pair.values.iter().any(|value| needs_0_1_3(&pair.key, &value.bytes));
-    if batch.pairs.iter().any(is_new) && !server.is_cluster_upgraded().await {
-        return Err(conflict(NEEDS_UPGRADE));
     }
     let name = query.get("keyspace");
     let missing = || conflict(format!("the cluster has no keyspace `{name}`"));

@@ -17,6 +17,7 @@ pub(super) async fn document(Call { server, query, recent, .. }: Call) -> Result
     Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "has_old_nodes": server.has_old_nodes.load(Ordering::Relaxed),
+        "is_upgraded": server.all_read_receipts.load(Ordering::Relaxed),
         "run_id": server.run_id,
         "uptime_seconds": server.started.elapsed().as_secs(),
         "ready": readiness.is_ok(),

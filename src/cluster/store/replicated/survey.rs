@@ -55,6 +55,8 @@ impl Survey {
         let is_covered = |Pass { clock, next }: &Pass| {
             next.is_none() && cleared.covers_all(clock) && cleared.watermark() >= clock.watermark()
         };
-        locked(&self.pass).as_ref().is_some_and(is_covered) && self.is_current.load(Ordering::Acquire)
+        // All writers wait meanwhile, so this does not wait for a step.
+        self.pass.try_lock().is_ok_and(|pass| pass.as_ref().is_some_and(is_covered))
+            && self.is_current.load(Ordering::Acquire)
     }
 }

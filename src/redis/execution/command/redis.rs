@@ -48,7 +48,8 @@ impl Redis {
 
     /// About how much memory the cached pages of collections take. A server passes that to [`esker::Db::lend_memory`].
     pub fn cached_page_bytes(&self) -> usize {
-        self.collections.pages.held_bytes()
+        // Pages are replaced all the time, which leaves holes in the allocator's memory.
+        self.collections.pages.held_bytes() / 2 * 3
     }
 
     /// How many clients are blocked.

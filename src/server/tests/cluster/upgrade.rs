@@ -77,10 +77,7 @@ fn no_patches_are_restored_or_adopted_beside_a_node_of_0_1_2() {
         cluster.nodes[number].kill();
         cluster.nodes[number].settings.binary = None;
         cluster.restart(number);
-        // No node is ready while the restore is unfinished.
-        for node in &mut cluster.nodes {
-            node.until("see all", |node| info(node, "cluster_nodes_down").as_deref() == Some("0"));
-        }
+        cluster.heal();
     };
     cluster.nodes[0].kill();
     let data = cluster.nodes[0].data().to_str().unwrap();
@@ -89,12 +86,14 @@ fn no_patches_are_restored_or_adopted_beside_a_node_of_0_1_2() {
 
     let (at, backup) = (cluster.nodes[0].settings.addresses.http, path("backup"));
     let commands = [["adopt", "old"], ["restore", &backup]];
-    for command in &commands {
+    let old = cluster.nodes[1].settings.addresses.http;
+    for (at, command) in [(at, &commands[0]), (at, &commands[1]), (old, &commands[1])] {
         let refused = esker_cluster(at, command);
         assert!(
             String::from_utf8_lossy(&refused.stderr).contains("upgrade and start all nodes"),
             "{refused:?}"
         );
+        assert_eq!(cluster.nodes[1].say("DBSIZE").unwrap().text(), "0");
     }
     (1..3).for_each(|number| upgrade(&mut cluster, number));
     for command in commands.iter().rev() {

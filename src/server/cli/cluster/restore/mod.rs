@@ -18,13 +18,17 @@ use crate::backup::protocol::Announcement;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::{finish_with, print_line, say};
 use crate::cli::{generations, progress};
+use crate::database::NEEDS_UPGRADE;
+use crate::server::{ANNOUNCED_WITHIN, ANNOUNCEMENT_POLL};
 use clap::{Args, ValueHint};
 use contents::{Contents, Part};
 use esker::Generation;
 use esker_redis::keyspace::is_page;
+use esker_redis::needs_0_1_3;
 use members::Members;
 use source::Source;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 use upload::Upload;
 
 /// Write a backup into a running, empty cluster of any size.
@@ -77,6 +81,9 @@ impl Restore {
         if self.dry_run {
             return count(&contents, &parts);
         }
+        if !self.is_cluster_upgraded()? && has_new_collections(&source)? {
+            return Err(format!("nothing was restored: {NEEDS_UPGRADE}").into());
+        }
         let announcement = Announcement {
             backup: format!("{:032x} at {}", contents.state.cluster, source.began_millis),
             description: Some(source.name.clone()),
@@ -89,6 +96,17 @@ impl Restore {
                 format!("{why}. The restore is not complete: run the same command again to continue")
             })
         })
+    }
+
+    /// Whether all members run 0.1.3 or later. Waits some seconds before it says no.
+    fn is_cluster_upgraded(&self) -> Result<bool, Failure> {
+        let began = Instant::now();
+        loop {
+            match self.login.at.status()?["is_upgraded"].as_bool() {
+                Some(false) if began.elapsed() < ANNOUNCED_WITHIN => std::thread::sleep(ANNOUNCEMENT_POLL),
+                said => return Ok(said == Some(true)),
+            }
+        }
     }
 
     fn restore(
@@ -128,6 +146,21 @@ pub(super) fn damaged_collections(path: &Path, generation: &Generation) -> Resul
         contents.pairs(&part)?.try_for_each(|pair| pair.map(drop))?;
     }
     Ok(contents.damaged.get())
+}
+
+/// Whether a backup has collections that releases before 0.1.3 cannot read. Reads all of it.
+fn has_new_collections(source: &Source) -> Result<bool, Failure> {
+    let _spinner = progress::spinner("checking collections");
+    let contents = Contents::of(source)?;
+    for part in contents.parts()? {
+        for pair in contents.pairs(&part)? {
+            let pair = pair?;
+            if pair.values.iter().any(|value| needs_0_1_3(&pair.key, &value.bytes)) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Says which backup this is, and what it lacks.
