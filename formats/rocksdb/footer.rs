@@ -17,6 +17,7 @@ use esker_table::{BlockSource, Result, TableError};
 use xxhash_rust::{xxh3::xxh3_64, xxh32::xxh32, xxh64::xxh64};
 
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
+const PEBBLE_MAGIC: u64 = 0xb3aa_9ff0_b3aa_9ff0;
 const LEN: usize = 53;
 const VERSION_AT: usize = 41;
 const NEWEST: u32 = 7;
@@ -64,6 +65,9 @@ impl Footer {
             return Err(TableError::unsupported(format!(
                 "this is a {name} table of RocksDB; compact the store into block-based tables"
             )));
+        }
+        if ends_with(PEBBLE_MAGIC) {
+            return Err(TableError::unsupported("this is a table of Pebble, which Esker does not read"));
         }
         let (checksum_kind, version, body) = match Reader::new(&bytes[VERSION_AT..]).u32() {
             _ if ends_with(OLD_MAGIC) => (CRC32C, 0, &bytes[LEN - OLD_LEN..]),

@@ -58,7 +58,8 @@ pub enum Recovery {
     /// can killing the process in the middle of a write that is not acknowledged yet. Damage before the tail is an error.
     #[default]
     TolerateTornTail,
-    /// Treats any damage as an error, including a torn tail.
+    /// Treats any damage as an error, including a torn tail. The log is then written by system calls and not through a memory map. That
+    /// is slower, but a kill seldom tears a record.
     Absolute,
 }
 

@@ -93,6 +93,8 @@ impl StoreChoice {
             Builder::new(),
             env(Arc::new(env)),
             memory_budget(self.memory),
+            max_memtable_bytes(if self.switches & 3 == 3 { 0 } else { usize::MAX }),
+            max_log_bytes(if self.switches & 6 == 6 { 0 } else { u64::MAX }),
             segment_bytes(self.segment),
             table_io(if self.pread { TableIo::Pread } else { TableIo::Mmap }),
             durability(durability(self.synced)),

@@ -114,6 +114,20 @@ impl Builder {
         self
     }
 
+    /// Keeps all memtables together near this many bytes, if that is less than half of the [budget](Builder::memory_budget). Use it
+    /// for a large cache beside small memtables. It counts as at least half of [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    pub fn max_memtable_bytes(mut self, bytes: usize) -> Self {
+        self.settings.max_memtable_bytes = bytes;
+        self
+    }
+
+    /// Flushes the memtables that keep more than about this many bytes of the log on disk, which an opening after a crash must read.
+    /// At most and by default the [budget](Builder::memory_budget), and at least [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.settings.max_log_bytes = bytes;
+        self
+    }
+
     /// Whether the store keeps a [reserve](crate#a-full-disk) of free space. Turn it off if the file system has more room than it reports, as
     /// ext4 has for root. The store then writes until the disk refuses, and may have no room left to compact. Default `true`.
     pub fn reserve_space(mut self, yes: bool) -> Self {
@@ -175,8 +189,8 @@ impl Builder {
         self
     }
 
-    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter of the memory
-    /// budget, but at least 1 MiB and at most 64 MiB.
+    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter of
+    /// [`max_log_bytes`](Builder::max_log_bytes), but at least 1 MiB and at most 64 MiB.
     pub fn segment_bytes(mut self, bytes: u64) -> Self {
         self.settings.segment_bytes = Some(bytes);
         self

@@ -43,10 +43,9 @@ impl Handle {
     ) -> Result<Arc<Handle>> {
         pool.iter().try_for_each(Pool::check_origin)?;
         settings.shared = pool.as_ref().map(|pool| pool.shared().clone());
-        settings.memory_budget = settings
-            .shared
-            .as_ref()
-            .map_or(settings.memory_budget, |shared| shared.memory_budget.min(settings.pool_share));
+        if let Some(shared) = settings.shared_memory() {
+            settings.memory_budget = shared.budget.min(settings.pool_share);
+        }
         let (core, replayed) = open(settings)?;
         let core = Arc::new(core);
         if !core.read_only {

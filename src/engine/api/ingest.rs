@@ -175,6 +175,22 @@ impl Keyspace {
         tombstones: Fragments,
         fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
     ) -> Result<u64, E> {
+        let Built { new, entries, keys } = self.build(tombstones, fill)?;
+        let core = &**self.core();
+        core.committer.reservations.wait_for_keyspaces(|id| id == self.state.id)?;
+        let add = || new.add_last().map(|()| entries);
+        Ok(match &self.handle.limit {
+            None => add(),
+            Some(limit) => limit.ingest(core, &self.state, &keys, add),
+        }?)
+    }
+
+    /// Writes the tables of an ingest, and does not add them.
+    pub(super) fn build<E: From<Error>>(
+        &self,
+        tombstones: Fragments,
+        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
+    ) -> Result<Built<'_>, E> {
         let core = &**self.core();
         if self.handle.has_limit() && !tombstones.is_empty() {
             return Err(only_puts().into());
@@ -203,29 +219,20 @@ impl Keyspace {
             failed,
         };
         fill(&mut writer)?;
-        Ok(writer.finish()?)
+        let IngestWriter { run, outputs, entries, keys, failed, .. } = writer;
+        // `fill` may have ignored this error.
+        failed.map_or(Ok(()), Err)?;
+        core.store.health.check_open()?;
+        let (files, _) = outputs.finish()?;
+        let runs = if files.is_empty() { Vec::new() } else { vec![NewRun { files, ..run }] };
+        Ok(Built { new: NewRuns { core, runs, name: FileName::TableTmp }, entries, keys })
     }
 }
 
-impl IngestWriter<'_> {
-    fn finish(self) -> Result<u64> {
-        let IngestWriter { keyspace, run, outputs, entries, keys, failed, .. } = self;
-        // `fill` may have ignored this error.
-        failed.map_or(Ok(()), Err)?;
-        let core = &**keyspace.core();
-        core.store.health.check_open()?;
-        core.committer.reservations.wait_for_keyspaces(|id| id == keyspace.state.id)?;
-        let finish = || {
-            let (files, _) = outputs.finish()?;
-            if !files.is_empty() {
-                NewRuns { core, runs: vec![NewRun { files, ..run }], name: FileName::TableTmp }
-                    .add(|last| Ok(Some(last)))?;
-            }
-            Ok(entries)
-        };
-        match &keyspace.handle.limit {
-            None => finish(),
-            Some(limit) => limit.ingest(core, &keyspace.state, &keys, finish),
-        }
-    }
+/// The tables of an ingest.
+pub(super) struct Built<'a> {
+    pub(super) new: NewRuns<'a>,
+    pub(super) entries: u64,
+    /// Those of the [`IngestWriter`].
+    keys: Vec<(Box<[u8]>, u64)>,
 }

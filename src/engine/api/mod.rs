@@ -11,6 +11,7 @@ mod definitions;
 mod handle;
 mod in_memory;
 mod ingest;
+mod ingest_files;
 mod keyspace;
 pub(crate) mod large;
 mod new_runs;

@@ -60,6 +60,11 @@ impl NewRun {
 }
 
 impl NewRuns<'_> {
+    /// Adds the tables, if there are any. All their entries get the next sequence number.
+    pub(super) fn add_last(self) -> Result<()> {
+        if self.runs.is_empty() { Ok(()) } else { self.add(|last| Ok(Some(last))).map(drop) }
+    }
+
     /// Adds the tables. `prepare` runs while writers are paused, and gets the last sequence number so far. It returns the highest
     /// one in the tables, the same one if the entries have none yet, or `None` to give up. Returns the sequence number of the change.
     pub(super) fn add(

@@ -83,6 +83,12 @@ pub struct Stats {
     pub sealed_bytes: u64,
     /// Snapshots that exist.
     pub snapshots: u64,
+    /// When the oldest of them was taken, in milliseconds since 1970.
+    pub oldest_snapshot_millis: Option<u64>,
+    /// The number of the oldest segment of the log on disk. `None` if the store was opened read-only.
+    pub oldest_wal_segment: Option<u64>,
+    /// The bytes a second to which writers are slowed now. `None` unless they are.
+    pub slowed_rate: Option<u64>,
     /// Segments of the log on disk, the current one included.
     pub wal_segments: u64,
     /// Damaged tables that compaction leaves out; see [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables).
@@ -105,6 +111,10 @@ pub struct KeyspaceStats {
     pub entries: u64,
     /// The bytes and the entries of each memtable: first the active one, then those that wait to be flushed.
     pub memtables: Vec<(u64, u64)>,
+    /// The deletes in each of them.
+    pub memtable_deletes: Vec<u64>,
+    /// Heap memory of its open tables in bytes.
+    pub open_table_bytes: u64,
     /// Memtables that wait to be flushed.
     pub sealed_memtables: u64,
     /// Tables that hold long values. They are in no level.
@@ -167,15 +177,15 @@ pub(super) fn keyspace_stats(core: &Core, keyspace: &KeyspaceState) -> KeyspaceS
     let (entries, sealed_memtables) =
         (levels.iter().map(|l| l.entries).sum(), keyspace.sealed().len() as u64);
     let (value_tables, dead_value_bytes) = (version.values.len() as u64, version.dead_bytes());
+    let (state, tables) = (keyspace.read_state(), version.levels.iter().flat_map(|level| level.tables()));
+    let numbers = tables.map(|table| table.number);
     KeyspaceStats {
         name: keyspace.name().to_owned(),
         levels,
         entries,
-        memtables: keyspace
-            .read_state()
-            .memtables()
-            .map(|one| (one.memory() as u64, one.entries()))
-            .collect(),
+        memtables: state.memtables().map(|one| (one.memory() as u64, one.entries())).collect(),
+        memtable_deletes: state.memtables().map(|one| one.deletes()).collect(),
+        open_table_bytes: core.caches.tables.heap_bytes(numbers) as u64,
         sealed_memtables,
         value_tables,
         dead_value_bytes,
@@ -237,6 +247,9 @@ pub(super) fn stats(core: &Core) -> Stats {
         memtable_bytes: core.committer.active_bytes() as u64,
         sealed_bytes: backpressure.sealed_bytes() as u64,
         snapshots: core.snapshots.count() as u64,
+        oldest_snapshot_millis: core.snapshots.earliest_millis(),
+        oldest_wal_segment: core.committer.log.oldest_segment(),
+        slowed_rate: backpressure.slowed_rate(),
         wal_segments: core.committer.log.closed_segments().len() as u64 + u64::from(!core.read_only),
         unreadable_tables: all.iter().map(|keyspace| keyspace.unreadable.count() as u64).sum(),
         read_only: core.store.health.reason(),

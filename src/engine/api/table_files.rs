@@ -1,4 +1,4 @@
-//! Ingests the entries of table files that were written elsewhere.
+//! [`TableFiles`]: reads the entries of table files that were written elsewhere, for an ingest.
 //!
 //! The entries are copied into new tables. So every block is verified first, the keyspace's format and hooks apply, and nothing that
 //! happens to the files later concerns the store.
@@ -9,15 +9,18 @@ use crate::error::{Error, Result};
 use crate::manifest::{FileMeta, KeyspaceRecord, Stamp};
 use crate::store::Core;
 use esker_table::key::MAX_SEQNO;
-use esker_table::{BlockSource, Fragments, Properties, ReadOptions, Run, TableReader};
+use esker_table::{BlockSource, Fragments, Properties, ReadOptions, Run, TableCursor, TableReader};
+use std::cmp::Reverse;
 use std::path::Path;
 use std::sync::Arc;
 
-struct TableFile<'a> {
+pub(super) struct TableFile<'a> {
     path: &'a Path,
+    /// Its place among the given files. A higher one is newer.
+    place: usize,
     /// Only the bounds are set.
     bounds: Properties,
-    tombstones: Arc<Fragments>,
+    pub(super) tombstones: Arc<Fragments>,
     /// The merge operator that its operands are for, if that is known and is not the one of the keyspace.
     other_operator: Option<String>,
 }
@@ -60,7 +63,12 @@ fn open(core: &Core, path: &Path) -> Result<Arc<dyn TableReader>> {
 
 impl<'a> TableFile<'a> {
     /// Finds the bounds of a table. Returns `None` if it is empty.
-    fn survey(core: &Core, path: &'a Path, to: &KeyspaceRecord) -> Result<Option<TableFile<'a>>> {
+    fn survey(
+        core: &Core,
+        path: &'a Path,
+        place: usize,
+        to: &KeyspaceRecord,
+    ) -> Result<Option<TableFile<'a>>> {
         let (table, failed) = (open(core, path)?, |error| Error::table(path, error));
         if let Some(why) = lost_meaning(table.properties(), to) {
             let what = format!("{why}; read the pairs from its store instead");
@@ -78,105 +86,191 @@ impl<'a> TableFile<'a> {
             bounds.entries = 1;
         }
         tombstones.iter().for_each(|tombstone| bounds.count_range_tombstone(&tombstone));
-        Ok((!bounds.is_empty()).then_some(TableFile { path, bounds, tombstones, other_operator }))
+        Ok((!bounds.is_empty()).then_some(TableFile { path, place, bounds, tombstones, other_operator }))
+    }
+
+    /// Its greatest key, and whether that is one of its own.
+    fn end(&self) -> (&[u8], bool) {
+        (&self.bounds.largest, !self.bounds.largest_exclusive)
     }
 
     fn ends_before(&self, next: &TableFile<'_>) -> bool {
-        let (Properties { largest, largest_exclusive, .. }, next) = (&self.bounds, &next.bounds.smallest);
-        largest < next || (*largest_exclusive && largest == next)
+        self.end() < (&next.bounds.smallest, true)
     }
 
-    /// Adds the newest entry of each key, unless the table's own range deletes hide it.
-    fn copy(&self, core: &Core, writer: &mut IngestWriter<'_>) -> Result<()> {
-        let failed = |error| Error::table(self.path, error);
-        let refused = |key: &[u8], what: &str| {
-            Err(Error::Unsupported {
-                path: self.path.to_owned(),
-                what: format!("the key `{}` has {what}", key.escape_ascii()),
-            })
-        };
-        let (mut cursor, mut run) =
-            (open(core, self.path)?.cursor(&ReadOptions::default().with_sequential(true)), Run::new());
-        let (mut last_key, mut was_operand) = (None::<Vec<u8>>, false);
-        cursor.first(&mut run, usize::MAX).map_err(failed)?;
-        while !run.is_empty() {
-            for (key, trailer, stored) in (0..run.len()).map(|i| (run.key(i), run.trailer(i), run.value(i))) {
-                let is_hidden = self.tombstones.covering(key, MAX_SEQNO) > Some(trailer.seqno());
-                if last_key.as_deref() == Some(key) && was_operand && !is_hidden {
-                    return refused(key, "an operand above other entries; compact the table's store first");
-                }
-                if last_key.as_deref() == Some(key) || is_hidden {
-                    continue;
-                }
-                let entry = Entry::decode(trailer, stored);
-                match entry {
-                    Some(Entry::Value { bytes, expires_at: None }) => writer.put(key, bytes),
-                    Some(Entry::Value { bytes, expires_at: Some(at) }) => {
-                        writer.put_expiring(key, bytes, crate::expiry::system_time(at))
-                    }
-                    Some(Entry::Operand { bytes, .. }) => match &self.other_operator {
-                        Some(name) => refused(
-                            key,
-                            &format!("an operand for `{name}`; ingest it into a keyspace with that operator"),
-                        ),
-                        None => writer.merge(key, bytes),
-                    },
-                    Some(Entry::Delete) => writer.delete(key),
-                    _ => refused(key, "its value in another file; copy the whole store instead"),
-                }?;
-                key.clone_into(last_key.get_or_insert_default());
-                was_operand = matches!(entry, Some(Entry::Operand { .. }));
-            }
-            cursor.next(&mut run, usize::MAX).map_err(failed)?;
+    fn refusal(&self, key: &[u8], what: &str) -> Error {
+        Error::Unsupported {
+            path: self.path.to_owned(),
+            what: format!("the key `{}` has {what}", key.escape_ascii()),
         }
-        Ok(())
     }
 }
 
-impl Keyspace {
-    /// Adds the contents of table files, atomically like [`ingest`](Keyspace::ingest). The files may have any format that the store
-    /// knows: with the feature `rocksdb`, those of RocksDB's `SstFileWriter`. They may come in any order, but their key ranges must not
-    /// overlap. Their deletes, range deletes and operands apply to what the keyspace has.
-    ///
-    /// The newest entry of each key is copied into a table of the keyspace's own format. The files are only read, and can be removed
-    /// afterwards. Returns the number of entries, without range deletes.
-    ///
-    /// # Errors
-    /// Those of [`ingest`](Keyspace::ingest). `Invalid` if two files overlap, or have operands for a keyspace without a merge operator.
-    /// `Corruption`. `Unsupported` if a file has an unknown format, keeps values in other files, or has an operand above another entry
-    /// of its key. Also for a table of Esker whose entries would lose their meaning: a value table, or one from a keyspace with a time to
-    /// live, a fold, other types or another merge operator.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// let (elsewhere, db) = (esker::Db::open(dir.path())?, esker::Db::in_memory()?);
-    /// elsewhere.ingest(|writer| writer.put("k", "v"))?;
-    /// let paths = std::fs::read_dir(dir.path())?.flatten().map(|entry| entry.path());
-    /// db.ingest_files(paths.filter(|path| path.extension().is_some_and(|kind| kind == "sst")))?;
-    /// assert_eq!(db.get("k")?.unwrap(), "v");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn ingest_files(&self, paths: impl IntoIterator<Item = impl AsRef<Path>>) -> Result<u64> {
-        let (core, paths) = (self.core(), Vec::from_iter(paths));
-        self.check_open()?;
-        let (record, _) = self.state.record_and_options();
-        let files =
-            paths.iter().filter_map(|path| TableFile::survey(core, path.as_ref(), &record).transpose());
-        let mut files = files.collect::<Result<Vec<_>>>()?;
-        files.sort_by(|a, b| a.bounds.smallest.cmp(&b.bounds.smallest));
-        if let Some([a, b]) = files.windows(2).find(|pair| !pair[0].ends_before(&pair[1])) {
-            let (a, b) = (a.path.display(), b.path.display());
-            return Err(Error::invalid(
-                "ingest",
-                format!(
-                    "the keys of {a} and {b} overlap; ingest the older file first, and then the newer one"
-                ),
-            ));
+/// A position among the entries of a file. It stands on the newest entry of a key, unless the file's own range deletes hide that.
+struct Position<'f> {
+    file: &'f TableFile<'f>,
+    cursor: Box<dyn TableCursor>,
+    /// Empty at the end.
+    run: Run,
+    at: usize,
+}
+
+impl<'f> Position<'f> {
+    fn first(core: &Core, file: &'f TableFile<'f>) -> Result<Position<'f>> {
+        let (mut cursor, mut run) =
+            (open(core, file.path)?.cursor(&ReadOptions::default().with_sequential(true)), Run::new());
+        cursor.first(&mut run, usize::MAX).map_err(|error| Error::table(file.path, error))?;
+        let mut position = Position { file, cursor, run, at: 0 };
+        while !position.run.is_empty() && position.is_hidden() {
+            position.step()?;
         }
-        let ranges =
-            files.iter().flat_map(|file| file.tombstones.ranges()).map(|(start, end, _)| (start, end, 0));
-        self.ingest_above(Fragments::seen_by(ranges, &[MAX_SEQNO]), |writer| {
-            files.iter().try_for_each(|file| file.copy(core, writer))
+        Ok(position)
+    }
+
+    fn key(&self) -> &[u8] {
+        self.run.key(self.at)
+    }
+
+    fn is_hidden(&self) -> bool {
+        self.file.tombstones.covering(self.key(), MAX_SEQNO) > Some(self.run.trailer(self.at).seqno())
+    }
+
+    fn step(&mut self) -> Result<()> {
+        self.at += 1;
+        if self.at == self.run.len() {
+            self.at = 0;
+            self.cursor
+                .next(&mut self.run, usize::MAX)
+                .map_err(|error| Error::table(self.file.path, error))?;
+        }
+        Ok(())
+    }
+
+    /// Adds the entry to `writer`, and returns whether it is an operand.
+    fn copy(&self, writer: &mut IngestWriter<'_>) -> Result<bool> {
+        let (key, entry) = (self.key(), Entry::decode(self.run.trailer(self.at), self.run.value(self.at)));
+        match entry {
+            Some(Entry::Value { bytes, expires_at: None }) => writer.put(key, bytes),
+            Some(Entry::Value { bytes, expires_at: Some(at) }) => {
+                writer.put_expiring(key, bytes, crate::expiry::system_time(at))
+            }
+            Some(Entry::Operand { bytes, .. }) => match &self.file.other_operator {
+                Some(name) => {
+                    let what =
+                        format!("an operand for `{name}`; ingest it into a keyspace with that operator");
+                    Err(self.file.refusal(key, &what))
+                }
+                None => writer.merge(key, bytes),
+            },
+            Some(Entry::Delete) => writer.delete(key),
+            _ => Err(self.file.refusal(key, "its value in another file; copy the whole store instead")),
+        }?;
+        Ok(matches!(entry, Some(Entry::Operand { .. })))
+    }
+
+    /// Goes on to the next key after `key`. Returns whether it has passed a further entry of `key` that counts.
+    fn pass(&mut self, key: &[u8]) -> Result<bool> {
+        let mut has_older = false;
+        loop {
+            self.step()?;
+            if self.run.is_empty() {
+                return Ok(has_older);
+            }
+            if !self.is_hidden() {
+                if self.key() != key {
+                    return Ok(has_older);
+                }
+                has_older = true;
+            }
+        }
+    }
+}
+
+/// Adds the newest entry of each key in `files`. Each file overlaps one before it.
+fn merge(core: &Core, files: &[TableFile<'_>], writer: &mut IngestWriter<'_>) -> Result<()> {
+    let mut positions = files.iter().map(|file| Position::first(core, file)).collect::<Result<Vec<_>>>()?;
+    // The indexes of those that are not at their end. The last has the least key, and of that key the newest entry.
+    let mut order = Vec::from_iter((0..files.len()).filter(|&index| !positions[index].run.is_empty()));
+    fn rank<'p>(position: &'p Position<'_>) -> (Reverse<&'p [u8]>, usize) {
+        (Reverse(position.key()), position.file.place)
+    }
+    order.sort_by_key(|&index| rank(&positions[index]));
+    let (mut key, mut is_first, mut operand_in) = (Vec::new(), true, None::<&TableFile<'_>>);
+    while let Some(index) = order.pop() {
+        let position = &mut positions[index];
+        if std::mem::take(&mut is_first) || position.key() != key {
+            operand_in = position.copy(writer)?.then_some(position.file);
+            position.key().clone_into(&mut key);
+        } else if let Some(newer) = operand_in {
+            return Err(overlap(position.file, newer));
+        }
+        if position.pass(&key)? && operand_in.is_some() {
+            return Err(position
+                .file
+                .refusal(&key, "an operand above other entries; compact the table's store first"));
+        }
+        if !position.run.is_empty() {
+            let at = order.partition_point(|&other| rank(&positions[other]) < rank(&positions[index]));
+            order.insert(at, index);
+        }
+    }
+    Ok(())
+}
+
+fn overlap(a: &TableFile<'_>, b: &TableFile<'_>) -> Error {
+    let (a, b) = (a.path.display(), b.path.display());
+    Error::invalid(
+        "ingest",
+        format!("the keys of {a} and {b} overlap; ingest the older file first, and then the newer one"),
+    )
+}
+
+/// The files for one keyspace, in the order of their least keys.
+pub(super) struct TableFiles<'a>(Vec<TableFile<'a>>);
+
+impl<'a> TableFiles<'a> {
+    pub(super) fn survey(
+        keyspace: &Keyspace,
+        paths: impl Iterator<Item = &'a Path>,
+    ) -> Result<TableFiles<'a>> {
+        keyspace.check_open()?;
+        let (record, _) = keyspace.state.record_and_options();
+        let survey = |(place, path)| TableFile::survey(keyspace.core(), path, place, &record).transpose();
+        let mut files = paths.enumerate().filter_map(survey).collect::<Result<Vec<_>>>()?;
+        files.sort_by(|a, b| a.bounds.smallest.cmp(&b.bounds.smallest));
+        Ok(TableFiles(files))
+    }
+
+    /// Divides them so that no two groups overlap.
+    fn groups(&self) -> impl Iterator<Item = &[TableFile<'a>]> {
+        let mut rest = &self.0[..];
+        std::iter::from_fn(move || {
+            let (mut furthest, mut len) = (rest.first()?, 1);
+            for file in &rest[1..] {
+                if furthest.ends_before(file) {
+                    break;
+                }
+                furthest = std::cmp::max_by_key(furthest, file, |file| file.end());
+                len += 1;
+            }
+            rest.split_off(..len)
         })
+    }
+
+    /// Refuses files that overlap, except those that `may_overlap`.
+    pub(super) fn check(&self, may_overlap: impl Fn(&TableFile<'_>) -> bool) -> Result<()> {
+        match self.groups().find(|group| group.len() > 1 && !group.iter().all(&may_overlap)) {
+            Some(group) => Err(overlap(&group[0], &group[1])),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn tombstones(&self) -> Fragments {
+        let ranges = self.0.iter().flat_map(|file| file.tombstones.ranges());
+        Fragments::seen_by(ranges.map(|(start, end, _)| (start, end, 0)), &[MAX_SEQNO])
+    }
+
+    pub(super) fn copy(&self, core: &Core, writer: &mut IngestWriter<'_>) -> Result<()> {
+        self.groups().try_for_each(|group| merge(core, group, writer))
     }
 }

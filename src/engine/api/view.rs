@@ -49,6 +49,10 @@ pub struct TableInfo {
     pub smallest: Vec<u8>,
     /// Its largest user key, or the exclusive end of a range delete.
     pub largest: Vec<u8>,
+    /// The least sequence number of its entries.
+    pub min_seqno: u64,
+    /// The greatest one.
+    pub max_seqno: u64,
     /// The sequence number of all its entries, if the table was ingested. The collector saw the sequence number 0 for these
     /// entries.
     pub seqno: Option<u64>,
@@ -74,6 +78,8 @@ impl View {
                 deletes: meta.deletes,
                 smallest: meta.smallest.clone(),
                 largest: meta.largest.clone(),
+                min_seqno: meta.min_seqno,
+                max_seqno: meta.max_seqno,
                 seqno: meta.seqno_override,
                 collected,
             });

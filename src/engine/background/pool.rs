@@ -8,7 +8,7 @@ use crate::batch::Ops;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::{Env, LocalEnv};
-use crate::store::{Core, Settings, Shared};
+use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
 use crate::tables::CachedBlocks;
 use crate::workers::{Duty, Workers};
@@ -85,17 +85,27 @@ impl Pool {
         let settings =
             Settings { memory_budget, background_threads: Some(background_threads), ..Settings::default() };
         settings.check()?;
-        let blocks = CachedBlocks::new(
-            memory_budget as u64 / 4,
-            settings.keyspace_defaults.block_bytes,
-            Arc::default(),
-        );
-        let workers = Arc::new(Workers::shared(background_threads.max(2)));
+        let block_bytes = settings.keyspace_defaults.block_bytes;
+        let blocks = Arc::new(CachedBlocks::new(memory_budget as u64 / 4, block_bytes, Arc::default()));
+        Pool::start(&settings, Some(SharedMemory { budget: memory_budget, blocks }))
+    }
+
+    /// Starts a pool that shares only threads. Each of its stores keeps its own [budget](crate::Builder::memory_budget) and cache.
+    ///
+    /// # Errors
+    /// Those of [`new`](Pool::new).
+    pub fn of_threads(background_threads: usize) -> Result<Pool> {
+        let settings = Settings { background_threads: Some(background_threads), ..Settings::default() };
+        settings.check()?;
+        Pool::start(&settings, None)
+    }
+
+    fn start(settings: &Settings, memory: Option<SharedMemory>) -> Result<Pool> {
+        let workers = Arc::new(Workers::shared(settings.threads().max(2)));
         let (members, unchecked, checking) = Default::default();
-        let shared = Shared { memory_budget, workers, blocks: Arc::new(blocks) };
         let pool = PoolState {
             origin: Origin::default(),
-            shared,
+            shared: Shared { workers, memory },
             limits: settings.limits(),
             members,
             unchecked,
@@ -113,14 +123,15 @@ impl Pool {
         Ok(Pool(Arc::new(pool)))
     }
 
-    /// The bytes in the memtables of all stores and in the block cache. 0 in a forked child, which cannot use the pool.
+    /// The bytes in the memtables of all stores and in the shared block cache. 0 in a forked child, which cannot use the pool.
     pub fn used_bytes(&self) -> u64 {
         if self.0.origin.is_inherited() {
             return 0;
         }
         let of =
             |core: &Arc<Core>| core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
-        self.0.members.all().iter().map(of).sum::<usize>() as u64 + self.0.shared.blocks.bytes_used()
+        let cached = self.0.shared.memory.as_ref().map_or(0, |memory| memory.blocks.bytes_used());
+        self.0.members.all().iter().map(of).sum::<usize>() as u64 + cached
     }
 
     /// Fails in a forked child, which has none of the threads.
@@ -157,7 +168,7 @@ impl Pool {
     pub(crate) fn admit(&self, core: &Core, ops: &Ops<'_>, no_stall: bool) -> Result<()> {
         let (pool, bytes) = (&*self.0, ops.byte_len() + ops.count() as usize * ENTRY_BYTES);
         let is_due = |unchecked: usize| unchecked >= pool.limits.memtable_bytes / 16;
-        if !is_due(pool.unchecked.fetch_add(bytes, Relaxed) + bytes) {
+        if pool.shared.memory.is_none() || !is_due(pool.unchecked.fetch_add(bytes, Relaxed) + bytes) {
             return Ok(());
         }
         let (why, mut stall) = ("the memtables of the pool wait to be flushed", None);
@@ -225,6 +236,7 @@ impl Drop for PoolState {
 
 impl fmt::Debug for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pool").field("memory_budget", &self.0.shared.memory_budget).finish_non_exhaustive()
+        let budget = self.0.shared.memory.as_ref().map(|memory| memory.budget);
+        f.debug_struct("Pool").field("memory_budget", &budget).finish_non_exhaustive()
     }
 }

@@ -126,7 +126,7 @@ impl Core {
     /// shrinks and grows with every flush would lose its history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
         // The cache of a pool keeps its size.
-        if self.settings.shared.is_some() {
+        if self.settings.shared_memory().is_some() {
             return;
         }
         let mut share = std_lock(&self.caches.block_bytes);

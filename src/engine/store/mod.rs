@@ -20,7 +20,7 @@ pub use recovery::RecoveryReport;
 pub(crate) use recovery::known_log;
 pub(crate) use reserve::Space;
 pub use settings::MIN_MEMORY_BUDGET;
-pub(crate) use settings::{KeyOwner, Settings, Shared, check_formats};
+pub(crate) use settings::{KeyOwner, Settings, Shared, SharedMemory, check_formats};
 
 /// The name of the keyspace that every store has.
 pub const DEFAULT_KEYSPACE_NAME: &str = "default";

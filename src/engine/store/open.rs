@@ -243,7 +243,7 @@ fn committer(
     let workers = shared.unwrap_or_else(|| Arc::new(Workers::new(env.background(), threads)));
     let (events, health) = (Events::new(settings.listeners.clone()), Arc::new(health));
     let store = Arc::new(StoreContext { env, dir: dir.to_owned(), versions, metrics, events, health });
-    let log = Log::new(segment, older_segments, settings.table_io);
+    let log = Log::new(segment, older_segments, settings.log_io());
     Ok(Committer::new(store, keyspaces.clone(), workers, settings.limits(), log, last_seqno))
 }
 
@@ -257,7 +257,7 @@ fn caches(
 ) -> Caches {
     let bytes = cache_bytes(settings.memory_budget, 0);
     let block_bytes = settings.keyspace_defaults.block_bytes;
-    let blocks = Arc::new(match &settings.shared {
+    let blocks = Arc::new(match settings.shared_memory() {
         Some(shared) => shared.blocks.shared_with(id, metrics.clone()),
         None => CachedBlocks::new(bytes, block_bytes, metrics.clone()),
     });
@@ -300,7 +300,7 @@ fn make_writable(
     let features =
         with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
     let previous = replay.last.unwrap_or((0, 0));
-    let segment = wal::Segment::create_with(env, dir, number, previous, settings.table_io, features)?;
+    let segment = wal::Segment::create_with(env, dir, number, previous, settings.log_io(), features)?;
     // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store that was
     // never flushed could disappear unnoticed. Older segments only have entries that are in tables, and may be removed.
     let oldest = recovered.first_segment().unwrap_or(number);

@@ -45,6 +45,8 @@ pub(crate) struct Settings {
     /// How much of a pool's budget the store may use.
     pub(crate) pool_share: usize,
     pub(crate) memory_budget: usize,
+    pub(crate) max_memtable_bytes: usize,
+    pub(crate) max_log_bytes: u64,
     pub(crate) durability: Durability,
     pub(crate) table_io: TableIo,
     pub(crate) poll_reads: bool,
@@ -61,8 +63,15 @@ pub(crate) struct Settings {
 /// What the stores of a pool share.
 #[derive(Clone)]
 pub(crate) struct Shared {
-    pub(crate) memory_budget: usize,
     pub(crate) workers: Arc<Workers>,
+    /// `None` if each store has its own.
+    pub(crate) memory: Option<SharedMemory>,
+}
+
+/// The memory of a pool.
+#[derive(Clone)]
+pub(crate) struct SharedMemory {
+    pub(crate) budget: usize,
     pub(crate) blocks: Arc<CachedBlocks>,
 }
 
@@ -87,6 +96,8 @@ impl Default for Settings {
             shared: None,
             pool_share: usize::MAX,
             memory_budget: 256 << 20,
+            max_memtable_bytes: usize::MAX,
+            max_log_bytes: u64::MAX,
             durability: Durability::Buffered,
             table_io: TableIo::Mmap,
             poll_reads: false,
@@ -144,17 +155,30 @@ impl Settings {
         Ok(registry)
     }
 
+    /// The memory of the store's pool, if it shares that.
+    pub(crate) fn shared_memory(&self) -> Option<&SharedMemory> {
+        self.shared.as_ref()?.memory.as_ref()
+    }
+
+    /// How the log is written. A kill can tear a record in a map, but hardly one that a system call writes.
+    pub(crate) fn log_io(&self) -> TableIo {
+        if self.recovery == Recovery::Absolute { TableIo::Pread } else { self.table_io }
+    }
+
     /// The limits of the write path for a memory budget.
     pub(crate) fn limits(&self) -> WriteLimits {
         let budget = self.memory_budget;
-        let segment = (budget as u64 / 4).clamp(1 << 20, 64 << 20);
+        // Memtables get half of a budget.
+        let of_memtables = budget.min(self.max_memtable_bytes.saturating_mul(2).max(MIN_MEMORY_BUDGET));
+        let log_bytes = (budget as u64).min(self.max_log_bytes.max(MIN_MEMORY_BUDGET as u64));
+        let segment = (log_bytes / 4).clamp(1 << 20, 64 << 20);
         WriteLimits {
-            memtable_bytes: memtable_bytes(budget),
-            sealed_bytes: budget / 3,
+            memtable_bytes: memtable_bytes(of_memtables),
+            sealed_bytes: of_memtables / 3,
             // A batch is one record of the log.
             batch_bytes: (budget / 2).min(MAX_PAYLOAD_LEN - MAX_TIME_HEADER_LEN),
             segment_bytes: self.segment_bytes.unwrap_or(segment),
-            log_bytes: budget as u64,
+            log_bytes,
         }
     }
 }

@@ -165,8 +165,17 @@ impl TableCache {
     /// The number of open tables, and their heap memory in bytes.
     pub(crate) fn open_tables(&self) -> (usize, usize) {
         let slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
-        let open = slots.iter().filter_map(|slot| slot.resident().cloned().or_else(|| slot.cached.peek()));
+        let open = slots.iter().filter_map(|slot| slot.if_open());
         open.fold((0, 0), |(count, bytes), table| (count + 1, bytes + table.heap_bytes()))
+    }
+
+    /// The heap memory of those of these tables that are open, in bytes.
+    pub(crate) fn heap_bytes(&self, numbers: impl Iterator<Item = u64>) -> usize {
+        let slots: Vec<_> = {
+            let all = std_lock(&self.shared.slots);
+            numbers.filter_map(|number| all.get(&number)?.upgrade()).collect()
+        };
+        slots.iter().filter_map(|slot| slot.if_open()).map(|table| table.heap_bytes()).sum()
     }
 }
 
@@ -242,6 +251,10 @@ impl TableSlot {
     }
 
     #[cold]
+    fn if_open(&self) -> Option<Arc<Table>> {
+        self.resident().cloned().or_else(|| self.cached.peek())
+    }
+
     fn open(&self) -> Result<Arc<Table>> {
         let _one_at_a_time = std_lock(&self.opening);
         if let Some(table) = self.resident().cloned().or_else(|| self.cached.get()) {

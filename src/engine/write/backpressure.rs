@@ -183,6 +183,16 @@ impl Backpressure {
         !matches!(self.pace(None), Pace::Free) || self.why_stopped().is_some()
     }
 
+    /// The bytes a second to which writers are slowed now, if they are.
+    pub(crate) fn slowed_rate(&self) -> Option<u64> {
+        match self.pace(None) {
+            Pace::Slow { nanos_per_byte, .. } => {
+                Duration::from_secs(1).as_nanos().checked_div(nanos_per_byte.into()).map(|rate| rate as u64)
+            }
+            Pace::Free | Pace::Stop { .. } => None,
+        }
+    }
+
     /// Why writers of a keyspace are slowed or stopped now, if they are.
     pub(crate) fn stall_of(&self, keyspace: &KeyspaceState) -> Option<&'static str> {
         match self.pace_of(keyspace) {

@@ -22,20 +22,67 @@ const FILE: &str = "ingested.sst";
 type TypedWriter<'w, 'k> = TypedIngestWriter<'w, 'k, Vec<u8>, [u8]>;
 
 impl World {
-    /// Ingests those of the writes that belong to the keyspace, as far as a table can hold them.
-    pub(super) fn ingest(&mut self, keyspace: usize, writes: &[Write], how: How) -> Check {
-        let Some(handle) = self.handle(keyspace).cloned() else { return Ok(()) };
-        let is_bare = self.choice(keyspace).is_some_and(|choice| choice.is_bare());
+    /// Those of the writes that belong to the keyspace, as far as a table can hold them.
+    fn for_table(&self, keyspace: usize, writes: &[Write], route: Route) -> Vec<Write> {
+        let Some(choice) = self.choice(keyspace).filter(|choice| choice.hook != Hook::Fold) else {
+            return Vec::new();
+        };
         let fits = |edit: &Edit| match edit {
             Edit::Put(..) | Edit::Delete(_) => true,
-            Edit::PutExpiring(..) | Edit::Merge(..) => !is_bare,
-            _ => how.route == Route::File && tombstone(edit).is_some(),
+            Edit::PutExpiring(..) | Edit::Merge(..) => !choice.is_bare(),
+            _ => route == Route::File && tombstone(edit).is_some(),
         };
         let mut writes: Vec<Write> =
             writes.iter().filter(|write| write.0 == keyspace && fits(&write.1)).cloned().collect();
         writes.sort_by(|a, b| a.1.key().cmp(&b.1.key()));
         writes.dedup_by(|a, b| a.1.key() == b.1.key());
-        if writes.is_empty() || self.choice(keyspace).is_some_and(|choice| choice.hook == Hook::Fold) {
+        writes
+    }
+
+    /// Ingests files into all keyspaces at once. Where files may overlap, three do: two with half of the writes each, and an earlier one
+    /// that deletes their keys.
+    pub(super) fn ingest_together(&mut self, writes: &[Write]) -> Check {
+        let (mut all, mut parts) = (Vec::new(), Vec::new());
+        for keyspace in 0..self.open.len() {
+            let Some(handle) = self.handle(keyspace).cloned() else { continue };
+            let own = self.for_table(keyspace, writes, Route::File);
+            let mut files = vec![own.clone()];
+            if own.iter().all(|write| write.1.key().is_some()) {
+                let replaced = own.iter().filter(|write| !matches!(write.1, Edit::Merge(..)));
+                let deletes =
+                    replaced.filter_map(|write| Some(Write(keyspace, Edit::Delete(write.1.key()?.clone()))));
+                let half = |first| own.iter().skip(first).step_by(2).cloned().collect();
+                files = vec![deletes.collect(), half(0), half(1)];
+            }
+            let mut paths = Vec::new();
+            for (number, file) in files.iter().enumerate().filter(|(_, file)| !file.is_empty()) {
+                let name = format!("{keyspace}-{number}-{FILE}");
+                self.env.write_file(
+                    &name,
+                    &table(file, self.env.now_millis()).map_err(|error| error.to_string())?,
+                )?;
+                paths.push(name.into());
+            }
+            parts.push((handle, paths));
+            all.extend(own);
+        }
+        if all.is_empty() {
+            return Ok(());
+        }
+        count("ingests", 1);
+        let parts = Vec::from_iter(parts.iter().map(|(handle, paths)| (handle, &paths[..])));
+        let added = self.commit(&all, Path::Tables, |world| {
+            ok("ingest", call!(Db::ingest_files_in(world.db()?, &parts))).map(Some)
+        })?;
+        let entries = all.iter().filter(|write| write.1.key().is_some()).count() as u64;
+        ensure!(added == Some(entries), "an ingest took {added:?} of {entries} entries");
+        Ok(())
+    }
+
+    pub(super) fn ingest(&mut self, keyspace: usize, writes: &[Write], how: How) -> Check {
+        let Some(handle) = self.handle(keyspace).cloned() else { return Ok(()) };
+        let writes = self.for_table(keyspace, writes, how.route);
+        if writes.is_empty() {
             return Ok(());
         }
         count("ingests", 1);

@@ -172,6 +172,7 @@ impl World {
                 builder,
                 pool_with_budget(&Pool::new(2 * self.store.memory, 2)?, self.store.memory)
             ),
+            Workers::Pool if self.store.paused => set!(Builder, builder, pool(&call!(Pool::of_threads(2))?)),
             Workers::Pool => set!(Builder, builder, pool(&call!(Pool::new(self.store.memory, 2))?)),
         };
         let db = ok("open", call!(Builder::open(builder, DIR)))?;

@@ -70,6 +70,12 @@ impl Log {
         Some((writer.segment.number(), writer.segment.len()))
     }
 
+    /// The number of the oldest segment on disk. `None` if the log is read-only.
+    pub(crate) fn oldest_segment(&self) -> Option<u64> {
+        let (current, _) = self.written_end()?;
+        Some(std_lock(&self.closed).keys().next().copied().unwrap_or(current))
+    }
+
     /// The closed segments that are still on disk, and their lengths.
     pub(crate) fn closed_segments(&self) -> BTreeMap<u64, u64> {
         std_lock(&self.closed).clone()
