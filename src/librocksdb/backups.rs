@@ -10,7 +10,35 @@ type Engine = rocksdb_backup_engine_t;
 type Info = rocksdb_backup_engine_info_t;
 
 create_and_destroy! { rocksdb_restore_options_t: rocksdb_restore_options_create, rocksdb_restore_options_destroy; }
-ignored! { rocksdb_backup_engine_options_t: rocksdb_backup_engine_options_set_max_background_operations(c_int) }
+
+noted! {
+    Backup, rocksdb_backup_engine_options_t, options:
+    rocksdb_backup_engine_options_set_destroy_old_data, rocksdb_backup_engine_options_get_destroy_old_data(yes: u8 = 0) => options.destroys_old = yes != 0;
+    rocksdb_backup_engine_options_set_backup_log_files, rocksdb_backup_engine_options_get_backup_log_files(yes: u8 = 1);
+    rocksdb_backup_engine_options_set_backup_rate_limit, rocksdb_backup_engine_options_get_backup_rate_limit(rate: u64 = 0);
+    rocksdb_backup_engine_options_set_callback_trigger_interval_size, rocksdb_backup_engine_options_get_callback_trigger_interval_size(len: u64 = 4 << 20);
+    rocksdb_backup_engine_options_set_max_background_operations, rocksdb_backup_engine_options_get_max_background_operations(count: c_int = 1);
+    rocksdb_backup_engine_options_set_max_valid_backups_to_open, rocksdb_backup_engine_options_get_max_valid_backups_to_open(count: c_int = c_int::MAX);
+    rocksdb_backup_engine_options_set_restore_rate_limit, rocksdb_backup_engine_options_get_restore_rate_limit(rate: u64 = 0);
+    rocksdb_backup_engine_options_set_share_files_with_checksum_naming, rocksdb_backup_engine_options_get_share_files_with_checksum_naming(naming: c_int = c_int::MIN | 2);
+    rocksdb_backup_engine_options_set_share_table_files, rocksdb_backup_engine_options_get_share_table_files(yes: u8 = 1);
+    rocksdb_backup_engine_options_set_sync, rocksdb_backup_engine_options_get_sync(yes: u8 = 1);
+}
+
+fn open(options: &BackupOptions) -> Result<Backups> {
+    if options.is_in_memory {
+        return Err(no_memory());
+    }
+    let backups = Backups::open(&options.dir)?;
+    if options.destroys_old {
+        backups.purge(0)?;
+    }
+    Ok(backups)
+}
+
+fn no_memory() -> Status {
+    Status::refused("backups in a memory environment")
+}
 
 fn restore(
     backups: &Backups,
@@ -27,11 +55,15 @@ fn restore(
 
 functions! {
     fn rocksdb_backup_engine_options_create(dir: path) -> *mut rocksdb_backup_engine_options_t {
-        give(BackupOptions { dir, sync: 1 })
+        give(BackupOptions { dir, ..Default::default() }.into())
     }
     fn rocksdb_backup_engine_options_destroy(_options: Box<rocksdb_backup_engine_options_t>) {}
-    fn rocksdb_backup_engine_options_set_sync(options: &mut rocksdb_backup_engine_options_t, yes: u8) { options.sync = yes }
-    fn rocksdb_backup_engine_options_get_sync(options: &rocksdb_backup_engine_options_t) -> u8 { options.sync }
+    fn rocksdb_backup_engine_options_set_backup_dir(options: &mut rocksdb_backup_engine_options_t, dir: path) {
+        options.dir = dir
+    }
+    fn rocksdb_backup_engine_options_set_env(options: &mut rocksdb_backup_engine_options_t, env: ?&rocksdb_env_t) {
+        options.is_in_memory = env.is_some_and(|env| env.is_some())
+    }
     fn rocksdb_restore_options_set_keep_log_files(options: &mut rocksdb_restore_options_t, yes: c_int) {
         options.keeps_logs = yes != 0
     }
@@ -42,7 +74,7 @@ functions! {
     fn rocksdb_backup_engine_open_opts(
         options: &rocksdb_backup_engine_options_t, env: ?&rocksdb_env_t
     ) -> *mut Engine, fails {
-        if env.is_some_and(Option::is_some) { Err(Status::refused("backups in a memory environment")) } else { Backups::open(&options.dir).map(give) }
+        if env.is_some_and(|env| env.is_some()) { Err(no_memory()) } else { open(options).map(give) }
     }
     fn rocksdb_backup_engine_close(_backups: Box<Engine>) {}
     fn rocksdb_backup_engine_create_new_backup(backups: &Engine, db: &rocksdb_t), fails { backups.add(db, false) }

@@ -61,8 +61,7 @@ functions! {
     fn rocksdb_writebatch_delete_cf_with_ts(batch: &mut rocksdb_writebatch_t, _family: &Cf, _key: bytes, _time: bytes) {
         batch.refuse(Status::refused("user timestamps"))
     }
-
-    fn rocksdb_writebatch_wi_data(batch: Lent<rocksdb_writebatch_wi_t>, len: out usize) -> *const c_char {
-        len.lend(batch.as_deref().map(crate::lock).as_deref().map_or(&[], Batch::data))
+    fn rocksdb_writebatch_singledelete_cf_with_ts(batch: &mut rocksdb_writebatch_t, _family: &Cf, _key: bytes, _time: bytes) {
+        batch.refuse(Status::refused("user timestamps"))
     }
 }

@@ -45,6 +45,7 @@ macro_rules! handles {
 /// | `?&H`, `Box<H>` | the same | an `Option` of a reference, or of the value itself, which is then the function's |
 /// | `Clone<H>` | the same | a copy, for where a later parameter may be the same object |
 /// | `Lent<H>` | a pointer to a handle that is a [`Lent`] | an `Option` of an `Arc` with the value |
+/// | `&Lent<H>` | the same | the `Arc`. Null is an error |
 /// | `copied bytes` | a pointer and a length | a copy that is made first, for bytes that may lie in a `&mut H` |
 /// | `bytes`, `?bytes` | a pointer and a length | `&[u8]`, or an `Option` of it |
 /// | `text`, `path` | a C string | `Cow<str>`, `PathBuf` |
@@ -84,6 +85,9 @@ macro_rules! function {
             // SAFETY: The caller's promise; see the head of this file.
             let $p = unsafe { use $crate::boundary::*; $value };
         ] ($($rest)*) }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: &Lent<$t:ty> $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => shared($p).ok_or_else(is_null)? }
     };
     ($h:tt $c:tt $v:tt ($p:ident: &mut $t:ty $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *mut $t) $p => exclusive($p)? }
@@ -131,6 +135,9 @@ macro_rules! function {
     ($h:tt $c:tt $v:tt ($p:ident: [bytes; $n:ident] $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const *const std::ffi::c_char, lens: *const usize) $p => strings($p, lens, length($n)) }
     };
+    ($h:tt $c:tt $v:tt ($p:ident: [slice; $n:ident] $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $crate::boundary::rocksdb_slice_t) $p => slices($p, length($n)) }
+    };
     ($h:tt $c:tt $v:tt ($p:ident: [text; $n:ident] $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const *const std::ffi::c_char) $p => Vec::from_iter(array($p, length($n)).iter().map(|one| text(*one))) }
     };
@@ -164,6 +171,26 @@ macro_rules! setters {
     ($handle:ty, $this:ident: $($name:ident($value:ident: $kind:ty) => $body:expr;)*) => {$(
         functions! { fn $name($this: &mut $handle, $value: $kind) { $body } }
     )*};
+}
+
+/// Declares the setters and getters of a [`Noted`](crate::handles::Noted) handle. A row has both names, the value with RocksDB's default, and
+/// the effect of the setter unless the option is ignored.
+macro_rules! noted {
+    ($slots:ident, $handle:ty, $this:ident: $($set:ident, $get:ident($value:ident: $kind:ty = $default:expr) $(=> $effect:expr)?;)*) => {
+        enum $slots { $($get),* }
+
+        const _: () = assert!([$($slots::$get),*].len() <= $crate::handles::NOTES);
+
+        functions! {$(
+            fn $set($this: &mut $handle, $value: $kind) {
+                $this.notes[$slots::$get as usize] = Some($value as u64);
+                $($effect)?
+            }
+            fn $get($this: &$handle) -> $kind {
+                $this.notes[$slots::$get as usize].map_or($default, $crate::handles::Word::of_word)
+            }
+        )*}
+    };
 }
 
 /// Declares functions for options that `docs/library/rocksdb-options.md` lists as ignored, and that nothing reads back.
@@ -255,6 +282,32 @@ pub(crate) unsafe fn strings<'a>(
             .map(|(start, len)| array(start.cast(), *len))
             .collect()
     }
+}
+
+/// Bytes that somebody else owns.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct rocksdb_slice_t {
+    pub data: *const c_char,
+    pub size: usize,
+}
+
+impl From<&[u8]> for rocksdb_slice_t {
+    #[inline]
+    fn from(bytes: &[u8]) -> rocksdb_slice_t {
+        rocksdb_slice_t { data: bytes.as_ptr().cast(), size: bytes.len() }
+    }
+}
+
+impl Default for rocksdb_slice_t {
+    fn default() -> rocksdb_slice_t {
+        rocksdb_slice_t::from(&[][..])
+    }
+}
+
+pub(crate) unsafe fn slices<'a>(first: *const rocksdb_slice_t, count: usize) -> Vec<&'a [u8]> {
+    // SAFETY: As above.
+    unsafe { array(first, count).iter().map(|slice| array(slice.data.cast(), slice.size)).collect() }
 }
 
 pub(crate) unsafe fn text<'a>(start: *const c_char) -> Cow<'a, str> {
@@ -354,7 +407,11 @@ pub(crate) fn allocated<T: Copy>(items: &[T], zeros: usize) -> *mut T {
 
 /// A value in a handle that the caller may `free`, and which therefore cannot own it.
 #[derive(Debug)]
-pub(crate) struct Lent<T>(*const T);
+pub(crate) struct Lent<T> {
+    value: *const T,
+    /// Whether it holds a count of the `Arc` itself.
+    is_kept: bool,
+}
 
 impl<T> Clone for Lent<T> {
     fn clone(&self) -> Self {
@@ -367,16 +424,16 @@ impl<T> Copy for Lent<T> {}
 impl<T> Lent<T> {
     /// Lends a value that belongs to another handle. The C interface says that the caller uses the loan only while that one lives.
     pub(crate) fn of(value: Option<&Arc<T>>) -> Lent<T> {
-        let Some(value) = value else { return Lent(std::ptr::null()) };
+        let Some(value) = value else { return Lent { value: std::ptr::null(), is_kept: false } };
         let pointer = Arc::into_raw(value.clone());
         // SAFETY: This gives up the count of the clone above.
         unsafe { Arc::decrement_strong_count(pointer) };
-        Lent(pointer)
+        Lent { value: pointer, is_kept: false }
     }
 
     /// Keeps a value until [`release`].
     pub(crate) fn keeping(value: T) -> Lent<T> {
-        Lent(Arc::into_raw(Arc::new(value)))
+        Lent { value: Arc::into_raw(Arc::new(value)), is_kept: true }
     }
 }
 
@@ -384,30 +441,32 @@ impl<T> Lent<T> {
 pub(crate) unsafe fn shared<T, H: Handle<Rust = Lent<T>>>(handle: *const H) -> Option<Arc<T>> {
     // SAFETY: The pointer comes from `Arc::into_raw`. The caller promises that the lender lives, and that one holds a count.
     unsafe {
-        let value = borrowed(handle).filter(|lent| !lent.0.is_null())?.0;
+        let value = borrowed(handle).filter(|lent| !lent.value.is_null())?.value;
         Arc::increment_strong_count(value);
         Some(Arc::from_raw(value))
     }
 }
 
-/// Declares functions that end a snapshot.
+/// Declares functions that end a loan. The handle may follow that of its store.
 macro_rules! releases {
-    ($($name:ident($db:ty, $handle:ty);)*) => {$(
+    ($($name:ident($($db:ty)?; $handle:ty);)*) => {$(
         #[cfg_attr(feature = "symbols", unsafe(no_mangle))]
-        pub unsafe extern "C" fn $name(_: *mut $db, handle: *const $handle) {
-            // SAFETY: The caller gives a snapshot of the store, which comes from `Lent::keeping`.
+        pub unsafe extern "C" fn $name($(_: *mut $db,)? handle: *const $handle) {
+            // SAFETY: The caller gives such a handle, once.
             let _ = $crate::boundary::contain(|| unsafe { $crate::boundary::release(handle) });
         }
     )*};
 }
 
-/// Drops a value that [`Lent::keeping`] has kept, and frees its handle.
+/// Frees the handle of a loan, and drops its value if [`Lent::keeping`] has kept that.
 pub(crate) unsafe fn release<T, H: Handle<Rust = Lent<T>>>(handle: *const H) -> Result<()> {
     // SAFETY: The caller gives such a handle, once.
     unsafe {
-        let kept = borrowed(handle).ok_or_else(is_null)?.0;
+        let lent = *borrowed(handle).ok_or_else(is_null)?;
         libc::free(handle.cast_mut().cast());
-        drop(Arc::from_raw(kept));
+        if lent.is_kept {
+            drop(Arc::from_raw(lent.value));
+        }
     }
     Ok(())
 }
@@ -425,6 +484,27 @@ pub unsafe extern "C" fn rocksdb_list_column_families_destroy(names: *mut *mut c
         array(names, count).iter().for_each(|name| libc::free(name.cast()));
         libc::free(names.cast());
     }
+}
+
+/// Declares the function that frees the results of `rocksdb_load_latest_options`.
+macro_rules! destroys_options {
+    ($name:ident($handle:ty)) => {
+        #[cfg_attr(feature = "symbols", unsafe(no_mangle))]
+        pub unsafe extern "C" fn $name(
+            store: *mut $handle,
+            names: *mut *mut c_char,
+            families: *mut *mut $handle,
+            count: usize,
+        ) {
+            use $crate::boundary::*;
+            // SAFETY: The caller gives those results, or null for each that it keeps.
+            unsafe {
+                array(families, count).iter().chain([&store]).for_each(|options| drop(taken(*options)));
+                rocksdb_free(families.cast());
+                rocksdb_list_column_families_destroy(names, count);
+            }
+        }
+    };
 }
 
 #[cfg(test)]
@@ -570,7 +650,10 @@ mod tests {
             rocksdb_transaction_delete(txn, c"a".as_ptr(), 1, null_mut());
             rocksdb_free(rocksdb_transaction_get_writebatch_wi(txn).cast());
             assert_eq!(
-                (rocksdb_snapshot_get_sequence_number(snapshot), lock(&shared(batch).unwrap()).count()),
+                (
+                    rocksdb_snapshot_get_sequence_number(snapshot),
+                    lock(&shared(batch).unwrap()).batch().count()
+                ),
                 (2, 1)
             );
             rocksdb_free(snapshot.cast_mut().cast());

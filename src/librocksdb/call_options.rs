@@ -38,56 +38,76 @@ functions! {
     }
 }
 
-setters! {
-    rocksdb_readoptions_t, options:
-    rocksdb_readoptions_set_fill_cache(yes: u8) => options.set_fill_cache(yes != 0);
-    rocksdb_readoptions_set_prefix_same_as_start(yes: u8) => options.prefix_same_as_start = yes != 0;
-    rocksdb_readoptions_set_tailing(yes: u8) => options.tailing = yes != 0;
-    rocksdb_readoptions_set_read_tier(tier: c_int) => options.reads_one_tier = tier > 1;
+noted! {
+    Read, rocksdb_readoptions_t, options:
+    rocksdb_readoptions_set_fill_cache, rocksdb_readoptions_get_fill_cache(yes: u8 = 1) => options.set_fill_cache(yes != 0);
+    rocksdb_readoptions_set_prefix_same_as_start, rocksdb_readoptions_get_prefix_same_as_start(yes: u8 = 0) => options.prefix_same_as_start = yes != 0;
+    rocksdb_readoptions_set_tailing, rocksdb_readoptions_get_tailing(yes: u8 = 0) => options.tailing = yes != 0;
+    rocksdb_readoptions_set_read_tier, rocksdb_readoptions_get_read_tier(tier: c_int = 0) => options.reads_one_tier = tier > 1;
+    rocksdb_readoptions_set_pin_data, rocksdb_readoptions_get_pin_data(yes: u8 = 0) => options.pin_data = yes != 0;
+    rocksdb_readoptions_set_async_io, rocksdb_readoptions_get_async_io(yes: u8 = 0);
+    rocksdb_readoptions_set_background_purge_on_iterator_cleanup, rocksdb_readoptions_get_background_purge_on_iterator_cleanup(yes: u8 = 0);
+    rocksdb_readoptions_set_deadline, rocksdb_readoptions_get_deadline(micros: u64 = 0);
+    rocksdb_readoptions_set_ignore_range_deletions, rocksdb_readoptions_get_ignore_range_deletions(yes: u8 = 0);
+    rocksdb_readoptions_set_io_timeout, rocksdb_readoptions_get_io_timeout(micros: u64 = 0);
+    rocksdb_readoptions_set_max_skippable_internal_keys, rocksdb_readoptions_get_max_skippable_internal_keys(count: u64 = 0);
+    rocksdb_readoptions_set_readahead_size, rocksdb_readoptions_get_readahead_size(len: usize = 0);
+    rocksdb_readoptions_set_total_order_seek, rocksdb_readoptions_get_total_order_seek(yes: u8 = 0);
+    rocksdb_readoptions_set_verify_checksums, rocksdb_readoptions_get_verify_checksums(yes: u8 = 1);
 }
 
-ignored! {
-    rocksdb_readoptions_t:
-    rocksdb_readoptions_set_async_io(u8)
-    rocksdb_readoptions_set_auto_readahead_size(u8)
-    rocksdb_readoptions_set_background_purge_on_iterator_cleanup(u8)
-    rocksdb_readoptions_set_deadline(u64)
-    rocksdb_readoptions_set_ignore_range_deletions(u8)
-    rocksdb_readoptions_set_io_timeout(u64)
-    rocksdb_readoptions_set_max_skippable_internal_keys(u64)
-    rocksdb_readoptions_set_pin_data(u8)
-    rocksdb_readoptions_set_readahead_size(usize)
-    rocksdb_readoptions_set_total_order_seek(u8)
-    rocksdb_readoptions_set_verify_checksums(u8)
+ignored! { rocksdb_readoptions_t: rocksdb_readoptions_set_auto_readahead_size(u8) }
+
+noted! {
+    Write, rocksdb_writeoptions_t, options:
+    rocksdb_writeoptions_set_sync, rocksdb_writeoptions_get_sync(yes: u8 = 0) => options.sync = yes != 0;
+    rocksdb_writeoptions_set_no_slowdown, rocksdb_writeoptions_get_no_slowdown(yes: u8 = 0) => options.no_slowdown = yes != 0;
+    rocksdb_writeoptions_set_ignore_missing_column_families, rocksdb_writeoptions_get_ignore_missing_column_families(yes: u8 = 0) => options.ignore_missing_column_families = yes != 0;
+    rocksdb_writeoptions_set_low_pri, rocksdb_writeoptions_get_low_pri(yes: u8 = 0);
+    rocksdb_writeoptions_set_memtable_insert_hint_per_batch, rocksdb_writeoptions_get_memtable_insert_hint_per_batch(yes: u8 = 0);
 }
 
-setters! {
-    rocksdb_writeoptions_t, options:
-    rocksdb_writeoptions_set_sync(yes: u8) => options.sync = yes != 0;
-    rocksdb_writeoptions_disable_WAL(yes: c_int) => options.disable_wal = yes != 0;
-    rocksdb_writeoptions_set_no_slowdown(yes: u8) => options.no_slowdown = yes != 0;
-    rocksdb_writeoptions_set_ignore_missing_column_families(yes: u8) => options.ignore_missing_column_families = yes != 0;
+functions! {
+    fn rocksdb_writeoptions_disable_WAL(options: &mut rocksdb_writeoptions_t, yes: c_int) { options.disable_wal = yes != 0 }
+    fn rocksdb_writeoptions_get_disable_WAL(options: &rocksdb_writeoptions_t) -> u8 { options.disable_wal.into() }
 }
 
-ignored! { rocksdb_writeoptions_t: rocksdb_writeoptions_set_low_pri(u8) rocksdb_writeoptions_set_memtable_insert_hint_per_batch(u8) }
-ignored! { rocksdb_flushoptions_t: rocksdb_flushoptions_set_wait(u8) }
-
-ignored! {
-    rocksdb_compactoptions_t:
-    rocksdb_compactoptions_set_bottommost_level_compaction(u8)
-    rocksdb_compactoptions_set_change_level(u8)
-    rocksdb_compactoptions_set_exclusive_manual_compaction(u8)
-    rocksdb_compactoptions_set_full_history_ts_low(*mut c_char, usize)
-    rocksdb_compactoptions_set_target_level(c_int)
+noted! {
+    Flush, rocksdb_flushoptions_t, options:
+    rocksdb_flushoptions_set_wait, rocksdb_flushoptions_get_wait(yes: u8 = 1);
 }
 
-setters! {
-    rocksdb_wait_for_compact_options_t, options:
-    rocksdb_wait_for_compact_options_set_flush(yes: u8) => options.flush = yes != 0;
-    rocksdb_wait_for_compact_options_set_timeout(micros: u64) => options.timeout = (micros > 0).then(|| Duration::from_micros(micros));
+noted! {
+    Compact, rocksdb_compactoptions_t, options:
+    rocksdb_compactoptions_set_allow_write_stall, rocksdb_compactoptions_get_allow_write_stall(yes: u8 = 0);
+    rocksdb_compactoptions_set_change_level, rocksdb_compactoptions_get_change_level(yes: u8 = 0);
+    rocksdb_compactoptions_set_exclusive_manual_compaction, rocksdb_compactoptions_get_exclusive_manual_compaction(yes: u8 = 0);
+    rocksdb_compactoptions_set_max_subcompactions, rocksdb_compactoptions_get_max_subcompactions(count: c_int = 0);
+    rocksdb_compactoptions_set_target_level, rocksdb_compactoptions_get_target_level(level: c_int = -1);
+    rocksdb_compactoptions_set_target_path_id, rocksdb_compactoptions_get_target_path_id(id: c_int = 0);
 }
 
-ignored! { rocksdb_wait_for_compact_options_t: rocksdb_wait_for_compact_options_set_abort_on_pause(u8) }
+/// This byte is a choice, and no flag. It has the last slot.
+const BOTTOMMOST: usize = NOTES - 1;
+
+functions! {
+    fn rocksdb_compactoptions_set_bottommost_level_compaction(options: &mut rocksdb_compactoptions_t, choice: u8) {
+        options.notes[BOTTOMMOST] = Some(choice.into())
+    }
+    fn rocksdb_compactoptions_get_bottommost_level_compaction(options: &rocksdb_compactoptions_t) -> u8 {
+        options.notes[BOTTOMMOST].map_or(1, |choice| choice as u8)
+    }
+}
+
+ignored! { rocksdb_compactoptions_t: rocksdb_compactoptions_set_full_history_ts_low(*mut c_char, usize) }
+
+noted! {
+    Wait, rocksdb_wait_for_compact_options_t, options:
+    rocksdb_wait_for_compact_options_set_flush, rocksdb_wait_for_compact_options_get_flush(yes: u8 = 0) => options.flush = yes != 0;
+    rocksdb_wait_for_compact_options_set_close_db, rocksdb_wait_for_compact_options_get_close_db(yes: u8 = 0) => options.closes = yes != 0;
+    rocksdb_wait_for_compact_options_set_timeout, rocksdb_wait_for_compact_options_get_timeout(micros: u64 = 0) => options.timeout = (micros > 0).then(|| Duration::from_micros(micros));
+    rocksdb_wait_for_compact_options_set_abort_on_pause, rocksdb_wait_for_compact_options_get_abort_on_pause(yes: u8 = 0);
+}
 
 setters! {
     rocksdb_transaction_options_t, options:

@@ -5,7 +5,8 @@ use esker::hooks::CompactionInfo;
 use esker::operator::MergeOperator;
 use esker::{Slice, Snapshot};
 use esker_rocksdb::*;
-use std::ffi::{CString, c_uint};
+use std::ffi::{CString, c_int, c_uint};
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -18,9 +19,10 @@ handles! {
     rocksdb_snapshot_t => Lent<Snapshot>,
     rocksdb_iterator_t => Iter,
     rocksdb_pinnableslice_t => Slice,
+    rocksdb_pinnable_handle_t => Slice,
     rocksdb_writebatch_t => Batch,
-    rocksdb_writebatch_wi_t => Lent<Mutex<Batch>>,
-    rocksdb_transaction_t => (Transaction, Loans),
+    rocksdb_writebatch_wi_t => Lent<Mutex<IndexedBatch>>,
+    rocksdb_transaction_t => (Transaction, LentSnapshot),
     rocksdb_wal_iterator_t => Updates,
     rocksdb_checkpoint_t => std::sync::Weak<Store>,
     rocksdb_backup_engine_t => Backups,
@@ -32,24 +34,28 @@ handles! {
     rocksdb_fifo_compaction_options_t => Options,
     rocksdb_universal_compaction_options_t => Options,
     rocksdb_cuckoo_table_options_t => (),
-    rocksdb_readoptions_t => ReadOptions,
-    rocksdb_writeoptions_t => WriteOptions,
+    rocksdb_readoptions_t => Noted<ReadOptions>,
+    rocksdb_writeoptions_t => Noted<WriteOptions>,
     rocksdb_transaction_options_t => TransactionOptions,
     rocksdb_optimistictransaction_options_t => TransactionOptions,
     rocksdb_transactiondb_options_t => LockOptions,
-    rocksdb_flushoptions_t => (),
-    rocksdb_compactoptions_t => (),
+    rocksdb_flushoptions_t => Noted<()>,
+    rocksdb_compactoptions_t => Noted<()>,
     rocksdb_envoptions_t => (),
     rocksdb_wal_readoptions_t => (),
-    rocksdb_wait_for_compact_options_t => WaitOptions,
+    rocksdb_wait_for_compact_options_t => Noted<WaitOptions>,
     rocksdb_ingestexternalfileoptions_t => IngestOptions,
-    rocksdb_backup_engine_options_t => BackupOptions,
+    rocksdb_backup_engine_options_t => Noted<BackupOptions>,
     rocksdb_restore_options_t => RestoreOptions,
     rocksdb_lru_cache_options_t => usize,
+    rocksdb_hyper_clock_cache_options_t => usize,
+    rocksdb_import_column_family_options_t => (),
 
     rocksdb_cache_t => Quota,
-    rocksdb_write_buffer_manager_t => Quota,
-    rocksdb_env_t => Option<MemoryEnv>,
+    rocksdb_write_buffer_manager_t => WriteBuffers,
+    rocksdb_sst_file_manager_t => FileManager,
+    rocksdb_memory_allocator_t => (),
+    rocksdb_env_t => Noted<Option<MemoryEnv>>,
     rocksdb_logger_t => Option<Logger>,
     rocksdb_ratelimiter_t => i64,
     rocksdb_dbpath_t => PathBuf,
@@ -59,8 +65,12 @@ handles! {
     rocksdb_compactionfilterfactory_t => Arc<dyn esker::hooks::CompactionFilter>,
     rocksdb_compactionfiltercontext_t => CompactionInfo,
 
-    rocksdb_livefiles_t => Vec<(LiveFile, [CString; 2])>,
-    rocksdb_column_family_metadata_t => (String, Vec<LiveFile>),
+    rocksdb_livefile_t => FileInfo,
+    rocksdb_sst_file_metadata_t => FileInfo,
+    rocksdb_livefiles_t => Vec<FileInfo>,
+    rocksdb_level_metadata_t => (c_int, Vec<FileInfo>),
+    rocksdb_column_family_metadata_t => (String, Vec<FileInfo>),
+    rocksdb_export_import_files_metadata_t => (String, Vec<FileInfo>),
     rocksdb_statistics_histogram_data_t => Histogram,
     rocksdb_memory_consumers_t => (Vec<std::sync::Weak<Store>>, Vec<Quota>),
     rocksdb_memory_usage_t => MemoryUsage,
@@ -81,17 +91,67 @@ impl Locking {
     }
 }
 
-/// What a transaction has lent out. Each stays at its address for as long as the transaction lives.
-#[derive(Default)]
-pub(crate) struct Loans {
-    pub(crate) snapshot: OnceLock<Arc<Snapshot>>,
-    /// A copy of its writes, as they were when they were last asked for.
-    pub(crate) batch: OnceLock<Arc<Mutex<Batch>>>,
+/// The snapshot that a transaction has lent out. It stays at its address for as long as the transaction lives.
+pub(crate) type LentSnapshot = OnceLock<Arc<Snapshot>>;
+
+/// The most options of one [`Noted`].
+pub(crate) const NOTES: usize = 14;
+
+/// Options, and what each of their setters has got.
+#[derive(Clone, Default)]
+pub(crate) struct Noted<T> {
+    options: T,
+    pub(crate) notes: [Option<u64>; NOTES],
+}
+
+impl<T> From<T> for Noted<T> {
+    fn from(options: T) -> Noted<T> {
+        Noted { options, notes: Default::default() }
+    }
+}
+
+impl<T> Deref for Noted<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.options
+    }
+}
+
+impl<T> DerefMut for Noted<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.options
+    }
+}
+
+/// A whole number of C, which a `u64` can stand for.
+pub(crate) trait Word {
+    fn of_word(word: u64) -> Self;
+}
+
+macro_rules! words {
+    ($($kind:ty)*) => {$(
+        impl Word for $kind {
+            fn of_word(word: u64) -> $kind {
+                word as $kind
+            }
+        }
+    )*};
+}
+
+words!(i32 u32 i64 u64 usize);
+
+/// A byte is a flag.
+impl Word for u8 {
+    fn of_word(word: u64) -> u8 {
+        (word != 0).into()
+    }
 }
 
 #[derive(Default)]
 pub(crate) struct WaitOptions {
     pub(crate) flush: bool,
+    pub(crate) closes: bool,
     pub(crate) timeout: Option<Duration>,
 }
 
@@ -99,11 +159,43 @@ pub(crate) struct WaitOptions {
 pub(crate) struct IngestOptions {
     pub(crate) moves: bool,
     pub(crate) is_behind: bool,
+    pub(crate) needs_last_level: bool,
 }
 
+#[derive(Default)]
 pub(crate) struct BackupOptions {
     pub(crate) dir: PathBuf,
-    pub(crate) sync: u8,
+    pub(crate) is_in_memory: bool,
+    pub(crate) destroys_old: bool,
+}
+
+pub(crate) struct WriteBuffers {
+    pub(crate) quota: Quota,
+    pub(crate) has_cache: bool,
+}
+
+/// Only the quota has an effect.
+pub(crate) struct FileManager {
+    pub(crate) quota: Quota,
+    pub(crate) delete_rate: i64,
+    pub(crate) trash_ratio: f64,
+}
+
+/// What the C interface tells of a table.
+#[derive(Clone, Default)]
+pub(crate) struct FileInfo {
+    pub(crate) family: CString,
+    pub(crate) dir: CString,
+    /// It begins with a slash.
+    pub(crate) name: CString,
+    pub(crate) level: c_int,
+    pub(crate) bytes: u64,
+    pub(crate) entries: u64,
+    pub(crate) deletes: u64,
+    pub(crate) smallest: Vec<u8>,
+    pub(crate) largest: Vec<u8>,
+    pub(crate) min_seqno: u64,
+    pub(crate) max_seqno: u64,
 }
 
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! Iterators over keys, and over the batches in the log.
 
-use crate::boundary::{contain, give};
+use crate::boundary::{contain, give, rocksdb_slice_t};
 use crate::handles::*;
 use esker_rocksdb::Iter;
 use std::ffi::c_char;
@@ -25,6 +25,12 @@ functions! {
     }
     fn rocksdb_create_iterator_cf(db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf) -> *mut rocksdb_iterator_t {
         give(db.iter(options, family))
+    }
+    fn rocksdb_create_iterators(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, families: [&mut Cf; n], all: [out *mut rocksdb_iterator_t; n], n: usize
+    ), fails {
+        all.fill(db.iters(options, &families).into_iter().map(give));
+        Ok(())
     }
     fn rocksdb_transactiondb_create_iterator(
         db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t
@@ -54,6 +60,9 @@ functions! {
     fn rocksdb_iter_value(iter: &rocksdb_iterator_t, len: out usize) -> *const c_char { len.lend(iter.value()) }
     /// No key has a timestamp.
     fn rocksdb_iter_timestamp(_iter: &rocksdb_iterator_t, len: out usize) -> *const c_char { len.lend(&[]) }
+    fn rocksdb_iter_key_slice(iter: &rocksdb_iterator_t) -> rocksdb_slice_t { iter.key().into() }
+    fn rocksdb_iter_value_slice(iter: &rocksdb_iterator_t) -> rocksdb_slice_t { iter.value().into() }
+    fn rocksdb_iter_timestamp_slice(_iter: &rocksdb_iterator_t) -> rocksdb_slice_t { rocksdb_slice_t::default() }
     fn rocksdb_iter_get_error(iter: &rocksdb_iterator_t), fails { iter.status() }
 
     fn rocksdb_get_updates_since(

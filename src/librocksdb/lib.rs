@@ -1,7 +1,8 @@
 //! RocksDB's C interface on Esker. The names and signatures are those of RocksDB 11, and the behaviour is that of [`esker_rocksdb`].
 //! `docs/library/from-rocksdb.md` in Esker's repository says how to use it.
 //!
-//! It has the functions that the crate `rocksdb` 0.22 to 0.25 calls, and the plain forms that C programs use in their place.
+//! It has the functions that the crate `rocksdb` 0.21 to 0.25 calls, those of Oxigraph and of Go's binding grocksdb, and the plain forms
+//! that C programs use in their place.
 //!
 //! # Safety
 //! Every function has the contract that RocksDB's header gives it: each pointer is to a living object of its type, or to as many
@@ -19,12 +20,16 @@ mod batches;
 mod call_options;
 mod callbacks;
 mod handles;
+mod indexed_batches;
 mod iterators;
+mod live_files;
 mod named_options;
 #[cfg(not(feature = "symbols"))]
 pub mod older;
 mod opening;
 mod options;
+#[cfg(not(feature = "symbols"))]
+pub mod oxigraph;
 mod reads;
 mod reports;
 mod resources;
@@ -33,11 +38,11 @@ mod transactions;
 mod upkeep;
 mod writes;
 
-pub use boundary::{rocksdb_free, rocksdb_list_column_families_destroy};
+pub use boundary::{rocksdb_free, rocksdb_list_column_families_destroy, rocksdb_slice_t};
 pub use {
-    backups::*, batches::*, call_options::*, callbacks::*, handles::*, iterators::*, named_options::*,
-    opening::*, options::*, reads::*, reports::*, resources::*, table_files::*, transactions::*, upkeep::*,
-    writes::*,
+    backups::*, batches::*, call_options::*, callbacks::*, handles::*, indexed_batches::*, iterators::*,
+    live_files::*, named_options::*, opening::*, options::*, reads::*, reports::*, resources::*,
+    table_files::*, transactions::*, upkeep::*, writes::*,
 };
 
 /// Locks a mutex. No panic leaves the data behind these half changed.

@@ -1,8 +1,8 @@
 //! Opens and closes stores of all three kinds, and creates and drops their families.
 
-use crate::boundary::{Out, allocated, copy_of, give};
+use crate::boundary::{Out, allocated, contain, copy_of, give};
 use crate::handles::*;
-use esker_rocksdb::{Access, Options, Result, Store};
+use esker_rocksdb::{Access, Options, Result, Status, Store};
 use std::borrow::Cow;
 use std::ffi::{c_char, c_int};
 use std::path::Path;
@@ -38,6 +38,8 @@ fn seconds(ttl: c_int) -> u64 {
 fn copies<'a>(names: impl Iterator<Item = &'a String>) -> *mut *mut c_char {
     allocated(&Vec::from_iter(names.map(|name| copy_of(name.as_bytes()))), 0)
 }
+
+destroys_options!(rocksdb_load_latest_options_destroy(rocksdb_options_t));
 
 functions! {
     fn rocksdb_open(options: &rocksdb_options_t, dir: path) -> *mut rocksdb_t, fails {
@@ -101,6 +103,13 @@ functions! {
         Ok(give(Locking::new(open_families(&dir, options, (names, all, handles), Access::Write)?, *locks)))
     }
 
+    fn rocksdb_open_and_trim_history(
+        _options: ?&rocksdb_options_t, _dir: path, n: c_int, _names: [text; n], _all: [&rocksdb_options_t; n],
+        _handles: [out *mut Cf; n], _time: bytes
+    ) -> *mut rocksdb_t, fails {
+        Err(Status::refused("user timestamps, which `open_and_trim_history` needs"))
+    }
+
     fn rocksdb_close(db: Box<rocksdb_t>) { db.iter().for_each(|db| db.close()) }
     fn rocksdb_transactiondb_close(db: Box<rocksdb_transactiondb_t>) { db.iter().for_each(|db| db.store.close()) }
     fn rocksdb_transactiondb_get_base_db(db: &rocksdb_transactiondb_t) -> *mut rocksdb_t { give(db.store.clone()) }
@@ -137,6 +146,18 @@ functions! {
 
     fn rocksdb_create_column_family(db: &rocksdb_t, options: &rocksdb_options_t, name: text) -> *mut Cf, fails {
         db.create_family(&name, options, 0).map(give)
+    }
+    /// After an error, it returns the families that it has created.
+    fn rocksdb_create_column_families(
+        db: &rocksdb_t, options: &rocksdb_options_t, n: c_int, names: [text; n], count: out usize, error: out *mut c_char
+    ) -> *mut *mut Cf {
+        let mut families: Vec<*mut Cf> = Vec::new();
+        let create = |name: &Cow<'_, str>| db.create_family(name, options, 0).map(|family| families.push(give(family)));
+        if let Err(status) = contain(|| names.iter().try_for_each(create)) {
+            error.set(copy_of(status.to_string().as_bytes()));
+        }
+        count.set(families.len());
+        allocated(&families, 0)
     }
     fn rocksdb_create_column_family_with_ttl(
         db: &rocksdb_t, options: &rocksdb_options_t, name: text, ttl: c_int

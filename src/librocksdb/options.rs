@@ -15,6 +15,9 @@ create_and_destroy! {
     rocksdb_cuckoo_table_options_t: rocksdb_cuckoo_options_create, rocksdb_cuckoo_options_destroy;
 }
 
+// A filter never sees the values that a snapshot needs.
+ignored! { rocksdb_compactionfilter_t: rocksdb_compactionfilter_set_ignore_snapshots(u8) }
+
 ignored! {
     rocksdb_cuckoo_table_options_t:
     rocksdb_cuckoo_options_set_cuckoo_block_size(u32)
@@ -24,12 +27,38 @@ ignored! {
     rocksdb_cuckoo_options_set_use_module_hash(u8)
 }
 
-// These are parts of `compression_opts`, of which only the level counts.
-ignored! {
-    rocksdb_options_t:
-    rocksdb_options_set_compression_options_parallel_threads(c_int)
-    rocksdb_options_set_compression_options_zstd_max_train_bytes(c_int)
-    rocksdb_options_set_bottommost_compression_options_zstd_max_train_bytes(c_int, u8)
+/// RocksDB's default level of statistics.
+const USUAL_STATISTICS: i128 = 3;
+
+const COMPRESSION: &str = "compression_opts";
+const BOTTOMMOST: &str = "bottommost_compression_opts";
+
+/// Declares the setter and the getter of a part of `compression_opts`.
+macro_rules! compression_parts {
+    ($($set:ident, $get:ident($part:ident: $kind:ty);)*) => {functions! {$(
+        fn $set(options: &mut rocksdb_options_t, value: $kind) { options.set_compression_part(COMPRESSION, stringify!($part), value) }
+        fn $get(options: &rocksdb_options_t) -> $kind {
+            Word::of_word(options.compression_part(COMPRESSION, stringify!($part)) as u64)
+        }
+    )*}};
+}
+
+compression_parts! {
+    rocksdb_options_set_compression_options_max_dict_buffer_bytes, rocksdb_options_get_compression_options_max_dict_buffer_bytes(max_dict_buffer_bytes: u64);
+    rocksdb_options_set_compression_options_parallel_threads, rocksdb_options_get_compression_options_parallel_threads(parallel_threads: c_int);
+    rocksdb_options_set_compression_options_use_zstd_dict_trainer, rocksdb_options_get_compression_options_use_zstd_dict_trainer(use_zstd_dict_trainer: u8);
+    rocksdb_options_set_compression_options_zstd_max_train_bytes, rocksdb_options_get_compression_options_zstd_max_train_bytes(zstd_max_train_bytes: c_int);
+}
+
+fn set_compression(options: &mut Options, name: &str, values: [c_int; 4]) {
+    for (part, value) in ["window_bits", "level", "strategy", "max_dict_bytes"].into_iter().zip(values) {
+        options.set_compression_part(name, part, value);
+    }
+}
+
+fn set_bottommost(options: &mut Options, part: &str, value: impl ToString, is_on: u8) {
+    options.set_compression_part(BOTTOMMOST, part, value);
+    options.set_compression_part(BOTTOMMOST, "enabled", is_on);
 }
 
 fn joined<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
@@ -52,13 +81,6 @@ functions! {
         base: Clone<rocksdb_options_t>, changes: text, changed: &mut rocksdb_options_t
     ), fails {
         base.with_text(&changes).map(|new| *changed = new)
-    }
-    fn rocksdb_options_get_use_fsync(options: &rocksdb_options_t) -> c_int { options.flag("use_fsync").into() }
-    fn rocksdb_options_get_write_dbid_to_manifest(options: &rocksdb_options_t) -> u8 {
-        options.flag("write_dbid_to_manifest").into()
-    }
-    fn rocksdb_options_get_track_and_verify_wals_in_manifest(options: &rocksdb_options_t) -> u8 {
-        options.flag("track_and_verify_wals_in_manifest").into()
     }
 
     fn rocksdb_options_increase_parallelism(options: &mut rocksdb_options_t, threads: c_int) {
@@ -103,15 +125,19 @@ functions! {
         options.compaction_filter_factory = factory.map(|one| *one)
     }
     fn rocksdb_options_set_env(options: &mut rocksdb_options_t, env: ?&rocksdb_env_t) {
-        options.env = env.cloned().flatten()
+        options.env = env.and_then(|env| (**env).clone())
     }
     fn rocksdb_options_set_info_log(options: &mut rocksdb_options_t, logger: ?&rocksdb_logger_t) {
         options.info_log = logger.cloned().flatten()
     }
     fn rocksdb_options_get_info_log(options: &rocksdb_options_t) -> *mut rocksdb_logger_t { give(options.info_log.clone()) }
     fn rocksdb_options_enable_statistics(options: &mut rocksdb_options_t) { options.statistics = Some(Default::default()) }
-    fn rocksdb_options_set_write_buffer_manager(options: &mut rocksdb_options_t, quota: ?&rocksdb_write_buffer_manager_t) {
-        options.write_buffer_manager = quota.cloned()
+    fn rocksdb_options_get_statistics_level(options: &rocksdb_options_t) -> c_int {
+        let level = options.statistics.as_ref().map(|_| options.integer("statistics_level").unwrap_or(USUAL_STATISTICS));
+        level.unwrap_or(0) as c_int
+    }
+    fn rocksdb_options_set_write_buffer_manager(options: &mut rocksdb_options_t, buffers: ?&rocksdb_write_buffer_manager_t) {
+        options.write_buffer_manager = buffers.map(|buffers| buffers.quota.clone())
     }
 
     fn rocksdb_options_set_block_based_table_factory(
@@ -152,20 +178,45 @@ functions! {
     fn rocksdb_options_set_compression_options(
         options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int
     ) {
-        options.set("compression_opts", joined([window, level, strategy, dictionary]))
+        set_compression(options, COMPRESSION, [window, level, strategy, dictionary])
     }
     fn rocksdb_options_set_bottommost_compression_options(
         options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int, is_on: u8
     ) {
-        let text = if is_on != 0 { joined([window, level, strategy, dictionary]) } else { String::new() };
-        options.set("bottommost_compression_opts", text)
+        set_compression(options, BOTTOMMOST, [window, level, strategy, dictionary]);
+        options.set_compression_part(BOTTOMMOST, "enabled", is_on)
+    }
+    fn rocksdb_options_set_bottommost_compression_options_max_dict_buffer_bytes(
+        options: &mut rocksdb_options_t, value: u64, is_on: u8
+    ) {
+        set_bottommost(options, "max_dict_buffer_bytes", value, is_on)
+    }
+    fn rocksdb_options_set_bottommost_compression_options_use_zstd_dict_trainer(
+        options: &mut rocksdb_options_t, value: u8, is_on: u8
+    ) {
+        set_bottommost(options, "use_zstd_dict_trainer", value, is_on)
+    }
+    fn rocksdb_options_set_bottommost_compression_options_zstd_max_train_bytes(
+        options: &mut rocksdb_options_t, value: c_int, is_on: u8
+    ) {
+        set_bottommost(options, "zstd_max_train_bytes", value, is_on)
+    }
+    fn rocksdb_options_get_bottommost_compression_options_use_zstd_dict_trainer(options: &rocksdb_options_t) -> u8 {
+        (options.compression_part(BOTTOMMOST, "use_zstd_dict_trainer") != 0).into()
+    }
+    fn rocksdb_options_set_row_cache(options: &mut rocksdb_options_t, cache: &rocksdb_cache_t) {
+        options.set("row_cache", cache.bytes());
+        options.row_cache = Some(cache.clone())
+    }
+    fn rocksdb_options_set_ratelimiter(options: &mut rocksdb_options_t, rate: &rocksdb_ratelimiter_t) {
+        options.set("rate_limiter_bytes_per_sec", rate)
+    }
+    fn rocksdb_options_set_sst_file_manager(options: &mut rocksdb_options_t, files: &rocksdb_sst_file_manager_t) {
+        options.sst_file_manager = Some(files.quota.clone())
     }
     fn rocksdb_options_set_wal_dir(options: &mut rocksdb_options_t, dir: text) { options.set("wal_dir", dir) }
 
     // The rest is ignored. It is recorded only for `LOG` and for exports.
-    fn rocksdb_options_compaction_readahead_size(options: &mut rocksdb_options_t, bytes: usize) {
-        options.set("compaction_readahead_size", bytes)
-    }
     fn rocksdb_options_set_db_log_dir(options: &mut rocksdb_options_t, dir: text) { options.set("db_log_dir", dir) }
     fn rocksdb_options_set_db_paths(options: &mut rocksdb_options_t, all: [&rocksdb_dbpath_t; count], count: usize) {
         options.set("db_paths", paths(&all))
@@ -173,14 +224,8 @@ functions! {
     fn rocksdb_options_set_cf_paths(options: &mut rocksdb_options_t, all: [&rocksdb_dbpath_t; count], count: usize) {
         options.set("cf_paths", paths(&all))
     }
-    fn rocksdb_options_set_row_cache(options: &mut rocksdb_options_t, cache: &rocksdb_cache_t) {
-        options.set("row_cache", cache.bytes())
-    }
     fn rocksdb_options_set_blob_cache(options: &mut rocksdb_options_t, cache: &rocksdb_cache_t) {
         options.set("blob_cache", cache.bytes())
-    }
-    fn rocksdb_options_set_ratelimiter(options: &mut rocksdb_options_t, rate: &rocksdb_ratelimiter_t) {
-        options.set("rate_limiter_bytes_per_sec", rate)
     }
     fn rocksdb_options_set_max_bytes_for_level_multiplier_additional(
         options: &mut rocksdb_options_t, factors: [c_int; count], count: usize
@@ -191,6 +236,14 @@ functions! {
         options: &mut rocksdb_options_t, window: usize, deletes: usize, ratio: f64
     ) {
         options.set("compact_on_deletion", format_args!("{window}:{deletes}:{ratio}"))
+    }
+    fn rocksdb_options_add_compact_on_deletion_collector_factory(options: &mut rocksdb_options_t, window: usize, deletes: usize) {
+        options.set("compact_on_deletion", format_args!("{window}:{deletes}"))
+    }
+    fn rocksdb_options_add_compact_on_deletion_collector_factory_min_file_size(
+        options: &mut rocksdb_options_t, window: usize, deletes: usize, ratio: f64, least: u64
+    ) {
+        options.set("compact_on_deletion", format_args!("{window}:{deletes}:{ratio}:{least}"))
     }
     fn rocksdb_options_set_memtable_vector_rep(options: &mut rocksdb_options_t) { options.set("memtable", "vector") }
     fn rocksdb_options_set_hash_link_list_rep(options: &mut rocksdb_options_t, _buckets: usize) {

@@ -1,6 +1,6 @@
 //! Lookups and snapshots.
 
-use crate::boundary::{Lent, Out, contain, copy_of, give, give_plain};
+use crate::boundary::{Handle, Lent, Out, contain, copy_of, give, give_plain};
 use crate::handles::*;
 use esker::Slice;
 use esker_rocksdb::{Family, ReadOptions, Result, Status, Store};
@@ -9,10 +9,10 @@ use std::ptr::null_mut;
 use std::sync::Arc;
 
 type Cf = rocksdb_column_family_handle_t;
-type Found = Result<Option<Slice>>;
+pub(crate) type Found = Result<Option<Slice>>;
 
 #[inline]
-pub(crate) fn pinned(found: Found) -> Result<*mut rocksdb_pinnableslice_t> {
+pub(crate) fn pinned<H: Handle<Rust = Slice>>(found: Found) -> Result<*mut H> {
     Ok(found?.map_or(null_mut(), give))
 }
 
@@ -39,6 +39,18 @@ pub(crate) fn copy_all(all: &[Found], (values, lens, errors): Places<'_>) {
 fn get_all(db: &Store, options: &ReadOptions, families: &[&Arc<Family>], keys: Vec<&[u8]>) -> Vec<Found> {
     let keys = Vec::from_iter(families.iter().cycle().map(|family| &***family).zip(keys));
     contain(|| Ok(db.multi_get(options, &keys))).unwrap_or_else(|panic| vec![Err(panic); keys.len()])
+}
+
+fn pin_all(all: Vec<Found>, values: Out<'_, *mut rocksdb_pinnableslice_t>, errors: Out<'_, *mut c_char>) {
+    errors.fill(all.iter().map(error_of));
+    values.fill(all.into_iter().map(|found| pinned(found).unwrap_or_default()));
+}
+
+/// Fails each of `count` lookups with timestamps.
+fn refuse_all(count: usize, places: Places<'_>, times: Out<'_, *mut c_char>, time_lens: Out<'_, usize>) {
+    copy_all(&vec![Err(Status::refused("user timestamps")); count], places);
+    times.fill(std::iter::repeat(null_mut()));
+    time_lens.fill(std::iter::repeat(0));
 }
 
 /// The answer is exact, unless the lookup fails.
@@ -99,6 +111,20 @@ functions! {
     }
     fn rocksdb_pinnableslice_destroy(_value: Box<rocksdb_pinnableslice_t>) {}
 
+    fn rocksdb_get_pinned_v2(db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes) -> *mut rocksdb_pinnable_handle_t, fails {
+        pinned(db.get(options, db.default_family(), key))
+    }
+    fn rocksdb_get_pinned_cf_v2(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes
+    ) -> *mut rocksdb_pinnable_handle_t, fails {
+        pinned(db.get(options, family, key))
+    }
+    fn rocksdb_pinnable_handle_get_value(value: ?&rocksdb_pinnable_handle_t, len: out usize) -> *const c_char {
+        let start = len.lend(value.map_or(&[], |value| value));
+        value.map_or(std::ptr::null(), |_| start)
+    }
+    fn rocksdb_pinnable_handle_destroy(_value: Box<rocksdb_pinnable_handle_t>) {}
+
     fn rocksdb_multi_get(
         db: &rocksdb_t, options: &rocksdb_readoptions_t, n: usize, keys: [bytes; n], values: [out *mut c_char; n],
         lens: [out usize; n], errors: [out *mut c_char; n]
@@ -127,9 +153,13 @@ functions! {
         db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, n: usize, keys: [bytes; n],
         values: [out *mut rocksdb_pinnableslice_t; n], errors: [out *mut c_char; n], _is_sorted: bool
     ) {
-        let all = get_all(db, options, &[family], keys);
-        errors.fill(all.iter().map(error_of));
-        values.fill(all.into_iter().map(|found| pinned(found).unwrap_or_default()))
+        pin_all(get_all(db, options, &[family], keys), values, errors)
+    }
+    fn rocksdb_batched_multi_get_cf_slice(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, n: usize, keys: [slice; n],
+        values: [out *mut rocksdb_pinnableslice_t; n], errors: [out *mut c_char; n], _is_sorted: bool
+    ) {
+        pin_all(get_all(db, options, &[family], keys), values, errors)
     }
 
     fn rocksdb_key_may_exist(
@@ -143,6 +173,31 @@ functions! {
         _time: bytes, is_given: out u8
     ) -> u8 {
         may_exist(contain(|| db.get(options, family, key)), value, len, is_given)
+    }
+
+    fn rocksdb_get_with_ts(
+        _db: &rocksdb_t, _options: &rocksdb_readoptions_t, _key: bytes, len: out usize, _time: out *mut c_char, _time_len: out usize
+    ) -> *mut c_char, fails {
+        copied(Err(Status::refused("user timestamps")), len)
+    }
+    fn rocksdb_get_cf_with_ts(
+        _db: &rocksdb_t, _options: &rocksdb_readoptions_t, _family: &Cf, _key: bytes, len: out usize, _time: out *mut c_char,
+        _time_len: out usize
+    ) -> *mut c_char, fails {
+        copied(Err(Status::refused("user timestamps")), len)
+    }
+    fn rocksdb_multi_get_with_ts(
+        _db: &rocksdb_t, _options: &rocksdb_readoptions_t, n: usize, _keys: [bytes; n], values: [out *mut c_char; n],
+        lens: [out usize; n], times: [out *mut c_char; n], time_lens: [out usize; n], errors: [out *mut c_char; n]
+    ) {
+        refuse_all(n, (values, lens, errors), times, time_lens)
+    }
+    fn rocksdb_multi_get_cf_with_ts(
+        _db: &rocksdb_t, _options: &rocksdb_readoptions_t, _families: [&Cf; n], n: usize, _keys: [bytes; n],
+        values: [out *mut c_char; n], lens: [out usize; n], times: [out *mut c_char; n], time_lens: [out usize; n],
+        errors: [out *mut c_char; n]
+    ) {
+        refuse_all(n, (values, lens, errors), times, time_lens)
     }
     fn rocksdb_get_full_history_ts_low(_db: &rocksdb_t, _family: &Cf, _len: out usize) -> *mut c_char, fails {
         Err(Status::refused("user timestamps"))
@@ -161,6 +216,6 @@ functions! {
 }
 
 releases! {
-    rocksdb_release_snapshot(rocksdb_t, rocksdb_snapshot_t);
-    rocksdb_transactiondb_release_snapshot(rocksdb_transactiondb_t, rocksdb_snapshot_t);
+    rocksdb_release_snapshot(rocksdb_t; rocksdb_snapshot_t);
+    rocksdb_transactiondb_release_snapshot(rocksdb_transactiondb_t; rocksdb_snapshot_t);
 }

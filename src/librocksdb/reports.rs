@@ -1,15 +1,13 @@
-//! What a store tells about itself: properties, files, sizes, statistics and memory.
+//! What a store tells about itself: properties, sizes, statistics and memory.
 
 use crate::boundary::{Out, copy_of, give};
 use crate::handles::*;
-use esker_rocksdb::{Family, LiveFile, Options, Quota, Result, Store, Ticker, Timed};
-use std::ffi::{CString, c_char, c_int};
-use std::ptr::{null, null_mut};
+use esker_rocksdb::{Family, Options, Quota, Result, Store, Ticker, Timed};
+use std::ffi::{c_char, c_int};
+use std::ptr::null_mut;
 use std::sync::{Arc, Weak};
 
 type Cf = rocksdb_column_family_handle_t;
-type Files = rocksdb_livefiles_t;
-type Metadata = rocksdb_column_family_metadata_t;
 type Times = rocksdb_statistics_histogram_data_t;
 
 create_and_destroy! {
@@ -32,10 +30,6 @@ fn number(text: Option<String>, value: Out<'_, u64>) -> c_int {
 fn sizes(db: &Store, family: &Family, starts: &[&[u8]], ends: &[&[u8]], sizes: Out<'_, u64>) -> Result<()> {
     let all = starts.iter().zip(ends).map(|(start, end)| db.approximate_size(family, start, end));
     all.collect::<Result<Vec<_>>>().map(|all| sizes.fill(all))
-}
-
-fn metadata(db: &Store, family: &Family) -> *mut Metadata {
-    give((family.name().to_owned(), db.live_files(Some(family)).unwrap_or_default()))
 }
 
 /// `keys_written` is the number of that ticker, which differs between versions. The others that Esker has are at the start, or follow it.
@@ -68,6 +62,9 @@ functions! {
     fn rocksdb_transactiondb_property_value(db: &rocksdb_transactiondb_t, name: text) -> *mut c_char {
         text_or_null(db.store.property(db.store.default_family(), &name))
     }
+    fn rocksdb_transactiondb_property_int(db: &rocksdb_transactiondb_t, name: text, value: out u64) -> c_int {
+        number(db.store.property(db.store.default_family(), &name), value)
+    }
     fn rocksdb_get_db_identity(db: &rocksdb_t, len: out usize) -> *mut c_char { len.copy(Some(db.identity().as_bytes())) }
 
     fn rocksdb_approximate_sizes(
@@ -79,47 +76,6 @@ functions! {
         db: &rocksdb_t, family: &Cf, n: c_int, starts: [bytes; n], ends: [bytes; n], found: [out u64; n]
     ), fails {
         sizes(db, family, &starts, &ends, found)
-    }
-
-    fn rocksdb_livefiles(db: &rocksdb_t) -> *const Files {
-        let names = |file: &LiveFile| [&file.family, &file.name].map(|name| CString::new(&**name).unwrap_or_default());
-        let files = db.live_files(None).map(|files| files.iter().map(|file| (file.clone(), names(file))).collect());
-        files.map_or(null_mut(), give::<Files>).cast_const()
-    }
-    fn rocksdb_livefiles_destroy(_files: Box<Files>) {}
-    fn rocksdb_livefiles_count(files: &Files) -> c_int { files.len() as c_int }
-    fn rocksdb_livefiles_column_family_name(files: &Files, index: c_int) -> *const c_char {
-        files.get(index as usize).map_or(null(), |(_, [name, _])| name.as_ptr())
-    }
-    fn rocksdb_livefiles_name(files: &Files, index: c_int) -> *const c_char {
-        files.get(index as usize).map_or(null(), |(_, [_, name])| name.as_ptr())
-    }
-    fn rocksdb_livefiles_level(files: &Files, index: c_int) -> c_int {
-        files.get(index as usize).map_or(0, |(file, _)| file.table.level as c_int)
-    }
-    fn rocksdb_livefiles_size(files: &Files, index: c_int) -> usize {
-        files.get(index as usize).map_or(0, |(file, _)| file.table.bytes as usize)
-    }
-    fn rocksdb_livefiles_entries(files: &Files, index: c_int) -> u64 {
-        files.get(index as usize).map_or(0, |(file, _)| file.table.entries)
-    }
-    fn rocksdb_livefiles_deletions(files: &Files, index: c_int) -> u64 {
-        files.get(index as usize).map_or(0, |(file, _)| file.table.deletes)
-    }
-    fn rocksdb_livefiles_smallestkey(files: &Files, index: c_int, len: out usize) -> *const c_char {
-        files.get(index as usize).map_or(null(), |(file, _)| len.lend(&file.table.smallest))
-    }
-    fn rocksdb_livefiles_largestkey(files: &Files, index: c_int, len: out usize) -> *const c_char {
-        files.get(index as usize).map_or(null(), |(file, _)| len.lend(&file.table.largest))
-    }
-
-    fn rocksdb_get_column_family_metadata(db: &rocksdb_t) -> *mut Metadata { metadata(db, db.default_family()) }
-    fn rocksdb_get_column_family_metadata_cf(db: &rocksdb_t, family: &Cf) -> *mut Metadata { metadata(db, family) }
-    fn rocksdb_column_family_metadata_destroy(_family: Box<Metadata>) {}
-    fn rocksdb_column_family_metadata_get_name(family: &Metadata) -> *mut c_char { copy_of(family.0.as_bytes()) }
-    fn rocksdb_column_family_metadata_get_file_count(family: &Metadata) -> usize { family.1.len() }
-    fn rocksdb_column_family_metadata_get_size(family: &Metadata) -> u64 {
-        family.1.iter().map(|file| file.table.bytes).sum()
     }
 
     fn rocksdb_options_statistics_get_string(options: &rocksdb_options_t) -> *mut c_char {

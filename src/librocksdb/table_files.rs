@@ -1,6 +1,7 @@
 //! Writes table files, and ingests them.
 
 use crate::boundary::give;
+use crate::callbacks::rocksdb_comparator_t;
 use crate::handles::*;
 use crate::writes::no_timestamps;
 use esker_rocksdb::Write::{Delete, DeleteRange, Merge, Put};
@@ -19,6 +20,7 @@ setters! {
     Ingest, options:
     rocksdb_ingestexternalfileoptions_set_move_files(yes: u8) => options.moves = yes != 0;
     rocksdb_ingestexternalfileoptions_set_ingest_behind(yes: u8) => options.is_behind = yes != 0;
+    rocksdb_ingestexternalfileoptions_set_fail_if_not_bottommost_level(yes: u8) => options.needs_last_level = yes != 0;
 }
 
 ignored! {
@@ -28,21 +30,38 @@ ignored! {
     rocksdb_ingestexternalfileoptions_set_snapshot_consistency(u8)
 }
 
-fn ingest(db: &Store, family: &Family, files: &[PathBuf], options: &IngestOptions) -> Result<()> {
-    if options.is_behind {
-        Err(Status::refused("the option `ingest_behind`"))
-    } else {
-        db.ingest(family, files, options.moves)
+pub(crate) fn check(options: &IngestOptions) -> Result<()> {
+    match options {
+        IngestOptions { is_behind: true, .. } => Err(Status::refused("the option `ingest_behind`")),
+        IngestOptions { needs_last_level: true, .. } => {
+            Err(Status::refused("the option `fail_if_not_bottommost_level`"))
+        }
+        _ => Ok(()),
     }
+}
+
+fn ingest(db: &Store, family: &Family, files: &[PathBuf], options: &IngestOptions) -> Result<()> {
+    check(options)?;
+    db.ingest(family, files, options.moves)
 }
 
 functions! {
     fn rocksdb_sstfilewriter_create(_env: ?&rocksdb_envoptions_t, options: &rocksdb_options_t) -> *mut File {
         give(TableFile::new(options))
     }
+    fn rocksdb_sstfilewriter_create_with_comparator(
+        _env: ?&rocksdb_envoptions_t, options: Clone<rocksdb_options_t>, comparator: ?&rocksdb_comparator_t
+    ) -> *mut File {
+        let mut options = options;
+        if let Some(comparator) = comparator {
+            options.set("comparator", &comparator.name);
+        }
+        give(TableFile::new(&options))
+    }
     fn rocksdb_sstfilewriter_destroy(_file: Box<File>) {}
     fn rocksdb_sstfilewriter_open(file: &mut File, name: path), fails { file.open(&name) }
     fn rocksdb_sstfilewriter_put(file: &mut File, key: bytes, value: bytes), fails { file.add(Put, key, value) }
+    fn rocksdb_sstfilewriter_add(file: &mut File, key: bytes, value: bytes), fails { file.add(Put, key, value) }
     fn rocksdb_sstfilewriter_merge(file: &mut File, key: bytes, value: bytes), fails { file.add(Merge, key, value) }
     fn rocksdb_sstfilewriter_delete(file: &mut File, key: bytes), fails { file.add(Delete, key, &[]) }
     fn rocksdb_sstfilewriter_delete_range(file: &mut File, start: bytes, end: bytes), fails {

@@ -4,7 +4,7 @@ use crate::boundary::{Lent, contain, give, give_plain};
 use crate::handles::*;
 use crate::reads::{copied, copy_all, pinned};
 use esker_rocksdb::Write::{Delete, Merge, Put};
-use esker_rocksdb::{Family, Transaction};
+use esker_rocksdb::{Family, Status, Transaction};
 use std::ffi::c_char;
 use std::ptr::null_mut;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ type Cf = rocksdb_column_family_handle_t;
 type Txn = rocksdb_transaction_t;
 type Read = rocksdb_readoptions_t;
 
-fn handle(transaction: Transaction, old: Option<Box<(Transaction, Loans)>>) -> *mut Txn {
-    let new = (transaction, Loans::default());
+fn handle(transaction: Transaction, old: Option<Box<(Transaction, LentSnapshot)>>) -> *mut Txn {
+    let new = (transaction, LentSnapshot::new());
     // A caller that gives an old handle may go on using its pointer.
     let Some(mut old) = old else { return give(new) };
     *old = new;
@@ -25,17 +25,22 @@ fn default_family(transaction: &Transaction) -> Arc<Family> {
     transaction.store().default_family().clone()
 }
 
+/// Makes the commit fail.
+fn refuse_timestamps(transaction: &Transaction) {
+    crate::lock(transaction.writes()).refuse(Status::refused("user timestamps"));
+}
+
 functions! {
     fn rocksdb_transaction_begin(
         db: &rocksdb_transactiondb_t, how: &rocksdb_writeoptions_t, options: &rocksdb_transaction_options_t, old: Box<Txn>
     ) -> *mut Txn {
-        handle(Transaction::locking(&db.locking, *how, *options), old)
+        handle(Transaction::locking(&db.locking, **how, *options), old)
     }
     fn rocksdb_optimistictransaction_begin(
         db: &rocksdb_optimistictransactiondb_t, how: &rocksdb_writeoptions_t,
         options: &rocksdb_optimistictransaction_options_t, old: Box<Txn>
     ) -> *mut Txn {
-        handle(Transaction::optimistic(db, *how, *options), old)
+        handle(Transaction::optimistic(db, **how, *options), old)
     }
     fn rocksdb_transaction_destroy(_txn: Box<Txn>) {}
     fn rocksdb_transaction_commit(txn: &mut Txn), fails { txn.0.commit() }
@@ -43,7 +48,7 @@ functions! {
     fn rocksdb_transaction_set_savepoint(txn: &mut Txn) { txn.0.set_savepoint() }
     fn rocksdb_transaction_rollback_to_savepoint(txn: &mut Txn), fails { txn.0.rollback_to_savepoint() }
     fn rocksdb_transaction_get_snapshot(txn: &Txn) -> *const rocksdb_snapshot_t {
-        let snapshot = txn.0.snapshot().map(|snapshot| txn.1.snapshot.get_or_init(|| Arc::new(snapshot.clone())));
+        let snapshot = txn.0.snapshot().map(|snapshot| txn.1.get_or_init(|| Arc::new(snapshot.clone())));
         give_plain::<rocksdb_snapshot_t>(Lent::of(snapshot)).cast_const()
     }
 
@@ -75,11 +80,14 @@ functions! {
     fn rocksdb_transaction_rebuild_from_writebatch(txn: &mut Txn, batch: &rocksdb_writebatch_t), fails {
         txn.0.write_batch(batch)
     }
-    fn rocksdb_transaction_get_writebatch_wi(txn: &mut Txn) -> *mut rocksdb_writebatch_wi_t {
-        let batch = txn.1.batch.get_or_init(Arc::default);
-        *crate::lock(batch) = txn.0.batch();
-        give_plain(Lent::of(Some(batch)))
+    fn rocksdb_transaction_rebuild_from_writebatch_wi(txn: &mut Txn, batch: &Lent<rocksdb_writebatch_wi_t>), fails {
+        // It may be the transaction's own.
+        let copy = crate::lock(&batch).batch().clone();
+        txn.0.write_batch(&copy)
     }
+    fn rocksdb_transaction_get_writebatch_wi(txn: &Txn) -> *mut rocksdb_writebatch_wi_t { give_plain(Lent::of(Some(txn.0.writes()))) }
+    fn rocksdb_transaction_set_commit_timestamp(txn: &Txn, _time: u64) { refuse_timestamps(&txn.0) }
+    fn rocksdb_transaction_set_read_timestamp_for_validation(txn: &Txn, _time: u64) { refuse_timestamps(&txn.0) }
 
     fn rocksdb_transaction_get(txn: &Txn, options: &Read, key: bytes, len: out usize) -> *mut c_char, fails {
         copied(txn.0.get(options, txn.0.store().default_family(), key), len)

@@ -49,8 +49,21 @@ functions! {
         _ = db.compact(family, first, last)
     }
     fn rocksdb_wait_for_compact(db: &rocksdb_t, how: &rocksdb_wait_for_compact_options_t), fails {
-        db.wait_for_compaction(how.flush, how.timeout)
+        db.wait_for_compaction(how.flush, how.timeout)?;
+        if how.closes {
+            db.close();
+        }
+        Ok(())
     }
+    // RocksDB compacts such a range later.
+    fn rocksdb_suggest_compact_range(db: &rocksdb_t, first: ?bytes, last: ?bytes), fails {
+        db.compact(db.default_family(), first, last)
+    }
+    fn rocksdb_suggest_compact_range_cf(db: &rocksdb_t, family: &Cf, first: ?bytes, last: ?bytes), fails {
+        db.compact(family, first, last)
+    }
+    fn rocksdb_disable_manual_compaction(db: &rocksdb_t) { db.pause_manual_compaction(true) }
+    fn rocksdb_enable_manual_compaction(db: &rocksdb_t) { db.pause_manual_compaction(false) }
     fn rocksdb_cancel_all_background_work(db: &rocksdb_t, waits: u8) { _ = db.stop_background_work(waits != 0) }
 
     fn rocksdb_delete_file_in_range(db: &rocksdb_t, first: ?bytes, last: ?bytes), fails {
@@ -72,6 +85,11 @@ functions! {
     fn rocksdb_checkpoint_object_create(db: &rocksdb_t) -> *mut rocksdb_checkpoint_t, fails { Ok(give(Arc::downgrade(db))) }
     fn rocksdb_transactiondb_checkpoint_object_create(db: &rocksdb_transactiondb_t) -> *mut rocksdb_checkpoint_t, fails {
         Ok(give(Arc::downgrade(&db.store)))
+    }
+    fn rocksdb_optimistictransactiondb_checkpoint_object_create(
+        db: &rocksdb_optimistictransactiondb_t
+    ) -> *mut rocksdb_checkpoint_t, fails {
+        Ok(give(Arc::downgrade(db)))
     }
     fn rocksdb_checkpoint_object_destroy(_db: Box<rocksdb_checkpoint_t>) {}
     fn rocksdb_checkpoint_create(db: &rocksdb_checkpoint_t, to: path, flush_from: u64), fails {

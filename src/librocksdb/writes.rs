@@ -78,5 +78,9 @@ functions! {
     fn rocksdb_delete_cf_with_ts(_db: &rocksdb_t, _how: &How, _family: &Cf, _key: bytes, _time: bytes), fails {
         no_timestamps()
     }
+    fn rocksdb_singledelete_with_ts(_db: &rocksdb_t, _how: &How, _key: bytes, _time: bytes), fails { no_timestamps() }
+    fn rocksdb_singledelete_cf_with_ts(_db: &rocksdb_t, _how: &How, _family: &Cf, _key: bytes, _time: bytes), fails {
+        no_timestamps()
+    }
     fn rocksdb_increase_full_history_ts_low(_db: &rocksdb_t, _family: &Cf, _time: bytes), fails { no_timestamps() }
 }

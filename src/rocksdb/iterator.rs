@@ -1,8 +1,8 @@
-//! [`Iter`]: RocksDB's iterator. It is the engine's cursor, and in a transaction also a position among the transaction's writes.
+//! [`Iter`]: RocksDB's iterator. It is the engine's cursor, and perhaps also a position among the writes of an [`IndexedBatch`].
 
 use crate::family::Family;
+use crate::indexed_batch::IndexedBatch;
 use crate::options::ReadOptions;
-use crate::own_writes::OwnWrites;
 use crate::status::{Result, Status};
 use crate::{lock, ttl};
 use esker::{Cursor, Slice};
@@ -25,7 +25,7 @@ pub struct Iter {
 /// The state of an iterator with own writes, a prefix, stamps or a tail.
 #[derive(Debug, Default)]
 struct Rules {
-    writes: Option<Arc<Mutex<OwnWrites>>>,
+    writes: Option<Arc<Mutex<IndexedBatch>>>,
     /// The nearest key of the writes that is not passed yet.
     own_key: Option<Slice>,
     /// The value of that key, while the iterator stands on it.
@@ -38,14 +38,9 @@ struct Rules {
 
 impl Iter {
     #[inline]
-    pub(crate) fn new(
-        family: &Arc<Family>,
-        options: &ReadOptions,
-        writes: Option<Arc<Mutex<OwnWrites>>>,
-    ) -> Iter {
+    pub(crate) fn new(family: &Arc<Family>, options: &ReadOptions) -> Iter {
         let has_prefix = options.prefix_same_as_start && family.prefix.is_some();
-        let has_rules = writes.is_some() || has_prefix || options.tailing || family.ttl.is_some();
-        let rules = has_rules.then(|| Box::new(Rules { writes, ..Rules::default() }));
+        let rules = (has_prefix || options.tailing || family.ttl.is_some()).then(Box::default);
         let mut iter = Iter {
             cursor: None,
             is_valid: false,
@@ -58,9 +53,23 @@ impl Iter {
         iter
     }
 
+    /// Lets it also show the writes of a batch to the family with this id, within its own bounds. It then has no position.
+    pub fn with_writes(mut self, writes: Arc<Mutex<IndexedBatch>>, family: u32) -> Iter {
+        self.is_valid = false;
+        if self.rules.get_or_insert_default().writes.replace(writes).is_some() || family != self.family.id() {
+            self.fail(Status::refused("a batch above an iterator of another batch or column family"));
+        }
+        self
+    }
+
     #[inline]
     fn open(&mut self) -> Result<()> {
         let options = &self.options;
+        if options.pin_data && lock(&self.family.options).pins_keys() {
+            return Err(Status::refused(
+                "pinned keys, which `pin_data` and `use_delta_encoding=false` ask for",
+            ));
+        }
         self.rules.iter_mut().for_each(|rules| rules.seqno = self.family.db.seqno());
         self.cursor = Some(match (&options.lower_bound, &options.upper_bound) {
             (None, None) => self.family.keyspace.cursor_with(&*options.checked()?),
@@ -230,7 +239,9 @@ impl Iter {
             let (Some(key), Some(writes)) = (rules.own_key.as_ref().filter(is_nearest), &rules.writes) else {
                 break;
             };
-            let stored = || Ok((cursor.valid() && *key == cursor.key()).then(|| cursor.value_slice()));
+            let stored = || {
+                self.family.shown(Ok((cursor.valid() && *key == cursor.key()).then(|| cursor.value_slice())))
+            };
             let value = lock(writes).value(&self.family, key, stored)?;
             let is_deleted = value.is_none();
             rules.own_value = Some(value.unwrap_or_default());

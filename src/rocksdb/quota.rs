@@ -1,14 +1,18 @@
-//! [`Quota`]: what is left of a block cache or a write buffer manager. It is a size, which goes into the memory budget of its stores.
+//! [`Quota`]: what is left of a cache, a write buffer manager or a manager of table files. It is a size. That of the first two goes into
+//! the memory budget of its stores.
 
 use crate::lock;
-use crate::status::Result;
+use crate::status::{Code, Result};
 use esker::Db;
 use esker::memory::Pool;
 use esker::stats::Stats;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-/// An amount of memory that stores may share. Clones are the same quota.
+/// The tables are added up again whenever this many bytes were written.
+const CHECK_SPACE_EVERY: usize = 256 << 10;
+
+/// An amount of memory or space that stores may share. Clones are the same quota.
 ///
 /// The first store has a budget of its own. All that are opened beside it share one [`Pool`], so a thousand stores take no more than two.
 #[derive(Clone, Debug, Default)]
@@ -19,12 +23,18 @@ struct State {
     bytes: AtomicUsize,
     stores: Mutex<Vec<Weak<Db>>>,
     pool: Mutex<Option<Pool>>,
+    /// The bytes that were written since the tables were last found within the size.
+    unchecked: AtomicUsize,
 }
 
 impl Quota {
     /// A quota of this many bytes.
     pub fn new(bytes: usize) -> Quota {
-        Quota(Arc::new(State { bytes: bytes.into(), ..State::default() }))
+        Quota(Arc::new(State {
+            bytes: bytes.into(),
+            unchecked: CHECK_SPACE_EVERY.into(),
+            ..State::default()
+        }))
     }
 
     /// Its size in bytes.
@@ -32,9 +42,10 @@ impl Quota {
         self.0.bytes.load(Ordering::Relaxed)
     }
 
-    /// Sets the size for the stores that are opened later.
+    /// Sets the size. The memory of stores that are open does not change.
     pub fn set_bytes(&self, bytes: usize) {
         self.0.bytes.store(bytes, Ordering::Relaxed);
+        self.0.unchecked.store(CHECK_SPACE_EVERY, Ordering::Relaxed);
     }
 
     /// The bytes of the blocks in the largest cache among its stores. Blocks that are read through memory maps need none.
@@ -46,6 +57,40 @@ impl Quota {
     /// The bytes in the memtables of its stores.
     pub fn memtable_bytes(&self) -> u64 {
         self.stats().iter().map(|stats| stats.memtable_bytes + stats.sealed_bytes).sum()
+    }
+
+    /// The part of these bytes that is in active memtables.
+    pub fn active_memtable_bytes(&self) -> u64 {
+        self.stats().iter().map(|stats| stats.memtable_bytes).sum()
+    }
+
+    /// The bytes in the tables of its stores.
+    pub fn table_bytes(&self) -> u64 {
+        let stats = self.stats();
+        let keyspaces = stats.iter().flat_map(|stats| &stats.keyspaces);
+        keyspaces
+            .map(|one| one.levels.iter().map(|level| level.bytes).sum::<u64>() + one.dead_value_bytes)
+            .sum()
+    }
+
+    /// Whether these have reached the size, unless that is 0.
+    pub fn is_exceeded_by_tables(&self) -> bool {
+        self.bytes() > 0 && self.table_bytes() >= self.bytes() as u64
+    }
+
+    /// Refuses a write of `bytes` bytes if the tables have reached the size.
+    pub(crate) fn check_space(&self, bytes: usize) -> Result<()> {
+        if self.bytes() == 0 || self.0.unchecked.fetch_add(bytes, Ordering::Relaxed) < CHECK_SPACE_EVERY {
+            return Ok(());
+        }
+        if self.is_exceeded_by_tables() {
+            return Err(Code::Io.with(format!(
+                "Space limit reached: the tables take the {} bytes that `max_allowed_space_usage` allows; raise it, or compact",
+                self.bytes()
+            )));
+        }
+        self.0.unchecked.store(0, Ordering::Relaxed);
+        Ok(())
     }
 
     fn stats(&self) -> Vec<Stats> {

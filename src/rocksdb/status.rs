@@ -33,6 +33,8 @@ pub enum Code {
     Busy,
     /// A transaction has outlived its expiration.
     Expired,
+    /// A batch has only operands for a key, so its value depends on the store.
+    MergeInProgress,
 }
 
 /// An error.
@@ -56,6 +58,18 @@ impl Status {
     /// The error for a feature that Esker does not have.
     pub fn refused(feature: &str) -> Status {
         Code::NotSupported.with(format!("Esker does not have {feature}; do without, or stay with RocksDB"))
+    }
+
+    /// Fails with all of `errors`, each once, and with the code of the first.
+    pub(crate) fn join(errors: impl IntoIterator<Item = Status>) -> Result<()> {
+        let mut all: Vec<Status> = Vec::new();
+        for error in errors {
+            if !all.contains(&error) {
+                all.push(error);
+            }
+        }
+        let Some(first) = all.first() else { return Ok(()) };
+        Err(first.code.with(Vec::from_iter(all.iter().map(|error| &*error.message)).join(". Also: ")))
     }
 
     pub(crate) fn io(path: &Path, action: &str) -> impl FnOnce(std::io::Error) -> Status {
@@ -114,6 +128,7 @@ impl fmt::Display for Status {
             Code::Aborted => "Operation aborted",
             Code::Busy => "Resource busy",
             Code::Expired => "Operation expired",
+            Code::MergeInProgress => "Merge in progress",
         };
         write!(f, "{code}: {}", self.message)
     }

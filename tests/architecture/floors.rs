@@ -50,7 +50,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/api",
         "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < \
-         conditions db table_files < builder compactions definitions < in_memory reader",
+         conditions db table_files < builder compactions definitions ingest_files < in_memory reader",
     ),
     (
         "src/engine/background",
@@ -236,12 +236,12 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/rocksdb",
-        "statistics status < batch quota ttl < hooks < options < family table_file < own_writes < iterator < store < backup transaction",
+        "statistics status < batch quota threads ttl < hooks < options < family table_file < indexed_batch < iterator < store < backup transaction",
     ),
     (
         "src/librocksdb",
-        "boundary < handles < callbacks < backups batches call_options iterators named_options opening \
-         options reads reports resources upkeep writes < older table_files transactions < library sys",
+        "boundary < handles < callbacks < backups batches call_options iterators live_files named_options opening \
+         options reads reports resources upkeep writes < indexed_batches older table_files transactions < oxigraph < library sys",
     ),
     ("src/rocksdb/backup", "info < of_rocksdb"),
     ("src/rocksdb/options", "calls treatment < text < mapping"),

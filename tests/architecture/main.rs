@@ -57,6 +57,7 @@ const UNSAFE_FILES: &[&str] = &[
     "src/engine/pin.rs",
     "src/librocksdb/boundary.rs",
     "src/librocksdb/callbacks.rs",
+    "src/librocksdb/oxigraph.rs",
 ];
 
 /// Tests and benchmarks with `unsafe` code. Each has its own reason.

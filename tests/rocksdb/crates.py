@@ -44,16 +44,25 @@ def locked(folder):
     return tomllib.loads((folder / "Cargo.lock").read_text())["package"]
 
 
-def patch(folder, series, root=ROOT):
-    """Does what a user does. The entry is in the manifest, where tests that run the compiler find it too."""
-    append(folder, f"[patch.crates-io]\nlibrocksdb-sys = {{ path = {json.dumps(str(root / 'src/librocksdb/sys' / series))} }}")
+def sys_crate(series, root=ROOT):
+    """The name and the folder of the crate that takes RocksDB's place."""
+    folder = root / "src/librocksdb/sys" / series
+    return tomllib.loads((folder / "Cargo.toml").read_text())["package"]["name"], folder
+
+
+def patch(folder, series, root=ROOT, source="crates-io"):
+    """Does what a user does. The entry is in the manifest, where tests that run the compiler find it too. Returns whether the rest of
+    the lock file could stay."""
+    name, path = sys_crate(series, root)
+    append(folder, f"[patch.{source}]\n{name} = {{ path = {json.dumps(str(path))} }}")
     # If the lock holds a crate at a version that is too old for Esker, the narrow update succeeds and leaves the patch unused.
-    for scope in [["librocksdb-sys"], []] if (folder / "Cargo.lock").exists() else [[]]:
+    has_lock = (folder / "Cargo.lock").exists()
+    for scope in [[name], []] if has_lock else [[]]:
         if cargo(folder, "update", "--quiet", *scope, check=not scope, stderr=subprocess.DEVNULL if scope else None):
-            if [package.get("source") for package in locked(folder) if package["name"] == "librocksdb-sys"] == [None]:
-                return
+            if [package.get("source") for package in locked(folder) if package["name"] == name] == [None]:
+                return bool(scope) or not has_lock
         if scope:
-            print(f"{folder.name:20} `cargo update librocksdb-sys` is not enough, so the whole lock is updated")
+            print(f"{folder.name:20} `cargo update {name}` is not enough, so the whole lock is updated")
     sys.exit(f"{folder} does not use the patch; `cargo update` there may say why")
 
 

@@ -9,14 +9,20 @@ from pathlib import Path
 
 from crates import WORK, append, cargo, fresh, locked, patch, published
 
-# `series` is that of librocksdb-sys. `lacks` and `spare` are dev-dependencies: those that the published manifest has lost, and
+# `series` is a folder of src/librocksdb/sys. `only` are further arguments of `cargo test`. `lacks` and `spare` are dev-dependencies: those that the published manifest has lost, and
 # those that only benches and examples use.
-Judge = namedtuple("Judge", "crate version series features lacks spare", defaults=["", {}, ""])
+Judge = namedtuple("Judge", "crate version series features lacks spare only", defaults=["", {}, "", ""])
 JUDGES = {
     "rocksdb-0.25": Judge("rocksdb", "0.25.0", "0.19"),
     "rocksdb-0.24": Judge("rocksdb", "0.24.0", "0.17"),
     "rocksdb-0.23": Judge("rocksdb", "0.23.0", "0.17"),
     "rocksdb-0.22": Judge("rocksdb", "0.22.0", "0.16"),
+    "rocksdb-0.21": Judge("rocksdb", "0.21.0", "0.11"),
+    "rust-rocksdb": Judge("rust-rocksdb", "0.36.0", "rust-0.32"),
+    "oxigraph": Judge("oxigraph", "0.5.13", "oxigraph", features="rdf-12", spare="bzip2 codspeed-criterion-compat oxhttp"),
+    "linera-views": Judge("linera-views", "0.15.23", "0.17", features="rocksdb,test", spare="criterion", only="--lib --tests"),
+    "cnidarium": Judge("cnidarium", "0.84.0", "0.11", features="migration"),
+    "rocksmap": Judge("rocksmap", "0.1.0", "0.11", spare="criterion"),
     "indradb-lib": Judge("indradb-lib", "5.0.0", "0.17", features="rocksdb-datastore,test-suite"),
     "kvdb-rocksdb": Judge(
         "kvdb-rocksdb", "0.21.0", "0.17", lacks={"kvdb-shared-tests": "0.11"}, spare="alloc_counter chrono criterion ctrlc rand sysinfo"
@@ -39,9 +45,9 @@ def prepare(name):
     judge = JUDGES[name]
     folder = published(judge.crate, judge.version, WORK / "judges" / name)
     if judge.spare:
-        dropped = ("[[bench]]", "[[example]]", *(f"[dev-dependencies.{crate}]" for crate in judge.spare.split()))
+        dropped = re.compile(rf"\[\[(bench|example)]]|\[.*dev-dependencies\.({'|'.join(judge.spare.split())})]")
         tables = re.split(r"(?m)^(?=\[)", (folder / "Cargo.toml").read_text())
-        (folder / "Cargo.toml").write_text("".join(table for table in tables if not table.startswith(dropped)))
+        (folder / "Cargo.toml").write_text("".join(table for table in tables if not dropped.match(table)))
     for crate, version in judge.lacks.items():
         append(folder, f'[dev-dependencies.{crate}]\nversion = "{version}"')
     patch(folder, judge.series)
@@ -85,6 +91,7 @@ def run(name, timeout):
     settings = [f"profile.dev.package.{crate}.opt-level=1" for crate in hot]
     settings.append(f"target.'cfg(all())'.runner=['timeout', '--foreground', '--verbose', '{timeout}']")
     arguments = ["--locked", "--no-fail-fast", f"--features={JUDGES[name].features}", *(f"--config={line}" for line in settings)]
+    arguments += JUDGES[name].only.split()
     fresh(TARGET / "tmp")
     with open(log, "w") as out:
         succeeded = cargo(folder, "test", *arguments, check=False, env=os.environ | ENVIRONMENT, stdout=out, stderr=out)

@@ -21,6 +21,8 @@ pub struct ReadOptions {
     pub prefix_same_as_start: bool,
     /// Whether an iterator also shows writes that come after its creation.
     pub tailing: bool,
+    /// Whether an iterator should keep its keys in memory. It fails if the family's options promise that.
+    pub pin_data: bool,
     /// Whether a user timestamp was given. Reads then fail.
     pub has_timestamp: bool,
     /// Whether only the tables or only the memtables should be read. Reads then fail.

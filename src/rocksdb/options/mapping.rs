@@ -4,6 +4,7 @@ use super::{Options, Treatment, text};
 use crate::hooks::{Filter, Operator};
 use crate::quota::Quota;
 use crate::status::{Code, Result, Status};
+use crate::threads::Threads;
 use esker::operator::MergeOperator;
 use esker::options::{ByLevel, CompactionStrategy, Compression, Recovery};
 use esker::{Builder, KeyspaceOptions};
@@ -27,66 +28,104 @@ const BUSY_FAMILIES: usize = 4;
 /// How often RocksDB shows a table to the compaction filter at least, by default.
 const FILTER_PERIOD: u64 = 30 * 24 * 3600;
 
-/// The builder for a store with these options and families, and the quotas that it draws on.
-pub(crate) fn builder(
-    options: &Options,
-    families: &[(&str, &Options)],
-    writes: bool,
-) -> Result<(Builder, Vec<Quota>)> {
-    let mut quotas: Vec<Quota> = Vec::new();
-    for cache in families.iter().filter_map(|(_, family)| family.block_cache.as_ref()) {
-        if !quotas.iter().any(|other| other.is(cache)) {
-            quotas.push(cache.clone());
+/// The least rate of compactions that the engine takes, in bytes a second.
+const LEAST_RATE: u64 = 64 << 10;
+
+/// What a store needs, by its options and those of its families.
+pub(crate) struct Needs {
+    /// The bytes of the memory budget, and of its part for memtables.
+    budget: usize,
+    memtables: usize,
+    threads: usize,
+    /// The caches and the write buffer manager that it draws on.
+    pub(crate) quotas: Vec<Quota>,
+}
+
+impl Needs {
+    pub(crate) fn of(options: &Options, families: &[(&str, &Options)]) -> Needs {
+        let mut quotas: Vec<Quota> = Vec::new();
+        for cache in families.iter().filter_map(|(_, family)| family.block_cache.as_ref()) {
+            if !quotas.iter().any(|other| other.is(cache)) {
+                quotas.push(cache.clone());
+            }
+        }
+        let has_cache = families.iter().any(|(_, family)| !family.flag("no_block_cache"));
+        let caches = quotas.iter().map(|cache| cache.bytes() as u64).reduce(u64::saturating_add);
+        let caches = caches.unwrap_or(if has_cache { DEFAULT_CACHE } else { 0 });
+        let caches =
+            caches.saturating_add(options.row_cache.as_ref().map_or(0, |cache| cache.bytes() as u64));
+
+        let number = |options: &Options, name| options.number(name).unwrap_or(0);
+        let of_family = |family| {
+            number(family, "write_buffer_size")
+                .saturating_mul(number(family, "max_write_buffer_number").max(2))
+        };
+        let mut memtables = Vec::from_iter(families.iter().map(|(_, family)| of_family(family)));
+        memtables.sort_unstable();
+        let memtables = memtables.into_iter().rev().take(BUSY_FAMILIES).fold(0, u64::saturating_add);
+        let managed = options.write_buffer_manager.as_ref().map(|manager| manager.bytes() as u64);
+        let limit =
+            managed.or(options.number("db_write_buffer_size")).filter(|&limit| limit > 0).unwrap_or(u64::MAX);
+        let memtables = memtables.min(limit);
+        let within = |bytes: u64| bytes.clamp(8 << 20, (usize::MAX as u64 / 8).min(64 << 30)) as usize;
+
+        let threads =
+            number(options, "max_background_flushes") + number(options, "max_background_compactions");
+        quotas.splice(..0, options.write_buffer_manager.clone());
+        Needs {
+            budget: within(caches.saturating_add(memtables)),
+            memtables: within(memtables),
+            threads: threads.max(number(options, "max_background_jobs")).clamp(2, 16) as usize,
+            quotas,
         }
     }
-    let has_cache = families.iter().any(|(_, family)| !family.flag("no_block_cache"));
-    let caches = quotas.iter().map(|cache| cache.bytes() as u64).reduce(u64::saturating_add);
-    let caches = caches.unwrap_or(if has_cache { DEFAULT_CACHE } else { 0 });
 
-    let number = |options: &Options, name| options.number(name).unwrap_or(0);
-    let of_family = |family| {
-        number(family, "write_buffer_size").saturating_mul(number(family, "max_write_buffer_number").max(2))
-    };
-    let mut memtables = Vec::from_iter(families.iter().map(|(_, family)| of_family(family)));
-    memtables.sort_unstable();
-    let memtables = memtables.into_iter().rev().take(BUSY_FAMILIES).fold(0, u64::saturating_add);
-    let managed = options.write_buffer_manager.as_ref().map(|manager| manager.bytes() as u64);
-    let limit =
-        managed.or(options.number("db_write_buffer_size")).filter(|&limit| limit > 0).unwrap_or(u64::MAX);
-    let budget = caches
-        .saturating_add(memtables.min(limit))
-        .clamp(8 << 20, (usize::MAX as u64 / 8).min(64 << 30)) as usize;
-
-    let threads = number(options, "max_background_flushes") + number(options, "max_background_compactions");
-    let threads = threads.max(number(options, "max_background_jobs")).clamp(2, 16) as usize;
-    let is_absolute = options.number("wal_recovery_mode") == Some(1);
-    let recovery = if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail };
-    let builder = Builder::new()
-        .memory_budget(budget)
-        .background_threads(threads)
-        .recovery(recovery)
-        .allow_other_files(true);
-    quotas.splice(..0, options.write_buffer_manager.clone());
-    if writes
-        && let Some(quota) = quotas.first()
-        && let Some(pool) = quota.pool(budget, threads)?
-    {
-        return Ok((builder.pool(&pool), quotas));
+    /// The builder for the store. One that writes has a part in the `threads` of the process.
+    pub(crate) fn builder(&self, options: &Options, threads: Option<&Threads>) -> Result<Builder> {
+        let is_absolute = options.number("wal_recovery_mode") == Some(1);
+        let builder = Builder::new()
+            .memory_budget(self.budget)
+            .max_memtable_bytes(self.memtables)
+            .max_log_bytes(
+                options.number("max_total_wal_size").filter(|&bytes| bytes > 0).unwrap_or(u64::MAX),
+            )
+            .background_threads(self.threads)
+            .recovery(if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail })
+            .allow_other_files(true);
+        let Some(threads) = threads else { return Ok(builder) };
+        let of_quota = self.quotas.first().map(|quota| quota.pool(self.budget, self.threads)).transpose()?;
+        Ok(match of_quota.flatten().map_or_else(|| threads.pool(self.threads), |pool| Ok(Some(pool)))? {
+            Some(pool) => builder.pool(&pool),
+            None => builder,
+        })
     }
-    Ok((builder, quotas))
 }
 
 impl Options {
-    /// Fails with the name of the first refused option.
+    /// Fails with the names of all refused options.
     pub(crate) fn check(&self) -> Result<()> {
-        let is_default = |name: &str, value: &str| {
-            ["nullptr", esker_format_rocksdb::BYTEWISE].contains(&value)
-                || text::flag(value) == Some(name == "use_delta_encoding")
+        Status::join(self.refusals())
+    }
+
+    /// An error for each refused option.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = Status> {
+        let is_default = |value: &str| {
+            ["nullptr", esker_format_rocksdb::BYTEWISE].contains(&value) || text::flag(value) == Some(false)
         };
-        let refused = self.values().find(|(name, value)| {
-            Treatment::of(name) == Some(Treatment::Refused) && !is_default(name, value)
+        let refused = self.values().filter(move |(name, value)| {
+            Treatment::of(name) == Some(Treatment::Refused) && !is_default(value)
         });
-        refused.map_or(Ok(()), |(name, value)| Err(Status::refused(&format!("the option `{name}={value}`"))))
+        refused.map(|(name, value)| Status::refused(&format!("the option `{name}={value}`")))
+    }
+
+    /// The limit on what compactions write, in bytes a second.
+    pub(crate) fn compaction_rate(&self) -> Option<u64> {
+        self.number("rate_limiter_bytes_per_sec").filter(|&rate| rate > 0).map(|rate| rate.max(LEAST_RATE))
+    }
+
+    /// Whether an iterator with `pin_data` would have to keep all its keys.
+    pub(crate) fn pins_keys(&self) -> bool {
+        self.integer("use_delta_encoding") == Some(0)
     }
 
     /// Whether one of Esker's own flags is true, as an option or as the environment variable of that name in capitals.
@@ -174,9 +213,12 @@ impl Options {
         let by_level = self
             .text("compression_per_level")
             .and_then(|all| text::number(all.split(':').take(level + 1).last()?));
-        let effort =
-            |name| self.text(name)?.split(':').nth(1)?.parse().ok().filter(|level| (1..=22).contains(level));
-        let effort = bottommost.and(effort("bottommost_compression_opts")).or(effort("compression_opts"));
+        let effort = |name| {
+            self.compression_part(name, "level").try_into().ok().filter(|level| (1..=22).contains(level))
+        };
+        let has_own =
+            bottommost.is_some() && self.compression_part("bottommost_compression_opts", "enabled") != 0;
+        let effort = effort("bottommost_compression_opts").filter(|_| has_own).or(effort("compression_opts"));
         (bottommost.or(by_level).or(self.number("compression")), effort.unwrap_or(3))
     }
 

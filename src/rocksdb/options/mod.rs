@@ -13,7 +13,7 @@ mod text;
 mod treatment;
 
 pub use calls::{ReadOptions, WriteOptions};
-pub(crate) use mapping::builder;
+pub(crate) use mapping::Needs;
 pub(crate) use text::OptionsFile;
 pub use treatment::Treatment;
 
@@ -46,6 +46,10 @@ pub struct Options {
     pub block_cache: Option<Quota>,
     /// Memory for the memtables of all families.
     pub write_buffer_manager: Option<Quota>,
+    /// Memory for pairs.
+    pub row_cache: Option<Quota>,
+    /// Limits the bytes of the tables, unless its size is 0.
+    pub sst_file_manager: Option<Quota>,
     /// Keeps the store in memory.
     pub env: Option<MemoryEnv>,
     /// Counts and times calls.
@@ -108,6 +112,11 @@ impl Options {
     /// The value of a numeric option. A negative one counts as 0.
     pub fn number(&self, name: &str) -> Option<u64> {
         self.text(name).and_then(text::number)
+    }
+
+    /// The value of an option as the C interface gives it, with its sign. A flag is 0 or 1, and a choice has its number.
+    pub fn integer(&self, name: &str) -> Option<i128> {
+        self.text(name).and_then(text::integer)
     }
 
     /// The options that were set, by name.

@@ -18,6 +18,27 @@ const RECOVERIES: &str =
     "kTolerateCorruptedTailRecords kAbsoluteConsistency kPointInTimeRecovery kSkipAnyCorruptedRecords";
 const LOG_LEVELS: &str = "DEBUG_LEVEL INFO_LEVEL WARN_LEVEL ERROR_LEVEL FATAL_LEVEL HEADER_LEVEL";
 
+const PRIORITIES: &str =
+    "kByCompensatedSize kOldestLargestSeqFirst kOldestSmallestSeqFirst kMinOverlappingRatio kRoundRobin";
+const STOP_STYLES: &str = "kCompactionStopStyleSimilarSize kCompactionStopStyleTotalSize";
+const PREPOPULATIONS: &str = "kDisable kFlushOnly";
+
+/// The parts of `compression_opts`, in the order of its short form, with RocksDB's defaults.
+const COMPRESSION_PARTS: [(&str, &str); 9] = [
+    ("window_bits", "-14"),
+    ("level", "32767"),
+    ("strategy", "0"),
+    ("max_dict_bytes", "0"),
+    ("zstd_max_train_bytes", "0"),
+    ("parallel_threads", "1"),
+    ("enabled", "false"),
+    ("max_dict_buffer_bytes", "0"),
+    ("use_zstd_dict_trainer", "true"),
+];
+
+/// The options that have those parts.
+const COMPRESSION_GROUPS: [&str; 2] = ["compression_opts", "bottommost_compression_opts"];
+
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
     disallow_memtable_writes error_if_exists esker_accept_loss esker_take_over no_block_cache use_delta_encoding";
@@ -43,8 +64,22 @@ pub(super) fn number(text: &str) -> Option<u64> {
     Some(u64::saturating_mul(whole, 1 << (10 * power)))
 }
 
-/// Cuts a string into its pairs. Semicolons within braces belong to the value.
-fn pairs(text: &str) -> Result<Vec<(&str, &str)>> {
+/// A whole number with its sign, a flag, or the name of a choice.
+pub(super) fn integer(text: &str) -> Option<i128> {
+    let chosen = |names| choice(names, text)?.parse().ok();
+    let by_name = || [COMPRESSIONS, PRIORITIES, STOP_STYLES, PREPOPULATIONS].into_iter().find_map(chosen);
+    text.parse()
+        .ok()
+        .or_else(|| number(text).map(i128::from))
+        .or_else(by_name)
+        .or_else(|| flag(text).map(i128::from))
+}
+
+/// Cuts a string into its pairs. Braces around all of them do not count. Semicolons within other braces belong to the value.
+fn pairs(mut text: &str) -> Result<Vec<(&str, &str)>> {
+    while let Some(inner) = text.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
+        text = inner;
+    }
     let mut depth = 0i64;
     let is_end = |letter: char| {
         depth += i64::from(letter == '{') - i64::from(letter == '}');
@@ -59,10 +94,6 @@ fn pairs(text: &str) -> Result<Vec<(&str, &str)>> {
     parts.into_iter().map(pair).collect()
 }
 
-fn unbraced(value: &str) -> &str {
-    value.strip_prefix('{').and_then(|value| value.strip_suffix('}')).unwrap_or(value)
-}
-
 /// The number of a value that may be given by its name.
 fn choice(names: &str, value: &str) -> Option<String> {
     let number = names.split(' ').position(|name| name.eq_ignore_ascii_case(value));
@@ -70,6 +101,12 @@ fn choice(names: &str, value: &str) -> Option<String> {
         .or_else(|| (value == "kDisableCompressionOption").then_some(255))
         .or(value.parse().ok())
         .map(|number| number.to_string())
+}
+
+/// A cache, given by its size or by its options.
+fn cache(value: &str) -> Option<Quota> {
+    let by_name = pairs(value).ok().and_then(|pairs| pairs.into_iter().find(|pair| pair.0 == "capacity"));
+    Some(Quota::new(number(by_name.map_or(value, |pair| pair.1))? as usize))
 }
 
 fn prefix(value: &str) -> Option<Prefix> {
@@ -97,10 +134,26 @@ impl Options {
         if GROUPS.contains(&name) {
             let each =
                 |(name, value)| if GROUPS.contains(&name) { Ok(()) } else { self.set_checked(name, value) };
-            return pairs(unbraced(value))?.into_iter().try_for_each(each);
+            return pairs(value)?.into_iter().try_for_each(each);
         }
-        let name =
-            name.split_once('.').filter(|(group, _)| GROUPS.contains(group)).map_or(name, |(_, name)| name);
+        if COMPRESSION_GROUPS.contains(&name) {
+            let in_order = COMPRESSION_PARTS.iter().map(|(part, _)| *part).zip(value.split(':'));
+            let parts = if value.contains('=') { pairs(value)? } else { in_order.collect() };
+            parts.into_iter().for_each(|(part, value)| self.set_compression_part(name, part, value));
+            return Ok(());
+        }
+        let name = match name.split_once('.') {
+            Some((group, part)) if COMPRESSION_GROUPS.contains(&group) => {
+                self.set_compression_part(group, part, value);
+                return Ok(());
+            }
+            Some((group, name)) if GROUPS.contains(&group) || group == "table_factory" => name,
+            _ => name,
+        };
+        // The parts of an ignored option are ignored too.
+        if name.split_once('.').is_some_and(|(group, _)| Treatment::of(group) == Some(Treatment::Ignored)) {
+            return Ok(());
+        }
         let unknown = || {
             Code::InvalidArgument.with(format!(
                 "there is no option `{name}`; docs/library/rocksdb-options.md of Esker lists all"
@@ -115,6 +168,28 @@ impl Options {
         Ok(())
     }
 
+    /// Sets a part of `compression_opts` or `bottommost_compression_opts`, such as `level`. Only that one has an effect.
+    pub fn set_compression_part(&mut self, name: &str, part: &str, value: impl ToString) {
+        let value = value.to_string();
+        let parts = COMPRESSION_PARTS
+            .map(|(other, _)| if other == part { &value } else { self.compression_text(name, other) });
+        let text = parts.join(":");
+        self.set(name, text);
+    }
+
+    /// The value of such a part.
+    pub fn compression_part(&self, name: &str, part: &str) -> i128 {
+        integer(self.compression_text(name, part)).unwrap_or(0)
+    }
+
+    fn compression_text(&self, name: &str, part: &str) -> &str {
+        let mut given = self.text(name).unwrap_or_default().split(':');
+        let mut parts = COMPRESSION_PARTS
+            .iter()
+            .map(|(part, default)| (*part, given.next().filter(|text| !text.is_empty()).unwrap_or(default)));
+        parts.find(|(other, _)| *other == part).map_or("", |(_, text)| text)
+    }
+
     /// Returns the value in the form that the C interface gives it, and sets the object that it names.
     fn understand(&mut self, name: &str, value: &str) -> Option<String> {
         let given = Some(value).filter(|value| !["", "nullptr"].contains(value));
@@ -127,12 +202,6 @@ impl Options {
                     .map(|level| choice(COMPRESSIONS, level));
                 return levels.collect::<Option<Vec<_>>>().map(|levels| levels.join(":"));
             }
-            "compression_opts" | "bottommost_compression_opts" => {
-                let by_name = pairs(unbraced(value))
-                    .ok()
-                    .and_then(|pairs| pairs.into_iter().find(|pair| pair.0 == "level"));
-                return Some(by_name.map_or(value.to_owned(), |(_, level)| format!("0:{level}")));
-            }
             "compaction_style" => return choice(STYLES, value),
             "wal_recovery_mode" => return choice(RECOVERIES, value),
             "info_log_level" => return choice(LOG_LEVELS, value),
@@ -143,17 +212,14 @@ impl Options {
             "prefix_extractor" => {
                 self.prefix_extractor = given.map_or(Some(None), |name| prefix(name).map(Some))?
             }
-            "block_cache" => {
-                let by_name = pairs(unbraced(value))
-                    .ok()
-                    .and_then(|pairs| pairs.into_iter().find(|pair| pair.0 == "capacity"));
-                self.block_cache = Some(Quota::new(number(by_name.map_or(value, |pair| pair.1))? as usize));
-            }
+            "block_cache" => self.block_cache = Some(cache(value)?),
+            "row_cache" => self.row_cache = given.map_or(Some(None), |value| cache(value).map(Some))?,
             "compaction_filter"
             | "compaction_filter_factory"
             | "env"
             | "statistics"
             | "info_log"
+            | "sst_file_manager"
             | "write_buffer_manager" => given.is_none().then_some(())?,
             "comparator" | "filter_policy" | "wal_dir" | "wal_filter" => {}
             _ if FLAGS.split(' ').any(|flag| flag == name) => {

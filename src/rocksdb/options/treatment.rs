@@ -44,14 +44,15 @@ const MAPPED: &[&str] = &[
     "error_if_exists", "esker_accept_loss", "esker_take_over", "filter_policy", "info_log", "info_log_level",
     "level0_file_num_compaction_trigger", "max_background_compactions", "max_background_flushes",
     "max_background_jobs", "max_bytes_for_level_multiplier", "max_size_amplification_percent",
-    "max_table_files_size", "max_write_buffer_number", "merge_operator", "no_block_cache",
-    "periodic_compaction_seconds", "prefix_extractor", "statistics", "target_file_size_base", "ttl",
-    "wal_dir", "wal_recovery_mode", "write_buffer_manager", "write_buffer_size",
+    "max_table_files_size", "max_total_wal_size", "max_write_buffer_number", "merge_operator", "no_block_cache",
+    "periodic_compaction_seconds", "prefix_extractor", "rate_limiter_bytes_per_sec", "row_cache",
+    "sst_file_manager", "statistics", "target_file_size_base", "ttl", "use_delta_encoding", "wal_dir",
+    "wal_recovery_mode", "write_buffer_manager", "write_buffer_size",
 ];
 
 #[rustfmt::skip]
 const REFUSED: &[&str] = &[
-    "allow_2pc", "comparator", "disallow_memtable_writes", "use_delta_encoding", "wal_filter",
+    "allow_2pc", "comparator", "disallow_memtable_writes", "wal_filter",
 ];
 
 #[rustfmt::skip]
@@ -61,8 +62,8 @@ const IGNORED_OF_STORES: &[&str] = &[
     "async_wal_precreate", "avoid_flush_during_recovery", "avoid_flush_during_shutdown",
     "avoid_unnecessary_blocking_io", "background_close_inactive_wals", "best_efforts_recovery",
     "bgerror_resume_retry_interval", "bytes_per_sync", "compaction_readahead_size",
-    "compaction_verify_record_count", "db_host_id", "db_log_dir", "db_paths", "delayed_write_rate",
-    "delete_obsolete_files_period_micros", "dump_malloc_stats", "enable_pipelined_write",
+    "compaction_verify_record_count", "daily_offpeak_time_utc", "db_host_id", "db_log_dir", "db_paths",
+    "delayed_write_rate", "delete_obsolete_files_period_micros", "dump_malloc_stats", "enable_pipelined_write",
     "enable_thread_tracking", "enable_write_thread_adaptive_yield", "enforce_single_del_contracts",
     "enforce_write_buffer_manager_during_recovery", "fail_if_options_file_error", "fast_sst_open",
     "file_checksum_gen_factory", "flush_verify_memtable_count", "follower_catchup_retry_count",
@@ -71,15 +72,15 @@ const IGNORED_OF_STORES: &[&str] = &[
     "manifest_preallocation_size", "manual_wal_flush", "max_bgerror_resume_count",
     "max_compaction_trigger_wakeup_seconds", "max_file_opening_threads", "max_log_file_size",
     "max_manifest_file_size", "max_manifest_space_amp_pct", "max_open_files", "max_subcompactions",
-    "max_total_wal_size", "max_write_batch_group_size_bytes", "metadata_write_temperature",
-    "open_files_async", "optimize_manifest_for_recovery", "paranoid_checks", "persist_stats_to_disk",
-    "prefix_seek_opt_in_only", "rate_limiter_bytes_per_sec", "read_io_executor_threads",
-    "recycle_log_file_num", "reuse_manifest_on_open", "row_cache", "skip_checking_sst_file_sizes_on_db_open",
-    "skip_stats_update_on_db_open", "statistics_level", "stats_dump_period_sec", "stats_history_buffer_size",
-    "stats_persist_period_sec", "strict_bytes_per_sync", "table_cache_numshardbits", "track_and_verify_wals",
-    "track_and_verify_wals_in_manifest", "two_write_queues", "unordered_write", "use_adaptive_mutex",
-    "use_direct_io_for_compaction_reads", "use_direct_io_for_flush_and_compaction", "use_direct_reads",
-    "use_fsync", "verify_manifest_content_on_close", "verify_sst_unique_id_in_manifest", "wal_bytes_per_sync",
+    "max_write_batch_group_size_bytes", "metadata_write_temperature", "open_files_async",
+    "optimize_manifest_for_recovery", "paranoid_checks", "persist_stats_to_disk", "prefix_seek_opt_in_only",
+    "read_io_executor_threads", "recycle_log_file_num", "reuse_manifest_on_open",
+    "skip_checking_sst_file_sizes_on_db_open", "skip_stats_update_on_db_open", "statistics_level",
+    "stats_dump_period_sec", "stats_history_buffer_size", "stats_persist_period_sec", "strict_bytes_per_sync",
+    "table_cache_numshardbits", "track_and_verify_wals", "track_and_verify_wals_in_manifest",
+    "two_write_queues", "unordered_write", "use_adaptive_mutex", "use_direct_io_for_compaction_reads",
+    "use_direct_io_for_flush_and_compaction", "use_direct_reads", "use_fsync",
+    "verify_manifest_content_on_close", "verify_sst_unique_id_in_manifest", "wal_bytes_per_sync",
     "wal_compression", "wal_write_temperature", "writable_file_max_buffer_size", "write_dbid_to_manifest",
     "write_identity_file", "write_thread_max_yield_usec", "write_thread_slow_yield_usec",
 ];

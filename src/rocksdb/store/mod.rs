@@ -27,6 +27,7 @@ use crate::lock;
 use crate::options::{Options, ReadOptions};
 use crate::statistics::Timed;
 use crate::status::{Code, Result};
+use crate::threads::Threads;
 use esker::locks::Origin;
 use esker::tools::KeptFiles;
 use esker::{Db, Slice, Snapshot};
@@ -55,6 +56,10 @@ pub struct Store {
     /// By id.
     families: RwLock<BTreeMap<u32, Arc<Family>>>,
     kept_files: Mutex<Vec<KeptFiles>>,
+    /// How often manual compactions were disabled, and not enabled again.
+    manual_pauses: Mutex<u32>,
+    /// `None` unless it writes.
+    threads: Mutex<Option<Threads>>,
     /// Whether the options ask to keep the log for its readers.
     keeps_log: bool,
     retention: Mutex<Option<retention::Retention>>,
@@ -160,7 +165,16 @@ impl Store {
     /// An iterator over a family as it is now, or in the snapshot of the options.
     #[inline]
     pub fn iter(&self, options: &ReadOptions, family: &Arc<Family>) -> Iter {
-        Iter::new(family, options, None)
+        Iter::new(family, options)
+    }
+
+    /// Iterators over several families, all from the same moment.
+    pub fn iters(&self, options: &ReadOptions, families: &[&Arc<Family>]) -> Vec<Iter> {
+        let mut options = options.clone();
+        if !options.has_snapshot && !options.tailing {
+            options.set_snapshot(Some(&self.snapshot()));
+        }
+        families.iter().map(|family| self.iter(&options, family)).collect()
     }
 
     /// A snapshot of all families.
@@ -205,6 +219,7 @@ impl Store {
         }
         lock(&self.retention).take();
         lock(&self.kept_files).clear();
+        lock(&self.threads).take();
         self.options.statistics.iter().for_each(|statistics| statistics.remove(&self.db));
         if let Some(env) = &self.options.env {
             lock(&env.0).entry(self.path.clone()).and_modify(|(_, is_open)| *is_open &= !self.is_writable);

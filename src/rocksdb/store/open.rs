@@ -4,8 +4,9 @@ use super::retention::Retention;
 use super::{Store, side_files};
 use crate::family::Family;
 use crate::lock;
-use crate::options::{self, MemoryEnv, Options};
-use crate::status::{Code, Result};
+use crate::options::{MemoryEnv, Needs, Options};
+use crate::status::{Code, Result, Status};
+use crate::threads::Threads;
 use esker::locks::Origin;
 use esker::stats::Event;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions};
@@ -62,18 +63,19 @@ impl Store {
                 None
             }
         };
-        families.iter().map(|(_, options)| *options).chain([options]).try_for_each(Options::check)?;
-        let default = families.iter().position(|(name, _)| *name == DEFAULT_KEYSPACE_NAME);
-        let default = default
-            .ok_or_else(|| Code::InvalidArgument.with("the column family `default` must be opened too"))?;
+        let opening = Opening { path, options, families, writes };
+        if writes && options.env.is_none() {
+            esker_migrate::finish_replacement(path)?;
+        }
+        opening.check()?;
 
-        let (mut builder, quotas) = options::builder(options, families, writes)?;
+        let (needs, threads) = (Needs::of(options, families), writes.then(Threads::join));
+        let mut builder = needs.builder(options, threads.as_ref())?;
         for (index, (name, options)) in families.iter().enumerate() {
             builder = builder.keyspace_options(*name, keyspace_options(options, ttl(index), writes));
             builder = if options.pauses_compaction() { builder.pause_compaction(*name) } else { builder };
         }
         let mut notes = Vec::new();
-        let opening = Opening { path, options, families, writes };
         let db = Arc::new(match &options.env {
             Some(env) => opening.in_memory(env, builder)?,
             None => opening.on_disk(builder, &mut notes)?,
@@ -82,7 +84,10 @@ impl Store {
             return Err(Code::Corruption
                 .with(format!("{} has writes that are only in its log; flush it first", path.display())));
         }
-        opening.check_families(&db.keyspaces())?;
+        Status::join(opening.wrong_families(&db.keyspaces()))?;
+        if writes {
+            db.set_compaction_rate(options.compaction_rate())?;
+        }
         let open_family = |(index, (name, options)): (usize, &(&str, &Options))| {
             let keyspace = match db.keyspace(name) {
                 Err(Error::NoSuchKeyspace { .. }) => {
@@ -94,6 +99,8 @@ impl Store {
             if writes { family.change_options(|_| Ok(())).map(|()| family) } else { Ok(family) }
         };
         let opened = families.iter().enumerate().map(open_family).collect::<Result<Vec<_>>>()?;
+        let default =
+            opened.iter().find(|family| family.name() == DEFAULT_KEYSPACE_NAME).ok_or_else(no_default)?;
         let retention = if writes { Retention::start(&db, path, options)? } else { None };
         let recorded = side_files::read_options(path);
         let store = Store {
@@ -118,16 +125,18 @@ impl Store {
             definitions: Default::default(),
             keeps_log: retention.is_some(),
             retention: retention.into(),
-            default: opened[default].clone(),
+            default: default.clone(),
             families: opened
                 .iter()
                 .map(|family| (family.id(), family.clone()))
                 .collect::<std::collections::BTreeMap<_, _>>()
                 .into(),
             kept_files: Default::default(),
+            manual_pauses: Default::default(),
+            threads: threads.into(),
             db,
         };
-        quotas.iter().for_each(|quota| quota.add(&store.db));
+        needs.quotas.iter().chain(&options.sst_file_manager).for_each(|quota| quota.add(&store.db));
         options.statistics.iter().for_each(|statistics| statistics.add(&store.db));
         if writes {
             options.env.iter().for_each(|env| {
@@ -140,7 +149,40 @@ impl Store {
     }
 }
 
+fn no_default() -> Status {
+    Code::InvalidArgument.with("the column family `default` must be opened too")
+}
+
 impl Opening<'_> {
+    /// Fails with all that is in the way, as far as it can be told before anything changes.
+    fn check(&self) -> Result<()> {
+        let all_options = self.families.iter().map(|(_, options)| *options).chain([self.options]);
+        let mut errors = Vec::from_iter(all_options.flat_map(Options::refusals));
+        if self.families.iter().all(|(name, _)| *name != DEFAULT_KEYSPACE_NAME) {
+            errors.push(no_default());
+        }
+        let (path, options) = (self.path, self.options);
+        let is_of_rocksdb = options.env.is_none() && Source::recognizes(path);
+        if is_of_rocksdb && self.writes {
+            errors.extend(self.check_existence(true).err());
+            match Source::family_names(path) {
+                Ok(names) => errors.extend(self.wrong_families(&names)),
+                Err(error) => errors.push(error.into()),
+            }
+            let change = "take it over, and keep the old files in its folder `before-esker`";
+            errors.extend(options.check_take_over(path, change).err());
+        } else if !errors.is_empty() {
+            errors.extend(
+                Store::list_families(path, options).iter().flat_map(|names| self.wrong_families(names)),
+            );
+        }
+        // Otherwise the opening finds this itself.
+        if is_of_rocksdb && !errors.is_empty() {
+            errors.extend(Source::open_with(path, &options.source()).err().map(Status::from));
+        }
+        Status::join(errors)
+    }
+
     /// `notes` gets those of a take-over.
     fn on_disk(&self, builder: Builder, notes: &mut Vec<String>) -> Result<Db> {
         let (path, options) = (self.path, self.options);
@@ -150,13 +192,7 @@ impl Opening<'_> {
             }
             return Ok(builder.open_reader(path)?);
         }
-        esker_migrate::finish_replacement(path)?;
         if Source::recognizes(path) {
-            // Whatever would fail the opening must do so before the directory changes.
-            self.check_existence(true)?;
-            self.check_families(&Source::family_names(path)?)?;
-            options
-                .check_take_over(path, "take it over, and keep the old files in its folder `before-esker`")?;
             *notes = esker_migrate::take_over(path, &options.source(), builder.clone())?.notes;
         }
         self.check_existence(path.join("CURRENT").exists())?;
@@ -199,20 +235,20 @@ impl Opening<'_> {
     }
 
     /// Compares the families that the program names with those that exist. Programs search the errors for these words.
-    fn check_families(&self, existing: &[String]) -> Result<()> {
+    fn wrong_families(&self, existing: &[String]) -> Vec<Status> {
         let unnamed = existing.iter().map(String::as_str).filter(|name| {
-            *name != STATISTICS_FAMILY && self.families.iter().all(|family| family.0 != *name)
+            self.writes && *name != STATISTICS_FAMILY && self.families.iter().all(|family| family.0 != *name)
         });
-        let unnamed = Vec::from_iter(unnamed);
-        if self.writes && !unnamed.is_empty() {
-            return Err(
-                Code::InvalidArgument.with(format!("Column families not opened: {}", unnamed.join(", ")))
-            );
-        }
         let creates = self.writes && self.options.flag("create_missing_column_families");
-        match self.families.iter().find(|(name, _)| !creates && existing.iter().all(|other| other != name)) {
-            Some((name, _)) => Err(Code::InvalidArgument.with(format!("Column family not found: {name}"))),
-            None => Ok(()),
-        }
+        let named = self.families.iter().map(|(name, _)| *name);
+        let missing = named.filter(|name| !creates && existing.iter().all(|other| other != name));
+        let wrong = [
+            ("Column families not opened", Vec::from_iter(unnamed)),
+            ("Column family not found", Vec::from_iter(missing)),
+        ];
+        let wrong = wrong.into_iter().filter(|(_, names)| !names.is_empty());
+        wrong
+            .map(|(what, names)| Code::InvalidArgument.with(format!("{what}: {}", names.join(", "))))
+            .collect()
     }
 }

@@ -41,6 +41,11 @@ impl Store {
         Ok(family.keyspace.approximate_size(start..end)?)
     }
 
+    /// Its directory.
+    pub fn path(&self) -> &std::path::Path {
+        &self.path
+    }
+
     /// The engine's statistics.
     pub fn stats(&self) -> Stats {
         self.db.stats()
@@ -81,6 +86,8 @@ impl Store {
             }
             "num-entries-active-mem-table" => *active_entries,
             "num-entries-imm-mem-tables" => sealed.iter().map(|(_, entries)| entries).sum(),
+            "num-deletes-active-mem-table" => own.memtable_deletes.iter().take(1).sum(),
+            "num-deletes-imm-mem-tables" => own.memtable_deletes.iter().skip(1).sum(),
             "num-immutable-mem-table" => own.sealed_memtables,
             "mem-table-flush-pending" => (own.sealed_memtables > 0).into(),
             "num-running-flushes" => self.stats().keyspaces.iter().any(|one| one.sealed_memtables > 0).into(),
@@ -93,10 +100,20 @@ impl Store {
             }
             "compaction-pending" => family.keyspace.compaction_due().is_some().into(),
             "estimate-pending-compaction-bytes" => family.keyspace.compaction_due().unwrap_or(0),
-            "estimate-table-readers-mem" => self.stats().open_table_bytes,
+            "estimate-table-readers-mem" => own.open_table_bytes,
             "block-cache-capacity" => self.stats().cache_capacity,
             "block-cache-usage" => self.stats().cache_bytes,
             "num-snapshots" => self.stats().snapshots,
+            "oldest-snapshot-time" => self.stats().oldest_snapshot_millis.map_or(0, |millis| millis / 1000),
+            "min-log-number-to-keep" => self.stats().oldest_wal_segment.unwrap_or(0),
+            "actual-delayed-write-rate" => self.stats().slowed_rate.unwrap_or(0),
+            // It grows whenever the tables change.
+            "current-super-version-number" => 1 + own.flushes + own.compactions,
+            // An iterator holds single tables, and no version.
+            "num-live-versions" => 1,
+            // No obsolete table is kept, or all are.
+            "min-obsolete-sst-number-to-keep" if lock(&self.kept_files).is_empty() => u64::MAX,
+            "min-obsolete-sst-number-to-keep" => 0,
             "background-errors" => (self.is_writable && self.stats().read_only.is_some()).into(),
             "is-write-stopped" => self.db.is_stalled().into(),
             "is-file-deletions-enabled" => lock(&self.kept_files).is_empty().into(),

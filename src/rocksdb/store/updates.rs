@@ -4,7 +4,7 @@ use super::Store;
 use crate::batch::{Batch, Write};
 use crate::status::{Code, Result, Status};
 use esker::changes::{ChangeKind, Changes};
-use esker::{Durability, Error};
+use esker::{Db, Durability, Error};
 use esker_migrate::{OLD_STORE, OldBatches};
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ pub struct Updates {
     /// The batches from before a take-over, which come first, and the last sequence number that they can have.
     old: Option<(OldBatches, u64)>,
     feed: Changes,
+    db: Db,
     /// The id of each family, by its name.
     ids: BTreeMap<String, u32>,
     /// The newest sequence number when these were read. Later batches may be of other families.
@@ -21,8 +22,15 @@ pub struct Updates {
     current: Result<Option<(u64, Batch)>>,
 }
 
+fn ids_of(db: &Db) -> BTreeMap<String, u32> {
+    db.keyspaces()
+        .into_iter()
+        .filter_map(|name| Some((name.clone(), db.keyspace(&name).ok()?.id())))
+        .collect()
+}
+
 impl Store {
-    /// The batches up to now, from the one with this sequence number on. If the log no longer has that one, they begin with its oldest.
+    /// The batches from the one with this sequence number on. If the log no longer has that one, they begin with its oldest.
     ///
     /// If the options keep the log, the batches from before a take-over come from the folder `before-esker`. `NotFound` if one of them
     /// is asked for and the folder is gone.
@@ -42,7 +50,6 @@ impl Store {
             probe = low.midpoint(high);
         }
         let feed = feed.map_or_else(|| self.db.changes(last + 1), Ok)?.durability(Durability::Buffered);
-        let ids = self.families().values().map(|family| (family.name().to_owned(), family.id())).collect();
         // Once the engine's own log has lost its start, RocksDB's logs have outlived their time too.
         let old = match self.taken_over_at.map(|at| (at, self.last_of_rocksdb.unwrap_or(at))) {
             Some((at, last_old)) if self.keeps_log && seqno <= last_old && low <= at.saturating_add(1) => {
@@ -50,7 +57,8 @@ impl Store {
             }
             _ => None,
         };
-        let mut updates = Updates { old, feed, ids, last, current: Ok(None) };
+        let mut updates =
+            Updates { old, feed, db: self.db().clone(), ids: ids_of(&self.db), last, current: Ok(None) };
         updates.advance();
         updates.status().map(|()| updates)
     }
@@ -78,7 +86,7 @@ impl Updates {
         self.current.as_ref().map(drop).map_err(Status::clone)
     }
 
-    /// Goes to the next batch.
+    /// Goes to the next batch. After the last one, it finds those that were written since.
     pub fn advance(&mut self) {
         if self.current.is_ok() {
             self.current = self.read();
@@ -93,10 +101,10 @@ impl Updates {
             }
         }
         while let Some(changes) = self.feed.try_next()?.map(|batch| batch.changes) {
-            let Some(seqno) = changes.first().map(|first| first.seqno).filter(|seqno| *seqno <= self.last)
-            else {
-                break;
-            };
+            let Some(seqno) = changes.first().map(|first| first.seqno) else { continue };
+            if seqno > self.last {
+                (self.last, self.ids) = (self.db.seqno(), ids_of(&self.db));
+            }
             let mut batch = Batch::default();
             for change in &changes {
                 // The family of a write may be dropped by now. It gets an id that no family has.

@@ -29,6 +29,9 @@ impl Store {
     /// Compacts the keys from `first` to `last` into the last level. An error is also logged, because the C interface drops it.
     pub fn compact(&self, family: &Family, first: Option<&[u8]>, last: Option<&[u8]>) -> Result<()> {
         self.check_writable()?;
+        if *lock(&self.manual_pauses) > 0 {
+            return Err(Code::Incomplete.with("Manual compaction paused: enable it first"));
+        }
         let log = |error: &Error| {
             side_files::logger(&self.path, &self.options)(
                 side_files::ERROR,
@@ -36,6 +39,12 @@ impl Store {
             )
         };
         Ok(family.keyspace.compact(closed(first, last)).inspect_err(log)?)
+    }
+
+    /// Makes later calls of [`compact`](Store::compact) fail, or undoes one such call.
+    pub fn pause_manual_compaction(&self, yes: bool) {
+        let mut pauses = lock(&self.manual_pauses);
+        *pauses = if yes { pauses.saturating_add(1) } else { pauses.saturating_sub(1) };
     }
 
     /// Drops the tables that lie between `first` and `last`; see [`esker::Keyspace::drop_tables`].
@@ -99,23 +108,29 @@ impl Store {
         Ok(())
     }
 
-    /// Adds table files, and with `moves` removes them afterwards. That is atomic unless they overlap. Then later files win.
+    /// Adds table files atomically, and with `moves` removes them afterwards. Of equal keys, the later file wins. Only if such files have
+    /// range deletes or operands are they added one by one.
     pub fn ingest(&self, family: &Family, files: &[PathBuf], moves: bool) -> Result<()> {
+        match self.ingest_all(&[(family, files, moves)]) {
+            Err(status) if files.len() > 1 && status.message.contains(" overlap; ") => {
+                files.chunks(1).try_for_each(|file| self.ingest_all(&[(family, file, moves)]))
+            }
+            ingested => ingested,
+        }
+    }
+
+    /// Adds the table files of several families in one atomic step, or none. The flag says whether the files are removed afterwards.
+    pub fn ingest_all(&self, parts: &[(&Family, &[PathBuf], bool)]) -> Result<()> {
         self.check_writable()?;
-        if files.is_empty() {
+        if parts.is_empty() || parts.iter().any(|(_, files, _)| files.is_empty()) {
             return Err(Code::InvalidArgument.with("no table file was given"));
         }
-        match family.keyspace.ingest_files(files) {
-            Err(Error::Invalid { option: "ingest", what }) if what.contains(" overlap; ") => {
-                files.iter().try_for_each(|file| family.keyspace.ingest_files([file]).map(drop))
-            }
-            ingested => ingested.map(drop),
-        }?;
+        self.db.ingest_files_in(&Vec::from_iter(
+            parts.iter().map(|(family, files, _)| (&family.keyspace, *files)),
+        ))?;
         // The entries are in the store, so the call has succeeded even if a file stays.
-        if moves {
-            for file in files {
-                let _ = std::fs::remove_file(file);
-            }
+        for file in parts.iter().filter(|(.., moves)| *moves).flat_map(|(_, files, _)| *files) {
+            let _ = std::fs::remove_file(file);
         }
         Ok(())
     }

@@ -110,6 +110,9 @@ impl Store {
         if options.sync && options.disable_wal {
             return Err(Code::InvalidArgument.with("a write cannot have both `sync` and `disable_wal`"));
         }
+        if let Some(space) = &self.options.sst_file_manager {
+            space.check_space(bytes)?;
+        }
         let engine =
             esker::WriteOptions::new(if options.sync { Durability::Synced } else { Durability::Buffered });
         if options.disable_wal && !self.has_unlogged.load(Relaxed) {

@@ -10,10 +10,10 @@ pub use locking_store::{LockOptions, LockingStore};
 
 use crate::batch::{Batch, Write};
 use crate::family::Family;
+use crate::indexed_batch::IndexedBatch;
 use crate::iterator::Iter;
 use crate::lock;
 use crate::options::{ReadOptions, WriteOptions};
-use crate::own_writes::OwnWrites;
 use crate::status::{Code, Result, Status};
 use crate::store::Store;
 use esker::locks::{LockOwner, LockRequest};
@@ -54,7 +54,7 @@ pub struct Transaction {
     /// compactions keep the traces of later changes.
     snapshot: Option<Snapshot>,
     /// Its iterators share them.
-    writes: Arc<Mutex<OwnWrites>>,
+    writes: Arc<Mutex<IndexedBatch>>,
     /// In the order in which they were first tracked, which is the order of their locks.
     tracked: Vec<Tracked>,
     /// Whether the lock on each tracked key is exclusive, by family.
@@ -136,7 +136,7 @@ impl Transaction {
 
     /// An iterator that also shows the transaction's own writes.
     pub fn iter(&self, options: &ReadOptions, family: &Arc<Family>) -> Iter {
-        Iter::new(family, options, Some(self.writes.clone()))
+        Iter::new(family, options).with_writes(self.writes.clone(), family.id())
     }
 
     /// Tracks a key, and adds a put, a merge or a delete of it.
@@ -163,6 +163,11 @@ impl Transaction {
             let missing = || Code::InvalidArgument.with(format!("no column family has the id {}", op.family));
             self.write(op.write, &*family.ok_or_else(missing)?, op.key, op.value)
         })
+    }
+
+    /// Its writes. What is added to them here is not tracked.
+    pub fn writes(&self) -> &Arc<Mutex<IndexedBatch>> {
+        &self.writes
     }
 
     /// A copy of its writes.
@@ -236,7 +241,7 @@ impl Transaction {
     /// Sets a savepoint.
     pub fn set_savepoint(&mut self) {
         self.savepoints.push(self.tracked.len());
-        lock(&self.writes).batch.set_savepoint();
+        lock(&self.writes).set_savepoint();
     }
 
     /// Undoes the writes since the newest savepoint, stops tracking the keys since then, and removes the savepoint.
