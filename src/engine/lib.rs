@@ -15,7 +15,7 @@
 //! | name a keyspace in a snapshot, a transaction or a batch | [`scope`] |
 //! | let an entry expire | [`Keyspace::put_expiring`], [`Atomic::set_expiry`], [`Atomic::increment`] |
 //! | choose the durability of a write, and wait for it | [`Durability`], [`Keyspace::with`], [`Db::submit`], [`Db::barrier`] |
-//! | load data in bulk | [`Keyspace::ingest`], [`Keyspace::ingest_files`], [`Db::pause_compaction`], [`WriteOptions::unlogged`] |
+//! | load data in bulk | [`Keyspace::ingest`], [`Keyspace::ingest_files`], [`Db::ingest_files_in`], [`Db::pause_compaction`], [`WriteOptions::unlogged`] |
 //! | choose how data is stored and when it expires | [`KeyspaceOptions`], [`Keyspace::set_options`], [`options`] |
 //! | add table formats, or code to flushes and compactions | [`Builder::table_format`], [`hooks`] |
 //! | share memory and threads among stores | [`memory::Pool`] |

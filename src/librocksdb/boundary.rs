@@ -173,26 +173,6 @@ macro_rules! setters {
     )*};
 }
 
-/// Declares the setters and getters of a [`Noted`](crate::handles::Noted) handle. A row has both names, the value with RocksDB's default, and
-/// the effect of the setter unless the option is ignored.
-macro_rules! noted {
-    ($slots:ident, $handle:ty, $this:ident: $($set:ident, $get:ident($value:ident: $kind:ty = $default:expr) $(=> $effect:expr)?;)*) => {
-        enum $slots { $($get),* }
-
-        const _: () = assert!([$($slots::$get),*].len() <= $crate::handles::NOTES);
-
-        functions! {$(
-            fn $set($this: &mut $handle, $value: $kind) {
-                $this.notes[$slots::$get as usize] = Some($value as u64);
-                $($effect)?
-            }
-            fn $get($this: &$handle) -> $kind {
-                $this.notes[$slots::$get as usize].map_or($default, $crate::handles::Word::of_word)
-            }
-        )*}
-    };
-}
-
 /// Declares functions for options that `docs/library/rocksdb-options.md` lists as ignored, and that nothing reads back.
 macro_rules! ignored {
     ($handle:ty: $($name:ident($($kind:ty),*))*) => {$(

@@ -1,6 +1,7 @@
 //! The options of single calls.
 
 use crate::handles::*;
+use crate::noted::NOTES;
 use std::ffi::{c_char, c_int};
 use std::time::Duration;
 

@@ -1,12 +1,12 @@
 //! The types and constants of the C interface, each type with what it is here. Two more types are in `callbacks`.
 
 use crate::boundary::Lent;
+use crate::noted::Noted;
 use esker::hooks::CompactionInfo;
 use esker::operator::MergeOperator;
 use esker::{Slice, Snapshot};
 use esker_rocksdb::*;
 use std::ffi::{CString, c_int, c_uint};
-use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -93,60 +93,6 @@ impl Locking {
 
 /// The snapshot that a transaction has lent out. It stays at its address for as long as the transaction lives.
 pub(crate) type LentSnapshot = OnceLock<Arc<Snapshot>>;
-
-/// The most options of one [`Noted`].
-pub(crate) const NOTES: usize = 14;
-
-/// Options, and what each of their setters has got.
-#[derive(Clone, Default)]
-pub(crate) struct Noted<T> {
-    options: T,
-    pub(crate) notes: [Option<u64>; NOTES],
-}
-
-impl<T> From<T> for Noted<T> {
-    fn from(options: T) -> Noted<T> {
-        Noted { options, notes: Default::default() }
-    }
-}
-
-impl<T> Deref for Noted<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.options
-    }
-}
-
-impl<T> DerefMut for Noted<T> {
-    fn deref_mut(&mut self) -> &mut T {
-        &mut self.options
-    }
-}
-
-/// A whole number of C, which a `u64` can stand for.
-pub(crate) trait Word {
-    fn of_word(word: u64) -> Self;
-}
-
-macro_rules! words {
-    ($($kind:ty)*) => {$(
-        impl Word for $kind {
-            fn of_word(word: u64) -> $kind {
-                word as $kind
-            }
-        }
-    )*};
-}
-
-words!(i32 u32 i64 u64 usize);
-
-/// A byte is a flag.
-impl Word for u8 {
-    fn of_word(word: u64) -> u8 {
-        (word != 0).into()
-    }
-}
 
 #[derive(Default)]
 pub(crate) struct WaitOptions {

@@ -15,6 +15,8 @@
 
 #[macro_use]
 mod boundary;
+#[macro_use]
+mod noted;
 mod backups;
 mod batches;
 mod call_options;

@@ -1,6 +1,7 @@
 //! The functions that set an option to a number or a flag, and those that read it.
 
 use crate::handles::*;
+use crate::noted::Word;
 use esker_rocksdb::Options;
 use std::ffi::{c_char, c_int, c_uint};
 

@@ -3,6 +3,7 @@
 use crate::boundary::give;
 use crate::callbacks::{rocksdb_compactionfilter_t, rocksdb_comparator_t};
 use crate::handles::*;
+use crate::noted::Word;
 use esker_rocksdb::Options;
 use std::ffi::{c_char, c_int};
 use std::path::PathBuf;

@@ -2,6 +2,7 @@
 
 use crate::boundary::give;
 use crate::handles::*;
+use crate::noted::Word;
 use esker_rocksdb::{Logger, MemoryEnv, Quota, Status};
 use std::ffi::c_int;
 use std::io::Write;

@@ -188,7 +188,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/store/watermark", "gained settlement trust < fold"),
     ("src/cluster/store/identity", "directory_info left marks < author"),
     ("src/cluster/store/digests", "tree < collector key_list sums < recount"),
-    ("src/cluster/store/replicated", "cleared options < key_count pages registry size"),
+    ("src/cluster/store/replicated", "cleared options survey < key_count pages registry size"),
     ("src/cluster/store/keys", "batch < stripes"),
     ("src/cluster/store/hints", "hint_record < usage"),
     ("src/cluster/store/damage", "healing mending"),
@@ -240,7 +240,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/librocksdb",
-        "boundary < handles < callbacks < backups batches call_options iterators live_files named_options opening \
+        "boundary noted < handles < callbacks < backups batches call_options iterators live_files named_options opening \
          options reads reports resources upkeep writes < indexed_batches older table_files transactions < oxigraph < library sys",
     ),
     ("src/rocksdb/backup", "info < of_rocksdb"),

@@ -33,7 +33,8 @@ JUDGES = {
     "fedimint-rocksdb": Judge("fedimint-rocksdb", "0.13.0", "0.17"),
 }
 TARGET = WORK / "judges/target"
-ENVIRONMENT = {"CARGO_TARGET_DIR": str(TARGET), "CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
+# Two tests of Oxigraph open stores that RocksDB has written.
+ENVIRONMENT = {"CARGO_TARGET_DIR": str(TARGET), "CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0", "ESKER_TAKE_OVER": "1"}
 
 
 def declare(parser):

@@ -181,7 +181,7 @@ def compare(programs, data, products, rounds):
         # The server advises this after a load.
         optimizing, _ = timed(program, "optimize", "--location", store)
         seconds.setdefault("load", []).append([loading])
-        seconds.setdefault("optimize", []).append([optimizing])
+        seconds.setdefault("load and optimize", []).append([loading + optimizing])
         sizes.setdefault("memory of the load", []).append(memory)
         sizes.setdefault("disk", []).append(sum(file.stat().st_blocks for file in store.iterdir()) >> 11)
     with Server(programs[0], stores[0]) as first, Server(programs[1], stores[1]) as second:

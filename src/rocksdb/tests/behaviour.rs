@@ -522,3 +522,162 @@ fn a_store_whose_directory_is_removed_stops_taking_writes() {
         store.put(&WriteOptions::default(), store.default_family(), b"key", b"").is_err()
     }));
 }
+
+#[test]
+fn a_refused_opening_lists_all_that_is_in_the_way() {
+    let dir = tempfile::tempdir().unwrap();
+    store_of_rocksdb(dir.path());
+    let (store, family) =
+        (options("allow_2pc=true"), options("comparator=reverse; disallow_memtable_writes=1"));
+    let families = [("default", &family), ("one", &family), ("two", &store)];
+    let said = Store::open(dir.path(), &store, &families, Access::Write).unwrap_err().to_string();
+    for part in [
+        "allow_2pc",
+        "comparator=reverse",
+        "disallow_memtable_writes",
+        "not found: one, two",
+        "ESKER_TAKE_OVER",
+    ] {
+        assert_eq!(said.matches(part).count(), 1, "{part}: {said}");
+    }
+}
+
+fn number(store: &Store, family: &Family, property: &str) -> u64 {
+    store.property(family, &format!("rocksdb.{property}")).unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_large_cache_leaves_memtables_and_the_log_within_their_limits() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(
+        dir.path(),
+        "block_cache=2G; write_buffer_size=64M; db_write_buffer_size=8M; max_total_wal_size=8M",
+    );
+    // Its memtable never fills, so only the limit of the log flushes it.
+    let idle = store.create_family("idle", &options(""), 0).unwrap();
+    store.put(&WriteOptions::default(), &idle, b"key", b"value").unwrap();
+    for key in 0..30_000 {
+        write(&store, Put, &key.to_string(), &"v".repeat(1000));
+        if key % 1000 == 0 {
+            assert!(number(&store, store.default_family(), "cur-size-all-mem-tables") < 12 << 20);
+        }
+    }
+    store.wait_for_compaction(false, None).unwrap();
+    assert_eq!(number(&store, &idle, "num-entries-active-mem-table"), 0);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn many_stores_share_their_threads() {
+    const STORES: usize = 100;
+    let (dir, threads) =
+        (tempfile::tempdir().unwrap(), || std::fs::read_dir("/proc/self/task").unwrap().count());
+    let before = threads();
+    let stores = Vec::from_iter((0..STORES).map(|number| open(&dir.path().join(number.to_string()), "")));
+    // Other tests start threads too.
+    assert!(threads() < before + STORES);
+    for store in &stores {
+        write(store, Put, "key", "value");
+        store.flush(store.default_family()).unwrap();
+        assert_eq!(pairs(store), "key=value");
+    }
+}
+
+#[test]
+fn an_iterator_of_the_log_goes_on_with_later_writes_and_families() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "WAL_ttl_seconds=3600");
+    let mut updates = store.updates_since(0).unwrap();
+    assert!(updates.current().is_none());
+    let later = store.create_family("later", &options(""), 0).unwrap();
+    store.put(&WriteOptions::default(), &later, b"key", b"value").unwrap();
+    updates.advance();
+    let mut expected = Batch::default();
+    expected.add(Put, later.id(), b"key", b"value");
+    assert_eq!(updates.current().unwrap().1.data()[8..], expected.data()[8..]);
+}
+
+#[test]
+fn properties_are_those_of_their_family() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    let (used, empty) = (store.default_family(), store.create_family("empty", &options(""), 0).unwrap());
+    write(&store, Put, "a", "1");
+    store.flush(used).unwrap();
+    write(&store, Delete, "b", "");
+    assert_eq!(pairs(&store), "a=1");
+    let of_both = |property| [number(&store, used, property), number(&store, &empty, property)];
+    assert_eq!(of_both("estimate-table-readers-mem").map(|bytes| bytes > 0), [true, false]);
+    assert_eq!(
+        [of_both("num-deletes-active-mem-table"), of_both("current-super-version-number")],
+        [[1, 0], [2, 1]]
+    );
+    assert_eq!(number(&store, used, "oldest-snapshot-time"), 0);
+    let _snapshot = store.snapshot();
+    assert!(number(&store, used, "oldest-snapshot-time") > 0);
+    assert!(dir.path().join(format!("{:06}.wal", number(&store, used, "min-log-number-to-keep"))).exists());
+}
+
+#[test]
+fn writes_fail_while_the_tables_exceed_their_space() {
+    let (dir, space, mut limited) = (tempfile::tempdir().unwrap(), Quota::new(0), options(""));
+    limited.sst_file_manager = Some(space.clone());
+    let store = Store::open(dir.path(), &limited, &[("default", &limited)], Access::Write).unwrap().0;
+    let put = || store.put(&WriteOptions::default(), store.default_family(), b"key", b"value");
+    put().unwrap();
+    store.flush(store.default_family()).unwrap();
+    space.set_bytes(space.table_bytes() as usize);
+    assert_eq!([code(put()), code(put())], [Some(Code::Io); 2]);
+    space.set_bytes(space.bytes() + 1);
+    put().unwrap();
+}
+
+#[test]
+fn only_an_iterator_that_was_promised_pinned_keys_fails() {
+    for (text, pin_data, fails) in [
+        ("", true, false),
+        ("use_delta_encoding=false", false, false),
+        ("use_delta_encoding=false", true, true),
+    ] {
+        let (dir, mut reading) = (tempfile::tempdir().unwrap(), ReadOptions::default());
+        reading.pin_data = pin_data;
+        let store = open(dir.path(), text);
+        assert_eq!(
+            code(store.iter(&reading, store.default_family()).status()),
+            fails.then_some(Code::NotSupported)
+        );
+    }
+}
+
+#[test]
+fn an_ingest_into_several_families_is_whole_or_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir.path().join("store"), "merge_operator=stringappend");
+    let (first, second) = (store.default_family(), store.create_family("second", &options(""), 0).unwrap());
+    let file = |name: &str, entries: &[(Write, &str)]| {
+        let (path, mut file) = (dir.path().join(name), TableFile::new(&options("")));
+        file.open(&path).unwrap();
+        for &(write, key) in entries {
+            file.add(write, key.as_bytes(), if write == Delete { b"" } else { name.as_bytes() }).unwrap();
+        }
+        file.finish().unwrap();
+        path
+    };
+    let (old, new) =
+        (file("old", &[(Put, "a"), (Put, "b"), (Put, "z")]), file("new", &[(Delete, "b"), (Put, "z")]));
+    let operand = [old.clone(), file("operand", &[(Merge, "a")])];
+    let (both, before) = ([old, new], names(store.path()));
+    let refused = store.ingest_all(&[(&second, &both, false), (first, &operand, false)]);
+    assert_eq!((code(refused), names(store.path())), (Some(Code::InvalidArgument), before));
+    assert_eq!(
+        code(store.ingest_all(&[(first, &both, false), (first, &both, false)])),
+        Some(Code::InvalidArgument)
+    );
+
+    store.ingest_all(&[(&second, &both, false), (first, &both, false)]).unwrap();
+    assert_eq!(pairs(&store), "a=old z=new");
+    assert_eq!(store.get(&ReadOptions::default(), &second, b"z").unwrap().unwrap(), "new");
+    // One family takes such files one by one.
+    store.ingest(first, &operand, false).unwrap();
+    assert_eq!(pairs(&store), "a=old,operand b=old z=old");
+}

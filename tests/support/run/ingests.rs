@@ -63,7 +63,9 @@ impl World {
                 )?;
                 paths.push(name.into());
             }
-            parts.push((handle, paths));
+            if !own.is_empty() {
+                parts.push((handle, paths));
+            }
             all.extend(own);
         }
         if all.is_empty() {
