@@ -163,6 +163,9 @@ constants! {
     rocksdb_no_compression = 0 rocksdb_snappy_compression = 1 rocksdb_zlib_compression = 2 rocksdb_bz2_compression = 3
     rocksdb_lz4_compression = 4 rocksdb_lz4hc_compression = 5 rocksdb_xpress_compression = 6 rocksdb_zstd_compression = 7
     rocksdb_level_compaction = 0 rocksdb_universal_compaction = 1 rocksdb_fifo_compaction = 2
+    rocksdb_k_by_compensated_size_compaction_pri = 0 rocksdb_k_oldest_largest_seq_first_compaction_pri = 1
+    rocksdb_k_oldest_smallest_seq_first_compaction_pri = 2 rocksdb_k_min_overlapping_ratio_compaction_pri = 3
+    rocksdb_k_round_robin_compaction_pri = 4
     rocksdb_similar_size_compaction_stop_style = 0 rocksdb_total_size_compaction_stop_style = 1
     rocksdb_tolerate_corrupted_tail_records_recovery = 0 rocksdb_absolute_consistency_recovery = 1
     rocksdb_point_in_time_recovery = 2 rocksdb_skip_any_corrupted_records_recovery = 3

@@ -9,16 +9,16 @@ from pathlib import Path
 
 from crates import WORK, append, cargo, fresh, locked, patch, published
 
-# `series` is a folder of src/librocksdb/sys. `only` are further arguments of `cargo test`. `lacks` and `spare` are dev-dependencies: those that the published manifest has lost, and
-# those that only benches and examples use.
-Judge = namedtuple("Judge", "crate version series features lacks spare only", defaults=["", {}, "", ""])
+# `series` is a folder of src/librocksdb/sys. `lacks` and `spare` are dev-dependencies: those that the published manifest has lost, and
+# those that only benches and examples use. `only` has further arguments of `cargo test`. A fork fails the tests of the judge that it is `like`.
+Judge = namedtuple("Judge", "crate version series features lacks spare only like", defaults=["", {}, "", "", ""])
 JUDGES = {
     "rocksdb-0.25": Judge("rocksdb", "0.25.0", "0.19"),
     "rocksdb-0.24": Judge("rocksdb", "0.24.0", "0.17"),
     "rocksdb-0.23": Judge("rocksdb", "0.23.0", "0.17"),
     "rocksdb-0.22": Judge("rocksdb", "0.22.0", "0.16"),
     "rocksdb-0.21": Judge("rocksdb", "0.21.0", "0.11"),
-    "rust-rocksdb": Judge("rust-rocksdb", "0.36.0", "rust-0.32"),
+    "rust-rocksdb": Judge("rust-rocksdb", "0.36.0", "rust-0.32", like="rocksdb-0.23"),
     "oxigraph": Judge("oxigraph", "0.5.13", "oxigraph", features="rdf-12", spare="bzip2 codspeed-criterion-compat oxhttp"),
     "linera-views": Judge("linera-views", "0.15.23", "0.17", features="rocksdb,test", spare="criterion", only="--lib --tests"),
     "cnidarium": Judge("cnidarium", "0.84.0", "0.11", features="migration"),
@@ -83,7 +83,7 @@ def expected(name):
     for line in lines:
         if len(line) < 3 or not any(fnmatch(judge, line[0]) for judge in JUDGES):
             sys.exit(f"expected-failures.txt: not a judge, a test and a reason: {' '.join(line)}")
-    return {test: reason for pattern, test, reason in lines if fnmatch(name, pattern)}
+    return {test: reason for pattern, test, reason in lines if fnmatch(name, pattern) or fnmatch(JUDGES[name].like, pattern)}
 
 
 def run(name, timeout):
