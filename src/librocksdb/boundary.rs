@@ -466,6 +466,17 @@ pub unsafe extern "C" fn rocksdb_list_column_families_destroy(names: *mut *mut c
     }
 }
 
+/// Declares a function that frees an array, and not its elements.
+macro_rules! frees {
+    ($name:ident($element:ty)) => {
+        #[cfg_attr(feature = "symbols", unsafe(no_mangle))]
+        pub unsafe extern "C" fn $name(array: *mut $element) {
+            // SAFETY: The caller gives what a function here has returned for that.
+            unsafe { $crate::boundary::rocksdb_free(array.cast()) }
+        }
+    };
+}
+
 /// Declares the function that frees the results of `rocksdb_load_latest_options`.
 macro_rules! destroys_options {
     ($name:ident($handle:ty)) => {

@@ -27,8 +27,14 @@ pub(crate) fn get(
     lock(batch).value(family, key, || db.get(options, family, key))
 }
 
-pub(crate) fn above(batch: Arc<Mutex<IndexedBatch>>, base: Option<Box<Iter>>, family: u32) -> *mut Base {
-    base.map_or(null_mut(), |base| give(base.with_writes(batch, family)))
+/// The bounds of `options` hold for the batch.
+pub(crate) fn above(
+    batch: Arc<Mutex<IndexedBatch>>,
+    base: Option<Box<Iter>>,
+    family: u32,
+    options: &ReadOptions,
+) -> *mut Base {
+    base.map_or(null_mut(), |base| give(base.with_writes(batch, family, options)))
 }
 
 releases! { rocksdb_writebatch_wi_destroy(; Wi); }
@@ -106,17 +112,18 @@ functions! {
         pinned(get(&batch, db, options, family, key))
     }
 
-    // The bounds of the base hold for the batch too, so further read options add nothing.
-    fn rocksdb_writebatch_wi_create_iterator_with_base(batch: &Lent<Wi>, base: Box<Base>) -> *mut Base { above(batch, base, 0) }
-    fn rocksdb_writebatch_wi_create_iterator_with_base_readopts(batch: &Lent<Wi>, base: Box<Base>, _options: ?&Read) -> *mut Base {
-        above(batch, base, 0)
+    fn rocksdb_writebatch_wi_create_iterator_with_base(batch: &Lent<Wi>, base: Box<Base>) -> *mut Base {
+        above(batch, base, 0, &ReadOptions::default())
+    }
+    fn rocksdb_writebatch_wi_create_iterator_with_base_readopts(batch: &Lent<Wi>, base: Box<Base>, options: ?&Read) -> *mut Base {
+        above(batch, base, 0, options.map_or(&ReadOptions::default(), |options| options))
     }
     fn rocksdb_writebatch_wi_create_iterator_with_base_cf(batch: &Lent<Wi>, base: Box<Base>, family: &Cf) -> *mut Base {
-        above(batch, base, family.id())
+        above(batch, base, family.id(), &ReadOptions::default())
     }
     fn rocksdb_writebatch_wi_create_iterator_with_base_cf_readopts(
-        batch: &Lent<Wi>, base: Box<Base>, family: &Cf, _options: ?&Read
+        batch: &Lent<Wi>, base: Box<Base>, family: &Cf, options: ?&Read
     ) -> *mut Base {
-        above(batch, base, family.id())
+        above(batch, base, family.id(), options.map_or(&ReadOptions::default(), |options| options))
     }
 }

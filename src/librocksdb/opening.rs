@@ -6,6 +6,7 @@ use esker_rocksdb::{Access, Options, Result, Status, Store};
 use std::borrow::Cow;
 use std::ffi::{c_char, c_int};
 use std::path::Path;
+use std::ptr::null_mut;
 use std::sync::Arc;
 
 type Cf = rocksdb_column_family_handle_t;
@@ -39,6 +40,7 @@ fn copies<'a>(names: impl Iterator<Item = &'a String>) -> *mut *mut c_char {
     allocated(&Vec::from_iter(names.map(|name| copy_of(name.as_bytes()))), 0)
 }
 
+frees!(rocksdb_create_column_families_destroy(*mut Cf));
 destroys_options!(rocksdb_load_latest_options_destroy(rocksdb_options_t));
 
 functions! {
@@ -135,7 +137,17 @@ functions! {
         options: out *mut rocksdb_options_t, count: out usize,
         names: out *mut *mut c_char, all: out *mut *mut rocksdb_options_t
     ), fails {
-        let (store, mut families) = Store::latest_options(&dir)?;
+        let (store, mut families) = match Store::latest_options(&dir) {
+            Ok(found) => found,
+            Err(status) => {
+                // A program may destroy the results all the same.
+                options.set(null_mut());
+                count.set(0);
+                names.set(null_mut());
+                all.set(null_mut());
+                return Err(status);
+            }
+        };
         families.iter_mut().for_each(|(_, family)| family.block_cache = cache.cloned());
         options.set(give(store));
         count.set(families.len());

@@ -83,8 +83,8 @@ functions! {
         pinned(get(&batch, db, options, family, key))
     }
     fn oxrocksdb_writebatch_wi_create_iterator_with_base_readopts_cf(
-        batch: &Lent<Wi>, base: Box<rocksdb_iterator_t>, _options: ?&Read, family: &Cf
+        batch: &Lent<Wi>, base: Box<rocksdb_iterator_t>, options: &Read, family: &Cf
     ) -> *mut rocksdb_iterator_t {
-        crate::indexed_batches::above(batch, base, family.id())
+        crate::indexed_batches::above(batch, base, family.id(), options)
     }
 }

@@ -49,14 +49,11 @@ functions! {
     fn rocksdb_sstfilewriter_create(_env: ?&rocksdb_envoptions_t, options: &rocksdb_options_t) -> *mut File {
         give(TableFile::new(options))
     }
+    /// As in RocksDB, only the comparator of the options counts.
     fn rocksdb_sstfilewriter_create_with_comparator(
-        _env: ?&rocksdb_envoptions_t, options: Clone<rocksdb_options_t>, comparator: ?&rocksdb_comparator_t
+        _env: ?&rocksdb_envoptions_t, options: &rocksdb_options_t, _comparator: ?&rocksdb_comparator_t
     ) -> *mut File {
-        let mut options = options;
-        if let Some(comparator) = comparator {
-            options.set("comparator", &comparator.name);
-        }
-        give(TableFile::new(&options))
+        give(TableFile::new(options))
     }
     fn rocksdb_sstfilewriter_destroy(_file: Box<File>) {}
     fn rocksdb_sstfilewriter_open(file: &mut File, name: path), fails { file.open(&name) }

@@ -55,12 +55,11 @@ functions! {
         }
         Ok(())
     }
-    // RocksDB compacts such a range later.
     fn rocksdb_suggest_compact_range(db: &rocksdb_t, first: ?bytes, last: ?bytes), fails {
-        db.compact(db.default_family(), first, last)
+        db.suggest_compaction(db.default_family(), first, last)
     }
     fn rocksdb_suggest_compact_range_cf(db: &rocksdb_t, family: &Cf, first: ?bytes, last: ?bytes), fails {
-        db.compact(family, first, last)
+        db.suggest_compaction(family, first, last)
     }
     fn rocksdb_disable_manual_compaction(db: &rocksdb_t) { db.pause_manual_compaction(true) }
     fn rocksdb_enable_manual_compaction(db: &rocksdb_t) { db.pause_manual_compaction(false) }

@@ -60,8 +60,8 @@ pub struct Op<'a> {
 #[derive(Clone, Debug)]
 pub struct Batch {
     bytes: Vec<u8>,
-    /// The length and the count at each savepoint.
-    savepoints: Vec<(usize, u32)>,
+    /// The length and the count at each savepoint, and whether the batch was refused before it.
+    savepoints: Vec<(usize, u32, bool)>,
     refusal: Option<Status>,
 }
 
@@ -129,16 +129,17 @@ impl Batch {
 
     /// Sets a savepoint.
     pub fn set_savepoint(&mut self) {
-        self.savepoints.push((self.bytes.len(), self.count()));
+        self.savepoints.push((self.bytes.len(), self.count(), self.refusal.is_some()));
     }
 
     /// Removes the newest savepoint, and with `undo` the operations since then. `NotFound` if there is none.
     pub fn pop_savepoint(&mut self, undo: bool) -> Result<()> {
-        let (len, count) =
+        let (len, count, was_refused) =
             self.savepoints.pop().ok_or_else(|| Code::NotFound.with("there is no savepoint"))?;
         if undo {
             self.bytes.truncate(len);
             self.set_count(count);
+            self.refusal.take_if(|_| !was_refused);
         }
         Ok(())
     }
@@ -175,7 +176,7 @@ impl Batch {
 
     /// Its length at the newest savepoint.
     pub(crate) fn savepoint(&self) -> Option<usize> {
-        self.savepoints.last().map(|(len, _)| *len)
+        self.savepoints.last().map(|(len, ..)| *len)
     }
 
     pub(crate) fn set_seqno(&mut self, seqno: u64) {

@@ -26,6 +26,9 @@ pub struct Iter {
 #[derive(Debug, Default)]
 struct Rules {
     writes: Option<Arc<Mutex<IndexedBatch>>>,
+    /// The bounds for the keys of the writes.
+    lower_bound: Option<Slice>,
+    upper_bound: Option<Slice>,
     /// The nearest key of the writes that is not passed yet.
     own_key: Option<Slice>,
     /// The value of that key, while the iterator stands on it.
@@ -53,10 +56,17 @@ impl Iter {
         iter
     }
 
-    /// Lets it also show the writes of a batch to the family with this id, within its own bounds. It then has no position.
-    pub fn with_writes(mut self, writes: Arc<Mutex<IndexedBatch>>, family: u32) -> Iter {
+    /// Lets it also show the writes of a batch to the family with this id, within the bounds of `options`. It then has no position.
+    pub fn with_writes(
+        mut self,
+        writes: Arc<Mutex<IndexedBatch>>,
+        family: u32,
+        options: &ReadOptions,
+    ) -> Iter {
         self.is_valid = false;
-        if self.rules.get_or_insert_default().writes.replace(writes).is_some() || family != self.family.id() {
+        let rules = self.rules.get_or_insert_default();
+        (rules.lower_bound, rules.upper_bound) = (options.lower_bound.clone(), options.upper_bound.clone());
+        if rules.writes.replace(writes).is_some() || family != self.family.id() {
             self.fail(Status::refused("a batch above an iterator of another batch or column family"));
         }
         self
@@ -171,19 +181,13 @@ impl Iter {
 
     #[inline(never)]
     fn seek_by_rules(&mut self, target: Option<&[u8]>, forward: bool) -> Result<bool> {
-        // A target beyond a bound counts as that bound.
+        self.place(target.map_or(Unbounded, Included), forward)?;
         let bound = if forward { &self.options.lower_bound } else { &self.options.upper_bound }.clone();
-        let bound = bound.as_deref().filter(|bound| target.is_none_or(|target| (target < *bound) == forward));
-        let from = match (bound, target) {
-            (Some(upper), _) if !forward => Excluded(upper),
-            (bound, target) => bound.or(target).map_or(Unbounded, Included),
-        };
-        self.place(from, forward)?;
         let is_valid = self.settle()?;
         let prefix = match &self.family.prefix {
-            Some(extractor) if self.options.prefix_same_as_start && is_valid => {
-                extractor.of(target.or(bound).unwrap_or(self.key())).map(|prefix| prefix.into_owned())
-            }
+            Some(extractor) if self.options.prefix_same_as_start && is_valid => extractor
+                .of(target.or(bound.as_deref()).unwrap_or(self.key()))
+                .map(|prefix| prefix.into_owned()),
             _ => None,
         };
         self.rules.iter_mut().for_each(|rules| rules.prefix.clone_from(&prefix));
@@ -218,6 +222,13 @@ impl Iter {
         if seek(cursor, target, forward).map_err(failure)? && from == Excluded(cursor.key()) {
             if forward { cursor.next() } else { cursor.prev() }.map_err(failure)?;
         }
+        // A target beyond a bound counts as that bound.
+        let bound = if forward { &rules.lower_bound } else { &rules.upper_bound }.as_deref();
+        let from = match bound.filter(|bound| target.is_none_or(|target| (target < *bound) == forward)) {
+            Some(lower) if forward => Included(lower),
+            Some(upper) => Excluded(upper),
+            None => from,
+        };
         rules.own_key =
             rules.writes.as_ref().and_then(|writes| lock(writes).key_from(self.family.id(), from, forward));
         (rules.is_forward, rules.own_value) = (forward, None);
@@ -227,8 +238,8 @@ impl Iter {
     /// Stands on the nearer of the two positions, and passes keys that the transaction has deleted. Returns whether there is a key.
     fn settle(&mut self) -> Result<bool> {
         let (Some(cursor), Some(rules)) = (&mut self.cursor, &mut self.rules) else { return Ok(false) };
-        let ReadOptions { lower_bound, upper_bound, .. } = &self.options;
         loop {
+            let (lower_bound, upper_bound) = (&rules.lower_bound, &rules.upper_bound);
             rules.own_key.take_if(|key| {
                 lower_bound.as_ref().is_some_and(|lower| **key < **lower)
                     || upper_bound.as_ref().is_some_and(|upper| **key >= **upper)

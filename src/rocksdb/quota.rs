@@ -83,9 +83,14 @@ impl Quota {
         if self.bytes() == 0 || self.0.unchecked.fetch_add(bytes, Ordering::Relaxed) < CHECK_SPACE_EVERY {
             return Ok(());
         }
+        self.check_space_now()
+    }
+
+    /// Fails if the tables have reached the size.
+    pub(crate) fn check_space_now(&self) -> Result<()> {
         if self.is_exceeded_by_tables() {
             return Err(Code::Io.with(format!(
-                "Space limit reached: the tables take the {} bytes that `max_allowed_space_usage` allows; raise it, or compact",
+                "Space limit reached: the tables take the {} bytes that `max_allowed_space_usage` allows; raise it, or delete keys and compact",
                 self.bytes()
             )));
         }
@@ -102,10 +107,10 @@ impl Quota {
     }
 
     /// The pool for a further store. `None` while no store is open.
-    pub(crate) fn pool(&self, budget: usize, threads: usize) -> Result<Option<Pool>> {
+    pub(crate) fn pool(&self, budget: usize, threads: usize, memtables: usize) -> Result<Option<Pool>> {
         let mut pool = lock(&self.0.pool);
         if pool.is_none() && lock(&self.0.stores).iter().any(|db| db.strong_count() > 0) {
-            *pool = Some(Pool::new(budget, threads)?);
+            *pool = Some(Pool::with_max_memtable_bytes(budget, threads, memtables)?);
         }
         Ok(pool.clone())
     }

@@ -4,18 +4,27 @@ use crate::lock;
 use crate::status::Result;
 use esker::locks::Origin;
 use esker::memory::Pool;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex, Weak};
 
-/// A store's part in them. The first store has threads of its own, and all that are opened beside it share a pool. That ends with the last.
+/// A pool has a thread for compactions on each core, but no more than this unless a store asks for them.
+const MOST_MERGING: usize = 15;
+
+/// By their number of threads.
+type Pools = Mutex<BTreeMap<usize, Pool>>;
+
+/// A store's part in them. The first store has threads of its own, and all that are opened beside it share a pool with those that ask for
+/// as many threads. The pools end with the last store.
 #[derive(Debug)]
 pub(crate) struct Threads {
-    shared: Arc<Mutex<Option<Pool>>>,
+    shared: Arc<Pools>,
     is_first: bool,
 }
 
 impl Threads {
     pub(crate) fn join() -> Threads {
-        type Current = (Origin, Weak<Mutex<Option<Pool>>>);
+        type Current = (Origin, Weak<Pools>);
         static CURRENT: Mutex<Option<Current>> = Mutex::new(None);
         let mut current = lock(&CURRENT);
         // A forked child has none of its parent's threads.
@@ -28,15 +37,17 @@ impl Threads {
         Threads { shared, is_first: true }
     }
 
-    /// The pool for the store, which has `count` threads if it is new. `None` for the first store.
+    /// The pool for the store, with at least `count` threads. `None` for the first store.
     pub(crate) fn pool(&self, count: usize) -> Result<Option<Pool>> {
         if self.is_first {
             return Ok(None);
         }
-        let mut pool = lock(&self.shared);
-        if pool.is_none() {
-            *pool = Some(Pool::of_threads(count)?);
-        }
-        Ok(pool.clone())
+        // One thread only flushes, and a long compaction of one store should leave a thread to the others.
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let count = count.max(1 + cores.clamp(2, MOST_MERGING));
+        Ok(Some(match lock(&self.shared).entry(count) {
+            Entry::Occupied(pool) => pool.get().clone(),
+            Entry::Vacant(place) => place.insert(Pool::of_threads(count)?).clone(),
+        }))
     }
 }

@@ -20,12 +20,14 @@ JUDGES = {
     "rocksdb-0.21": Judge("rocksdb", "0.21.0", "0.11"),
     "rust-rocksdb": Judge("rust-rocksdb", "0.36.0", "rust-0.32", like="rocksdb-0.23"),
     "oxigraph": Judge("oxigraph", "0.5.13", "oxigraph", features="rdf-12", spare="bzip2 codspeed-criterion-compat oxhttp"),
-    "linera-views": Judge("linera-views", "0.15.23", "0.17", features="rocksdb,test", spare="criterion", only="--lib --tests"),
-    "cnidarium": Judge("cnidarium", "0.84.0", "0.11", features="migration"),
+    "linera-views": Judge(
+        "linera-views", "0.15.23", "0.17", features="rocksdb,test", lacks={"linera-views": 'path = "."'}, spare="criterion", only="--lib --tests"
+    ),
+    "cnidarium": Judge("cnidarium", "0.84.0", "0.11", features="migration", only="--no-default-features"),
     "rocksmap": Judge("rocksmap", "0.1.0", "0.11", spare="criterion"),
     "indradb-lib": Judge("indradb-lib", "5.0.0", "0.17", features="rocksdb-datastore,test-suite"),
     "kvdb-rocksdb": Judge(
-        "kvdb-rocksdb", "0.21.0", "0.17", lacks={"kvdb-shared-tests": "0.11"}, spare="alloc_counter chrono criterion ctrlc rand sysinfo"
+        "kvdb-rocksdb", "0.21.0", "0.17", lacks={"kvdb-shared-tests": 'version = "0.11"'}, spare="alloc_counter chrono criterion ctrlc rand sysinfo"
     ),
     "openraft-rocksstore": Judge("openraft-rocksstore", "0.9.21", "0.16"),
     "sonic-core": Judge("sonic-core", "0.4.2", "0.19"),
@@ -49,8 +51,8 @@ def prepare(name):
         dropped = re.compile(rf"\[\[(bench|example)]]|\[.*dev-dependencies\.({'|'.join(judge.spare.split())})]")
         tables = re.split(r"(?m)^(?=\[)", (folder / "Cargo.toml").read_text())
         (folder / "Cargo.toml").write_text("".join(table for table in tables if not dropped.match(table)))
-    for crate, version in judge.lacks.items():
-        append(folder, f'[dev-dependencies.{crate}]\nversion = "{version}"')
+    for crate, source in judge.lacks.items():
+        append(folder, f"[dev-dependencies.{crate}]\n{source}")
     patch(folder, judge.series)
     return folder
 

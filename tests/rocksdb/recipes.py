@@ -5,7 +5,7 @@ import os
 import re
 import subprocess
 
-from crates import ROOT, WORK, cargo, fresh, patch, published
+from crates import ROOT, WORK, cargo, fresh, locked, patch, published
 
 FOLDER = WORK / "recipes"
 ENVIRONMENT = {"CARGO_TARGET_DIR": str(FOLDER / "target"), "CARGO_PROFILE_DEV_DEBUG": "false"}
@@ -55,7 +55,16 @@ def oldest():
     least["jobserver"] = "0.1.32"
     for name in sorted(least.keys() & {package["name"] for package in packages}, key=lambda name: (name == "libc", name)):
         cargo(folder, "update", "--quiet", name, "--precise", least[name])
-    return runs(folder)
+
+    # Now the program has these crates as its own, and the real RocksDB. The patch must fit its lock file.
+    manifest = (folder / "Cargo.toml").read_text().split("[patch")[0]
+    used = {package["name"] for package in locked(folder)} & least.keys()
+    (folder / "Cargo.toml").write_text(manifest + "".join(f'{name} = {{ version = "{least[name]}", default-features = false }}\n' for name in used))
+    cargo(folder, "metadata", "--quiet", "--format-version=1", stdout=subprocess.DEVNULL)
+    is_narrow = patch(folder, "0.17")
+    is_kept = {(name, least[name]) for name in used} <= {(package["name"], package["version"]) for package in locked(folder)}
+    print(f"{folder.name:20} the patch {'keeps' if is_narrow and is_kept else 'changes'} the versions of {len(used)} crates")
+    return runs(folder) and is_narrow and is_kept
 
 
 def fork():

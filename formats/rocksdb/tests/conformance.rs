@@ -1,8 +1,8 @@
 //! Runs the conformance suite on the format `rocksdb`. Tables that RocksDB itself has written are tested with their stores.
 
 use esker_format_rocksdb::RocksDbFormat;
-use esker_table::WriteOptions;
 use esker_table::codec::Compression;
+use esker_table::{BlockSource, TableFormat, WriteOptions};
 use esker_table_conformance::{Subject, conformance};
 
 conformance!(lz4, RocksDbFormat::new(), WriteOptions::default().with_compression(Compression::Lz4));
@@ -14,4 +14,11 @@ fn other_codecs_and_no_filter() {
     for options in [WriteOptions::default().with_filter_bits(0), zstd] {
         esker_table_conformance::round_trip(&Subject { format: &RocksDbFormat::new(), options: &options });
     }
+}
+
+#[test]
+fn a_table_of_pebble_is_refused_by_name() {
+    let bytes = [&[0; 200][..], b"\x01\0\0\0", "🪳🪳".as_bytes()].concat();
+    let refused = RocksDbFormat::new().open(BlockSource::from_memory(bytes));
+    assert!(refused.is_err_and(|error| error.to_string().contains("Pebble")));
 }

@@ -6,6 +6,7 @@
 use super::{IngestWriter, Keyspace};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
+use crate::fs::LazyFile;
 use crate::manifest::{FileMeta, KeyspaceRecord, Stamp};
 use crate::store::Core;
 use esker_table::key::MAX_SEQNO;
@@ -48,9 +49,11 @@ fn lost_meaning(properties: &Properties, to: &KeyspaceRecord) -> Option<String> 
     None
 }
 
-/// Opens a table in any format that the store knows.
+/// Opens a table in any format that the store knows. A merge may read more files at once than the process has descriptors.
 fn open(core: &Core, path: &Path) -> Result<Arc<dyn TableReader>> {
-    let source = BlockSource::new(core.store.env.open(path).map_err(|error| Error::io(path, "open", error))?);
+    let source = BlockSource::new(
+        LazyFile::open(&core.store.env, path).map_err(|error| Error::io(path, "open", error))?,
+    );
     let unknown = || {
         let what = "it does not end like a table of a format that this program has; check that the file is whole, and add its format \
                     by a feature or by `Builder::table_format`";

@@ -82,8 +82,21 @@ impl Pool {
     /// # Errors
     /// `Invalid` if an argument is out of range. `Io` if a thread cannot be started.
     pub fn new(memory_budget: usize, background_threads: usize) -> Result<Pool> {
+        Pool::with_max_memtable_bytes(memory_budget, background_threads, usize::MAX)
+    }
+
+    /// Like [`new`](Pool::new), with a [limit](crate::Builder::max_memtable_bytes) on the memtables of all its stores together.
+    ///
+    /// # Errors
+    /// Those of [`new`](Pool::new).
+    pub fn with_max_memtable_bytes(
+        memory_budget: usize,
+        background_threads: usize,
+        max_memtable_bytes: usize,
+    ) -> Result<Pool> {
+        let background_threads = Some(background_threads);
         let settings =
-            Settings { memory_budget, background_threads: Some(background_threads), ..Settings::default() };
+            Settings { memory_budget, max_memtable_bytes, background_threads, ..Settings::default() };
         settings.check()?;
         let block_bytes = settings.keyspace_defaults.block_bytes;
         let blocks = Arc::new(CachedBlocks::new(memory_budget as u64 / 4, block_bytes, Arc::default()));

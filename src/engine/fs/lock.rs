@@ -89,6 +89,9 @@ fn lock_file(parent: &dyn LockDir, path: &Path, mode: LockMode) -> io::Result<Op
             Err(error) if mode == LockMode::Shared && error.kind() == io::ErrorKind::NotFound => {
                 return Ok(None);
             }
+            Err(error) if super::system::is_open_unshared(&error) => {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
             opened => lock_both_ways(opened?, mode)?,
         };
         // The file may have been replaced before it was locked. Then the lock protects nothing.

@@ -8,6 +8,15 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+/// Whether a file cannot be opened because its holder shares it with nobody. That is how RocksDB locks a store on Windows.
+pub(super) fn is_open_unshared(error: &io::Error) -> bool {
+    #[cfg(windows)]
+    let code = Some(windows_sys::Win32::Foundation::ERROR_SHARING_VIOLATION as i32);
+    #[cfg(not(windows))]
+    let code = None;
+    code.is_some() && error.raw_os_error() == code
+}
+
 /// Whether the file system lacks the operation that failed. The standard library gives most of these errors no kind.
 pub(super) fn is_unsupported(error: &io::Error) -> bool {
     #[cfg(unix)]

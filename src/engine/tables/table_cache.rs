@@ -250,11 +250,11 @@ impl TableSlot {
         self.resident.get().map(|(table, _)| table)
     }
 
-    #[cold]
     fn if_open(&self) -> Option<Arc<Table>> {
         self.resident().cloned().or_else(|| self.cached.peek())
     }
 
+    #[cold]
     fn open(&self) -> Result<Arc<Table>> {
         let _one_at_a_time = std_lock(&self.opening);
         if let Some(table) = self.resident().cloned().or_else(|| self.cached.get()) {

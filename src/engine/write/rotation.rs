@@ -63,6 +63,7 @@ impl Committer {
         };
         let closed = std::mem::replace(&mut writer.segment, Arc::new(next));
         std_lock(&self.log.closed).insert(before, len);
+        self.log.current.store(number, Ordering::Relaxed);
         if let Some(offered) =
             lock(&self.state).log.value_segments.iter_mut().find(|one| one.number == before)
         {

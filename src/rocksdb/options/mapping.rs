@@ -93,11 +93,18 @@ impl Needs {
             .recovery(if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail })
             .allow_other_files(true);
         let Some(threads) = threads else { return Ok(builder) };
-        let of_quota = self.quotas.first().map(|quota| quota.pool(self.budget, self.threads)).transpose()?;
-        Ok(match of_quota.flatten().map_or_else(|| threads.pool(self.threads), |pool| Ok(Some(pool)))? {
-            Some(pool) => builder.pool(&pool),
-            None => builder,
-        })
+        if let Some(quota) = self.quotas.first()
+            && let Some(pool) = quota.pool(self.budget, self.threads, self.memtables)?
+        {
+            return Ok(builder.pool(&pool));
+        }
+        // A compaction with a limit sleeps on its thread, which would hold up other stores.
+        if options.compaction_rate().is_none()
+            && let Some(pool) = threads.pool(self.threads)?
+        {
+            return Ok(builder.pool(&pool));
+        }
+        Ok(builder)
     }
 }
 

@@ -10,6 +10,9 @@ use std::fmt::Write;
 const GROUPS: [&str; 3] =
     ["block_based_table_factory", "compaction_options_fifo", "compaction_options_universal"];
 
+/// Ignored options that have parts.
+const IGNORED_GROUPS: [&str; 3] = ["blob_compression_opts", "memtable_factory", "metadata_cache_options"];
+
 /// The names of values. The position of each is its number in the C interface.
 const COMPRESSIONS: &str = "kNoCompression kSnappyCompression kZlibCompression kBZip2Compression kLZ4Compression kLZ4HCCompression kXpressCompression kZSTD";
 const STYLES: &str =
@@ -24,7 +27,7 @@ const STOP_STYLES: &str = "kCompactionStopStyleSimilarSize kCompactionStopStyleT
 const PREPOPULATIONS: &str = "kDisable kFlushOnly";
 
 /// The parts of `compression_opts`, in the order of its short form, with RocksDB's defaults.
-const COMPRESSION_PARTS: [(&str, &str); 9] = [
+const COMPRESSION_PARTS: [(&str, &str); 11] = [
     ("window_bits", "-14"),
     ("level", "32767"),
     ("strategy", "0"),
@@ -34,6 +37,8 @@ const COMPRESSION_PARTS: [(&str, &str); 9] = [
     ("enabled", "false"),
     ("max_dict_buffer_bytes", "0"),
     ("use_zstd_dict_trainer", "true"),
+    ("max_compressed_bytes_per_kb", "896"),
+    ("checksum", "false"),
 ];
 
 /// The options that have those parts.
@@ -139,21 +144,16 @@ impl Options {
         if COMPRESSION_GROUPS.contains(&name) {
             let in_order = COMPRESSION_PARTS.iter().map(|(part, _)| *part).zip(value.split(':'));
             let parts = if value.contains('=') { pairs(value)? } else { in_order.collect() };
-            parts.into_iter().for_each(|(part, value)| self.set_compression_part(name, part, value));
-            return Ok(());
+            return parts.into_iter().try_for_each(|(part, value)| self.set_checked_part(name, part, value));
         }
         let name = match name.split_once('.') {
             Some((group, part)) if COMPRESSION_GROUPS.contains(&group) => {
-                self.set_compression_part(group, part, value);
-                return Ok(());
+                return self.set_checked_part(group, part, value);
             }
+            Some((group, _)) if IGNORED_GROUPS.contains(&group) => return Ok(()),
             Some((group, name)) if GROUPS.contains(&group) || group == "table_factory" => name,
             _ => name,
         };
-        // The parts of an ignored option are ignored too.
-        if name.split_once('.').is_some_and(|(group, _)| Treatment::of(group) == Some(Treatment::Ignored)) {
-            return Ok(());
-        }
         let unknown = || {
             Code::InvalidArgument.with(format!(
                 "there is no option `{name}`; docs/library/rocksdb-options.md of Esker lists all"
@@ -165,6 +165,16 @@ impl Options {
         };
         let wrong = || Code::InvalidArgument.with(format!("the option `{name}` cannot be `{value}`"));
         self.set(name, checked.ok_or_else(wrong)?);
+        Ok(())
+    }
+
+    fn set_checked_part(&mut self, name: &str, part: &str, value: &str) -> Result<()> {
+        if COMPRESSION_PARTS.iter().all(|(known, _)| *known != part) || integer(value).is_none() {
+            return Err(
+                Code::InvalidArgument.with(format!("the option `{name}` cannot have `{part}={value}`"))
+            );
+        }
+        self.set_compression_part(name, part, value);
         Ok(())
     }
 

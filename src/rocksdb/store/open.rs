@@ -172,6 +172,9 @@ impl Opening<'_> {
             let change = "take it over, and keep the old files in its folder `before-esker`";
             errors.extend(options.check_take_over(path, change).err());
         } else if !errors.is_empty() {
+            if self.writes && options.env.is_none() {
+                errors.extend(self.check_existence(path.join("CURRENT").exists()).err());
+            }
             errors.extend(
                 Store::list_families(path, options).iter().flat_map(|names| self.wrong_families(names)),
             );

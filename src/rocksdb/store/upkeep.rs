@@ -32,6 +32,17 @@ impl Store {
         if *lock(&self.manual_pauses) > 0 {
             return Err(Code::Incomplete.with("Manual compaction paused: enable it first"));
         }
+        self.suggest_compaction(family, first, last)
+    }
+
+    /// Like [`compact`](Store::compact), also while manual compactions are paused. RocksDB would do it later.
+    pub fn suggest_compaction(
+        &self,
+        family: &Family,
+        first: Option<&[u8]>,
+        last: Option<&[u8]>,
+    ) -> Result<()> {
+        self.check_writable()?;
         let log = |error: &Error| {
             side_files::logger(&self.path, &self.options)(
                 side_files::ERROR,
@@ -124,6 +135,9 @@ impl Store {
         self.check_writable()?;
         if parts.is_empty() || parts.iter().any(|(_, files, _)| files.is_empty()) {
             return Err(Code::InvalidArgument.with("no table file was given"));
+        }
+        if let Some(space) = &self.options.sst_file_manager {
+            space.check_space_now()?;
         }
         self.db.ingest_files_in(&Vec::from_iter(
             parts.iter().map(|(family, files, _)| (&family.keyspace, *files)),

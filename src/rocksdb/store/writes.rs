@@ -34,6 +34,7 @@ impl Store {
         value: &[u8],
     ) -> Result<()> {
         let (keyspace, value) = (&family.keyspace, family.stored(write, key, value)?);
+        self.check_space(write, key.len() + value.len())?;
         self.commit(options, (1, key.len() + value.len()), |engine| {
             let written = match write {
                 Write::Put => keyspace.put_with(key, &value, engine),
@@ -86,6 +87,7 @@ impl Store {
                 return if skips_missing { Ok(()) } else { Err(missing()) };
             };
             let (keyspace, value) = (&family.keyspace, family.stored(write, key, value)?);
+            self.check_space(write, key.len() + value.len())?;
             match write {
                 Write::Put => keyspace.put_to(&mut out, key, value),
                 Write::Merge => keyspace.merge_to(&mut out, key, value),
@@ -96,6 +98,15 @@ impl Store {
             Ok(())
         })?;
         Ok(out)
+    }
+
+    /// Refuses what adds `bytes` bytes to tables that have reached their limit. Deletes pass, because they make room.
+    #[inline]
+    fn check_space(&self, write: Write, bytes: usize) -> Result<()> {
+        match (&self.options.sst_file_manager, write) {
+            (Some(space), Write::Put | Write::Merge) => space.check_space(bytes),
+            _ => Ok(()),
+        }
     }
 
     /// Runs a write of so many operations and bytes with the engine's options, and counts it.
@@ -109,9 +120,6 @@ impl Store {
         self.check_writable()?;
         if options.sync && options.disable_wal {
             return Err(Code::InvalidArgument.with("a write cannot have both `sync` and `disable_wal`"));
-        }
-        if let Some(space) = &self.options.sst_file_manager {
-            space.check_space(bytes)?;
         }
         let engine =
             esker::WriteOptions::new(if options.sync { Durability::Synced } else { Durability::Buffered });

@@ -628,6 +628,7 @@ fn writes_fail_while_the_tables_exceed_their_space() {
     store.flush(store.default_family()).unwrap();
     space.set_bytes(space.table_bytes() as usize);
     assert_eq!([code(put()), code(put())], [Some(Code::Io); 2]);
+    write(&store, Delete, "key", "");
     space.set_bytes(space.bytes() + 1);
     put().unwrap();
 }
@@ -680,4 +681,49 @@ fn an_ingest_into_several_families_is_whole_or_nothing() {
     // One family takes such files one by one.
     store.ingest(first, &operand, false).unwrap();
     assert_eq!(pairs(&store), "a=old,operand b=old z=old");
+}
+
+#[test]
+fn stores_with_one_write_buffer_manager_stay_near_it_beside_a_large_cache() {
+    let (dir, manager, mut shared) =
+        (tempfile::tempdir().unwrap(), Quota::new(8 << 20), options("block_cache=2G; write_buffer_size=64M"));
+    shared.write_buffer_manager = Some(manager.clone());
+    let open = |number: usize| {
+        Store::open(&dir.path().join(number.to_string()), &shared, &[("default", &shared)], Access::Write)
+    };
+    let stores = Vec::from_iter((0..20).map(|number| open(number).unwrap().0));
+    for key in 0..2000 {
+        stores.iter().for_each(|store| write(store, Put, &key.to_string(), &"v".repeat(1000)));
+    }
+    assert!(manager.memtable_bytes() < 20 << 20, "{}", manager.memtable_bytes());
+}
+
+#[test]
+fn a_row_cache_adds_to_the_cache() {
+    let capacity = |text| {
+        let dir = tempfile::tempdir().unwrap();
+        open(dir.path(), text).stats().cache_capacity
+    };
+    assert!(capacity("row_cache=100M") > capacity("") + (50 << 20));
+}
+
+#[test]
+fn parts_of_options_are_checked() {
+    let level = |text| {
+        Options::default()
+            .with_text(text)
+            .map(|options| options.compression_part("compression_opts", "level"))
+            .ok()
+    };
+    for text in ["compression_opts.level=9", "{{compression_opts={level=9;};}}", "compression_opts=-14:9:0"] {
+        assert_eq!(level(text), Some(9), "{text}");
+    }
+    for text in [
+        "compression_opts={levle=9}",
+        "compression_opts=garbage",
+        "compression_opts.level=high",
+        "max_open_files.a=1",
+    ] {
+        assert_eq!(level(text), None, "{text}");
+    }
 }

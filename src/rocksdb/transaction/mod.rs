@@ -136,7 +136,7 @@ impl Transaction {
 
     /// An iterator that also shows the transaction's own writes.
     pub fn iter(&self, options: &ReadOptions, family: &Arc<Family>) -> Iter {
-        Iter::new(family, options).with_writes(self.writes.clone(), family.id())
+        Iter::new(family, options).with_writes(self.writes.clone(), family.id(), options)
     }
 
     /// Tracks a key, and adds a put, a merge or a delete of it.

@@ -101,16 +101,20 @@ static void walk(rocksdb_iterator_t *iter) {
     rocksdb_iter_destroy(iter);
 }
 
+// The batch has the bounds of its base, or only one of them has any.
 static void walk_with_batch(void) {
-    if (dice(2)) {
-        rocksdb_iterator_t *base = rocksdb_create_iterator_cf(db, reading, family);
-        // Without the family, RocksDB does not find its merge operator.
-        return walk(rocksdb_writebatch_wi_create_iterator_with_base_cf(batch, base, family));
-    }
+    char lower[KEY_LEN + 1], upper[KEY_LEN + 1];
+    snprintf(lower, sizeof lower, "k%02u", dice(KEYS / 2));
+    snprintf(upper, sizeof upper, "k%02u", KEYS / 2 + dice(KEYS / 2));
     rocksdb_readoptions_t *bounded = rocksdb_readoptions_create();
-    rocksdb_readoptions_set_iterate_upper_bound(bounded, "k99", KEY_LEN);
-    rocksdb_iterator_t *base = rocksdb_create_iterator_cf(db, bounded, family);
-    walk(rocksdb_writebatch_wi_create_iterator_with_base_cf_readopts(batch, base, family, bounded));
+    rocksdb_readoptions_set_iterate_lower_bound(bounded, lower, KEY_LEN);
+    rocksdb_readoptions_set_iterate_upper_bound(bounded, upper, KEY_LEN);
+    rocksdb_iterator_t *base = rocksdb_create_iterator_cf(db, dice(2) ? bounded : reading, family);
+    if (dice(2)) {
+        walk(rocksdb_writebatch_wi_create_iterator_with_base_cf(batch, base, family));
+    } else {
+        walk(rocksdb_writebatch_wi_create_iterator_with_base_cf_readopts(batch, base, family, bounded));
+    }
     rocksdb_readoptions_destroy(bounded);
 }
 
@@ -188,7 +192,7 @@ void check_batches(int steps) {
     MUST(created = rocksdb_create_column_families(db, options, FAMILIES - 1, names, &count, &error));
     families[0] = rocksdb_get_default_column_family_handle(db);
     memcpy(&families[1], created, count * sizeof *created);
-    rocksdb_free(created);
+    rocksdb_create_column_families_destroy(created);
 
     batch = rocksdb_writebatch_wi_create(0, dice(2));
     for (int number = 0; number < steps; number++) {

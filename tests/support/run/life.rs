@@ -170,7 +170,10 @@ impl World {
             Workers::Pool if self.store.pread => set!(
                 Builder,
                 builder,
-                pool_with_budget(&Pool::new(2 * self.store.memory, 2)?, self.store.memory)
+                pool_with_budget(
+                    &call!(Pool::with_max_memtable_bytes(2 * self.store.memory, 2, self.store.memory))?,
+                    self.store.memory
+                )
             ),
             Workers::Pool if self.store.paused => set!(Builder, builder, pool(&call!(Pool::of_threads(2))?)),
             Workers::Pool => set!(Builder, builder, pool(&call!(Pool::new(self.store.memory, 2))?)),

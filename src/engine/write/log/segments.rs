@@ -4,7 +4,7 @@ use super::buffer::FIRST_BUFFER;
 use super::packing::Packing;
 use super::sync_turn::SyncTurn;
 use crate::options::TableIo;
-use crate::sync::{AtomicU64, Mutex, lock, std_lock};
+use crate::sync::{AtomicU64, Mutex, Ordering, lock, std_lock};
 use crate::wal::{Lsn, Segment};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,6 +19,8 @@ pub(crate) struct Log {
     /// Everything before this position is on the device.
     pub(crate) synced: AtomicU64,
     pub(crate) sync_turn: SyncTurn,
+    /// The number of the writer's segment.
+    pub(crate) current: AtomicU64,
     /// The next segment, if background work has prepared it.
     pub(crate) next: Mutex<Option<Segment>>,
     /// Whether background work should check if the next segment must be prepared.
@@ -48,6 +50,7 @@ impl Log {
             unwritten_end: 0,
         };
         Log {
+            current: AtomicU64::new(segment.as_ref().map_or(0, Segment::number)),
             writer: segment.map(|segment| Mutex::new(writer(segment))),
             written: AtomicU64::new(0),
             synced: AtomicU64::new(0),
@@ -70,10 +73,10 @@ impl Log {
         Some((writer.segment.number(), writer.segment.len()))
     }
 
-    /// The number of the oldest segment on disk. `None` if the log is read-only.
+    /// The number of the oldest segment on disk. `None` if the log is read-only. It does not wait for the writer.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
-        let (current, _) = self.written_end()?;
-        Some(std_lock(&self.closed).keys().next().copied().unwrap_or(current))
+        let oldest = std_lock(&self.closed).keys().next().copied();
+        self.writer.as_ref().map(|_| oldest.unwrap_or_else(|| self.current.load(Ordering::Relaxed)))
     }
 
     /// The closed segments that are still on disk, and their lengths.
