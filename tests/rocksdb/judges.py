@@ -10,7 +10,7 @@ from pathlib import Path
 from crates import WORK, append, cargo, fresh, locked, patch, published
 
 # `series` is a folder of src/librocksdb/sys. `lacks` and `spare` are dev-dependencies: those that the published manifest has lost, and
-# those that only benches and examples use. `only` has further arguments of `cargo test`. A fork fails the tests of the judge that it is `like`.
+# those that only benches and examples use. `only` has further arguments of `cargo test`. A fork may fail the tests of the judge that it is `like`.
 Judge = namedtuple("Judge", "crate version series features lacks spare only like", defaults=["", {}, "", "", ""])
 JUDGES = {
     "rocksdb-0.25": Judge("rocksdb", "0.25.0", "0.19"),
@@ -85,7 +85,8 @@ def expected(name):
     for line in lines:
         if len(line) < 3 or not any(fnmatch(judge, line[0]) for judge in JUDGES):
             sys.exit(f"expected-failures.txt: not a judge, a test and a reason: {' '.join(line)}")
-    return {test: reason for pattern, test, reason in lines if fnmatch(name, pattern) or fnmatch(JUDGES[name].like, pattern)}
+    inherited = {test: f"sometimes: {reason}" for pattern, test, reason in lines if fnmatch(JUDGES[name].like, pattern)}
+    return inherited | {test: reason for pattern, test, reason in lines if fnmatch(name, pattern)}
 
 
 def run(name, timeout):

@@ -23,7 +23,8 @@ impl Change {
         let (now, other) = state.replicas_of(&state.keyspaces[0]);
         let resize = state.resize.map(|resize| Change::Resize(if resize.is_copying { other } else { now }));
         let leaves = state.lost().map(Change::Removal).or(state.leaving().map(Change::Drain));
-        leaves.or(new.map(Change::Join)).or(resize)
+        // If a member is forgotten during a join, its removal waits for the end of the join.
+        new.map(Change::Join).or(leaves).or(resize)
     }
 
     fn name(self) -> &'static str {
@@ -83,8 +84,21 @@ pub(crate) fn endings(history: &History) -> Result<Vec<String>, String> {
     let mut running = None;
     for (epoch, state) in &history.decided {
         if let Some(change) = Change::under_way(state) {
-            if let Some(other) = running.replace(change).filter(|other| *other != change) {
-                return Err(format!("{change:?} begins in epoch {epoch}, and {other:?} has not ended"));
+            match (running.replace(change).filter(|other| *other != change), change) {
+                (None, _) => {}
+                // To forget a member cancels a drain or a resize. A join has ended before the removal begins.
+                (Some(other), Change::Removal(_)) if !matches!(other, Change::Removal(_)) => {
+                    let joined = state.members.iter().find(|member| other == Change::Join(member.id));
+                    before.weights.extend(joined.map(|member| (member.id, member.weight)));
+                    endings.push(format!(
+                        "{} {}",
+                        other.name(),
+                        if joined.is_some() { "done" } else { "aborted" }
+                    ));
+                }
+                (Some(other), _) => {
+                    return Err(format!("{change:?} begins in epoch {epoch}, and {other:?} has not ended"));
+                }
             }
             continue;
         }
