@@ -52,7 +52,9 @@ impl TableFile {
         let file = File::create(path).map_err(Status::io(path, "create"))?;
         let out =
             Box::new(BufWriter::with_capacity(1 << 20, file.try_clone().map_err(Status::io(path, "open"))?));
-        let options = WriteOptions::default().with_compression(self.options.portable_compression());
+        let options = WriteOptions::default()
+            .with_compression(self.options.portable_compression())
+            .with_filter_bits(self.options.filter_bits().unwrap_or(0));
         let writer =
             RocksDbFormat::writing_for(Purpose::Ingest).writer(out, &options).map_err(failure(path))?;
         self.open = Some(Open {

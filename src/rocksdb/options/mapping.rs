@@ -166,12 +166,17 @@ impl Options {
         Some(Arc::new(Operator { own: self.merge_operator.clone()?, has_stamps }))
     }
 
+    /// The bits for each key that the filter policy asks for, if there is one.
+    pub(crate) fn filter_bits(&self) -> Option<u32> {
+        let bits = text::number(self.text("filter_policy")?.split(':').nth(1)?)?;
+        Some(bits.min(64) as u32)
+    }
+
     /// The options of a family's keyspace, without the merge operator. `ttl` is that of [`Filter`].
     pub(crate) fn keyspace(&self, ttl: Option<u64>) -> KeyspaceOptions {
-        let bits = self.text("filter_policy").and_then(|policy| text::number(policy.split(':').nth(1)?));
         let mut options = KeyspaceOptions::new()
             .compression(ByLevel::levels((0..7).map(|level| self.compression_at(level))))
-            .filter_bits(ByLevel::all(bits.map_or(10, |bits| bits.min(64) as u32)))
+            .filter_bits(ByLevel::all(self.filter_bits().unwrap_or(10)))
             .compaction(self.strategy())
             .no_ttl();
         // RocksDB's own "not set" is a number near the greatest.

@@ -44,6 +44,9 @@ const COMPRESSION_PARTS: [(&str, &str); 11] = [
 /// The options that have those parts.
 const COMPRESSION_GROUPS: [&str; 2] = ["compression_opts", "bottommost_compression_opts"];
 
+/// Mapped options that take any text, because programs for Esker 0.1.2 may rely on that. One that makes no sense has no effect.
+const LENIENT: [&str; 3] = ["max_total_wal_size", "rate_limiter_bytes_per_sec", "row_cache"];
+
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
     disallow_memtable_writes error_if_exists esker_accept_loss esker_take_over no_block_cache use_delta_encoding";
@@ -142,9 +145,8 @@ impl Options {
             return pairs(value)?.into_iter().try_for_each(each);
         }
         if COMPRESSION_GROUPS.contains(&name) {
-            let in_order = COMPRESSION_PARTS.iter().map(|(part, _)| *part).zip(value.split(':'));
-            let parts = if value.contains('=') { pairs(value)? } else { in_order.collect() };
-            return parts.into_iter().try_for_each(|(part, value)| self.set_checked_part(name, part, value));
+            self.set_known_parts(name, value);
+            return Ok(());
         }
         let name = match name.split_once('.') {
             Some((group, part)) if COMPRESSION_GROUPS.contains(&group) => {
@@ -163,9 +165,21 @@ impl Options {
             Treatment::Ignored => Some(value.to_owned()),
             _ => self.understand(name, value),
         };
+        if checked.is_none() && LENIENT.contains(&name) {
+            return Ok(());
+        }
         let wrong = || Code::InvalidArgument.with(format!("the option `{name}` cannot be `{value}`"));
         self.set(name, checked.ok_or_else(wrong)?);
         Ok(())
+    }
+
+    /// Sets the parts of a compression group, given by name or in order. It is as lenient as the options in [`LENIENT`].
+    fn set_known_parts(&mut self, name: &str, text: &str) {
+        let in_order = COMPRESSION_PARTS.iter().map(|(part, _)| *part).zip(text.split(':'));
+        let parts = if text.contains('=') { pairs(text).unwrap_or_default() } else { in_order.collect() };
+        for (part, value) in parts {
+            let _ = self.set_checked_part(name, part, value);
+        }
     }
 
     fn set_checked_part(&mut self, name: &str, part: &str, value: &str) -> Result<()> {

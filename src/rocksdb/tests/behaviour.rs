@@ -718,12 +718,49 @@ fn parts_of_options_are_checked() {
     for text in ["compression_opts.level=9", "{{compression_opts={level=9;};}}", "compression_opts=-14:9:0"] {
         assert_eq!(level(text), Some(9), "{text}");
     }
-    for text in [
-        "compression_opts={levle=9}",
-        "compression_opts=garbage",
-        "compression_opts.level=high",
-        "max_open_files.a=1",
-    ] {
+    for text in ["compression_opts.level=high", "max_open_files.a=1"] {
         assert_eq!(level(text), None, "{text}");
     }
+}
+
+#[test]
+fn option_strings_that_0_1_2_took_still_open_a_store() {
+    let odd = "bottommost_compression_opts=garbage; compression_opts={levle=9; level=7; strategy=any}; \
+               row_cache=LRUCache; max_total_wal_size=-1; rate_limiter_bytes_per_sec=fast";
+    assert_eq!(options(odd).compression_part("compression_opts", "level"), 7);
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), odd);
+    write(&store, Put, "k", "v");
+    assert!(pairs(&store).contains('v'));
+}
+
+#[test]
+fn a_rate_limiter_slows_compactions() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "rate_limiter_bytes_per_sec=256K; compression=kNoCompression");
+    for _ in 0..2 {
+        for key in 0..600 {
+            write(&store, Put, &key.to_string(), &"v".repeat(1000));
+        }
+        store.flush(store.default_family()).unwrap();
+    }
+    let began = std::time::Instant::now();
+    store.compact(store.default_family(), None, None).unwrap();
+    // A busy machine only makes it slower.
+    assert!(began.elapsed() > Duration::from_secs(1));
+}
+
+#[test]
+fn a_table_file_has_a_filter_only_if_its_options_have_a_policy() {
+    let bytes = |text| {
+        let dir = tempfile::tempdir().unwrap();
+        let mut file = TableFile::new(&options(text));
+        file.open(&dir.path().join("file.sst")).unwrap();
+        for key in 0..8000u32 {
+            file.add(Put, &key.to_be_bytes(), b"").unwrap();
+        }
+        file.finish().unwrap();
+        file.bytes()
+    };
+    assert!((16_000..17_000).contains(&(bytes("filter_policy=bloomfilter:16") - bytes(""))));
 }
