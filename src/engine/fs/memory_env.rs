@@ -49,7 +49,7 @@ impl Content {
         if !matches!(self, Content::Growing(map, _) if end <= map.len()) {
             let mut map = MmapMut::map_anon(end.saturating_mul(4).max(LEAST_MAP))?;
             // With huge pages, the unused end of the map would take memory too.
-            #[cfg(target_os = "linux")]
+            #[cfg(all(target_os = "linux", not(miri)))]
             let _ = map.advise(memmap2::Advice::NoHugePage);
             map[..start].copy_from_slice(self.bytes());
             *self = Content::Growing(map, start);

@@ -123,7 +123,7 @@ pub(super) fn node_bytes(linked: bool, key_len: usize, value_len: usize) -> usiz
 #[cfg(not(loom))]
 mod native {
     use super::*;
-    #[cfg(unix)]
+    #[cfg(all(unix, not(miri)))]
     use memmap2::UncheckedAdvice;
     #[cfg(not(windows))]
     use memmap2::{MmapMut, MmapOptions};
@@ -181,10 +181,10 @@ mod native {
     }
 
     /// How many bytes are released at once: a huge page, where the system has them.
-    #[cfg(unix)]
+    #[cfg(all(unix, not(miri)))]
     const PIECE: usize = 2 << 20;
 
-    #[cfg(unix)]
+    #[cfg(all(unix, not(miri)))]
     impl Drop for Arena {
         /// Releases the memory in pieces before it unmaps the arena. While the operating system unmaps memory and frees its
         /// pages, no other thread can map or unmap anything. Writers map parts of the log all the time, so one large unmap
@@ -261,7 +261,9 @@ mod native {
         fn map(bytes: usize) -> std::io::Result<MmapMut> {
             #[cfg(windows)]
             return MmapMut::new(bytes);
-            #[cfg(not(windows))]
+            #[cfg(all(miri, not(windows)))]
+            return MmapOptions::new().len(bytes).map_anon();
+            #[cfg(not(any(miri, windows)))]
             MmapOptions::new().len(bytes).no_reserve_swap().map_anon()
         }
 

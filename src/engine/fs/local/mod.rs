@@ -145,7 +145,7 @@ impl Env for LocalEnv {
     }
 
     // On Linux, nice(2) changes the priority of the calling thread only.
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(miri)))]
     fn lower_priority(&self, niceness: u8) {
         let _ = rustix::process::nice(i32::from(niceness));
     }
