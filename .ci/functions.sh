@@ -7,21 +7,23 @@ fail() {
     exit 1
 }
 
-# from_debian COMMAND PACKAGE...: installs the packages if the command is missing.
+# from_debian COMMAND PACKAGE...: installs the packages if the command, or a file of that path, is missing.
 from_debian() {
-    if ! command -v "$1" >/dev/null; then
+    if ! command -v "$1" >/dev/null && [ ! -e "$1" ]; then
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends "${@:2}"
     fi
 }
 
-# Installs what the tests of the server call: Redis and OpenSSL as peers, and tools that cut networks and fail system calls.
+# Installs what the tests of the server call: Redis and OpenSSL as peers, and tools that cut networks and fail system calls. Also
+# the package with which a test decrypts files.
 install_test_tools() {
     from_debian redis-server redis-server
     from_debian iptables iptables
     from_debian ip iproute2
     from_debian strace strace
     from_debian openssl openssl
+    from_debian /usr/lib/python3/dist-packages/cryptography python3-cryptography
 }
 
 # some_tests COMMAND...: runs tests, and fails if none has run. Cargo itself succeeds when a filter matches nothing.

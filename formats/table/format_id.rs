@@ -22,6 +22,8 @@ impl FormatId {
     pub const DICT: FormatId = FormatId(5);
     /// `segment`, a segment of the engine's log that has become a table of long values.
     pub const SEGMENT: FormatId = FormatId(6);
+    /// No format of its own: the footer of an encrypted table has this number. The table inside it may have any format.
+    pub const ENCRYPTED: FormatId = FormatId(7);
 }
 
 impl fmt::Display for FormatId {

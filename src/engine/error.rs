@@ -4,6 +4,7 @@ use crate::fork::{self, Origin};
 use esker_table::TableError;
 use std::any::Any;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
@@ -195,6 +196,14 @@ pub enum Error {
     },
     /// This process has inherited the store or the pool through fork(2), and it still belongs to the parent. Any call can fail with this.
     Forked,
+    /// The key is missing or wrong, or the file with the [encrypted](crate::encryption) store's data keys is. Nothing was changed, and a
+    /// repair would not help.
+    WrongKey {
+        /// The store's directory, or the file that no key opens.
+        path: PathBuf,
+        /// What is wrong, and what to do.
+        what: String,
+    },
 }
 
 impl Origin {
@@ -215,6 +224,12 @@ fn locked_by(path: &Path) -> Option<String> {
 
 impl Error {
     pub(crate) fn io(path: &Path, action: &'static str, source: io::Error) -> Error {
+        // A source of bytes has no other way to report a page that is not authentic.
+        if let Some(TableError::Corruption { offset, what }) =
+            source.get_ref().and_then(|inner| inner.downcast_ref())
+        {
+            return Error::corruption(path, *offset, what);
+        }
         Error::Io { path: path.to_owned(), action, source: Arc::new(source) }
     }
 
@@ -310,7 +325,7 @@ impl fmt::Display for Error {
             Error::MissingFile { path, what } => {
                 write!(f, "{} is missing: {what}; restore it, or run `esker repair`", path.display())
             }
-            Error::Unsupported { path, what } | Error::NotEmpty { path, what } => {
+            Error::Unsupported { path, what } | Error::NotEmpty { path, what } | Error::WrongKey { path, what } => {
                 write!(f, "{}: {what}", path.display())
             }
             Error::Locked { path } => { let by = locked_by(path).unwrap_or_else(|| "another process or another handle".to_owned());
@@ -381,8 +396,19 @@ Error::Panicked { who, what } => write!(f, "{who} panicked: {what}"),
     }
 }
 
-/// Formats a key for an error message: escaped, and truncated to 100 bytes.
-fn shown(key: &[u8]) -> String {
+/// Whether this process has opened an encrypted store. An error does not know its store, so this holds for all.
+static HIDES_KEYS: AtomicBool = AtomicBool::new(false);
+
+/// Keeps users' keys out of all messages from now on.
+pub(crate) fn hide_keys() {
+    HIDES_KEYS.store(true, Ordering::Relaxed);
+}
+
+/// Formats a key for a message: escaped, and truncated to 100 bytes. Beside an encrypted store, only its length is shown.
+pub fn shown(key: &[u8]) -> String {
+    if HIDES_KEYS.load(Ordering::Relaxed) {
+        return format!("<{} bytes>", key.len());
+    }
     let (start, rest) = key.split_at(key.len().min(100));
     format!("{}{}", start.escape_ascii(), if rest.is_empty() { "" } else { "..." })
 }

@@ -19,6 +19,7 @@
 //! | choose how data is stored and when it expires | [`KeyspaceOptions`], [`Keyspace::set_options`], [`options`] |
 //! | add table formats, or code to flushes and compactions | [`Builder::table_format`], [`hooks`] |
 //! | share memory and threads among stores | [`memory::Pool`] |
+//! | encrypt a store | [`Builder::encryption_key`], [`Db::change_key`], [`encryption`] |
 //! | observe a store | [`Db::stats`], [`stats`] |
 //! | follow the writes to a store | [`Db::changes`], [`Db::keep_changes`], [`Keyspace::watch`] |
 //! | copy, back up, check and repair a store | [`Db::checkpoint`], [`Db::backup`], [`Db::verify`], [`tools`] |
@@ -34,6 +35,7 @@ pub mod changes;
 mod compaction;
 mod conflicts;
 mod context;
+pub mod encryption;
 mod entry;
 mod error;
 mod event;
@@ -43,6 +45,7 @@ mod fs;
 mod hook;
 mod image;
 mod in_memory;
+mod key_file;
 mod keyspaces;
 mod manifest;
 mod memtable;
@@ -110,7 +113,7 @@ pub mod memory {
 
 /// What a store tells about itself: statistics, events and reports.
 pub mod stats {
-    pub use crate::api::{KeyspaceStats, LevelStats, Stats, UnreadableTable};
+    pub use crate::api::{EncryptionStats, KeyspaceStats, LevelStats, Stats, UnreadableTable};
     pub use crate::event::{Event, EventListener};
     pub use crate::store::RecoveryReport;
     pub use crate::wal::TornLog;

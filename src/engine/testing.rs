@@ -4,6 +4,7 @@
 //! The hidden items are for the engine's own tests, which feed arbitrary bytes to the code that reads logs. They are
 //! not part of the engine's interface and may change at any time.
 
+pub use crate::encryption::nonces::{Seals, seals};
 pub use crate::fs::simulated::{Call, CrashMode, Fault, HeldSyncs, Op, PowerLoss, SimEnv};
 
 #[doc(hidden)]
@@ -14,6 +15,7 @@ pub use doors::{BatchOp, Header, WalRead, decode_batch, frame, load_manifest, pa
 #[doc(hidden)]
 mod doors {
     use crate::batch::decode_payload;
+    use crate::encryption::Keys;
     use crate::fs::Env;
     use crate::manifest::VersionSet;
     use crate::record::{Expect, HEADER_LEN, LogHeader, LogKind, LogReader, append_record, encode_header};
@@ -59,7 +61,7 @@ mod doors {
     pub fn payloads(source: Arc<dyn ByteSource>, wal: bool, number: u64) -> Result<Vec<Vec<u8>>> {
         let recovery = Recovery::TolerateTornTail;
         let expect = Expect { kind: kind(wal), number, recovery, synced: 0 };
-        let mut reader = LogReader::open(source, Path::new("log"), expect)?;
+        let mut reader = LogReader::open(source, Path::new("log"), expect, &Keys::NONE)?;
         let mut payloads = Vec::new();
         while let Some(record) = reader.next()? {
             if !record.payload.is_empty() {
@@ -86,14 +88,14 @@ mod doors {
     /// `Corruption`, `MissingFile`, `Unsupported`, `Io`.
     pub fn replay_wal(env: &dyn Env, dir: &Path, recovery: Recovery, settle: bool) -> Result<WalRead> {
         let segments = wal::list(env, dir)?;
-        let mut records = Vec::new();
+        let (files, mut records) = (wal::LogFiles { env, dir, keys: &Keys::NONE }, Vec::new());
         let replay =
-            wal::replay(env, dir, &segments, recovery, &wal::Known::NOTHING, &mut |segment, _, payload| {
+            wal::replay(files, &segments, recovery, &wal::Known::NOTHING, &mut |segment, _, payload| {
                 records.push((segment, payload.to_vec()));
                 Ok(())
             })?;
         if settle {
-            wal::settle(env, dir, &replay)?;
+            wal::settle(files, &replay)?;
         }
         Ok(WalRead { records, torn: !replay.torn.is_empty(), read_only: replay.read_only.is_some() })
     }
@@ -103,7 +105,7 @@ mod doors {
     /// # Errors
     /// Those of opening a store.
     pub fn load_manifest(env: Arc<dyn Env>, dir: &Path, recovery: Recovery) -> Result<String> {
-        let (set, report) = VersionSet::load(env, dir, recovery, true)?;
+        let (set, report) = VersionSet::load(env, dir, &Keys::NONE, recovery, true)?;
         Ok(format!("{:?} {:?}", set.state(), report.end))
     }
 

@@ -31,7 +31,8 @@ pub enum Mode {
     /// Makes hard links to the tables, or copies of them if the file system allows none. Compactions rewrite them over time. A program
     /// needs the engine's feature `leveldb` or `rocksdb` until then. Each table is read once first, to find what Esker must refuse.
     ///
-    /// A column family is rewritten all the same if it has blob files, or operands that the builder has no operator for.
+    /// A column family is rewritten all the same if it has blob files, or operands that the builder has no operator for. All are
+    /// rewritten if the builder has a key.
     Attach,
 }
 
@@ -94,6 +95,7 @@ impl Source {
     ) -> Result<ImportReport> {
         let (mut rewritten, mut attached) = (Vec::new(), Vec::new());
         let has_operator = self.operators_in(&builder)?;
+        let mode = if builder.has_encryption_key() { Mode::Rewrite } else { mode };
         for (keyspace, has_operator) in self.keyspaces.iter().zip(has_operator) {
             let mut parts = keyspace.parts.clone();
             parts.merge_operator = None;
@@ -151,8 +153,17 @@ impl Source {
         let parts = Vec::from_iter(keyspaces.iter().map(|keyspace| keyspace.parts.clone()));
         let (from, to) = (
             self.assemble(&parts, builder.clone())?,
-            self.disk.configure(builder).read_only(false).error_if_exists(false).open(dir)?,
+            self.disk
+                .configure(builder)
+                .read_only(false)
+                .error_if_exists(false)
+                .encrypt_existing(true)
+                .open(dir)?,
         );
+        if to.stats().encryption.is_some() {
+            // So far the store has no pairs, and only its MANIFEST was plain.
+            to.retire_keys()?;
+        }
         // The store is closed at once, which would end any compaction that has begun.
         to.pause_compaction()?;
         let (all, mut done) =

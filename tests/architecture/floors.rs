@@ -42,20 +42,20 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine",
-        "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < record \
-         workers < manifest wal < batch < context image tables < salvage < value_tables < read < compaction \
+        "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < encryption < record \
+         workers < key_file manifest wal < batch < context image tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
          changes tools transaction < scope < typed",
     ),
     (
         "src/engine/api",
         "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < \
-         conditions db table_files < builder compactions definitions ingest_files < in_memory reader",
+         conditions db table_files < builder compactions definitions ingest_files < in_memory keys reader",
     ),
     (
         "src/engine/background",
         "new_tables simulation < flush space < bypass pick_context run < fifo outdated replace_damaged slices \
-         < scheduler < manual reclaim < purge < steps < threads < pool",
+         < scheduler < manual old_keys reclaim < purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (
@@ -73,6 +73,7 @@ const FLOORS: &[(&str, &str)] = &[
         "locks range_map recent < read_set < expiry_conflicts outside_writes reservations searches",
     ),
     ("src/engine/context", "table_space < health < store_context"),
+    ("src/engine/encryption", "cipher+nonces < hex pages < master < keyring < keys < table"),
     (
         "src/engine/fs",
         "cgroup eviction filename lock_owner polling system < lazy_file quota < held_file simulated \
@@ -100,7 +101,7 @@ const FLOORS: &[(&str, &str)] = &[
          merge_cursor snapshot_list < estimate newer_writes operand_chain options skipped_deletes < \
          saved_value tombstones < visible < cursor scan < count range",
     ),
-    ("src/engine/record", "packed < reader text < salvage writer"),
+    ("src/engine/record", "header packed < reader text < salvage writer"),
     ("src/engine/retention", "frontier ledger"),
     ("src/engine/salvage", "entries < candidate"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
@@ -306,9 +307,9 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/server/cli",
-        "failure progress < generations kubernetes output < certificates cluster demo inspect serve store < \
+        "failure key_files progress < generations kubernetes output < certificates cluster demo inspect serve store < \
          bench borrowed compact import load pair_source repair restore stats subscriptions verify < backup \
-         checkpoint export scan < kv",
+         checkpoint export keys scan < kv",
     ),
 ];
 

@@ -63,6 +63,7 @@ const UNSAFE_FILES: &[&str] = &[
 /// Tests and benchmarks with `unsafe` code. Each has its own reason.
 const UNSAFE_TEST_FILES: &[&str] = &[
     "benches/peers/peer/lmdb.rs",
+    "src/librocksdb/tests/loans.rs",
     "src/rocksdb/tests/forks.rs",
     "tests/store/forks.rs",
     "tests/support/counting.rs",

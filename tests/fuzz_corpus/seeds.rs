@@ -179,6 +179,7 @@ pub(crate) fn all() -> Vec<(&'static str, Seeds)> {
         ("batch_decode", named(batch_decode)),
         ("db_operations", named(db_operations)),
         ("peer_message", named((0..KINDS).flat_map(|kind| [message(kind, 1), message(kind, 2)]).collect())),
+        ("encrypted_store", named((0..4).map(|i| random(2000 + i, 40)).collect())),
         ("context", named(contexts)),
         ("resp_request", named(REQUESTS.iter().map(|request| request.to_vec()).collect())),
     ]

@@ -51,7 +51,7 @@ impl Campaign {
             }
             (None, None) => return false,
         };
-        println!("{tally}");
+        println!("{tally}{:?}", esker::testing::seals());
         true
     }
 

@@ -30,6 +30,8 @@ const EVENTS: &[&str] = &[
     "lost MANIFESTs",
     "power losses during a recovery",
     "refused tables",
+    "retired keys",
+    "stores that were encrypted later",
     "trees of five levels or more",
     "unlogged commits",
     "value tables",

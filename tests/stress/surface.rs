@@ -34,6 +34,10 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("Changes", "next_async next_timeout position"),
     ("Commit", "poll seqno"),
     ("Pool", "used_bytes"),
+    ("Builder", "has_encryption_key"),
+    ("MasterKey", "from_file"),
+    ("encryption", "seals"),
+    ("error", "shown"),
     ("tools", "inspect"),
     // Reads.
     (
@@ -42,12 +46,12 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ),
     // Plain values.
     (
-        "BackupCheck ByLevel ChangeKind CompactionStrategy Counter Error KeyWriter RepairReport Set VerifyReport",
+        "BackupCheck ByLevel ChangeKind CompactionStrategy Counter EncryptionStats Error KeyWriter RepairReport Set VerifyReport",
         "*",
     ),
     // Traits that the engine calls.
     ("AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock SpareTime WritableFile", "*"),
-    ("Collector CollectorFactory CompactionFilter EventListener Fold MergeOperator", "*"),
+    ("Collector CollectorFactory CompactionFilter EventListener Fold KeyWrapper MergeOperator", "*"),
     // The lock table that `esker-rocksdb` keeps beside a store.
     ("KeyLocks LockOwner Origin", "*"),
     // Tools for tests.

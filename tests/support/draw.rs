@@ -69,6 +69,8 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (3, |d| Op::View(d.keyspace())),
     (2, |_| Op::Verify),
     (2, |_| Op::CompactAll),
+    (5, |d| Op::ChangeKey(d.bytes.u8())),
+    (5, |_| Op::RetireKeys),
     (3, |d| d.tight_compaction()),
     (2, |d| Op::Rename(d.keyspace())),
 ];

@@ -3,6 +3,7 @@
 
 use crate::bytes::Bytes;
 use crate::op::Case;
+use crate::tampering;
 use esker::testing::{self, Header, SimEnv};
 use esker::{Env, Recovery};
 use esker_format_block::{BlockFormat, DictFormat};
@@ -24,7 +25,7 @@ use std::sync::{Arc, Mutex};
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The targets of the engine and its formats.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     ("table_open", table_open),
     ("block_decode", block_decode),
     ("wal_replay", wal_replay),
@@ -35,6 +36,7 @@ pub const TARGETS: [Target; 10] = [
     ("rocksdb_table", rocksdb_table),
     ("foreign_log", foreign_log),
     ("foreign_manifest", foreign_manifest),
+    ("encrypted_store", encrypted_store),
 ];
 
 /// Invalid bytes in memory must give `Corruption` or `Unsupported`.
@@ -457,6 +459,34 @@ pub fn manifest_replay(data: &[u8]) {
         }
         Err(error) => damage(&error),
     }
+}
+
+/// Changes the files of an encrypted store as the bytes say, and corrects their checksums. No answer may be wrong, also after a repair.
+pub fn encrypted_store(data: &[u8]) {
+    let (mut bytes, mut files) = (Bytes::new(data), tampering::sample());
+    for _ in 0..1 + bytes.below(3) {
+        let (from, to) = (bytes.below(files.len()), bytes.below(files.len()));
+        let source = files[from].1.clone();
+        let (name, file) = &mut files[to];
+        // Headers and footers lie at the ends.
+        let reach = bytes.pick(&[64, 64, file.len().max(1)]);
+        let distance = (usize::from(bytes.u16()) % reach).min(file.len());
+        let at = if bytes.one_in(2) { distance } else { file.len() - distance };
+        match bytes.below(5) {
+            0 => file.truncate(at),
+            1 => *file = source,
+            2 => file
+                .iter_mut()
+                .zip(source)
+                .skip(at)
+                .take(bytes.u16().into())
+                .for_each(|(byte, other)| *byte = other),
+            _ => file.iter_mut().skip(at).take(1 + bytes.below(4)).for_each(|byte| *byte ^= bytes.u8()),
+        }
+        tampering::correct_checksums(name, file);
+    }
+    tampering::is_noticed(&files);
+    tampering::repair(&files);
 }
 
 /// Decodes the payload of a log record. Its keys, values and sequence numbers must be within their limits.

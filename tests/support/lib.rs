@@ -18,6 +18,7 @@ pub mod run;
 pub mod settings;
 pub mod shrink;
 pub mod tally;
+pub mod tampering;
 
 /// Makes the example in the repository's README a test.
 #[cfg(doctest)]

@@ -228,6 +228,10 @@ pub enum Op {
     Compact(usize, Span),
     /// `compact_all`
     CompactAll,
+    /// Changes the master key.
+    ChangeKey(Variant),
+    /// Retires the old data keys.
+    RetireKeys,
     /// `drop_tables`
     DropTables(usize, Span),
     /// Pauses or resumes compactions.

@@ -5,7 +5,8 @@ use crate::bytes::Bytes;
 use crate::collected::Everything;
 use crate::held::Liberties;
 use crate::hooks::{Carry, Verdict};
-use crate::tally::set;
+use crate::tally::{call, set};
+use esker::encryption::{KeyWrapper, MasterKey};
 use esker::operator::Append;
 use esker::testing::SimEnv;
 use esker::{
@@ -13,6 +14,7 @@ use esker::{
     Recovery, TableIo,
 };
 use esker_table::codec::Compression;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +27,44 @@ pub enum Workers {
     Threads(usize),
     /// The threads of a pool.
     Pool,
+}
+
+/// Whether a store is encrypted. It never goes back, so only the first choice of a case counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encryption {
+    /// It is not.
+    Never,
+    /// Not yet: it gets a key at its next opening.
+    Later,
+    /// It has a key.
+    Now,
+}
+
+/// The two master keys between which a case changes.
+pub(crate) const MASTER_KEYS: [[u8; 32]; 2] = [[1; 32], [2; 32]];
+
+/// Half of the values have the first. Each MANIFEST has the second, and so has each table of the default keyspace.
+const MARKERS: &[&[u8]] = &[b"........", b"default"];
+
+/// Opens the store and all its copies, whichever master key they have.
+pub(crate) fn any_key() -> MasterKey {
+    let wrapper = call!(MasterKey::from_wrapper(Arc::new(Reversing)));
+    MASTER_KEYS.into_iter().fold(wrapper, |others, key| call!(MasterKey::or(key.into(), others)))
+}
+
+/// Stands for a service that wraps keys.
+pub(crate) struct Reversing;
+
+impl KeyWrapper for Reversing {
+    fn wrap_key(&self, key: &[u8; 32]) -> io::Result<Vec<u8>> {
+        Ok(key.iter().rev().copied().collect())
+    }
+
+    fn unwrap_key(&self, wrapped: &[u8]) -> io::Result<[u8; 32]> {
+        Vec::from_iter(wrapped.iter().rev().copied())
+            .try_into()
+            .map_err(|_| io::Error::other("not wrapped here"))
+    }
 }
 
 /// A quota of open tables that no case reaches.
@@ -57,6 +97,8 @@ pub struct StoreChoice {
     pub reserves: bool,
     /// One bit for each option that must change no answer.
     pub switches: u8,
+    /// Whether it is encrypted.
+    pub encryption: Encryption,
 }
 
 impl StoreChoice {
@@ -79,6 +121,13 @@ impl StoreChoice {
             reserves: !bytes.one_in(3),
             switches: bytes.u8() % 8,
             open_tables: bytes.pick(&[AMPLE_TABLES, 1, 3]),
+            encryption: bytes.pick(&[
+                Encryption::Never,
+                Encryption::Never,
+                Encryption::Never,
+                Encryption::Later,
+                Encryption::Now,
+            ]),
         }
     }
 
@@ -88,9 +137,17 @@ impl StoreChoice {
             if self.workers == Workers::Stepped { Background::Stepped } else { Background::Threads };
         let env = env.clone().with_memory_limit(self.small.then_some(0)).with_background(background);
         let env = env.with_table_quota(self.open_tables, usize::MAX);
+        let (env, builder) = match self.encryption {
+            // The store, or a copy of it, may be from before it got its key.
+            Encryption::Now => (
+                env.with_forbidden(MARKERS),
+                set!(Builder, Builder::new(), encryption_key(any_key()), encrypt_existing(true)),
+            ),
+            _ => (env, Builder::new()),
+        };
         set!(
             Builder,
-            Builder::new(),
+            builder,
             env(Arc::new(env)),
             memory_budget(self.memory),
             max_memtable_bytes(if self.switches & 3 == 3 { 0 } else { usize::MAX }),

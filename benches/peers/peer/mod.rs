@@ -161,6 +161,8 @@ pub(crate) enum PeerName {
     EskerBlock,
     /// Esker with the format `plain` for all tables.
     EskerPlain,
+    /// Esker with encryption. Runs only if it is named.
+    EskerEncrypted,
     /// Esker, read-only, on the tables that RocksDB has written in its load. Runs only if it is named, and only workloads that do not write.
     EskerAttached,
     /// Esker with the format `leveldb` for all tables. Runs only if it is named.
@@ -183,7 +185,7 @@ impl PeerName {
         PeerName::value_variants()
             .iter()
             .copied()
-            .filter(|peer| peer.is_built() && !peer.has_foreign_tables())
+            .filter(|peer| peer.is_built() && !peer.has_foreign_tables() && *peer != PeerName::EskerEncrypted)
             .collect()
     }
 
@@ -195,7 +197,11 @@ impl PeerName {
     /// Whether it is built in.
     pub(crate) fn is_built(self) -> bool {
         match self {
-            PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain | PeerName::Array => true,
+            PeerName::Esker
+            | PeerName::EskerBlock
+            | PeerName::EskerPlain
+            | PeerName::EskerEncrypted
+            | PeerName::Array => true,
             PeerName::Rocksdb | PeerName::EskerAttached | PeerName::EskerLeveldb | PeerName::EskerRocksdb => {
                 cfg!(feature = "rocksdb")
             }
@@ -209,8 +215,10 @@ impl PeerName {
 
     /// Whether it is Esker, with any settings.
     pub(crate) fn is_own(self) -> bool {
-        matches!(self, PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain)
-            || self.has_foreign_tables()
+        matches!(
+            self,
+            PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain | PeerName::EskerEncrypted
+        ) || self.has_foreign_tables()
     }
 
     /// Whether it is a log-structured merge tree.
@@ -247,6 +255,9 @@ impl PeerName {
             PeerName::EskerBlock => Box::new(esker::Esker::open(dir, setup, in_format("block"))?),
             PeerName::EskerLeveldb => Box::new(esker::Esker::open(dir, setup, in_format("leveldb"))?),
             PeerName::EskerRocksdb => Box::new(esker::Esker::open(dir, setup, in_format("rocksdb"))?),
+            PeerName::EskerEncrypted => {
+                Box::new(esker::Esker::open_by(::esker::Db::builder().encryption_key([7; 32]), dir, setup)?)
+            }
             PeerName::EskerAttached => {
                 Box::new(esker::Esker::open_by(::esker::Db::builder().read_only(true), dir, setup)?)
             }

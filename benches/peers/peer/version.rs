@@ -6,7 +6,9 @@ impl PeerName {
     /// The version of the store, with that of its binding crate if there is one. The array has none.
     pub(crate) fn version(self) -> Option<String> {
         Some(match self {
-            PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain => env!("VERSION_ESKER").to_owned(),
+            PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain | PeerName::EskerEncrypted => {
+                env!("VERSION_ESKER").to_owned()
+            }
             PeerName::EskerAttached | PeerName::EskerLeveldb | PeerName::EskerRocksdb => {
                 env!("VERSION_ESKER").to_owned()
             }

@@ -9,7 +9,10 @@ pub(super) fn colour(peer: PeerName) -> &'static str {
     match peer {
         PeerName::Esker => "#d55e00",
         PeerName::EskerPlain => "#e69f00",
-        PeerName::EskerAttached | PeerName::EskerLeveldb | PeerName::EskerRocksdb => "#8c510a",
+        PeerName::EskerEncrypted
+        | PeerName::EskerAttached
+        | PeerName::EskerLeveldb
+        | PeerName::EskerRocksdb => "#8c510a",
         PeerName::EskerBlock => "#f0e442",
         PeerName::Array => "#999999",
         PeerName::Rocksdb => "#0072b2",

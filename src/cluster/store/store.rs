@@ -22,7 +22,7 @@ use super::watermark::{Gained, Settlement, Watermark};
 use crate::id::NodeId;
 use crate::random::Random;
 use crate::ring::Partition;
-use esker::{Db, Durability, KeyspaceOptions, WriteBatch};
+use esker::{Builder, Db, Durability, KeyspaceOptions, WriteBatch};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -60,9 +60,25 @@ impl Store {
         entropy: u64,
         wall_millis: u64,
     ) -> Result<Store, OpenError> {
+        Store::open_by(Db::builder(), path, config, continuity, entropy, wall_millis)
+    }
+
+    /// Like [`open`](Store::open), with further options of the engine, such as a [key](Builder::encryption_key). The environment, the
+    /// budget and the options of keyspaces are those of `config`.
+    ///
+    /// # Errors
+    /// Those of [`open`](Store::open).
+    pub fn open_by(
+        builder: Builder,
+        path: impl AsRef<Path>,
+        config: StoreConfig,
+        continuity: Continuity,
+        entropy: u64,
+        wall_millis: u64,
+    ) -> Result<Store, OpenError> {
         let watermark = Arc::new(Watermark::of(&config));
         let of_keyspaces = watermark.clone();
-        let db = Db::builder()
+        let db = builder
             .env(config.env.clone())
             .memory_budget(config.memory_budget)
             .keyspace_options_by(move |name| options::options_with(name, &of_keyspaces))

@@ -330,7 +330,8 @@ impl Builder {
     /// created. `NotEmpty` if the path is a file, if the directory holds something else, or if it holds a store although
     /// [`error_if_exists`](Builder::error_if_exists) is set. `Corruption` or `MissingFile` if the store is damaged.
     /// `Unsupported` if it needs a newer version or an unknown table format. `Invalid` if an option is not valid, or if the
-    /// options lack the fold or collector that a keyspace was written with. `Io` if the operating system fails.
+    /// options lack the fold or collector that a keyspace was written with. `WrongKey` if the [key](Builder::encryption_key) is wrong or
+    /// missing. `Io` if the operating system fails.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -9,7 +9,7 @@ use crate::background;
 use crate::batch::Op;
 use crate::compaction::{Outputs, Sink, Splitter};
 use crate::entry::Entry;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::expiry::Expiry;
 use crate::fs::filename::FileName;
 use crate::in_memory;
@@ -79,11 +79,8 @@ impl IngestWriter<'_> {
         let op = Op { kind, keyspace: self.keyspace.state.id, key, value: &stored };
         op.check()?;
         if self.entries > 0 && key <= self.last_key.as_slice() {
-            let what = format!(
-                "keys must ascend, but `{}` comes after `{}`",
-                key.escape_ascii(),
-                self.last_key.escape_ascii()
-            );
+            let what =
+                format!("keys must ascend, but `{}` comes after `{}`", shown(key), shown(&self.last_key));
             return Err(Error::invalid("ingest", what));
         }
         // After the store was closed, another process may use the directory.

@@ -1,6 +1,7 @@
 //! [`Stats`]: numbers about the contents and the work of a store.
 
 use crate::background;
+use crate::encryption::PLAIN;
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use std::collections::BTreeMap;
@@ -97,6 +98,64 @@ pub struct Stats {
     pub read_only: Option<String>,
     /// Whether the store refuses writes that add data, because the [disk is full](crate#a-full-disk). Deletes and compactions go on.
     pub is_disk_full: bool,
+    /// The state of its keys. `None` if the store is not encrypted.
+    pub encryption: Option<EncryptionStats>,
+}
+
+/// How far an [encrypted](crate::encryption) store is with its current key. [`Db::retire_keys`](crate::Db::retire_keys) does the rest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EncryptionStats {
+    /// The data keys beside the current one.
+    pub old_keys: u64,
+    /// Whether files may be left from before the store was encrypted.
+    pub has_plain_files: bool,
+    /// The bytes of the tables that have the current key.
+    pub current_bytes: u64,
+    /// The bytes of those that have an old one.
+    pub old_bytes: u64,
+    /// The bytes of those that are not encrypted.
+    pub plain_bytes: u64,
+}
+
+impl EncryptionStats {
+    pub(super) fn of(core: &Core) -> Option<EncryptionStats> {
+        let keyring = core.store.keys().keyring()?;
+        let mut stats = EncryptionStats {
+            old_keys: keyring.ids().filter(|&id| id != PLAIN).count() as u64 - 1,
+            has_plain_files: keyring.ids().any(|id| id == PLAIN),
+            ..EncryptionStats::default()
+        };
+        for keyspace in core.all_keyspaces() {
+            for table in keyspace.version().all_tables() {
+                *match table.key() {
+                    PLAIN => &mut stats.plain_bytes,
+                    id if id < keyring.current() => &mut stats.old_bytes,
+                    _ => &mut stats.current_bytes,
+                } += table.size;
+            }
+        }
+        Some(stats)
+    }
+
+    /// Whether all files have the current key, and the store has forgotten all others.
+    pub fn is_done(&self) -> bool {
+        self.old_keys == 0 && !self.has_plain_files
+    }
+}
+
+impl fmt::Display for EncryptionStats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let EncryptionStats { old_keys, current_bytes, old_bytes, plain_bytes, .. } = self;
+        write!(f, "encryption: {current_bytes} bytes of tables have the current key")?;
+        if *old_keys > 0 {
+            write!(f, "; old keys: {old_keys}, for {old_bytes} bytes")?;
+        }
+        if self.has_plain_files {
+            write!(f, "; not encrypted yet: {plain_bytes} bytes, and perhaps a part of the log")?;
+        }
+        Ok(())
+    }
 }
 
 /// One keyspace.
@@ -254,6 +313,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         unreadable_tables: all.iter().map(|keyspace| keyspace.unreadable.count() as u64).sum(),
         read_only: core.store.health.reason(),
         is_disk_full: background::is_disk_full(core),
+        encryption: EncryptionStats::of(core),
     }
 }
 
@@ -326,6 +386,9 @@ impl fmt::Display for Stats {
             "memtables: {} bytes active, {} bytes sealed; {} log segments; {} snapshots",
             self.memtable_bytes, self.sealed_bytes, self.wal_segments, self.snapshots
         )?;
+        if let Some(encryption) = &self.encryption {
+            write!(f, "\n{encryption}")?;
+        }
         if self.is_disk_full {
             f.write_str("\nthe disk is full: only deletes are written")?;
         }

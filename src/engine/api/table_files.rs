@@ -5,7 +5,7 @@
 
 use super::{IngestWriter, Keyspace};
 use crate::entry::Entry;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::fs::LazyFile;
 use crate::manifest::{FileMeta, KeyspaceRecord, Stamp};
 use crate::store::Core;
@@ -104,7 +104,7 @@ impl<'a> TableFile<'a> {
     fn refusal(&self, key: &[u8], what: &str) -> Error {
         Error::Unsupported {
             path: self.path.to_owned(),
-            what: format!("the key `{}` has {what}", key.escape_ascii()),
+            what: format!("the key `{}` has {what}", shown(key)),
         }
     }
 }

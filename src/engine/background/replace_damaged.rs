@@ -28,7 +28,7 @@ pub(super) fn replace_damaged(core: &Core, keyspace: &Arc<KeyspaceState>, number
 /// Reads the intact entries of a table. Returns `None` if it could not be read, but a later attempt may succeed. If the last allowed
 /// attempt also fails, all its entries are lost.
 fn salvage_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> Option<Salvaged> {
-    match Salvaged::of(&core.store.env, &core.store.dir, table, &core.formats) {
+    match Salvaged::of(&core.store.env, &core.store.dir, core.store.keys(), table, &core.formats) {
         Ok(salvaged) => Some(salvaged),
         Err(_) if keyspace.unreadable.may_try_again(table.number, core.store.env.monotonic()) => None,
         Err(_) => Some(Salvaged {
@@ -49,7 +49,8 @@ fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Resul
     for (&other, values) in &version.values {
         if other != number
             && keyspace.unreadable.is_given_up(other)
-            && let Ok(salvaged) = Salvaged::of(&core.store.env, &core.store.dir, &values.meta, &core.formats)
+            && let Ok(salvaged) =
+                Salvaged::of(&core.store.env, &core.store.dir, core.store.keys(), &values.meta, &core.formats)
         {
             given_up.insert(other, salvaged.entries);
         }

@@ -86,7 +86,7 @@ pub(super) fn run_pick(
     }
     let took = core.store.env.monotonic().saturating_sub(began);
     if report.bytes_read > 0
-        && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::ExpiredEntries)
+        && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::OldKey | Reason::ExpiredEntries)
     {
         // Merges that run side by side share their time.
         keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took / at_once as u32);

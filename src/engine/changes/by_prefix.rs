@@ -10,7 +10,6 @@ use crate::batch::Op;
 use crate::error::{Error, Result};
 use crate::options::Durability;
 use crate::retention::{Anchor, Retention};
-use crate::wal::Follower;
 use crate::watches::{Backlog, Matched, Watch, Watched};
 use esker_table::SeqNo;
 use std::sync::Arc;
@@ -169,7 +168,7 @@ impl Changes {
         if let Some(Backlog { seqnos, start: (segment, offset), last_unlogged }) =
             core.committer.take_backlog(watch)
         {
-            self.log = Follower::new(core.store.env.clone(), &core.store.dir, segment);
+            self.log = core.store.follow_log(segment);
             self.log.skip_to(offset);
             self.bypassed = self.bypassed.max(last_unlogged);
             (self.next, self.log_until) = (seqnos.start, seqnos.end);

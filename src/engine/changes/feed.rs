@@ -458,7 +458,7 @@ pub(super) enum Progress {
 
 /// Returns a reader that begins at `anchor`, or shortly before it.
 pub(super) fn follower_at(core: &Core, anchor: Anchor) -> Follower {
-    let mut log = Follower::new(core.store.env.clone(), &core.store.dir, anchor.segment);
+    let mut log = core.store.follow_log(anchor.segment);
     if let Some(offset) = core.committer.indexed_offset(anchor.since, anchor.segment) {
         log.skip_to(offset);
     }

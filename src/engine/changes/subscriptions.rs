@@ -6,7 +6,6 @@ use crate::error::{Error, Result};
 use crate::retention::{Anchor, Retention, Standing};
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::wal::Follower;
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
 
@@ -146,7 +145,7 @@ impl Db {
     pub fn subscriptions(&self) -> Result<Vec<Subscription>> {
         let core = self.core();
         let retention = lock_open(core)?;
-        let log = Follower::new(core.store.env.clone(), &core.store.dir, 0);
+        let log = core.store.follow_log(0);
         let len = |number| Ok((number, log.open_file(number)?.0.len()));
         let lens = log.segments()?.into_iter().map(len).collect::<Result<Vec<_>>>()?;
         let described = retention.ledger.subscriptions.iter().map(|(name, (anchor, standing))| {

@@ -4,6 +4,7 @@
 //! could never be written again. So the job goes on, and keeps everything that the hook should have decided about.
 
 use crate::error::Error;
+use crate::error::shown;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -38,7 +39,7 @@ impl Panics {
         if !self.has_failed.swap(true, Ordering::Relaxed)
             && let Some(report) = &self.report
         {
-            let at = key.map(|key| format!(" (at the key `{}`)", key.escape_ascii())).unwrap_or_default();
+            let at = key.map(|key| format!(" (at the key `{}`)", shown(key))).unwrap_or_default();
             report(format!("{what}{at}; all entries are kept"));
         }
     }

@@ -67,7 +67,8 @@ impl Spill {
         if file.needs_name() {
             files.hand_over();
         }
-        let reader = format.open(BlockSource::new(file.bytes.clone())).map_err(|e| Error::table(&path, e))?;
+        let bytes = context.set.keys.open_table(file.bytes.clone(), &path, meta.seal.as_ref())?;
+        let reader = format.open(BlockSource::new(bytes)).map_err(|e| Error::table(&path, e))?;
         let last = meta.max_seqno;
         Ok(Spill {
             table: Arc::new(Table::new(Arc::new(meta), path, reader)),

@@ -6,7 +6,7 @@
 
 use super::read_set::ReadSet;
 use crate::batch::Ops;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::manifest::KeyspaceId;
 use crate::read::Bounds;
 use esker_table::SeqNo;
@@ -84,7 +84,7 @@ impl OutsideWrites {
             let what = format!(
                 "its closure has written `{}` in keyspace `{}` outside of the transaction, and so conflicts with itself; \
                  write through `tx.keyspace(..)`",
-                key.escape_ascii(),
+                shown(key),
                 read.keyspace.name()
             );
             let error = Error::invalid("transaction", what);

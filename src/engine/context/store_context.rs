@@ -1,10 +1,12 @@
 //! [`StoreContext`]: what all parts of an open store share.
 
 use super::health::Health;
+use crate::encryption::Keys;
 use crate::event::Events;
 use crate::fs::Env;
 use crate::manifest::VersionSet;
 use crate::metrics::Metrics;
+use crate::wal::{Follower, LogFiles};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -17,4 +19,19 @@ pub(crate) struct StoreContext {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) events: Events,
     pub(crate) health: Arc<Health>,
+}
+
+impl StoreContext {
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.versions.keys
+    }
+
+    pub(crate) fn log_files(&self) -> LogFiles<'_> {
+        LogFiles { env: &*self.env, dir: &self.dir, keys: self.keys() }
+    }
+
+    /// A reader of the log, at the start of `segment`.
+    pub(crate) fn follow_log(&self, segment: u64) -> Follower {
+        Follower::new(self.env.clone(), &self.dir, self.keys(), segment)
+    }
 }

@@ -11,6 +11,7 @@
 //!   000018.sst.tmp    a table that no MANIFEST names yet, or whose renaming was interrupted
 //!   000017.replaced   says that this table is replaced, for a repair without the MANIFEST
 //!   000021.spill      a part of a large commit that is being prepared
+//!   KEYS, KEYS.copy   the data keys, if the store is encrypted
 //!   CHANGES           the subscriptions to changes, if there are any
 //!   BYPASSED          where changes have bypassed the log, for a repair without the MANIFEST
 //!   kept-log/         segments that only readers of changes need
@@ -27,6 +28,8 @@ pub(crate) const CURRENT: &str = "CURRENT";
 /// The directory where repair puts replaced files.
 pub(crate) const LOST: &str = "lost";
 pub(crate) const CURRENT_TMP: &str = "CURRENT.tmp";
+/// The file with the data keys of an encrypted store, and its copy.
+pub(crate) const KEY_FILES: [&str; 2] = ["KEYS", "KEYS.copy"];
 /// The file with the subscriptions to changes.
 pub(crate) const CHANGES: &str = "CHANGES";
 /// The file that says where changes have bypassed the log.
@@ -41,7 +44,13 @@ pub(crate) const STORE_ID: &str = "STORE-ID";
 /// Returns whether `name` is one of the store's auxiliary files or directories, which the MANIFEST does not list.
 pub(crate) fn is_side_file(name: &str) -> bool {
     [LOST, KEPT_LOG].contains(&name)
+        || is_key_file(name)
         || [BYPASSED, CHANGES, CHECKSUMS, STORE_ID].contains(&name.strip_suffix(".tmp").unwrap_or(name))
+}
+
+/// Whether a file of this name holds the keys of a store, or is written to replace one that does.
+pub(crate) fn is_key_file(name: &str) -> bool {
+    KEY_FILES.contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }
 
 /// The file in which `esker-migrate` and `esker-rocksdb` keep the options of a program for RocksDB. The engine does not read it.

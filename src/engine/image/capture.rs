@@ -207,7 +207,8 @@ impl Image {
     }
 }
 
-/// Whether the writer may have cut or removed a file that was being read.
+/// Whether the writer may have cut or removed a file that was being read, or changed its keys between two files.
 fn is_overtaken(error: &Error) -> bool {
-    matches!(error, Error::Io { source, .. } if matches!(source.kind(), io::ErrorKind::UnexpectedEof | HeldFile::GONE))
+    matches!(error, Error::WrongKey { .. })
+        || matches!(error, Error::Io { source, .. } if matches!(source.kind(), io::ErrorKind::UnexpectedEof | HeldFile::GONE))
 }

@@ -1,5 +1,6 @@
 //! [`Frozen`]: the front of a file that may still grow. [`freeze_segment`] finds where a segment of the log ends for now.
 
+use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fs::Env;
 use crate::options::Recovery;
@@ -53,7 +54,8 @@ impl ByteSource for Frozen {
 fn reader(file: &Arc<dyn ByteSource>, path: &Path, number: u64, offset: u64) -> Option<LogReader> {
     let expect =
         Expect { kind: LogKind::Wal, number, recovery: Recovery::TolerateTornTail, synced: u64::MAX };
-    let resume = |offset| LogReader::resume(file.clone(), path, expect, offset).ok();
+    // Only the frames of records matter here, so nothing is decrypted.
+    let resume = |offset| LogReader::resume(file.clone(), path, expect, &Keys::NONE, offset).ok();
     resume(offset).or_else(|| resume(HEADER_LEN as u64))
 }
 

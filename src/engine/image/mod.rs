@@ -13,7 +13,7 @@ mod frozen;
 pub(crate) use capture::Listing;
 
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, FileName};
+use crate::fs::filename::{CHANGES, FileName, KEY_FILES};
 use crate::fs::{Background, DirLock, Env, HeldFile, LockMode, Opened, TableQuota, WritableFile};
 use crate::options::TableIo;
 use crate::sync::std_lock;
@@ -119,6 +119,7 @@ impl Image {
 
 fn is_changing(name: &str) -> bool {
     name == CHANGES
+        || KEY_FILES.contains(&name)
         || matches!(FileName::parse(name), Some(FileName::Current | FileName::Manifest(_) | FileName::Wal(_)))
 }
 

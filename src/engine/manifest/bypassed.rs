@@ -7,6 +7,7 @@
 use super::edit::{KeyspaceId, VersionEdit};
 use super::state::StoreState;
 use crate::Result;
+use crate::encryption::Keys;
 use crate::fs::filename::BYPASSED;
 use crate::fs::{self, Env};
 use crate::record::text::{TextFormat, numbers};
@@ -95,9 +96,9 @@ impl Bypassed {
     }
 
     /// Reads the file in `dir`. Without a file, nothing has bypassed the log.
-    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Result<Bypassed> {
+    pub(crate) fn read(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<Bypassed> {
         let mut bypassed = Bypassed::default();
-        FORMAT.read(env, &dir.join(BYPASSED), |word, rest| {
+        FORMAT.read_sealed(env, &dir.join(BYPASSED), keys, |word, rest| {
             let ([id, number], _) = numbers(rest)?;
             let id = KeyspaceId::try_from(id).ok()?;
             match word {
@@ -110,13 +111,13 @@ impl Bypassed {
         Ok(bypassed)
     }
 
-    fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {
+    fn write(&self, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
         if *self == Bypassed::default() {
             return fs::remove_if_there(env, &dir.join(BYPASSED)).map(drop);
         }
         let seqnos = self.seqnos.iter().map(|(id, seqno)| format!("keyspace {id} {seqno}"));
         let dropped = self.dropped.iter().map(|ids| format!("dropped {} {}", ids.start, ids.end));
-        FORMAT.write(env, dir, BYPASSED, seqnos.chain(dropped))
+        FORMAT.write(env, dir, BYPASSED, FORMAT.sealed(keys, dir, seqnos.chain(dropped).collect())?)
     }
 }
 
@@ -129,17 +130,28 @@ pub(super) struct BypassedFile {
 
 impl BypassedFile {
     /// The file may be missing, as in a checkpoint, or damaged, or behind after a crash. The first edit then writes it.
-    pub(super) fn open(env: &dyn Env, dir: &Path, state: &StoreState) -> BypassedFile {
+    pub(super) fn open(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreState) -> BypassedFile {
         let content = Bypassed::of(state);
-        let is_stale = !Bypassed::read(env, dir).is_ok_and(|found| found == content);
+        let is_stale = !Bypassed::read(env, dir, keys).is_ok_and(|found| found == content);
         BypassedFile { content, is_stale }
     }
 
+    /// Writes the file anew, under the current key.
+    pub(super) fn rewrite(&self, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+        self.content.write(env, dir, keys)
+    }
+
     /// Called after each durable edit, before the tables that it replaces can be removed.
-    pub(super) fn update(&mut self, env: &dyn Env, dir: &Path, edit: &VersionEdit) -> Result<()> {
+    pub(super) fn update(
+        &mut self,
+        env: &dyn Env,
+        dir: &Path,
+        keys: &Keys,
+        edit: &VersionEdit,
+    ) -> Result<()> {
         self.is_stale |= self.content.apply(edit);
         if self.is_stale {
-            match self.content.write(env, dir) {
+            match self.content.write(env, dir, keys) {
                 Ok(()) => self.is_stale = false,
                 // The edit may be the one that frees space. The next one tries again.
                 Err(error) if error.is_out_of_space() => {}

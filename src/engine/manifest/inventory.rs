@@ -2,6 +2,7 @@
 
 use super::data_file::DataFile;
 use super::state::StoreState;
+use crate::encryption::Keys;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::record::{LogKind, Salvage};
@@ -24,6 +25,7 @@ pub(super) fn check_len(env: &dyn Env, dir: &Path, name: FileName, file: DataFil
 pub(super) struct Inventory<'a> {
     pub(super) env: &'a dyn Env,
     pub(super) dir: &'a Path,
+    pub(super) keys: &'a Keys,
     pub(super) names: &'a BTreeSet<FileName>,
     pub(super) manifest: &'a Path,
 }
@@ -66,7 +68,7 @@ impl Inventory<'_> {
     fn holds_record(&self, name: FileName, number: u64) -> Result<bool> {
         let path = name.path(self.dir);
         let source = self.env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
-        Ok(Salvage::open(source, &path, LogKind::Wal, number)?.next()?.is_some())
+        Ok(Salvage::open(source, &path, LogKind::Wal, number, self.keys)?.next()?.is_some())
     }
 
     /// The files that nothing needs. Valid only if [`check`](Inventory::check) found no problem.

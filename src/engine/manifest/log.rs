@@ -14,12 +14,13 @@ use super::encoding::DecodeError;
 use super::file_meta::Reclaim;
 use super::replayed::Replayed;
 use super::state::StoreState;
+use crate::encryption::{Keys, PLAIN};
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::options::Recovery;
 use crate::record::{
-    Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, MAX_PAYLOAD_LEN, RECORDED_OPTIONS,
-    append_record, encode_header_with,
+    Expect, Framing, HEADER_LEN, LogEnd, LogHeader, LogKey, LogKind, LogReader, MAX_PAYLOAD_LEN,
+    RECORDED_OPTIONS, append_sealed, begin_log,
 };
 use crate::{Error, Result};
 use esker_table::ByteSource;
@@ -90,6 +91,7 @@ pub(crate) struct Manifest {
     pub(super) number: u64,
     path: PathBuf,
     file: Box<dyn WritableFile>,
+    key: Option<LogKey>,
     /// The bytes written.
     pub(super) len: u64,
     /// The bytes synced: everything except the last seal, which is the empty record after an edit.
@@ -112,6 +114,7 @@ impl Manifest {
     pub(crate) fn create(
         env: &dyn Env,
         dir: &Path,
+        keys: &Keys,
         number: u64,
         previous: u64,
         snapshot: &VersionEdit,
@@ -119,15 +122,17 @@ impl Manifest {
     ) -> Result<Manifest> {
         let guards_options = takes_options || snapshot.has_options();
         let path = FileName::Manifest(number).path(dir);
-        let file = env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
         let header = LogHeader { kind: LogKind::Manifest, number, previous, previous_end: 0 };
         let read_only_compatible = if guards_options { RECORDED_OPTIONS } else { 0 };
         let features = Features { read_only_compatible, ..Features::default() };
+        let (header, key) = begin_log(&header, features, keys).map_err(|e| Error::io(&path, "create", e))?;
+        let file = env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
         let len = HEADER_LEN as u64;
-        let mut manifest = Manifest { number, path, file, len, synced: 0, snapshot_end: 0, guards_options };
+        let mut manifest =
+            Manifest { number, path, file, key, len, synced: 0, snapshot_end: 0, guards_options };
         let written = manifest
             .file
-            .append(&encode_header_with(&header, features))
+            .append(&header)
             .map_err(|e| Error::io(&manifest.path, "write", e))
             .and_then(|()| manifest.append(snapshot))
             .and_then(|()| env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e)))
@@ -147,10 +152,11 @@ impl Manifest {
     }
 
     /// Whether a new MANIFEST must replace this one before `edit` is appended. That is so if the edits are larger than both
-    /// the snapshot and `least` bytes, or if `edit` records the first options.
-    pub(super) fn is_unfit_for(&self, edit: &VersionEdit, least: u64) -> bool {
+    /// the snapshot and `least` bytes, if `edit` records the first options, or if the store has a new key.
+    pub(super) fn is_unfit_for(&self, edit: &VersionEdit, least: u64, keys: &Keys) -> bool {
         self.len - self.snapshot_end > self.snapshot_end.max(least)
             || (edit.has_options() && !self.guards_options)
+            || self.key.as_ref().map_or(PLAIN, |key| key.id) != keys.current()
     }
 
     /// Writes an edit and makes it durable. Then writes a seal: an empty record, which proves that the edit was synced.
@@ -174,8 +180,12 @@ impl Manifest {
     /// can tear that seal and this record together.
     fn write(&mut self, payload: &[u8]) -> Result<()> {
         let mut record = Vec::new();
-        append_record(&mut record, self.number, self.len, self.synced, &[payload]);
-        self.file.append(&record).map_err(|e| Error::io(&self.path, "write", e))?;
+        Framing::of(self.number, self.key.is_some()).append(&mut record, self.len, self.synced, &[payload]);
+        let appended = match &self.key {
+            Some(key) => append_sealed(&*self.file, key, self.len, &mut record),
+            None => self.file.append(&record),
+        };
+        appended.map_err(|e| Error::io(&self.path, "write", e))?;
         self.len += record.len() as u64;
         Ok(())
     }
@@ -202,7 +212,13 @@ pub(crate) struct Loaded {
 /// # Errors
 /// `NoStore` if the directory has neither CURRENT nor other files of a store. `MissingFile` if CURRENT or the MANIFEST that it
 /// names is lost. `Corruption`. `Unsupported`. `Io`.
-pub(crate) fn load(env: &dyn Env, dir: &Path, recovery: Recovery, reclaim: &Arc<Reclaim>) -> Result<Loaded> {
+pub(crate) fn load(
+    env: &dyn Env,
+    dir: &Path,
+    keys: &Keys,
+    recovery: Recovery,
+    reclaim: &Arc<Reclaim>,
+) -> Result<Loaded> {
     let Some(number) = read_current(env, dir)? else {
         return Err(if exists(env, dir)? {
             Error::MissingFile {
@@ -214,7 +230,7 @@ pub(crate) fn load(env: &dyn Env, dir: &Path, recovery: Recovery, reclaim: &Arc<
         });
     };
     let path = FileName::Manifest(number).path(dir);
-    let loaded = replay(open(env, &path)?, &path, number, recovery, reclaim)?;
+    let loaded = replay(open(env, &path)?, &path, keys, number, recovery, reclaim)?;
     if loaded.edits == 0 {
         // CURRENT names a MANIFEST only after its snapshot is durable.
         return Err(Error::corruption(&path, HEADER_LEN as u64, "the snapshot that it begins with is lost"));
@@ -229,13 +245,14 @@ pub(crate) fn load(env: &dyn Env, dir: &Path, recovery: Recovery, reclaim: &Arc<
 pub(super) fn load_more(
     env: &dyn Env,
     dir: &Path,
+    keys: &Keys,
     (number, offset): (u64, u64),
     state: StoreState,
     recovery: Recovery,
     reclaim: &Arc<Reclaim>,
 ) -> Result<Loaded> {
     let path = FileName::Manifest(number).path(dir);
-    replay_from(open(env, &path)?, &path, (number, offset), state, recovery, reclaim)
+    replay_from(open(env, &path)?, &path, keys, (number, offset), state, recovery, reclaim)
 }
 
 fn open(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
@@ -249,17 +266,19 @@ fn open(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
 pub(crate) fn replay(
     source: Arc<dyn ByteSource>,
     path: &Path,
+    keys: &Keys,
     number: u64,
     recovery: Recovery,
     reclaim: &Arc<Reclaim>,
 ) -> Result<Loaded> {
-    replay_from(source, path, (number, HEADER_LEN as u64), StoreState::default(), recovery, reclaim)
+    replay_from(source, path, keys, (number, HEADER_LEN as u64), StoreState::default(), recovery, reclaim)
 }
 
 /// Applies the edits from `offset` on to `state`.
 fn replay_from(
     source: Arc<dyn ByteSource>,
     path: &Path,
+    keys: &Keys,
     (number, offset): (u64, u64),
     state: StoreState,
     recovery: Recovery,
@@ -268,7 +287,7 @@ fn replay_from(
     let (mut replayed, mut edits, mut last_offset) = (Replayed::after(state), 0, 0);
     // If CURRENT names a MANIFEST, the MANIFEST's header is durable.
     let expect = Expect { kind: LogKind::Manifest, number, recovery, synced: HEADER_LEN as u64 };
-    let mut reader = LogReader::open(source, path, expect)?.skipped_to(offset)?;
+    let mut reader = LogReader::open(source, path, expect, keys)?.skipped_to(offset)?;
     while let Some(record) = reader.next()? {
         if record.payload.is_empty() {
             continue;

@@ -27,6 +27,7 @@ use super::inventory::{Inventory, check_len};
 use super::log::{self, FIRST_MANIFEST, Loaded, Manifest};
 use super::state::StoreState;
 use super::version::Version;
+use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env};
 use crate::options::Recovery;
@@ -60,6 +61,8 @@ pub(crate) struct LoadReport {
 pub(crate) struct VersionSet {
     env: Arc<dyn Env>,
     dir: PathBuf,
+    /// What all files of the store are encrypted with.
+    pub(crate) keys: Keys,
     /// Locked before `state`, never after it.
     log: Mutex<Log>,
     state: Mutex<StoreState>,
@@ -111,18 +114,24 @@ impl VersionSet {
     ///
     /// # Errors
     /// `Invalid` if the edit breaks an invariant. `Io`.
-    pub(crate) fn create(env: Arc<dyn Env>, dir: &Path, mut first: VersionEdit) -> Result<VersionSet> {
+    pub(crate) fn create(
+        env: Arc<dyn Env>,
+        dir: &Path,
+        keys: &Keys,
+        mut first: VersionEdit,
+    ) -> Result<VersionSet> {
         first.next_file = first.next_file.max(Some(FIRST_MANIFEST + 1));
         let mut state = StoreState::default();
         state.apply(&first).map_err(|what| Error::invalid("version edit", what))?;
-        let manifest = Manifest::create(&*env, dir, FIRST_MANIFEST, 0, &state.snapshot(), false)?;
-        Ok(VersionSet::new(env, dir, Log::Open(manifest), state))
+        let manifest = Manifest::create(&*env, dir, keys, FIRST_MANIFEST, 0, &state.snapshot(), false)?;
+        Ok(VersionSet::new(env, dir, keys, Log::Open(manifest), state))
     }
 
-    fn new(env: Arc<dyn Env>, dir: &Path, log: Log, state: StoreState) -> VersionSet {
+    fn new(env: Arc<dyn Env>, dir: &Path, keys: &Keys, log: Log, state: StoreState) -> VersionSet {
         VersionSet {
             env,
             dir: dir.to_owned(),
+            keys: keys.clone(),
             log: Mutex::new(log),
             next_file: AtomicU64::new(state.next_file),
             next_keyspace: AtomicU32::new(state.next_keyspace),
@@ -144,11 +153,12 @@ impl VersionSet {
     pub(crate) fn load(
         env: Arc<dyn Env>,
         dir: &Path,
+        keys: &Keys,
         recovery: Recovery,
         read_only: bool,
     ) -> Result<(VersionSet, LoadReport)> {
         let reclaim: Arc<Reclaim> = Arc::default();
-        let loaded = log::load(&*env, dir, recovery, &reclaim)?;
+        let loaded = log::load(&*env, dir, keys, recovery, &reclaim)?;
         if loaded.read_only && !read_only {
             return Err(Error::Unsupported {
                 path: loaded.path,
@@ -156,7 +166,7 @@ impl VersionSet {
                     .to_owned(),
             });
         }
-        VersionSet::from_loaded(env, dir, loaded, reclaim)
+        VersionSet::from_loaded(env, dir, keys, loaded, reclaim)
     }
 
     /// Like [`load`](VersionSet::load), but reads only the edits that this set lacks. It must be read-only, and its MANIFEST must
@@ -164,27 +174,35 @@ impl VersionSet {
     pub(crate) fn load_more(&self, recovery: Recovery) -> Result<(VersionSet, LoadReport)> {
         let Log::Loaded(number, offset) = *std_lock(&self.log) else { return Err(Error::Closed) };
         let reclaim: Arc<Reclaim> = Arc::default();
-        let loaded =
-            log::load_more(&*self.env, &self.dir, (number, offset), self.state(), recovery, &reclaim)?;
-        VersionSet::from_loaded(self.env.clone(), &self.dir, loaded, reclaim)
+        let loaded = log::load_more(
+            &*self.env,
+            &self.dir,
+            &self.keys,
+            (number, offset),
+            self.state(),
+            recovery,
+            &reclaim,
+        )?;
+        VersionSet::from_loaded(self.env.clone(), &self.dir, &self.keys, loaded, reclaim)
     }
 
     /// Compares a loaded state with the existing files.
     fn from_loaded(
         env: Arc<dyn Env>,
         dir: &Path,
+        keys: &Keys,
         mut loaded: Loaded,
         reclaim: Arc<Reclaim>,
     ) -> Result<(VersionSet, LoadReport)> {
         let names = env.read_dir(dir).map_err(|e| Error::io(dir, "list", e))?;
         let names: BTreeSet<FileName> = names.iter().filter_map(|name| FileName::parse(name)).collect();
-        let found = Inventory { env: &*env, dir, names: &names, manifest: &loaded.path };
+        let found = Inventory { env: &*env, dir, keys, names: &names, manifest: &loaded.path };
         let unpublished = found.check(&loaded.state)?;
         let rolled_forward: Vec<u64> = unpublished.iter().map(|file| file.number()).collect();
         let debris = found.debris(&loaded.state, loaded.number);
         loaded.state.obsolete.retain(|&number| names.contains(&FileName::Table(number)));
         let left_tmp = rolled_forward.iter().copied().collect();
-        let set = VersionSet::new(env, dir, Log::Loaded(loaded.number, loaded.offset), loaded.state);
+        let set = VersionSet::new(env, dir, keys, Log::Loaded(loaded.number, loaded.offset), loaded.state);
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
         set.next_file.fetch_max(highest + 1, Ordering::AcqRel);
         let report = LoadReport { manifest: loaded.path, end: loaded.end, rolled_forward, debris };
@@ -224,7 +242,7 @@ impl VersionSet {
     pub(crate) fn start_writing(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::Loaded(number, _) = *log else { return Ok(()) };
-        *std_lock(&self.bypassed) = BypassedFile::open(&*self.env, &self.dir, &self.state());
+        *std_lock(&self.bypassed) = BypassedFile::open(&*self.env, &self.dir, &self.keys, &self.state());
         let manifest =
             self.rewrite(number, false).inspect_err(|error| *log = Log::Failed(error.to_string()))?;
         self.finish_renames().inspect_err(|error| *log = Log::Failed(error.to_string()))?;
@@ -292,7 +310,7 @@ impl VersionSet {
         }
         let published = unpublished.iter().try_for_each(|&file| publish(&*self.env, &self.dir, file));
         published
-            .and_then(|()| std_lock(&self.bypassed).update(&*self.env, &self.dir, &edit))
+            .and_then(|()| std_lock(&self.bypassed).update(&*self.env, &self.dir, &self.keys, &edit))
             .inspect_err(|error| *log = Log::Failed(error.to_string()))?;
         let versions: Vec<_> =
             checked.iter().filter_map(|(id, new)| Some((*id, Arc::clone(&new.as_ref()?.version)))).collect();
@@ -303,12 +321,19 @@ impl VersionSet {
 
     fn write(&self, log: &mut Log, edit: &VersionEdit) -> Result<()> {
         if let Log::Open(manifest) = log {
-            if manifest.is_unfit_for(edit, self.rotate_after) {
+            if manifest.is_unfit_for(edit, self.rotate_after, &self.keys) {
                 *manifest = self.rewrite(manifest.number, edit.has_options())?;
             }
             manifest.append(edit)?;
         }
         Ok(())
+    }
+
+    /// Writes the file BYPASSED anew, under the current key.
+    pub(crate) fn rewrite_bypassed(&self) -> Result<()> {
+        let log = std_lock(&self.log);
+        log.check()?;
+        std_lock(&self.bypassed).rewrite(&*self.env, &self.dir, &self.keys)
     }
 
     /// Checks whether edits can be made.
@@ -371,7 +396,8 @@ impl VersionSet {
             state.next_keyspace = self.next_keyspace.load(Ordering::Acquire);
             state.snapshot()
         };
-        let manifest = Manifest::create(&*self.env, &self.dir, number, previous, &snapshot, takes_options)?;
+        let manifest =
+            Manifest::create(&*self.env, &self.dir, &self.keys, number, previous, &snapshot, takes_options)?;
         // If this fails, the file is removed at the next opening.
         let _ = self.env.remove_file(&FileName::Manifest(previous).path(&self.dir));
         Ok(manifest)
@@ -423,7 +449,7 @@ impl VersionSet {
                 (Recovery::TolerateTornTail, None)
             }
         };
-        let loaded = log::load(&*self.env, &self.dir, mode, &Arc::default())?;
+        let loaded = log::load(&*self.env, &self.dir, &self.keys, mode, &Arc::default())?;
         let Some((number, written)) = written else { return Ok(()) };
         if loaded.number != number {
             let what = format!("it names MANIFEST {}, but {number} is in force", loaded.number);
@@ -509,11 +535,11 @@ impl VersionSet {
 ///
 /// # Errors
 /// `Io`.
-pub(crate) fn write_store(env: &dyn Env, dir: &Path, state: &StoreState) -> Result<()> {
+pub(crate) fn write_store(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreState) -> Result<()> {
     let number = state.next_file.max(FIRST_MANIFEST);
     let mut snapshot = state.snapshot();
     snapshot.next_file = Some(number + 1);
-    Manifest::create(env, dir, number, 0, &snapshot, false).map(drop)
+    Manifest::create(env, dir, keys, number, 0, &snapshot, false).map(drop)
 }
 
 /// Gives a file its final name. The rename need not be durable: the MANIFEST names the file, so the next opening can

@@ -8,16 +8,20 @@
 //!   unsynced sectors survive in any combination, so a bad record followed by good ones may be just a torn tail. But if a
 //!   good record proves that the bad one was synced, the damage is corruption.
 
+mod header;
 mod packed;
 mod reader;
 mod salvage;
 pub(crate) mod text;
 mod writer;
 
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use header::encode_header;
+pub(crate) use header::{LogKey, begin_log, peek_header};
 pub(crate) use packed::{INDEX, Packed};
-pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record, peek_header};
+pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record};
 pub(crate) use salvage::{Damage, Salvage};
-pub(crate) use writer::{append_link, append_record, append_tagged, encode_header, encode_header_with};
+pub(crate) use writer::{Framing, append_record, append_sealed};
 
 use esker_table::codec::checksum::{crc32c, crc32c_append};
 use esker_table::footer::Features;
@@ -34,9 +38,6 @@ pub(crate) const MAX_PAYLOAD_LEN: usize = 1 << 31;
 
 /// The first bytes of every log.
 pub(crate) const MAGIC: [u8; 8] = *b"ESKERLOG";
-
-/// The format version that Esker writes. Esker reads this version and older ones.
-pub(crate) const VERSION: u32 = 1;
 
 /// A read-only-compatible feature of MANIFESTs: keyspaces have recorded options. An Esker version that does not know
 /// this feature may read the store but not write to it, because it would drop the options.
@@ -113,7 +114,7 @@ pub(crate) struct LogHeader {
 
 /// Returns the tag that every record of log `number` carries. The reader searches for this tag to find records among
 /// damaged bytes. The tag differs between logs and, unlike the log number, is not mostly zeros.
-pub(crate) fn tag(number: u64) -> u32 {
+fn tag(number: u64) -> u32 {
     crc32c(&number.to_le_bytes())
 }
 

@@ -3,13 +3,14 @@
 //! It keeps one window of the file in memory. It loads a record that is larger than the window only after it has
 //! verified the checksum piece by piece. So a damaged length costs time but no memory.
 
-use super::{HEADER_LEN, LogHeader, LogKind, MAGIC, VERSION};
+use super::header::{Decoded, RawHeader};
+use super::{HEADER_LEN, LogHeader, LogKind};
 use super::{MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN, MIN_RECORD_HEADER_LEN};
+use crate::encryption::{Cipher, KeyId, Keys, Nonce, TAG_LEN};
 use crate::options::Recovery;
 use crate::{Error, Result};
-use esker_table::codec::checksum::{crc32c, crc32c_append};
+use esker_table::codec::checksum::crc32c_append;
 use esker_table::codec::varint::Reader;
-use esker_table::footer::Features;
 use esker_table::{ByteSource, Slice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -107,8 +108,9 @@ pub(crate) struct LogReader {
     expect: Expect,
     /// The [tag](super::tag) of the expected log.
     tag: u32,
-    header: Option<LogHeader>,
-    read_only: bool,
+    header: Option<Decoded>,
+    /// Whether the store is encrypted. Without its header, nothing in a log can then be trusted.
+    needs_header: bool,
     /// The offset of the next record, or the end of the records.
     at: u64,
     end: Option<LogEnd>,
@@ -119,9 +121,14 @@ impl LogReader {
     ///
     /// # Errors
     /// `Corruption` if the header belongs to another log. Also if the header is damaged, and either it was durable or the
-    /// recovery mode tolerates no damage. `Unsupported` if the log is from a newer version. `Io`.
-    pub(crate) fn open(source: Arc<dyn ByteSource>, path: &Path, expect: Expect) -> Result<LogReader> {
-        LogReader::open_up_to(source, path, expect, u64::MAX)
+    /// recovery mode tolerates no damage. `Unsupported` if the log is from a newer version. `WrongKey`, `Io`.
+    pub(crate) fn open(
+        source: Arc<dyn ByteSource>,
+        path: &Path,
+        expect: Expect,
+        keys: &Keys,
+    ) -> Result<LogReader> {
+        LogReader::open_up_to(source, path, expect, keys, u64::MAX)
     }
 
     /// Like [`open`](LogReader::open), but treats the file as if it had at most `len` bytes.
@@ -129,9 +136,10 @@ impl LogReader {
         source: Arc<dyn ByteSource>,
         path: &Path,
         expect: Expect,
+        keys: &Keys,
         len: u64,
     ) -> Result<LogReader> {
-        let mut reader = LogReader::unread(source, path, expect, len).with_header()?;
+        let mut reader = LogReader::unread(source, path, expect, len).with_header(keys)?;
         if reader.header.is_none() {
             reader.at = 0;
             reader.end = Some(reader.judge("its header is damaged")?);
@@ -140,7 +148,7 @@ impl LogReader {
     }
 
     /// Creates a reader that starts at `offset`, which must be where a record begins or where the records end. It reads
-    /// neither the header nor anything after `expect.synced`.
+    /// nothing after `expect.synced`, and the header only if there are `keys`. Without them, encrypted payloads stay as they are.
     ///
     /// # Errors
     /// `Corruption` if the file ends before `offset`.
@@ -148,9 +156,11 @@ impl LogReader {
         source: Arc<dyn ByteSource>,
         path: &Path,
         expect: Expect,
+        keys: &Keys,
         offset: u64,
     ) -> Result<LogReader> {
-        LogReader::unread(source, path, expect, expect.synced.max(offset)).skipped_to(offset)
+        let reader = LogReader::unread(source, path, expect, expect.synced.max(offset)).skipped_to(offset)?;
+        if keys.is_encrypted() { reader.with_header(keys) } else { Ok(reader) }
     }
 
     /// Goes on at `offset`, which an earlier reader of this log has reached.
@@ -175,7 +185,7 @@ impl LogReader {
             tag: super::tag(expect.number),
             expect,
             header: None,
-            read_only: false,
+            needs_header: false,
             at: HEADER_LEN as u64,
             end: None,
         }
@@ -184,12 +194,17 @@ impl LogReader {
     /// The log's header. `None` if it is damaged. After [`open`](LogReader::open), this means that the creation of the
     /// log was interrupted, and that it has no records.
     pub(crate) fn header(&self) -> Option<&LogHeader> {
-        self.header.as_ref()
+        self.header.as_ref().map(|decoded| &decoded.header)
+    }
+
+    /// The data key of the log, if its header is intact.
+    pub(crate) fn key(&self) -> Option<KeyId> {
+        self.header.as_ref().map(|decoded| decoded.key)
     }
 
     /// Whether the log uses a feature that this version of Esker can read but not write.
     pub(crate) fn is_read_only(&self) -> bool {
-        self.read_only
+        self.header.as_ref().is_some_and(|decoded| decoded.is_read_only)
     }
 
     /// The offset of the next record. After the last one, the end of the records.
@@ -225,55 +240,36 @@ impl LogReader {
             self.end = Some(LogEnd::Clean);
             return Ok(None);
         }
-        let mut budget = u64::MAX;
-        let record = self.record_at(self.at, &mut budget)?;
-        match &record {
-            Some(record) => self.at = record.end,
-            None => self.end = Some(self.judge("a record is damaged")?),
+        let record = self.next_intact()?;
+        if record.is_none() {
+            self.end = Some(self.judge("a record is damaged")?);
         }
         Ok(record)
     }
 
-    /// The next record, if it is intact. Does not judge what is there otherwise.
+    /// The next record, if its checksum is right. Does not judge what is there otherwise.
+    ///
+    /// # Errors
+    /// `Corruption` if it is not authentic, which no crash explains. `Io`.
     pub(crate) fn next_intact(&mut self) -> Result<Option<Record>> {
-        let record = if self.at < self.len { self.record_at(self.at, &mut { u64::MAX })? } else { None };
-        Ok(record.inspect(|record| self.at = record.end))
+        let stored = if self.at < self.len { self.record_at(self.at, &mut { u64::MAX })? } else { None };
+        let Some(stored) = stored else { return Ok(None) };
+        let forged = || self.corruption(self.at, "this record is not what the store has written".to_owned());
+        let record = self.opened(stored).ok_or_else(forged)?;
+        self.at = record.end;
+        Ok(Some(record))
     }
 
     /// Reads the header and compares it with what the caller expects. Continues without one if it is damaged.
-    pub(super) fn with_header(mut self) -> Result<LogReader> {
+    pub(super) fn with_header(mut self, keys: &Keys) -> Result<LogReader> {
         let bytes = if self.len < HEADER_LEN as u64 { Slice::new() } else { self.bytes(0, HEADER_LEN)? };
-        let Some(raw) = RawHeader::intact(&bytes) else { return Ok(self) };
-        let unsupported = |what: String| Error::Unsupported { path: self.path.clone(), what };
-        let version = raw.u32_at(8);
-        if version > VERSION {
-            return Err(unsupported(format!(
-                "the log has version {version}, and this Esker reads up to {VERSION}; open it with a newer one"
-            )));
-        }
-        let features = Features {
-            incompatible: raw.u32_at(16),
-            read_only_compatible: raw.u32_at(20),
-            compatible: raw.u32_at(24),
-        };
-        self.read_only =
-            features.check(&self.expect.kind.features()).map_err(|e| Error::table(&self.path, e))?;
-        if LogKind::from_code(raw.u32_at(12)) != Some(self.expect.kind) {
-            return Err(self.corruption(12, format!("a log of kind {} has this file's name", raw.u32_at(12))));
-        }
-        let header = LogHeader {
-            kind: self.expect.kind,
-            number: raw.u64_at(32),
-            previous: raw.u64_at(40),
-            previous_end: raw.u64_at(48),
-        };
-        if header.number != self.expect.number {
-            return Err(self.corruption(32, format!("log {} has this file's name", header.number)));
-        }
-        Ok(LogReader { header: Some(header), ..self })
+        let Expect { kind, number, .. } = self.expect;
+        let header =
+            RawHeader::intact(&bytes).map(|raw| raw.decode(&self.path, kind, number, keys)).transpose()?;
+        Ok(LogReader { header, needs_header: keys.is_encrypted(), ..self })
     }
 
-    /// The record at `offset`, if there is one. Subtracts the cost of the checksum from `budget`, and returns `None`
+    /// The record at `offset` as it is stored, if there is one. Subtracts the cost of the checksum from `budget`, and returns `None`
     /// when the budget is used up.
     pub(super) fn record_at(&mut self, offset: u64, budget: &mut u64) -> Result<Option<Record>> {
         let rest = self.len - offset;
@@ -282,7 +278,7 @@ impl LogReader {
         else {
             return Ok(None);
         };
-        if len > MAX_PAYLOAD_LEN || len as u64 > rest - header_len as u64 {
+        if len > MAX_PAYLOAD_LEN + TAG_LEN || len as u64 > rest - header_len as u64 {
             return Ok(None);
         }
         if *budget < len as u64 {
@@ -300,12 +296,7 @@ impl LogReader {
             actual = crc32c_append(actual, &piece);
             done += piece.len();
             if done == len && piece.len() == len {
-                return Ok((actual == crc).then(|| Record {
-                    offset,
-                    end,
-                    payload: self.unpack(piece),
-                    synced,
-                }));
+                return Ok((actual == crc).then(|| Record { offset, end, payload: piece, synced }));
             }
         }
         if actual != crc {
@@ -313,11 +304,18 @@ impl LogReader {
         }
         // The record is empty or larger than the window. Its checksum is correct, so its length is too.
         let payload = if len == 0 { Slice::new() } else { self.read(payload_at, len)? };
-        Ok(Some(Record { offset, end, payload: self.unpack(payload), synced }))
+        Ok(Some(Record { offset, end, payload, synced }))
     }
 
-    fn unpack(&self, payload: Slice) -> Slice {
-        if self.expect.kind == LogKind::Wal { super::packed::unpack(payload) } else { payload }
+    /// Decrypts and unpacks a stored record. `None` if it is not authentic.
+    pub(super) fn opened(&self, stored: Record) -> Option<Record> {
+        let payload = match &self.header {
+            Some(Decoded { cipher: Some(cipher), .. }) => decrypted(cipher, &stored)?,
+            None if self.needs_header => return None,
+            _ => stored.payload,
+        };
+        let payload = if self.expect.kind == LogKind::Wal { super::packed::unpack(payload) } else { payload };
+        Some(Record { payload, ..stored })
     }
 
     /// Classifies the rest of the file as a clean end, a torn tail or corruption. Called when there is no valid record at
@@ -431,46 +429,28 @@ impl std::fmt::Debug for LogReader {
     }
 }
 
-/// Returns the kind and number of a log from its header, or `None` if `bytes` does not begin with an intact header.
-pub(crate) fn peek_header(bytes: &[u8]) -> Option<(LogKind, u64)> {
-    let raw = RawHeader::intact(bytes)?;
-    Some((LogKind::from_code(raw.u32_at(12))?, raw.u64_at(32)))
-}
-
-/// The bytes of a log's header.
-struct RawHeader<'a>(&'a [u8; HEADER_LEN]);
-
-impl RawHeader<'_> {
-    /// `None` unless `bytes` begins with the magic number and has the right checksum.
-    fn intact(bytes: &[u8]) -> Option<RawHeader<'_>> {
-        let raw = RawHeader(bytes.first_chunk()?);
-        (bytes[..8] == MAGIC && raw.u32_at(60) == crc32c(&bytes[..60])).then_some(raw)
-    }
-
-    fn u32_at(&self, at: usize) -> u32 {
-        u32::from_le_bytes(std::array::from_fn(|i| self.0[at + i]))
-    }
-
-    fn u64_at(&self, at: usize) -> u64 {
-        u64::from_le_bytes(std::array::from_fn(|i| self.0[at + i]))
-    }
+fn decrypted(cipher: &Cipher, stored: &Record) -> Option<Slice> {
+    let mut bytes = stored.payload.to_vec();
+    let len = cipher.open(Nonce::at(stored.offset), &stored.synced.to_le_bytes(), &mut bytes)?.len();
+    bytes.truncate(len);
+    Some(bytes.into())
 }
 
 /// The offset of the tag in a record.
 const TAG_AT: usize = 4;
 
 /// The part of a record before its payload.
-struct RecordHeader {
+pub(super) struct RecordHeader {
     crc: u32,
-    header_len: usize,
+    pub(super) header_len: usize,
     /// The length of the payload.
-    len: usize,
-    synced: u64,
+    pub(super) len: usize,
+    pub(super) synced: u64,
 }
 
 impl RecordHeader {
     /// Parses the beginning of a record. `None` if its tag is not `expected`.
-    fn parse(bytes: &[u8], expected: u32) -> Option<RecordHeader> {
+    pub(super) fn parse(bytes: &[u8], expected: u32) -> Option<RecordHeader> {
         let mut reader = Reader::new(bytes);
         let (crc, tag) = (reader.u32()?, reader.u32()?);
         if tag != expected {

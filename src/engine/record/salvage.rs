@@ -6,6 +6,7 @@
 
 use super::{Expect, HEADER_LEN, LogKind, LogReader, Record};
 use crate::Result;
+use crate::encryption::Keys;
 use crate::options::Recovery;
 use esker_table::ByteSource;
 use std::path::Path;
@@ -34,16 +35,17 @@ impl Salvage {
     ///
     /// # Errors
     /// `Corruption` if the header is intact and belongs to another log. `Unsupported` if it is from a newer
-    /// version. `Io`.
+    /// version. `WrongKey`, `Io`.
     pub(crate) fn open(
         source: Arc<dyn ByteSource>,
         path: &Path,
         kind: LogKind,
         number: u64,
+        keys: &Keys,
     ) -> Result<Salvage> {
         let budget = source.len().saturating_mul(SEARCH_FACTOR);
         let expect = Expect { kind, number, recovery: Recovery::TolerateTornTail, synced: 0 };
-        let reader = LogReader::unread(source, path, expect, u64::MAX).with_header()?;
+        let reader = LogReader::unread(source, path, expect, u64::MAX).with_header(keys)?;
         let mut damage = Vec::new();
         if reader.header().is_none() {
             damage.push(Damage { offset: 0, bytes: reader.len().min(HEADER_LEN as u64) });
@@ -56,6 +58,19 @@ impl Salvage {
     /// # Errors
     /// `Io`.
     pub(crate) fn next(&mut self) -> Result<Option<Record>> {
+        while let Some(stored) = self.next_stored()? {
+            let (offset, bytes) = (stored.offset, stored.end - stored.offset);
+            match (self.reader.opened(stored), self.damage.last_mut()) {
+                (Some(record), _) => return Ok(Some(record)),
+                (None, Some(last)) if last.offset + last.bytes == offset => last.bytes += bytes,
+                (None, _) => self.damage.push(Damage { offset, bytes }),
+            }
+        }
+        Ok(None)
+    }
+
+    /// The next record whose checksum is right.
+    fn next_stored(&mut self) -> Result<Option<Record>> {
         let (at, len) = (self.reader.offset(), self.reader.len());
         if at >= len {
             return Ok(None);
@@ -118,7 +133,8 @@ mod tests {
 
     fn read(bytes: Vec<u8>) -> (Vec<Vec<u8>>, Vec<Damage>) {
         let source = Arc::clone(BlockSource::from_memory(bytes).bytes());
-        let mut salvage = Salvage::open(source, Path::new("000007.wal"), LogKind::Wal, 7).unwrap();
+        let mut salvage =
+            Salvage::open(source, Path::new("000007.wal"), LogKind::Wal, 7, &Keys::NONE).unwrap();
         let mut payloads = Vec::new();
         while let Some(record) = salvage.next().unwrap() {
             payloads.push(record.payload.as_bytes().to_vec());

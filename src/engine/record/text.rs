@@ -1,6 +1,7 @@
 //! Checked text: a format for small, line-based files with a version and a checksum. Such a file is always replaced as a
 //! whole. `FORMAT.md` has the layout.
 
+use crate::encryption::{CHECK_LEN, Keys, SALT_LEN, hex};
 use crate::fs::Env;
 use crate::{Error, Result};
 use esker_table::codec::checksum::crc32c;
@@ -9,6 +10,9 @@ use std::path::Path;
 
 /// At most this many bytes of a file are read. Esker never writes a longer file.
 const MAX_LEN: u64 = 256 << 20;
+
+/// The first word of a line that holds encrypted lines.
+const SEALED: &str = "sealed";
 
 /// Describes one kind of checked text file.
 #[derive(Clone, Copy, Debug)]
@@ -93,6 +97,42 @@ impl TextFormat {
             offset += line.len() + 1;
         }
         Ok(true)
+    }
+
+    /// Returns the lines for a file of a store with these keys: as they are, or else encrypted in one line.
+    pub(crate) fn sealed(&self, keys: &Keys, dir: &Path, lines: Vec<String>) -> Result<Vec<String>> {
+        let key = keys.for_new_file().map_err(|error| Error::io(dir, "make a key for", error))?;
+        let Some(key) = key else { return Ok(lines) };
+        let cipher = key.derive(&[self.name.as_bytes(), &key.salt].concat());
+        let sealed = [&key.salt[..], &cipher.check, &cipher.seal_only(lines.join("\n").as_bytes())].concat();
+        Ok(vec![format!("{SEALED} {}", hex::encode(&sealed))])
+    }
+
+    /// Like [`read`](TextFormat::read), for lines that were [sealed](TextFormat::sealed). Also fails with `WrongKey`.
+    pub(crate) fn read_sealed(
+        &self,
+        env: &dyn Env,
+        path: &Path,
+        keys: &Keys,
+        mut each: impl FnMut(&str, &str) -> Option<()>,
+    ) -> Result<()> {
+        let mut sealed = None;
+        self.read(env, path, |word, rest| match word {
+            SEALED => hex::decode(rest.as_bytes()).map(|bytes| sealed = Some(bytes)),
+            _ if keys.allow_plain() => each(word, rest),
+            _ => None,
+        })?;
+        let Some(sealed) = sealed else { return Ok(()) };
+        let forged = || self.damaged(path, 0, "it is not what the store has written");
+        let (head, sealed) = sealed.split_at_checked(SALT_LEN + CHECK_LEN).ok_or_else(forged)?;
+        let (salt, check) = head.split_at(SALT_LEN);
+        let (_, cipher) =
+            keys.find(path, &[self.name.as_bytes(), salt].concat(), None, |cipher| cipher.check == check)?;
+        let text =
+            cipher.open_only(sealed).and_then(|text| String::from_utf8(text).ok()).ok_or_else(forged)?;
+        text.lines()
+            .try_for_each(|line| line.split_once(' ').and_then(|(word, rest)| each(word, rest)))
+            .ok_or_else(forged)
     }
 
     /// The error for a damaged file of this kind.

@@ -1,37 +1,107 @@
-//! Encodes headers and records. `FORMAT.md` draws the layouts.
+//! Encodes records. `FORMAT.md` draws the layout.
+//!
+//! The records of an encrypted log take two steps. They are encoded with room for their tags, perhaps before their file and its key
+//! exist. [`append_sealed`] seals them on their way to the file.
 
-use super::{HEADER_LEN, Link, LogHeader, MAGIC, MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN, VERSION};
-use esker_table::codec::checksum::{crc32c, crc32c_append};
+use super::header::LogKey;
+use super::reader::RecordHeader;
+use super::{HEADER_LEN, Link, MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN};
+use crate::encryption::{Nonce, TAG_LEN};
+use crate::fs::WritableFile;
+use esker_table::codec::checksum::crc32c_append;
 use esker_table::codec::varint;
-use esker_table::footer::Features;
+use std::io;
 
-/// Encodes the header of a log.
-pub(crate) fn encode_header(header: &LogHeader) -> [u8; HEADER_LEN] {
-    encode_header_with(header, Features::default())
+/// What all records of a log have in common.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Framing {
+    /// The log's [tag](super::tag).
+    tag: u32,
+    pub(crate) is_encrypted: bool,
 }
 
-/// Encodes the header of a log that uses these features.
-pub(crate) fn encode_header_with(header: &LogHeader, features: Features) -> [u8; HEADER_LEN] {
-    let mut out = [0; HEADER_LEN];
-    out[..8].copy_from_slice(&MAGIC);
-    out[8..12].copy_from_slice(&VERSION.to_le_bytes());
-    out[12..16].copy_from_slice(&(header.kind as u32).to_le_bytes());
-    out[16..20].copy_from_slice(&features.incompatible.to_le_bytes());
-    out[20..24].copy_from_slice(&features.read_only_compatible.to_le_bytes());
-    out[24..28].copy_from_slice(&features.compatible.to_le_bytes());
-    out[32..40].copy_from_slice(&header.number.to_le_bytes());
-    out[40..48].copy_from_slice(&header.previous.to_le_bytes());
-    out[48..56].copy_from_slice(&header.previous_end.to_le_bytes());
-    let crc = crc32c(&out[..60]);
-    out[60..].copy_from_slice(&crc.to_le_bytes());
-    out
+impl Framing {
+    pub(crate) fn of(number: u64, is_encrypted: bool) -> Framing {
+        Framing { tag: super::tag(number), is_encrypted }
+    }
+
+    /// Appends a record to `out`. Its payload is the concatenation of `payload_parts`. The record belongs at
+    /// `offset` of the log, which is known to be synced up to `synced`. Allocates only if `out` has to grow.
+    ///
+    /// # Panics
+    /// If the payload is longer than [`MAX_PAYLOAD_LEN`].
+    pub(crate) fn append(self, out: &mut Vec<u8>, offset: u64, synced: u64, payload_parts: &[&[u8]]) {
+        let len: usize = payload_parts.iter().map(|part| part.len()).sum();
+        assert!(len <= MAX_PAYLOAD_LEN, "a record of {len} bytes is longer than a log can hold");
+        let (start, len) = (out.len(), len + usize::from(self.is_encrypted) * TAG_LEN);
+        out.reserve(MAX_RECORD_HEADER_LEN + len);
+        out.extend_from_slice(&[0; 4]);
+        out.extend_from_slice(&self.tag.to_le_bytes());
+        varint::put(out, len as u64);
+        // Clamping is safe, because a record may always claim less than was really synced.
+        varint::put(out, synced.min(u64::from(u32::MAX)));
+        for part in payload_parts {
+            out.extend_from_slice(part);
+        }
+        if self.is_encrypted {
+            out.extend_from_slice(&[0; TAG_LEN]);
+        } else {
+            self.put_checksum(&mut out[start..], offset);
+        }
+    }
+
+    /// Appends a link to `out`. It must be the first record of the log, and states where the previous log ends.
+    pub(crate) fn append_link(self, out: &mut Vec<u8>, link: Link) {
+        let mut synced = Vec::with_capacity(2 * varint::MAX_LEN);
+        varint::put(&mut synced, link.synced.0);
+        varint::put(&mut synced, link.synced.1);
+        self.append(out, HEADER_LEN as u64, link.end, &[&synced]);
+    }
+
+    #[inline(always)]
+    fn put_checksum(self, record: &mut [u8], offset: u64) {
+        let crc = crc32c_append(super::position_crc(self.tag, offset), &record[4..]);
+        record[..4].copy_from_slice(&crc.to_le_bytes());
+    }
+
+    /// Calls `each` with every record in `records`, its offset in the log, and its header.
+    fn each(self, mut records: &mut [u8], mut offset: u64, each: impl Fn(&mut [u8], u64, RecordHeader)) {
+        while !records.is_empty() {
+            let header =
+                RecordHeader::parse(records, self.tag).expect("these records were encoded for this log");
+            let (record, rest) = records.split_at_mut(header.header_len + header.len);
+            each(record, offset, header);
+            (offset, records) = (offset + record.len() as u64, rest);
+        }
+    }
 }
 
-/// Appends a record to `out`. Its payload is the concatenation of `payload_parts`. The record belongs at
-/// `offset` of log `number`, which is known to be synced up to `synced`. Allocates only if `out` has to grow.
-///
-/// # Panics
-/// If the payload is longer than [`MAX_PAYLOAD_LEN`].
+/// Appends encoded records to the file of an encrypted log, which ends at `offset`. They are encrypted in place, because a map of the
+/// file must never hold a plain byte. After an error they are as before, so another attempt writes the same bytes.
+pub(crate) fn append_sealed(
+    file: &dyn WritableFile,
+    key: &LogKey,
+    offset: u64,
+    records: &mut [u8],
+) -> io::Result<()> {
+    let framing = Framing { tag: key.tag, is_encrypted: true };
+    framing.each(records, offset, |record, offset, header| {
+        key.cipher.seal(Nonce::at(offset), &header.synced.to_le_bytes(), &mut record[header.header_len..]);
+        framing.put_checksum(record, offset);
+    });
+    file.append(records).inspect_err(|_| {
+        framing.each(records, offset, |record, offset, header| {
+            let opened = key.cipher.open(
+                Nonce::at(offset),
+                &header.synced.to_le_bytes(),
+                &mut record[header.header_len..],
+            );
+            assert!(opened.is_some(), "a record has changed in memory");
+        });
+    })
+}
+
+/// Appends a record of log `number`, which is not encrypted. See [`Framing::append`].
 pub(crate) fn append_record(
     out: &mut Vec<u8>,
     number: u64,
@@ -39,31 +109,5 @@ pub(crate) fn append_record(
     synced: u64,
     payload_parts: &[&[u8]],
 ) {
-    append_tagged(out, super::tag(number), offset, synced, payload_parts);
-}
-
-/// Like [`append_record`], for a caller that keeps the [tag](super::tag) of its log.
-pub(crate) fn append_tagged(out: &mut Vec<u8>, tag: u32, offset: u64, synced: u64, payload_parts: &[&[u8]]) {
-    let len: usize = payload_parts.iter().map(|part| part.len()).sum();
-    assert!(len <= MAX_PAYLOAD_LEN, "a record of {len} bytes is longer than a log can hold");
-    let start = out.len();
-    out.reserve(MAX_RECORD_HEADER_LEN + len);
-    out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&tag.to_le_bytes());
-    varint::put(out, len as u64);
-    // Clamping is safe, because a record may always claim less than was really synced.
-    varint::put(out, synced.min(u64::from(u32::MAX)));
-    for part in payload_parts {
-        out.extend_from_slice(part);
-    }
-    let crc = crc32c_append(super::position_crc(tag, offset), &out[start + 4..]);
-    out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
-}
-
-/// Appends a link to `out`. It must be the first record of log `number`, and states where the previous log ends.
-pub(crate) fn append_link(out: &mut Vec<u8>, number: u64, link: Link) {
-    let mut synced = Vec::with_capacity(2 * varint::MAX_LEN);
-    varint::put(&mut synced, link.synced.0);
-    varint::put(&mut synced, link.synced.1);
-    append_record(out, number, HEADER_LEN as u64, link.end, &[&synced]);
+    Framing::of(number, false).append(out, offset, synced, payload_parts);
 }

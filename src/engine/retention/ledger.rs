@@ -1,5 +1,6 @@
 //! [`Ledger`]: the subscriptions of a store, and the changes that bypass the log. `changes/FORMAT.md` specifies its file.
 
+use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fs::filename::CHANGES;
 use crate::fs::{self, Env};
@@ -82,9 +83,9 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     /// Reads the file in `dir`. Without a file, the ledger is empty.
-    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Result<Ledger> {
+    pub(crate) fn read(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<Ledger> {
         let mut ledger = Ledger::default();
-        FORMAT.read(env, &dir.join(CHANGES), |word, rest| ledger.take_line(word, rest))?;
+        FORMAT.read_sealed(env, &dir.join(CHANGES), keys, |word, rest| ledger.take_line(word, rest))?;
         Ok(ledger)
     }
 
@@ -134,24 +135,23 @@ impl Ledger {
         TextFormat { version: if self.limits.is_empty() && !is_overrun { 1 } else { 2 }, ..FORMAT }
     }
 
-    /// Encodes the file's contents. Returns `None` if there are no subscriptions, because the store then has no such file.
-    pub(crate) fn encode(&self) -> Option<String> {
-        (!self.subscriptions.is_empty()).then(|| self.format().encode(self.lines()))
+    /// Whether the store has a file for it.
+    pub(crate) fn has_file(&self) -> bool {
+        !self.subscriptions.is_empty()
     }
 
     /// Writes the file into `dir`, if there are subscriptions.
-    pub(crate) fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {
-        if self.subscriptions.is_empty() {
-            Ok(())
-        } else {
-            self.format().write(env, dir, CHANGES, self.lines())
+    pub(crate) fn write(&self, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+        if !self.has_file() {
+            return Ok(());
         }
+        self.format().write(env, dir, CHANGES, FORMAT.sealed(keys, dir, self.lines())?)
     }
 
     /// Replaces the file in `dir`. Removes it if there are no subscriptions.
-    pub(crate) fn replace(&self, env: &dyn Env, dir: &Path) -> Result<()> {
-        if !self.subscriptions.is_empty() {
-            return self.write(env, dir);
+    pub(crate) fn replace(&self, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+        if self.has_file() {
+            return self.write(env, dir, keys);
         }
         fs::remove_if_there(env, &dir.join(CHANGES))?;
         env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))

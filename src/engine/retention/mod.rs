@@ -12,13 +12,14 @@ pub(crate) use ledger::{Anchor, Marked, Standing};
 
 use crate::batch::decode_payload;
 use crate::context::StoreContext;
+use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::fs::{self, Env};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::StoreState;
-use crate::wal::{self, Follower};
+use crate::wal;
 use crate::watches::Watch;
 use crate::write::committer::Committer;
 use esker_table::SeqNo;
@@ -77,11 +78,12 @@ impl Retention {
     pub(crate) fn load(
         env: &dyn Env,
         dir: &Path,
+        keys: &Keys,
         state: &StoreState,
         last: SeqNo,
         replay: &wal::Replay,
     ) -> Result<Retention> {
-        let found = Ledger::read(env, dir)?;
+        let found = Ledger::read(env, dir, keys)?;
         let mut ledger = found.clone();
         ledger.reconcile(state, last);
         let (recovered, recovered_durably) = Frontier::recovered(replay, last);
@@ -103,12 +105,18 @@ impl Retention {
     }
 
     /// Prepares for writes, which begin in `segment`. Removes the segments that were set aside and are not needed any more.
-    pub(crate) fn start_writing(&mut self, env: &dyn Env, dir: &Path, segment: u64) -> Result<()> {
+    pub(crate) fn start_writing(
+        &mut self,
+        env: &dyn Env,
+        dir: &Path,
+        keys: &Keys,
+        segment: u64,
+    ) -> Result<()> {
         self.is_writing = true;
         self.opening.segment = segment;
         self.oldest = self.oldest.min(segment);
         if std::mem::take(&mut self.is_stale) {
-            self.ledger.replace(env, dir)?;
+            self.ledger.replace(env, dir, keys)?;
         }
         let kept = dir.join(KEPT_LOG);
         let numbers = match wal::list(env, &kept) {
@@ -255,10 +263,16 @@ impl Retention {
         }
         if ledger != self.ledger || self.is_stale {
             self.is_stale = true;
-            ledger.replace(&*store.env, &store.dir)?;
+            ledger.replace(&*store.env, &store.dir, store.keys())?;
             (self.ledger, self.is_stale) = (ledger, false);
         }
         Ok(())
+    }
+
+    /// Writes the ledger anew, under the current key.
+    pub(crate) fn rewrite(&mut self, store: &StoreContext) -> Result<()> {
+        self.is_stale = true;
+        self.amend(store, |_| ())
     }
 
     /// Like [`amend`](Retention::amend), but also removes the segments that `change` makes unnecessary. If the disk is full,
@@ -324,7 +338,7 @@ impl Retention {
             .max();
         // Records that are still in the log's buffer are not searched.
         let end = committer.log.written_end().unwrap_or(self.recovered.end);
-        let follow = |segment| Follower::new(committer.store.env.clone(), &committer.store.dir, segment);
+        let follow = |segment| committer.store.follow_log(segment);
         let mut later = follow(known.map_or(self.oldest, |known| known + 1)).segments()?;
         later.retain(|&segment| segment <= end.0);
         // A binary search for the last segment whose first commit is not after `since`.

@@ -1,6 +1,7 @@
 //! [`Candidate`]: a table file in a store under repair, after a complete check.
 
 use super::entries::{Entry, TableEntries};
+use crate::encryption::{Keys, Seal, Unsealed};
 use crate::entry::{is_pointer, oldest_seqno};
 use crate::fs::filename::FileName;
 use crate::fs::{Env, LazyFile};
@@ -32,6 +33,7 @@ pub(crate) struct Candidate {
     pub(crate) reader: Option<Arc<dyn TableReader>>,
     pub(crate) format: Option<Arc<dyn TableFormat>>,
     source: BlockSource,
+    seal: Option<Seal>,
     /// The properties of an intact table that the MANIFEST does not know. Another engine's table does not record them.
     counted: Option<Properties>,
     /// What is wrong. `None` if the whole table is intact.
@@ -44,10 +46,11 @@ impl Candidate {
     /// Opens a table and verifies all of it.
     ///
     /// # Errors
-    /// `Unsupported` if the table needs a newer version or a format that was not given. `Io`. Damage is not an error here.
+    /// `Unsupported` if the table needs a newer version or a format that was not given. `WrongKey`, `Io`. Damage is not an error here.
     pub(crate) fn examine(
         env: &Arc<dyn Env>,
         dir: &Path,
+        keys: &Keys,
         name: FileName,
         number: u64,
         formats: &FormatRegistry,
@@ -55,9 +58,12 @@ impl Candidate {
     ) -> Result<Candidate> {
         let path = name.path(dir);
         let source = LazyFile::open(env, &path).map_err(|e| Error::io(&path, "open", e))?;
-        let len = source.len();
-        let tail_len = len.min(FOOTER_LEN as u64);
-        let tail = source.read(len - tail_len, tail_len as usize).map_err(|e| Error::io(&path, "read", e))?;
+        let (len, recorded) = (source.len(), known.as_ref().map(|meta| (meta.size, meta.seal.clone())));
+        let Unsealed { bytes: source, seal, damage } = keys.salvage_table(source, &path, recorded)?;
+        let tail_len = source.len().min(FOOTER_LEN as u64);
+        let tail = source
+            .read(source.len() - tail_len, tail_len as usize)
+            .map_err(|e| Error::io(&path, "read", e))?;
         let source = BlockSource::new(source);
         let format = match &known {
             Some(meta) => formats.by_id(meta.format),
@@ -79,8 +85,9 @@ impl Candidate {
             reader: None,
             format: format.cloned(),
             source,
+            seal,
             counted: None,
-            damage: None,
+            damage,
             seqno_override,
         };
         candidate.verify()?;
@@ -89,7 +96,8 @@ impl Candidate {
 
     fn verify(&mut self) -> Result<()> {
         let Some(format) = &self.format else {
-            self.damage = Some("it does not end like a table: it was cut, or never finished".to_owned());
+            self.damage
+                .get_or_insert("it does not end like a table: it was cut, or never finished".to_owned());
             return Ok(());
         };
         let outcome = format.open(self.source.clone()).and_then(|reader| {
@@ -101,7 +109,7 @@ impl Candidate {
         match outcome {
             Ok(()) => {}
             Err(error @ TableError::Unsupported { .. }) => return Err(Error::table(&self.path, error)),
-            Err(error) => self.damage = Some(error.to_string()),
+            Err(error) => _ = self.damage.get_or_insert(error.to_string()),
         }
         if let Some(meta) = self.known.as_ref().filter(|meta| meta.size != self.len) {
             self.damage.get_or_insert(format!("it has {} bytes instead of {}", self.len, meta.size));
@@ -279,6 +287,13 @@ impl Candidate {
         // A stamp (the table property that names the keyspace) shows that the engine wrote the table. Only such tables may be
         // mapped.
         let own = self.stamp().is_some();
-        Some(FileMeta { min_seqno, max_seqno, seqno_override: self.seqno_override, own, ..meta })
+        Some(FileMeta {
+            min_seqno,
+            max_seqno,
+            seqno_override: self.seqno_override,
+            own,
+            seal: self.seal.clone(),
+            ..meta
+        })
     }
 }

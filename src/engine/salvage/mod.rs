@@ -6,6 +6,7 @@ mod entries;
 pub(crate) use candidate::{Candidate, HIGHEST_ID};
 pub(crate) use entries::{Entry, Merge, Stream, TableEntries, clip, value_among};
 
+use crate::encryption::Keys;
 use crate::error::Result;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
@@ -44,11 +45,12 @@ impl Salvaged {
     pub(crate) fn of(
         env: &Arc<dyn Env>,
         dir: &Path,
+        keys: &Keys,
         table: &Arc<FileMeta>,
         formats: &FormatRegistry,
     ) -> Result<Salvaged> {
         let name = FileName::Table(table.number);
-        let candidate = Candidate::examine(env, dir, name, table.number, formats, Some(table.clone()))?;
+        let candidate = Candidate::examine(env, dir, keys, name, table.number, formats, Some(table.clone()))?;
         let mut rewrite = Rewrite::default();
         rewrite.add(&candidate)?;
         let mut merge = Merge::new(rewrite.streams, &Some);

@@ -4,7 +4,7 @@ use super::readable::Readable;
 use super::scoped::Scoped;
 use super::writable::Writable;
 use crate::api::{Db, Keyspace};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::expiry::{Expiry, system_time};
 use crate::operator::{self, Counter};
 use crate::transaction::{Transaction, TransactionOptions, retry};
@@ -126,7 +126,7 @@ pub(crate) fn change_counter(
     expiry: Option<Expiry>,
     add: impl FnOnce(i64) -> Option<i64>,
 ) -> Result<i64> {
-    let refused = |why| Error::invalid("increment", format!("`{}` {why}", key.escape_ascii()));
+    let refused = |why| Error::invalid("increment", format!("`{}` {why}", shown(key)));
     let found = tx.get_expiring(key)?;
     let old = found.as_ref().map_or(Some(0), |(old, _)| Counter::decode(old));
     let old = old.ok_or_else(|| refused("has a value that is not a counter of 8 bytes"))?;

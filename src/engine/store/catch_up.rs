@@ -11,6 +11,7 @@ use super::recovery::Recovered;
 use super::ttl;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
+use crate::key_file;
 use crate::keyspaces::{KeyspaceMap, KeyspaceState, Keyspaces};
 use crate::manifest::{StoreState, VersionSet};
 use crate::retention::Retention;
@@ -25,6 +26,7 @@ pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
     reader.image.check_path()?;
     let (before, seen) = (reader.image.listing(), progress(reader));
     let caught_up = reader.image.advance(|| {
+        key_file::reload(&*core.store.env, &core.store.dir, core.store.keys())?;
         let now = reader.image.listing();
         let has_edits = !now.has_manifest_of(&before);
         let earlier = replayed.take().filter(|_| now.continues(&before));
@@ -58,7 +60,13 @@ fn follow_manifest(core: &Core, reader: &Reader, earlier: Option<Recovered>) -> 
     let (settings, versions) = (&core.settings, &core.store.versions);
     let (set, _) = match earlier {
         Some(_) => versions.load_more(settings.recovery)?,
-        None => VersionSet::load(core.store.env.clone(), &core.store.dir, settings.recovery, true)?,
+        None => VersionSet::load(
+            core.store.env.clone(),
+            &core.store.dir,
+            &versions.keys,
+            settings.recovery,
+            true,
+        )?,
     };
     let state = set.state();
     let earlier = earlier.filter(|_| versions.with_state(|before| keeps_records(before, &state)));
@@ -90,7 +98,7 @@ fn replay(core: &Core, recovered: &mut Recovered, set: &VersionSet) -> Result<Re
     if state.repaired != core.recovery.repaired || recovered.last_seqno < core.committer.visible() {
         return Err(Error::replaced(dir));
     }
-    Retention::load(env, dir, &state, recovered.last_seqno, &replay)
+    Retention::load(env, dir, &set.keys, &state, recovered.last_seqno, &replay)
 }
 
 /// Whether no keyspace has got another name or other options.

@@ -71,6 +71,8 @@ pub(crate) struct Locks {
     pub(crate) ddl: Mutex<()>,
     /// Held during a large commit. Locked before all others of this struct.
     pub(crate) large_commit: Mutex<()>,
+    /// Held while the keys change, and while a copy notes them with the state. Only `copying` is locked before it.
+    pub(crate) keys: Mutex<()>,
     /// Held during a checkpoint.
     pub(crate) copying: Mutex<()>,
     /// Held while the store is being closed.

@@ -3,7 +3,7 @@
 //! A store is opened in these steps. No file is removed or truncated before step 4:
 //!
 //! 1. Open and lock the directory. From then on, all files are looked up relative to the open directory.
-//! 2. Read CURRENT and the MANIFEST that it names. Check that all tables and the oldest and newest log segments exist.
+//! 2. Unwrap the keys, if the store is encrypted. Read CURRENT and the MANIFEST that it names. Check that all tables and the oldest and newest log segments exist.
 //! 3. Replay the log into memtables, except for entries that tables already have.
 //! 4. Unless the store is opened read-only: cut the torn tail, write a new MANIFEST, begin a new log segment, and remove
 //!    files that are not needed.
@@ -21,11 +21,13 @@ use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::compaction::RateLimit;
 use crate::context::{Health, StoreContext};
+use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::event::Events;
-use crate::fs::filename::FileName;
+use crate::fs::filename::{FileName, is_key_file};
 use crate::fs::{DirLock, Env, LockMode, foreign};
 use crate::image::Image;
+use crate::key_file;
 use crate::keyspaces::Keyspaces;
 use crate::manifest::{self, KeyspaceEdit, LoadReport, VersionEdit, VersionSet};
 use crate::metrics::Metrics;
@@ -70,7 +72,8 @@ pub(crate) fn open_in_state(
     lock: Option<Box<dyn DirLock>>,
 ) -> Result<(Core, usize)> {
     let lock = lock.map_or_else(|| directory::lock(settings.env.as_ref(), dir, LockMode::Shared), Ok)?;
-    let (set, registry) = (VersionSet::create(settings.env.clone(), dir, state)?, settings.registry()?);
+    let (set, registry) =
+        (VersionSet::create(settings.env.clone(), dir, &Keys::NONE, state)?, settings.registry()?);
     assemble(settings, dir, Arc::new(set), None, Arc::new(registry), Access::Locked(lock))
 }
 
@@ -87,8 +90,10 @@ fn load(settings: Settings, dir: &Path, exists: bool, access: Access) -> Result<
     }
     let registry = Arc::new(settings.registry()?);
     let (set, report) = if exists {
+        let keys =
+            key_file::load(&*settings.env, dir, settings.master_key.as_ref(), settings.encrypts_existing)?;
         let (set, report) =
-            VersionSet::load(settings.env.clone(), dir, settings.recovery, settings.read_only)?;
+            VersionSet::load(settings.env.clone(), dir, &keys, settings.recovery, settings.read_only)?;
         if set.with_state(|state| state.keyspaces.values().all(|k| k.record.name != DEFAULT_KEYSPACE_NAME)) {
             let what = format!("it knows no keyspace `{DEFAULT_KEYSPACE_NAME}`, which every store has");
             return Err(Error::corruption(&report.manifest, 0, what));
@@ -127,7 +132,8 @@ fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
         return Err(Error::NoStore { path: dir.to_owned() });
     }
     // Files from a crash during creation do not prevent another attempt.
-    let stranger = names.iter().find(|name| !settings.allow_other_files && FileName::parse(name).is_none());
+    let is_strange = |name: &&String| FileName::parse(name).is_none() && !is_key_file(name);
+    let stranger = names.iter().find(is_strange).filter(|_| !settings.allow_other_files);
     if let Some(name) = stranger {
         let what =
             format!("it is no Esker store and not empty (it holds `{name}`); choose an empty directory");
@@ -140,7 +146,8 @@ fn create(settings: &Settings, registry: &FormatRegistry, dir: &Path) -> Result<
     let record = recorded::first(settings, registry, DEFAULT_KEYSPACE_NAME)?;
     let default = KeyspaceEdit { id: DEFAULT_KEYSPACE, record: Some(record), ..KeyspaceEdit::default() };
     let first = VersionEdit { next_keyspace: Some(DEFAULT_KEYSPACE + 1), ..VersionEdit::of(default) };
-    VersionSet::create(settings.env.clone(), dir, first)
+    let keys = key_file::create(&*settings.env, dir, settings.master_key.as_ref())?;
+    VersionSet::create(settings.env.clone(), dir, &keys, first)
 }
 
 static NEXT_STORE_ID: AtomicU64 = AtomicU64::new(1);
@@ -156,13 +163,13 @@ fn assemble(
 ) -> Result<(Core, usize)> {
     let env = settings.env.as_ref();
     let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
-    let caches = caches(&settings, dir, id, &registry, &metrics);
+    let caches = caches(&settings, dir, &set.keys, id, &registry, &metrics);
     let mut recovered = Recovered::new(&settings);
     recovered.take_keyspaces(&settings, &registry, &set, &caches.tables)?;
     let replay = recovered.replay(env, dir, &settings, &set)?;
     let mut report = recovery_report(loaded.as_ref(), &replay);
     report.repaired = set.with_state(|state| state.repaired);
-    let mut retention = Retention::load(env, dir, &set.state(), recovered.last_seqno, &replay)?;
+    let mut retention = Retention::load(env, dir, &set.keys, &set.state(), recovered.last_seqno, &replay)?;
     recovered.begin_ages(&settings, &set);
     let segment = if settings.read_only {
         None
@@ -251,6 +258,7 @@ fn committer(
 fn caches(
     settings: &Settings,
     dir: &Path,
+    keys: &Keys,
     id: u64,
     registry: &Arc<FormatRegistry>,
     metrics: &Arc<Metrics>,
@@ -262,7 +270,8 @@ fn caches(
         None => CachedBlocks::new(bytes, block_bytes, metrics.clone()),
     });
     let (env, registry) = (settings.env.clone(), registry.clone());
-    let tables = TableCache::new(env, dir, settings.table_io, registry, blocks.clone(), metrics.clone());
+    let tables =
+        TableCache::new(env, dir, keys, settings.table_io, registry, blocks.clone(), metrics.clone());
     tables.read_mode().set_polling(settings.poll_reads);
     Caches { tables, blocks, block_bytes: Mutex::new(bytes), lent_bytes: Default::default() }
 }
@@ -294,18 +303,20 @@ fn make_writable(
         let what = "it uses a feature that this version cannot write beside; open the store read-only, or with a newer Esker";
         return Err(Error::Unsupported { path: FileName::Wal(number).path(dir), what: what.to_owned() });
     }
-    wal::settle(env, dir, replay)?;
+    let keys = &set.keys;
+    key_file::save(env, dir, keys)?;
+    wal::settle(wal::LogFiles { env, dir, keys }, replay)?;
     set.start_writing()?;
     let number = set.new_file_number();
     let features =
         with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
     let previous = replay.last.unwrap_or((0, 0));
-    let segment = wal::Segment::create_with(env, dir, number, previous, settings.log_io(), features)?;
+    let segment = wal::Segment::create_with(env, dir, number, previous, settings.log_io(), features, keys)?;
     // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store that was
     // never flushed could disappear unnoticed. Older segments only have entries that are in tables, and may be removed.
     let oldest = recovered.first_segment().unwrap_or(number);
     let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ())?;
-    retention.start_writing(env, dir, number)?;
+    retention.start_writing(env, dir, keys, number)?;
     Ok(segment)
 }

@@ -191,7 +191,14 @@ impl Recovered {
                 .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))?;
             self.budget.as_mut().map_or(Ok(()), |budget| budget.check(self.bytes))
         };
-        let replay = wal::replay_after(env, dir, &segments, settings.recovery, &known, &earlier, &mut take)?;
+        let replay = wal::replay_after(
+            wal::LogFiles { env, dir, keys: &set.keys },
+            &segments,
+            settings.recovery,
+            &known,
+            &earlier,
+            &mut take,
+        )?;
         self.progress = replay.progress.clone();
         Ok(replay)
     }

@@ -1,6 +1,7 @@
 //! [`Settings`]: what a store is opened with, and how its memory budget is divided.
 
 use crate::batch::MAX_TIME_HEADER_LEN;
+use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
 use crate::event::EventListener;
 use crate::fs::{Background, Env, LocalEnv};
@@ -29,6 +30,8 @@ pub(crate) type KeyOwner = fn(&[u8]) -> Option<&[u8]>;
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) env: Arc<dyn Env>,
+    pub(crate) master_key: Option<MasterKey>,
+    pub(crate) encrypts_existing: bool,
     pub(crate) create_if_missing: bool,
     pub(crate) error_if_exists: bool,
     pub(crate) allow_other_files: bool,
@@ -82,6 +85,8 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             env: Arc::new(LocalEnv),
+            master_key: None,
+            encrypts_existing: false,
             create_if_missing: true,
             error_if_exists: false,
             allow_other_files: false,

@@ -3,10 +3,11 @@
 //! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the caller. Nothing here
 //! renames a table: that happens after the MANIFEST lists it. A job that fails or is stopped removes what it wrote.
 
+use crate::encryption::{Seal, TableOutput};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, WritableFile, refuses_links};
+use crate::fs::{Env, refuses_links};
 use crate::manifest::{AddedFile, FileMeta, VersionSet};
 use crate::sync::std_lock;
 use esker_table::{FormatId, Properties, TableFormat, TableWriter, Trailer, WriteOptions};
@@ -67,7 +68,7 @@ pub(crate) struct UnsyncedTable {
 impl UnsyncedTable {
     /// Makes the table durable, except for its name.
     pub(crate) fn sync(&self) -> Result<()> {
-        std_lock(&self.file.0).file.sync().map_err(|e| Error::io(&self.path, "sync", e))
+        std_lock(&self.file.0).output.file.sync().map_err(|e| Error::io(&self.path, "sync", e))
     }
 }
 
@@ -100,10 +101,11 @@ impl<'a> NewFiles<'a> {
     ) -> Result<NewTable<'a>> {
         let number = self.set.new_file_number();
         let path = (self.name)(number).path(self.dir);
-        let file = self.env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
+        let output = TableOutput::create(&**self.env, &path, &self.set.keys)
+            .map_err(|e| Error::io(&path, "create", e))?;
         self.written.push(number);
         let file = BufferedFile(Arc::new(Mutex::new(Buffer {
-            file,
+            output,
             bytes: Vec::new(),
             len: 0,
             written_back: 0,
@@ -122,7 +124,7 @@ impl<'a> NewFiles<'a> {
     ) -> Result<FileMeta> {
         let NewTable { number, path, format, file, writer } = table;
         let mut summary = writer.finish(collected).map_err(|e| Error::table(&path, e))?;
-        let len = file.finish().map_err(|e| Error::io(&path, "write", e))?;
+        let (len, file_len, seal) = file.finish().map_err(|e| Error::io(&path, "write", e))?;
         if len != summary.file_size {
             return Err(Error::corruption(
                 &path,
@@ -138,7 +140,7 @@ impl<'a> NewFiles<'a> {
             _ => table.sync()?,
         }
         amend(&mut summary.properties);
-        Ok(self.record(number, format, len, summary.properties))
+        Ok(FileMeta { seal, ..self.record(number, format, file_len, summary.properties) })
     }
 
     /// The record of a complete table of `len` bytes.
@@ -216,9 +218,9 @@ impl Drop for NewFiles<'_> {
 struct BufferedFile(Arc<Mutex<Buffer>>);
 
 struct Buffer {
-    file: Box<dyn WritableFile>,
+    output: TableOutput,
     bytes: Vec<u8>,
-    /// The length of the file, including `bytes`.
+    /// The length of the table, including `bytes`.
     len: u64,
     /// The system was asked to write the file up to here.
     written_back: u64,
@@ -229,12 +231,12 @@ struct Buffer {
 impl Buffer {
     fn write_out(&mut self) -> io::Result<()> {
         if !self.bytes.is_empty() {
-            self.file.append(&self.bytes)?;
+            self.output.append(&self.bytes)?;
             self.bytes.clear();
         }
         let whole = self.len - self.len % WRITEBACK;
         if whole > self.written_back {
-            self.file.start_writeback(self.written_back, whole - self.written_back)?;
+            self.output.file.start_writeback(self.written_back, whole - self.written_back)?;
             self.written_back = whole;
         }
         Ok(())
@@ -242,12 +244,13 @@ impl Buffer {
 }
 
 impl BufferedFile {
-    /// Writes the buffered bytes and frees the buffer. Returns the length of the file.
-    fn finish(&self) -> io::Result<u64> {
+    /// Writes the buffered bytes and frees the buffer. Returns the length of the table, that of its file, and its seal.
+    fn finish(&self) -> io::Result<(u64, u64, Option<Seal>)> {
         let mut buffer = std_lock(&self.0);
         buffer.write_out()?;
         buffer.bytes = Vec::new();
-        Ok(buffer.len)
+        let len = buffer.len;
+        buffer.output.finish(len).map(|(file_len, seal)| (len, file_len, seal))
     }
 }
 
@@ -258,7 +261,7 @@ impl Write for BufferedFile {
             buffer.write_out()?;
         }
         if bytes.len() >= PIECE {
-            buffer.file.append(bytes)?
+            buffer.output.append(bytes)?
         } else {
             buffer.bytes.extend_from_slice(bytes)
         }

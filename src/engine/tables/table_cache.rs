@@ -12,6 +12,7 @@ use super::read_mode::ReadMode;
 use super::registry::FormatRegistry;
 use super::table::Table;
 use super::table_file::{TableDir, TableFile, UnlistedFile};
+use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
@@ -36,6 +37,7 @@ pub(crate) struct TableCache {
 
 struct TableCacheInner {
     dir: Arc<TableDir>,
+    keys: Keys,
     formats: Arc<FormatRegistry>,
     blocks: Arc<CachedBlocks>,
     metrics: Arc<Metrics>,
@@ -47,6 +49,7 @@ impl TableCache {
     pub(crate) fn new(
         env: Arc<dyn Env>,
         dir: &Path,
+        keys: &Keys,
         io: TableIo,
         formats: Arc<FormatRegistry>,
         blocks: Arc<CachedBlocks>,
@@ -61,7 +64,7 @@ impl TableCache {
             read_mode,
             closed,
         });
-        let shared = TableCacheInner { dir, formats, blocks, metrics, slots };
+        let shared = TableCacheInner { dir, keys: keys.clone(), formats, blocks, metrics, slots };
         TableCache { shared: Arc::new(shared) }
     }
 
@@ -262,7 +265,11 @@ impl TableSlot {
         }
         let (path, quota) = (self.file.path(), self.shared.dir.env.table_quota());
         let (format, permit) = (self.shared.format(&path, &self.meta)?, quota.resident());
-        let bytes = self.file.bytes(permit.is_some())?;
+        let bytes = self.shared.keys.open_table(
+            self.file.bytes(permit.is_some())?,
+            &path,
+            self.meta.seal.as_ref(),
+        )?;
         let source = BlockSource::with_cache(bytes, self.shared.blocks.clone(), self.meta.number);
         let reader = format.open(source).map_err(|e| Error::table(&path, e))?;
         let table = Arc::new(Table::new(self.meta.clone(), path, reader));

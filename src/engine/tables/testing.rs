@@ -6,6 +6,7 @@ mod tiny;
 pub(crate) use files::TestFiles;
 pub(crate) use tiny::{TINY, TinyFormat};
 
+use crate::encryption::Keys;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileGuard, FileMeta};
@@ -39,7 +40,7 @@ impl TestTables {
         let dir = PathBuf::from("/store");
         let env: Arc<dyn Env> = files.clone();
         let io = crate::options::TableIo::Mmap;
-        let cache = super::TableCache::new(env, &dir, io, Arc::new(registry), blocks, metrics);
+        let cache = super::TableCache::new(env, &dir, &Keys::NONE, io, Arc::new(registry), blocks, metrics);
         TestTables { files, cache, dir, formats, next: AtomicU64::new(1) }
     }
 

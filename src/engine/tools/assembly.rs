@@ -7,6 +7,7 @@ use super::table_writer::{Output, TABLE_BYTES};
 use crate::api::{Builder, Db, check_name};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::batch::WriteBatch;
+use crate::encryption::Keys;
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
@@ -212,7 +213,8 @@ impl KeyspaceParts {
 impl Builder {
     /// Opens a read-only store whose tables lie elsewhere, and writes no file. The crate `esker-migrate` uses this for the directories
     /// of LevelDB and RocksDB. A [checkpoint](Db::checkpoint) of it links the tables into an ordinary store, whose compactions then rewrite
-    /// them. The store releases `lock` when it is closed. It uses the local file system, whatever the builder's environment is.
+    /// them. The store releases `lock` when it is closed. It uses the local file system, whatever the builder's environment is. Neither
+    /// it nor its checkpoints are encrypted, whatever the builder's key is.
     ///
     /// # Errors
     /// `Invalid` if a name or an option is not acceptable, or the tables of a run overlap. `Unsupported` for an unknown table format.
@@ -241,7 +243,8 @@ impl Builder {
         let (env, dir): (Arc<dyn Env>, _) = (Arc::new(MemoryEnv::within(files)), Path::new(DIRECTORY));
         (self.settings.env, self.settings.read_only, self.settings.is_reader) = (env.clone(), true, false);
         self.settings.check()?;
-        let output = Output { env: &*env, dir, next_file: AtomicU64::new(FIRST_MANIFEST + 1) };
+        let output =
+            Output { env: &*env, dir, keys: &Keys::NONE, next_file: AtomicU64::new(FIRST_MANIFEST + 1) };
         let (empty, mut all) = (KeyspaceParts::new(DEFAULT_KEYSPACE_NAME), Vec::from_iter(keyspaces));
         all.sort_by_key(|parts| parts.name != DEFAULT_KEYSPACE_NAME);
         if all.first().is_none_or(|first| first.name != DEFAULT_KEYSPACE_NAME) {

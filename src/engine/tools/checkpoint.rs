@@ -12,14 +12,17 @@
 
 use crate::api::Db;
 use crate::background;
+use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env, foreign, refuses_links};
+use crate::key_file;
 use crate::manifest::{self, StoreState};
 use crate::record::{LogKind, Salvage};
 use crate::store::Core;
 use crate::store::directory::{UNFINISHED_CHECKPOINT, create_dir, sync_parent};
 use crate::sync::std_lock;
+use crate::wal::LogFiles;
 use esker_table::SeqNo;
 use std::path::{Path, PathBuf};
 
@@ -133,18 +136,20 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
         let name = FileName::Wal(number);
         copy(env, &name.path(&core.store.dir), &name.path(tmp), len)?;
     }
-    std_lock(&core.retention).for_a_copy().write(env, tmp)?;
-    manifest::write_store(env, tmp, &moment.state)
+    std_lock(&core.retention).for_a_copy().write(env, tmp, &moment.keys)?;
+    key_file::save(env, tmp, &moment.keys)?;
+    manifest::write_store(env, tmp, &moment.keys, &moment.state)
 }
 
 /// Copies a store that is opened read-only. Its MANIFEST may have fields that this version does not know, so it is copied as it is.
 fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     let (_still, env, dir) = (core.hold_still(), core.store.env.as_ref(), &core.store.dir);
-    let state = core.store.versions.state();
+    let (state, keys) = (core.store.versions.state(), resting_keys(core)?);
     for file in state.files() {
         link(env, &core.store.versions.path(file), &file.name().path(tmp), file.len())?;
     }
-    std_lock(&core.retention).for_a_copy().write(env, tmp)?;
+    std_lock(&core.retention).for_a_copy().write(env, tmp, &keys)?;
+    key_file::save(env, tmp, &keys)?;
     let current = manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
     let segments = crate::wal::list(env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal);
     segments.map(FileName::Wal).chain([FileName::Manifest(current), FileName::Current]).try_for_each(|name| {
@@ -158,6 +163,16 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     })
 }
 
+/// The keys for a copy of a store that is opened read-only: those of the files that it sees.
+pub(super) fn resting_keys(core: &Core) -> Result<Keys> {
+    let (env, dir, keys) = (&*core.store.env, &core.store.dir, core.store.keys().frozen());
+    if key_file::names_in(env, dir)?.is_empty() {
+        return Ok(Keys::NONE);
+    }
+    // A reader that has failed to catch up may have newer keys than files.
+    key_file::reload(env, dir, &keys).map(|()| keys)
+}
+
 /// The state of an open store at one moment, which a copy of the store must reproduce.
 pub(super) struct Moment {
     /// The state for the MANIFEST of the copy. It pins its tables.
@@ -166,12 +181,15 @@ pub(super) struct Moment {
     pub(super) segments: Vec<(u64, u64)>,
     /// The sequence number of the last write.
     pub(super) seqno: SeqNo,
+    /// They open all these files.
+    pub(super) keys: Keys,
 }
 
 impl Moment {
     /// Captures the store's state: steps 1 and 2 of the module documentation. The caller must [keep the log](KeepLog).
     pub(super) fn of(core: &Core) -> Result<Moment> {
         let (env, dir) = (core.store.env.as_ref(), &core.store.dir);
+        let _keys_stay = std_lock(&core.locks.keys);
         // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to wait.
         background::flush_unlogged(core)?;
         let (mut state, (last_segment, log_end), seqno, written, left) = {
@@ -186,7 +204,7 @@ impl Moment {
             (state, end, seqno, core.committer.log.written_end(), left)
         };
         let mut segments = Vec::new();
-        for number in chain(env, dir, &state, last_segment)? {
+        for number in chain(core.store.log_files(), &state, last_segment)? {
             let path = FileName::Wal(number).path(dir);
             let len = match written {
                 _ if number == last_segment => log_end,
@@ -204,7 +222,7 @@ impl Moment {
         state.closed_wal = Some((last_segment, log_end));
         state.next_file = core.store.versions.new_file_number();
         state.obsolete.clear();
-        Ok(Moment { state, segments, seqno })
+        Ok(Moment { state, segments, seqno, keys: core.store.keys().frozen() })
     }
 }
 
@@ -213,7 +231,7 @@ impl Moment {
 /// # Errors
 /// `MissingFile` if one of them is missing, and `Corruption` if a header is damaged: the copy would silently lack entries.
 /// `Unsupported`. `Io`.
-fn chain(env: &dyn Env, dir: &Path, state: &StoreState, last: u64) -> Result<Vec<u64>> {
+fn chain(LogFiles { env, dir, keys }: LogFiles<'_>, state: &StoreState, last: u64) -> Result<Vec<u64>> {
     let mut segments = crate::wal::list(env, dir)?;
     segments.retain(|&number| number >= state.oldest_wal && number <= last);
     let missing = |number: u64| {
@@ -229,7 +247,7 @@ fn chain(env: &dyn Env, dir: &Path, state: &StoreState, last: u64) -> Result<Vec
     for &number in &segments {
         let path = FileName::Wal(number).path(dir);
         let source = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;
-        let log = Salvage::open(source, &path, LogKind::Wal, number)?;
+        let log = Salvage::open(source, &path, LogKind::Wal, number, keys)?;
         // The oldest needed segment may follow one that is not needed any more. The very first segment follows none.
         let first_needed = number == state.oldest_wal;
         match log.previous() {

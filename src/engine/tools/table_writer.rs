@@ -1,9 +1,10 @@
 //! [`Output`]: writes the tables of a store that is not open, under temporary names.
 
+use crate::encryption::{Keys, TableOutput};
 use crate::entry::place_of;
 use crate::expiry::ExpiryTally;
+use crate::fs::Env;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, WritableFile};
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, KeyspaceRecord, Pointers, Stamp};
 use crate::salvage::Entry;
 use crate::{Error, Result};
@@ -21,6 +22,7 @@ pub(super) const TABLE_BYTES: u64 = 64 << 20;
 pub(super) struct Output<'a> {
     pub(super) env: &'a dyn Env,
     pub(super) dir: &'a Path,
+    pub(super) keys: &'a Keys,
     pub(super) next_file: AtomicU64,
 }
 
@@ -53,10 +55,10 @@ impl Output<'_> {
             let number = self.number();
             let path = FileName::TableTmp(number).path(self.dir);
             let io = |action| move |e| Error::io(&FileName::TableTmp(number).path(self.dir), action, e);
-            let file: Arc<dyn WritableFile> = Arc::from(self.env.create(&path).map_err(io("create"))?);
+            let mut output = TableOutput::create(self.env, &path, self.keys).map_err(io("create"))?;
             let failed = |e: TableError| Error::table(&path, e);
             let mut writer = BlockFormat::new()
-                .writer(Box::new(Appender(Arc::clone(&file))), &WriteOptions::default())
+                .writer(Box::new(Appender(&mut output)), &WriteOptions::default())
                 .map_err(failed)?;
             let mut last: Option<Vec<u8>> = None;
             let mut expiring = ExpiryTally::new(self.env.now_millis(), Vec::new());
@@ -82,13 +84,15 @@ impl Output<'_> {
             }
             let summary = writer.finish(collected).map_err(failed)?;
             if summary.properties.is_empty() {
-                drop(file);
+                drop(output);
                 self.env.remove_file(&path).map_err(io("remove"))?;
             } else {
-                file.sync().map_err(io("sync"))?;
+                let (size, seal) = output.finish(summary.file_size).map_err(io("write"))?;
+                output.file.sync().map_err(io("sync"))?;
                 let (format, now) = (BlockFormat::new().id(), self.env.now_millis());
-                let (size, properties) = (summary.file_size, summary.properties);
-                tables.push(FileMeta::written(number, format, size, properties, now, self.guard(number)));
+                let meta =
+                    FileMeta::written(number, format, size, summary.properties, now, self.guard(number));
+                tables.push(FileMeta { seal, ..meta });
             }
             lower = upper;
             if lower.is_none() {
@@ -99,9 +103,9 @@ impl Output<'_> {
 }
 
 /// Writes the output of a table's writer to the file.
-struct Appender(Arc<dyn WritableFile>);
+struct Appender<'a>(&'a mut TableOutput);
 
-impl io::Write for Appender {
+impl io::Write for Appender<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.append(bytes)?;
         Ok(bytes.len())

@@ -3,6 +3,7 @@
 use super::checkpoint::KeepLog;
 use crate::api::Db;
 use crate::error::{Error, Result};
+use crate::key_file;
 use crate::manifest::{DataFile, FileMeta};
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
@@ -25,7 +26,7 @@ pub struct VerifyReport {
     /// Torn tails that were dropped from logs when the store was opened. They were never synced, so this is not damage.
     pub torn: Vec<TornLog>,
     /// All damage found, as [`Error::Corruption`] or [`Error::MissingFile`]. Also [`Error::Unsupported`], if a file needs a newer
-    /// version or an unknown table format.
+    /// version or an unknown table format, and [`Error::WrongKey`] for a file that no key of the store opens.
     pub problems: Vec<Error>,
 }
 
@@ -37,7 +38,10 @@ impl VerifyReport {
 
     fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
-            Err(error) if error.is_corruption() || matches!(error, Error::Unsupported { .. }) => {
+            Err(error)
+                if error.is_corruption()
+                    || matches!(error, Error::Unsupported { .. } | Error::WrongKey { .. }) =>
+            {
                 self.problems.push(error);
                 Ok(None)
             }
@@ -106,6 +110,9 @@ fn verify(core: &Core) -> Result<VerifyReport> {
         }
     }
     report.note(core.store.versions.verify())?;
+    if core.store.keys().is_encrypted() {
+        report.note(key_file::verify(&*core.store.env, &core.store.dir))?;
+    }
     let log = verify_log(core);
     report.log_records = report.note(log)?.unwrap_or(0);
     Ok(report)
@@ -145,5 +152,5 @@ pub(super) fn verify_log(core: &Core) -> Result<u64> {
     let needed = |number: &u64| (known.oldest..=newest).contains(number);
     let segments: Vec<u64> = wal::list(env, &core.store.dir)?.into_iter().filter(needed).collect();
     let mode = Recovery::TolerateTornTail;
-    Ok(wal::replay(env, &core.store.dir, &segments, mode, &known, &mut |_, _, _| Ok(()))?.records)
+    Ok(wal::replay(core.store.log_files(), &segments, mode, &known, &mut |_, _, _| Ok(()))?.records)
 }

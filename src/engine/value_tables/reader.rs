@@ -2,7 +2,7 @@
 
 use super::adoption::UNLISTED;
 use crate::entry::{ValuePlace, is_lasting};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, shown};
 use crate::manifest::{FileMeta, Version};
 use crate::tables::{TableCache, TableSlot};
 use esker_table::{LookupKey, ReadOptions, Run, SeqNo, Slice, Trailer};
@@ -66,8 +66,7 @@ impl ValueTables {
         let found =
             found.filter(|found| is_lasting(found.trailer) && [seqno, 0].contains(&found.trailer.seqno()));
         found.map(|found| found.value).ok_or_else(|| {
-            let what =
-                format!("it lacks the value of `{}` with the sequence number {seqno}", key.escape_ascii());
+            let what = format!("it lacks the value of `{}` with the sequence number {seqno}", shown(key));
             Error::corruption(&self.cache.path(at.table), 0, what)
         })
     }

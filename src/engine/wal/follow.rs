@@ -4,6 +4,7 @@
 //! damage is corruption. A segment may move from the store's directory to [`KEPT_LOG`], but never back. So a reader that
 //! looks in the directory first, and then in [`KEPT_LOG`], cannot miss it.
 
+use crate::encryption::{KeyId, Keys};
 use crate::fs::Env;
 use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::options::Recovery;
@@ -22,6 +23,7 @@ pub(crate) type LogPlace = (u64, u64);
 pub(crate) struct Follower {
     env: Arc<dyn Env>,
     dir: PathBuf,
+    keys: Keys,
     /// The position of the next record.
     place: LogPlace,
     /// The open reader, positioned at `place`. The second element is the number of the next segment. It is `None` if the
@@ -36,9 +38,17 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Creates a reader at the start of `segment` of the store in `dir`.
-    pub(crate) fn new(env: Arc<dyn Env>, dir: &Path, segment: u64) -> Follower {
+    pub(crate) fn new(env: Arc<dyn Env>, dir: &Path, keys: &Keys, segment: u64) -> Follower {
         let place = (segment, HEADER_LEN as u64);
-        Follower { env, dir: dir.to_owned(), place, open: None, returned: None, later: Vec::new() }
+        Follower {
+            env,
+            dir: dir.to_owned(),
+            keys: keys.clone(),
+            place,
+            open: None,
+            returned: None,
+            later: Vec::new(),
+        }
     }
 
     /// The oldest segment that this reader needs.
@@ -109,6 +119,20 @@ impl Follower {
         Ok(numbers)
     }
 
+    /// The data keys of all these [segments](Follower::segments), apart from those that are being created or removed.
+    pub(crate) fn keys_of_segments(&self) -> Result<Vec<KeyId>> {
+        let mut ids = Vec::new();
+        for number in self.segments()? {
+            let (source, path) = match self.open_file(number) {
+                Err(Error::MissingFile { .. }) => continue,
+                opened => opened?,
+            };
+            let expect = Expect { recovery: Recovery::TolerateTornTail, ..expect(number, 0) };
+            ids.extend(LogReader::open_up_to(source, &path, expect, &self.keys, HEADER_LEN as u64)?.key());
+        }
+        Ok(ids)
+    }
+
     /// Returns the number of the segment after the current one. `end` must be in a later segment than the current one.
     fn following(&mut self, end: LogPlace) -> Result<u64> {
         let number = self.segment();
@@ -130,7 +154,10 @@ impl Follower {
             (self.end_before(following, end)?, Some(following))
         };
         let (source, path) = self.open_file(number)?;
-        Ok((LogReader::resume(source, &path, expect(number, len.unwrap_or(u64::MAX)), offset)?, following))
+        Ok((
+            LogReader::resume(source, &path, expect(number, len.unwrap_or(u64::MAX)), &self.keys, offset)?,
+            following,
+        ))
     }
 
     /// Returns the offset at which the current segment ends, according to the next segment, `following`. Returns `None` if
@@ -138,7 +165,7 @@ impl Follower {
     /// record.
     fn end_before(&self, following: u64, end: LogPlace) -> Result<Option<u64>> {
         let (source, path) = self.open_file(following)?;
-        let mut reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64))?;
+        let mut reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64), &self.keys)?;
         let Some(header) = reader.header().copied() else { return Err(self.missing(following)) };
         if header.previous != self.segment() {
             return Err(self.missing(header.previous));

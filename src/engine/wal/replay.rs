@@ -7,12 +7,13 @@
 //! because syncs run from the oldest segment to the newest. A link states up to which offset of which segment the log
 //! was synced. A record that states a synced offset in its own segment proves that all earlier segments were synced.
 
+use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env};
 use crate::options::Recovery;
 use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Record, Salvage};
 use crate::{Error, Result};
-use esker_table::footer::{FOOTER_LEN, Footer};
+use esker_table::footer::{FOOTER_LEN, Features, Footer};
 use esker_table::{ByteSource, FormatId};
 use std::collections::BTreeMap;
 use std::io;
@@ -31,6 +32,14 @@ pub struct TornLog {
     pub bytes: u64,
     /// Intact records in it. They were dropped because something before them was lost.
     pub records: u64,
+}
+
+/// Where the segments of a log are, and how they are encrypted.
+#[derive(Clone, Copy)]
+pub(crate) struct LogFiles<'a> {
+    pub(crate) env: &'a dyn Env,
+    pub(crate) dir: &'a Path,
+    pub(crate) keys: &'a Keys,
 }
 
 /// Facts about the log that the log itself cannot prove. The MANIFEST states them.
@@ -173,21 +182,19 @@ type EachRecord<'a> = dyn FnMut(u64, u64, &[u8]) -> Result<()> + 'a;
 /// `Corruption` for damage in the synced part, or for any damage if `mode` demands it. `MissingFile` if a segment of
 /// the chain is missing. `Unsupported`. `Io`. Any error of `each`.
 pub(crate) fn replay(
-    env: &dyn Env,
-    dir: &Path,
+    files: LogFiles<'_>,
     segments: &[u64],
     mode: Recovery,
     known: &Known,
     each: &mut EachRecord<'_>,
 ) -> Result<Replay> {
-    replay_after(env, dir, segments, mode, known, &Progress::default(), each)
+    replay_after(files, segments, mode, known, &Progress::default(), each)
 }
 
 /// Like [`replay`], but skips the records that an `earlier` replay has read. The log may only have grown since, and lost its oldest
 /// segments. Apart from the counts of commits, the result is that of a whole replay.
 pub(crate) fn replay_after(
-    env: &dyn Env,
-    dir: &Path,
+    files: LogFiles<'_>,
     segments: &[u64],
     mode: Recovery,
     known: &Known,
@@ -195,11 +202,11 @@ pub(crate) fn replay_after(
     each: &mut EachRecord<'_>,
 ) -> Result<Replay> {
     let mut report = Replay::default();
-    let chain = follow(env, dir, segments, mode, known, &mut report)?;
+    let chain = follow(files, segments, mode, known, &mut report)?;
     for (at, segment) in chain.iter().enumerate() {
         let (is_last, earlier) = (at + 1 == chain.len(), earlier.0.get(&segment.number).copied());
-        if let Some(torn) = read_segment(env, segment, is_last, mode, earlier, &mut report, each)? {
-            drop_behind(env, &chain[at..], torn, mode, &mut report)?;
+        if let Some(torn) = read_segment(files, segment, is_last, mode, earlier, &mut report, each)? {
+            drop_behind(files, &chain[at..], torn, mode, &mut report)?;
             break;
         }
     }
@@ -208,7 +215,7 @@ pub(crate) fn replay_after(
 
 /// Passes the commits of one segment to `each`, apart from those that were read `earlier`. Returns its torn tail, if it has one.
 fn read_segment(
-    env: &dyn Env,
+    files: LogFiles<'_>,
     segment: &ChainSegment,
     is_last: bool,
     mode: Recovery,
@@ -216,7 +223,7 @@ fn read_segment(
     report: &mut Replay,
     each: &mut EachRecord<'_>,
 ) -> Result<Option<TornLog>> {
-    let mut reader = open(env, segment, mode)?;
+    let mut reader = open(files, segment, mode)?;
     if let Some(earlier) = earlier {
         reader = reader.skipped_to(earlier.end)?;
     }
@@ -262,7 +269,7 @@ fn read_segment(
 /// `Corruption` if a later segment proves that the torn part was synced, if the search for such a proof takes too long, or
 /// if `mode` allows no torn tail. `Io`.
 fn drop_behind(
-    env: &dyn Env,
+    files: LogFiles<'_>,
     chain: &[ChainSegment],
     torn: TornLog,
     mode: Recovery,
@@ -272,9 +279,9 @@ fn drop_behind(
     let mut previous = (first.number, torn.offset);
     let mut tails = Vec::new();
     for segment in behind {
-        let source = open_file(env, &segment.path)?;
+        let source = open_file(files.env, &segment.path)?;
         let end = source.len();
-        let mut salvage = Salvage::open(source, &segment.path, LogKind::Wal, segment.number)?;
+        let mut salvage = Salvage::open(source, &segment.path, LogKind::Wal, segment.number, files.keys)?;
         let (mut records, mut last) = (0, HEADER_LEN as u64);
         while let Some(record) = salvage.next()? {
             let is_proof = match record.link() {
@@ -325,7 +332,7 @@ fn drop_behind(
 ///
 /// # Errors
 /// `Io`.
-pub(crate) fn settle(env: &dyn Env, dir: &Path, replay: &Replay) -> Result<()> {
+pub(crate) fn settle(LogFiles { env, dir, keys }: LogFiles<'_>, replay: &Replay) -> Result<()> {
     for unsettled in &replay.unsettled {
         let path = FileName::Wal(unsettled.number).path(dir);
         if is_table(env, &path)? {
@@ -342,7 +349,9 @@ pub(crate) fn settle(env: &dyn Env, dir: &Path, replay: &Replay) -> Result<()> {
     for dropped in &replay.dropped {
         let (previous, previous_end) = dropped.previous;
         let header = LogHeader { kind: LogKind::Wal, number: dropped.number, previous, previous_end };
-        replace(env, dir, dropped.number, |append| append(&record::encode_header(&header)))?;
+        let (header, _) = record::begin_log(&header, Features::default(), keys)
+            .map_err(|e| Error::io(dir, "make a key for", e))?;
+        replace(env, dir, dropped.number, |append| append(&header))?;
     }
     for &number in &replay.unborn {
         let path = FileName::Wal(number).path(dir);
@@ -390,17 +399,16 @@ fn replace(
 
 /// Checks that the segments form one chain, and collects what each segment states about those before it.
 fn follow(
-    env: &dyn Env,
-    dir: &Path,
+    files: LogFiles<'_>,
     segments: &[u64],
     mode: Recovery,
     known: &Known,
     report: &mut Replay,
 ) -> Result<Vec<ChainSegment>> {
-    let mut chain: Vec<ChainSegment> = Vec::new();
+    let (dir, mut chain) = (files.dir, Vec::<ChainSegment>::new());
     for &number in segments {
         let segment = ChainSegment::new(dir, number, known);
-        let mut reader = open(env, &segment, mode)?;
+        let mut reader = open(files, &segment, mode)?;
         if reader.is_read_only() {
             report.read_only = Some(number);
         }
@@ -457,14 +465,15 @@ fn first_link(reader: &mut LogReader) -> Result<Option<record::Link>> {
     }
 }
 
-fn open(env: &dyn Env, segment: &ChainSegment, recovery: Recovery) -> Result<LogReader> {
+fn open(files: LogFiles<'_>, segment: &ChainSegment, recovery: Recovery) -> Result<LogReader> {
     let expect =
         Expect { kind: LogKind::Wal, number: segment.number, recovery, synced: segment.must_reach() };
     // Read nothing after the known end. If the segment is still in use, those bytes may be truncated at any time.
     LogReader::open_up_to(
-        open_file(env, &segment.path)?,
+        open_file(files.env, &segment.path)?,
         &segment.path,
         expect,
+        files.keys,
         segment.end.unwrap_or(u64::MAX),
     )
 }

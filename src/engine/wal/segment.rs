@@ -1,9 +1,10 @@
 //! [`Segment`]: the log file to which new records are appended.
 
+use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::options::TableIo;
-use crate::record::{HEADER_LEN, INDEX, LogHeader, LogKind, append_record, encode_header_with};
+use crate::record::{HEADER_LEN, INDEX, LogHeader, LogKey, LogKind, append_record, append_sealed, begin_log};
 use crate::sync::{AtomicU64, Mutex, Ordering, lock};
 use crate::{Error, Result};
 use esker_table::footer::Features;
@@ -25,6 +26,7 @@ pub(crate) struct Segment {
     number: u64,
     path: PathBuf,
     file: Box<dyn WritableFile>,
+    key: Option<LogKey>,
     /// How many bytes were handed to the operating system.
     len: AtomicU64,
     /// How many bytes are known to be on the device.
@@ -45,7 +47,15 @@ impl Segment {
     /// segment is unknown.
     #[cfg(test)]
     pub(crate) fn create(env: &dyn Env, dir: &Path, number: u64, previous: u64) -> Result<Segment> {
-        Segment::create_with(env, dir, number, (previous, 0), TableIo::Pread, Features::default())
+        Segment::create_with(
+            env,
+            dir,
+            number,
+            (previous, 0),
+            TableIo::Pread,
+            Features::default(),
+            &Keys::NONE,
+        )
     }
 
     /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its name durable.
@@ -61,15 +71,16 @@ impl Segment {
         (previous, previous_end): (u64, u64),
         io: TableIo,
         features: Features,
+        keys: &Keys,
     ) -> Result<Segment> {
         let path = FileName::Wal(number).path(dir);
+        let header = LogHeader { kind: LogKind::Wal, number, previous, previous_end };
+        let (header, key) = begin_log(&header, features, keys).map_err(|e| Error::io(&path, "create", e))?;
         let created = match io {
             TableIo::Mmap => env.create_mapped(&path),
             TableIo::Pread => env.create(&path),
         };
         let file = created.map_err(|e| Error::io(&path, "create", e))?;
-        let header = LogHeader { kind: LogKind::Wal, number, previous, previous_end };
-        let header = encode_header_with(&header, features);
         let begun = file
             .append(&header)
             .map_err(|e| Error::io(&path, "write", e))
@@ -89,6 +100,7 @@ impl Segment {
             number,
             path,
             file,
+            key,
             len,
             synced,
             room_end,
@@ -117,13 +129,18 @@ impl Segment {
         self.synced.load(Ordering::Acquire)
     }
 
-    /// Appends encoded records. They must have been encoded for the offset [`len`](Segment::len).
+    /// Appends encoded records. They must have been encoded for the offset [`len`](Segment::len). An encrypted segment leaves them
+    /// encrypted, unless this fails.
     ///
     /// # Errors
     /// `Io`. The segment may then end with a part of the bytes. Nothing more may be appended, unless
     /// [`appends_again`](Segment::appends_again) allows it.
-    pub(crate) fn append(&self, records: &[u8]) -> Result<()> {
-        self.file.append(records).map_err(|e| Error::io(&self.path, "write", e))?;
+    pub(crate) fn append(&self, records: &mut [u8]) -> Result<()> {
+        let appended = match &self.key {
+            Some(key) => append_sealed(&*self.file, key, self.len(), records),
+            None => self.file.append(records),
+        };
+        appended.map_err(|e| Error::io(&self.path, "write", e))?;
         self.len.fetch_add(records.len() as u64, Ordering::AcqRel);
         Ok(())
     }
@@ -186,7 +203,7 @@ impl Segment {
         if *has_index { Ok(()) } else { self.cut_zeros() }
     }
 
-    /// Ends the file of a closed segment with a record that holds `index`, which makes it a table.
+    /// Ends the file of a closed segment with a record that holds `index`, which makes it a table. It must not be encrypted.
     ///
     /// # Errors
     /// `Io`. The records stay intact.
@@ -195,7 +212,7 @@ impl Segment {
         self.cut_zeros()?;
         let mut record = Vec::new();
         append_record(&mut record, self.number, self.len(), HEADER_LEN as u64, &[&INDEX, index]);
-        self.append(&record)?;
+        self.append(&mut record)?;
         *has_index = true;
         Ok(())
     }

@@ -153,10 +153,10 @@ impl ActiveMemtable {
 
 impl CommitState {
     /// `segment` is the number of the log's current segment.
-    pub(super) fn new(next_seqno: SeqNo, segment: u64) -> CommitState {
+    pub(super) fn new(next_seqno: SeqNo, segment: u64, is_encrypted: bool) -> CommitState {
         CommitState {
             next_seqno,
-            log: LogBuffer::new(segment, next_seqno),
+            log: LogBuffer::new(segment, next_seqno, is_encrypted),
             active: BTreeMap::new(),
             active_bytes: 0,
             recent: None,

@@ -85,7 +85,8 @@ impl Committer {
         log: Log,
         last_seqno: SeqNo,
     ) -> Committer {
-        let state = CommitState::new(last_seqno + 1, log.written_end().map_or(0, |(segment, _)| segment));
+        let segment = log.written_end().map_or(0, |(segment, _)| segment);
+        let state = CommitState::new(last_seqno + 1, segment, store.keys().is_encrypted());
         Committer {
             backpressure: Backpressure::new(store.clone(), keyspaces, workers.clone(), limits),
             store,

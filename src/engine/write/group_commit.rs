@@ -87,7 +87,7 @@ impl Committer {
             (std::mem::take(&mut buffer.closed), buffer.segment, buffer.appended)
         };
         if closed.is_empty() {
-            match writer.segment.append(&writer.spare) {
+            match writer.segment.append(&mut writer.spare) {
                 Ok(()) => self.count_written(writer.spare.len()),
                 Err(error) => {
                     writer.keep(closed, number, end);

@@ -33,7 +33,7 @@ impl Committer {
     pub(super) fn write_segments(&self, writer: &mut LogWriter) -> Result<()> {
         while let Some(&(number, _)) = writer.unwritten.front() {
             self.enter_segment(writer, number)?;
-            if let Some((_, bytes)) = writer.unwritten.front() {
+            if let Some((_, bytes)) = writer.unwritten.front_mut() {
                 writer.segment.append(bytes)?;
                 self.count_written(bytes.len());
             }
@@ -98,7 +98,7 @@ impl Committer {
                 log.has_packed,
             )
         };
-        Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features)
+        Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features, &versions.keys)
     }
 
     /// Switches to a [marked](segment_features) segment for tables that pass the log by, unless that has been done.
@@ -142,10 +142,15 @@ impl Committer {
     /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and switches to a new segment that has this flag in its header.
     pub(crate) fn begin_to_keep_changes(&self) -> Result<()> {
         self.log.keeps_changes.store(true, Ordering::SeqCst);
+        self.begin_new_segment()
+    }
+
+    /// Syncs the log, and switches to a segment that is created during this call.
+    pub(crate) fn begin_new_segment(&self) -> Result<()> {
         // The next segment's link can only describe a segment that has a record, so append an empty one.
         let end = lock(&self.state).log.append_payload(&[]);
         self.sync_under_locks(end)?;
-        // A prepared segment may have been created before the flag was set.
+        // A prepared segment may have been created earlier.
         self.rotate_if(|state| state.log.next.is_some())?;
         self.rotate_if(|_| true)
     }

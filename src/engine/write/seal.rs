@@ -75,9 +75,12 @@ impl Committer {
         let compression = value_compression(&options);
         let is_alone = state.active_bytes.checked_sub(active.bytes) == Some(active.bytes_of_others);
         let is_long = ValueSegment::is_dense(long_bytes, active.bytes as u64);
-        // Writers should not wait for Zstandard. Other systems cannot remove one name of a mapped file.
-        let is_possible =
-            options.keeps_values_apart() && !matches!(compression, Compression::Zstd(_)) && cfg!(unix);
+        // Writers should not wait for Zstandard. Other systems cannot remove one name of a mapped file. Records are
+        // encrypted in another way than tables.
+        let is_possible = options.keeps_values_apart()
+            && !matches!(compression, Compression::Zstd(_))
+            && cfg!(unix)
+            && !self.store.keys().is_encrypted();
         let packs = is_possible
             && is_alone
             && is_long

@@ -16,6 +16,7 @@ use crate::collection::{Collection, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace, PAGE_LEASE, PageKey, Reach, Remote, read, wait_for};
 use crate::value::{Kind, StoredValue, now_ms};
+use esker::encryption::shown;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -71,7 +72,7 @@ impl Collector {
         for (owner, pages) in owners {
             match collect(storage, owner, pages, &mut self.suspects) {
                 Ok(removed) => self.removed += removed,
-                Err(error) => tracing::debug!("the pages of `{}` stay: {error}", owner.escape_ascii()),
+                Err(error) => tracing::debug!("the pages of `{}` stay: {error}", shown(owner)),
             }
         }
         self.listed.clear();

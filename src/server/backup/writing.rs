@@ -8,6 +8,7 @@ use super::target;
 use crate::database::ReplicatedKeyspace;
 use crate::server::Server;
 use esker::Slice;
+use esker::encryption::shown;
 use esker_cluster::causality::{ConflictMode, Context};
 use esker_cluster::request::{Level, Rejection, Response, Version};
 use esker_cluster::store::{Change, KeyspaceDefinition};
@@ -107,8 +108,7 @@ fn not_written(key: &[u8], response: Response) -> NotWritten {
         Response::Unknown { why, .. } => (why, true),
         _ => ("the node gave an unexpected response; see its log".to_owned(), false),
     };
-    let shown = key.get(..100).unwrap_or(key).escape_ascii();
-    NotWritten { why: format!("cannot write the key `{shown}`: {why}"), is_temporary }
+    NotWritten { why: format!("cannot write the key `{}`: {why}", shown(key)), is_temporary }
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ impl Server {
                 "the server at {at} does not run on {store}; give its data directory with --db, and delete the checkpoint that it made ({message})"
             )));
         }
-        Ok(Some(Borrowed { location: Location { db } }))
+        Ok(Some(Borrowed { location: Location { db, keys: store.keys.clone() } }))
     }
 }
 

@@ -90,6 +90,7 @@ pub(super) fn advice(error: &esker::Error) -> &'static str {
         esker::Error::Corruption { .. } if !error.to_string().contains("esker repair") => {
             "; restore a checkpoint, or run `esker repair` to keep the intact data"
         }
+        esker::Error::WrongKey { what, .. } if what.ends_with("its key") => " with --key-file",
         esker::Error::Locked { .. } => IF_A_NODE_RUNS,
         esker::Error::Io { source, .. } => match source.kind() {
             io::ErrorKind::PermissionDenied => "; check the owner and the permissions of the directory",

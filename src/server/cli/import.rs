@@ -22,7 +22,7 @@ pub(crate) struct Import {
     #[arg(long, value_enum, value_name = "ENGINE")]
     from: Option<EngineChoice>,
     /// Verify and link the tables, without copying them. Compactions rewrite them over time.
-    #[arg(long, conflicts_with = "rewrite")]
+    #[arg(long, conflicts_with_all = ["rewrite", "key_file"])]
     attach: bool,
     /// Copy the pairs into tables of Esker. This is the default.
     #[arg(long)]
@@ -48,7 +48,7 @@ impl Import {
         let source = open_other(&self.source, &options)?;
         let mode = if self.attach { Mode::Attach } else { Mode::Rewrite };
         let report = progress::counting("importing", |progress| {
-            source.import(&self.location.db, mode, self.layout.builder(), progress)
+            source.import(&self.location.db, mode, self.layout.builder(&self.location), progress)
         })?;
         let ImportReport { keyspaces, rewritten, pairs, tables, unread_tables, .. } = report;
         for name in rewritten.iter().filter(|_| self.attach) {

@@ -1,6 +1,7 @@
 //! `esker inspect`: prints the contents of a single file.
 
 use super::failure::{Outcome, RunResult};
+use super::key_files::KeyFiles;
 use super::output::Output;
 use clap::Args;
 use esker::{InspectOptions, Inspected};
@@ -20,6 +21,8 @@ pub(crate) struct Inspect {
     /// Print one JSON object per line: `line` with a text, or an entry's `seqno`, `kind`, `key` and `value`.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    keys: KeyFiles,
     /// The file.
     file: PathBuf,
 }
@@ -28,7 +31,11 @@ impl Inspect {
     pub(crate) fn run(&self) -> RunResult {
         let mut out = Output::new();
         let mut written = Ok(());
-        let options = InspectOptions::new().entries(self.entries);
+        let options = self
+            .keys
+            .key()
+            .into_iter()
+            .fold(InspectOptions::new().entries(self.entries), InspectOptions::encryption_key);
         let inspected = esker_migrate::inspect(&self.file, options, &mut |part| {
             if written.is_ok() {
                 written = out.line(if self.json { object(part) } else { text(part) });

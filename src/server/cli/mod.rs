@@ -17,6 +17,8 @@ mod failure;
 mod generations;
 mod import;
 mod inspect;
+mod key_files;
+mod keys;
 #[cfg(test)]
 mod kubernetes;
 mod kv;
@@ -66,6 +68,8 @@ enum Command {
     Stats(stats::Stats),
     Verify(verify::Verify),
     Compact(compact::Compact),
+    Encrypt(keys::Encrypt),
+    Keys(keys::Keys),
     Repair(repair::Repair),
     Checkpoint(checkpoint::Checkpoint),
     Backup(backup::Backup),
@@ -94,6 +98,8 @@ impl Command {
             Command::Stats(c) => c.run(),
             Command::Verify(c) => c.run(),
             Command::Compact(c) => c.run(),
+            Command::Encrypt(c) => c.run(),
+            Command::Keys(c) => c.run(),
             Command::Repair(c) => c.run(),
             Command::Checkpoint(c) => c.run(),
             Command::Backup(c) => c.run(),

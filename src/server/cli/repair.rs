@@ -5,6 +5,7 @@ use super::output::finish_with;
 use super::progress;
 use super::store::Location;
 use clap::Args;
+use esker::encryption::MasterKey;
 use esker::{Db, Error, InspectOptions, Inspected, RepairOptions, RepairReport};
 use esker_cluster::formation;
 use serde_json::{Value, json};
@@ -28,20 +29,23 @@ impl Repair {
     pub(crate) fn run(&self) -> RunResult {
         let spinner = progress::spinner("repairing");
         if !self.force {
-            refuse_member(&self.location.db)?;
+            refuse_member(&self.location)?;
         }
-        let report = esker::repair(&self.location.db, RepairOptions::new())?;
+        let report = esker::repair(
+            &self.location.db,
+            self.location.keys.key().into_iter().fold(RepairOptions::new(), RepairOptions::encryption_key),
+        )?;
         spinner.finish_and_clear();
         finish_with(if self.json { object(&report).to_string() } else { report.to_string() })
     }
 }
 
-fn refuse_member(dir: &Path) -> Result<(), Failure> {
+fn refuse_member(Location { db: dir, keys }: &Location) -> Result<(), Failure> {
     // The repair itself says best why it cannot use such a directory.
     if let Err(Error::NotEmpty { .. } | Error::Locked { .. }) = Db::builder().read_only(true).open(dir) {
         return Ok(());
     }
-    match members(dir) {
+    match members(dir, keys.key()) {
         0 | 1 => Ok(()),
         members => Err(Failure::new(format!(
             "{} belongs to a member of a cluster of {members} nodes, and the others can give back what a repair would lose: move \
@@ -54,7 +58,7 @@ fn refuse_member(dir: &Path) -> Result<(), Failure> {
 
 /// The number of members in the newest cluster state that can be read in `dir`, or 0. Searches file by file, because a damaged store
 /// may not open.
-fn members(dir: &Path) -> usize {
+fn members(dir: &Path, key: Option<MasterKey>) -> usize {
     let mut newest = (0, 0);
     let mut look = |part: Inspected<'_>| {
         if let Inspected::Entry { key: b"cluster", seqno, value, .. } = part
@@ -63,9 +67,10 @@ fn members(dir: &Path) -> usize {
             newest = newest.max((seqno, state.members.len()));
         }
     };
+    let options = key.into_iter().fold(InspectOptions::new().entries(true), InspectOptions::encryption_key);
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     for path in paths.filter(|path| path.extension().is_some_and(|kind| kind == "wal" || kind == "sst")) {
-        let _ = esker::inspect(&path, InspectOptions::new().entries(true), &mut look);
+        let _ = esker::inspect(&path, options.clone(), &mut look);
     }
     newest.1
 }

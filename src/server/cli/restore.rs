@@ -4,7 +4,6 @@ use super::failure::RunResult;
 use super::generations::{described, open, plain, utc};
 use super::output::finish_with;
 use super::progress;
-use super::store::Location;
 use clap::Args;
 use esker::Generation;
 use std::path::PathBuf;
@@ -12,8 +11,9 @@ use std::path::PathBuf;
 /// Make a store from a generation that `esker backup create` has made. The directory of the store must be missing or empty.
 #[derive(Args)]
 pub(crate) struct Restore {
-    #[command(flatten)]
-    location: Location,
+    /// The directory of the store. An encrypted one is restored without its key.
+    #[arg(long, value_name = "DIR")]
+    db: PathBuf,
     /// The generation, as `esker backup list` shows it. [default: the newest]
     #[arg(long, value_name = "N")]
     generation: Option<u64>,
@@ -30,7 +30,7 @@ pub(crate) struct Restore {
 impl Restore {
     pub(crate) fn run(&self) -> RunResult {
         let spinner = progress::spinner("restoring");
-        let (backups, to) = (open(&self.backups)?, &self.location.db);
+        let (backups, to) = (open(&self.backups)?, &self.db);
         let restored = match &self.node {
             Some(node) => backups.restore_node(self.generation, node, to),
             None => backups.restore(self.generation, to),

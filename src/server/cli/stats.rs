@@ -31,7 +31,15 @@ fn text(stats: &esker::Stats) -> String {
     let mut lines: Vec<String> = all.lines().take_while(is_of_keyspace).map(str::to_owned).collect();
     lines.push(format!("space amplification: {:.2}", stats.space_amplification));
     lines.push(format!("log segments: {}", stats.wal_segments));
+    lines.extend(stats.encryption.map(|encryption| encryption.to_string()));
     lines.join("\n")
+}
+
+pub(super) fn encryption(stats: &esker::EncryptionStats) -> Value {
+    json!({
+        "old_keys": stats.old_keys, "has_plain_files": stats.has_plain_files, "current_bytes": stats.current_bytes,
+        "old_bytes": stats.old_bytes, "plain_bytes": stats.plain_bytes,
+    })
 }
 
 fn keyspace(stats: &esker::KeyspaceStats) -> Value {
@@ -81,5 +89,6 @@ fn object(stats: &esker::Stats) -> Value {
         "snapshots": stats.snapshots,
         "wal_segments": stats.wal_segments,
         "read_only": stats.read_only,
+        "encryption": stats.encryption.as_ref().map(encryption),
     })
 }

@@ -1,6 +1,7 @@
 //! Options that the subcommands share: the store, the keyspace, and how the store is opened.
 
 use super::failure::Failure;
+use super::key_files::KeyFiles;
 use super::output::say;
 use crate::database::ExpiryLookup;
 use clap::{Args, ValueEnum};
@@ -17,6 +18,8 @@ pub(crate) struct Location {
     /// The directory of the store.
     #[arg(long, value_name = "DIR")]
     pub(crate) db: PathBuf,
+    #[command(flatten)]
+    pub(crate) keys: KeyFiles,
 }
 
 /// The keyspace.
@@ -78,27 +81,29 @@ impl Layout {
         options
     }
 
-    fn budgeted(&self) -> Builder {
+    fn budgeted(&self, builder: Builder) -> Builder {
         let bytes = self.memory_budget.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-        bytes.into_iter().fold(Db::builder(), Builder::memory_budget)
+        bytes.into_iter().fold(builder, Builder::memory_budget)
     }
 
     /// A builder for a new store, all of whose keyspaces get the flags.
-    pub(crate) fn builder(&self) -> Builder {
+    pub(crate) fn builder(&self, location: &Location) -> Builder {
         let options = self.keyspace_options();
-        self.budgeted().keyspace_options_by(move |_| Some(options.clone()))
+        self.budgeted(location.keys.builder()).keyspace_options_by(move |_| Some(options.clone()))
     }
 
     /// Opens a store for writing. `create` says whether a missing store is created.
     fn open_store(&self, location: &Location, create: bool) -> Result<Db, Failure> {
+        self.open_by(location.keys.builder().create_if_missing(create), location)
+    }
+
+    /// Opens a store for writing, with the further options of `builder`.
+    pub(crate) fn open_by(&self, builder: Builder, location: &Location) -> Result<Db, Failure> {
         // The directory may belong to a node. With the node's keyspace options, a command can compact the store or write plain
         // pairs to it without losing the node's data.
         let options = DirectoryOptions::default();
         let of_keyspaces = options.clone();
-        let builder = self
-            .budgeted()
-            .create_if_missing(create)
-            .keyspace_options_by(move |name| of_keyspaces.of_keyspace(name));
+        let builder = self.budgeted(builder).keyspace_options_by(move |name| of_keyspaces.of_keyspace(name));
         let db = builder.open(&location.db)?;
         options.load(&db)?;
         say_what_was_dropped(&db);
@@ -160,7 +165,7 @@ fn refuse_replicated(db: &Db, name: &str) -> Result<(), Failure> {
 
 /// Opens a store for reading, even if it is in use. Nothing in its directory changes.
 pub(crate) fn open_for_reading(location: &Location) -> Result<Db, esker::Error> {
-    let db = Db::open_reader(&location.db)?;
+    let db = location.keys.builder().open_reader(&location.db)?;
     say_what_was_dropped(&db);
     Ok(db)
 }
@@ -225,7 +230,7 @@ impl From<EngineChoice> for Engine {
 
 /// Opens a store to copy it. Prints a note for each keyspace without a log, whose newest writes a running writer would have only in memory.
 pub(crate) fn open_for_copying(location: &Location) -> Result<Db, esker::Error> {
-    match Db::builder().read_only(true).open(&location.db) {
+    match location.keys.builder().read_only(true).open(&location.db) {
         Err(esker::Error::Locked { .. }) => {}
         resting => return resting.inspect(say_what_was_dropped),
     }

@@ -35,6 +35,8 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub(crate) data: PathBuf,
+    /// Empty if the store is not encrypted.
+    pub(crate) key_file: PathBuf,
     pub(crate) listen_resp: String,
     pub(crate) listen_peer: String,
     pub(crate) listen_http: String,
@@ -120,6 +122,7 @@ impl Default for Config {
     fn default() -> Config {
         Config {
             data: PathBuf::new(),
+            key_file: PathBuf::new(),
             listen_resp: "127.0.0.1:6379".to_owned(),
             listen_peer: "127.0.0.1:7379".to_owned(),
             listen_http: "127.0.0.1:8379".to_owned(),

@@ -68,6 +68,13 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         show: |c| c.data.display().to_string(),
     },
     OptionInfo {
+        name: "key-file",
+        kind: "file",
+        what: "Encrypts the store with this key: 32 random bytes, raw or in hexadecimal. Each node may have its own.",
+        set: |c, v| v.text().map(|text| c.key_file = text.into()),
+        show: |c| c.key_file.display().to_string(),
+    },
+    OptionInfo {
         name: "listen-resp",
         kind: "address",
         what: "Where Redis clients connect. With port 0, here and below, the system chooses a port and the node prints it.",

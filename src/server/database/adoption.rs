@@ -16,6 +16,7 @@
 
 use super::replicated::ReplicatedKeyspace;
 use crate::tasks;
+use esker::encryption::shown;
 use esker::{Db, Durability, Keyspace, KeyspaceOptions, Slice, WriteBatch, WriteOptions};
 use esker_cluster::causality::Context;
 use esker_cluster::request::{Level, Response};
@@ -232,7 +233,7 @@ fn check(plain: &PlainKeyspace, accepted: Accepted) -> Result<(), String> {
             return Err(format!(
                 "the pair with the key `{}` has {bytes} bytes and the limit is {max_pair_bytes}; raise `max-pair-bytes` on \
                  every node, or delete the pair",
-                key.escape_ascii()
+                shown(&key)
             ));
         }
         if key.len() > MAX_USER_KEY_LEN {
@@ -290,7 +291,7 @@ async fn copy_pair(
         }
         tokio::time::sleep(PAUSE).await;
     }
-    Err(format!("the pair with the key `{}` does not reach enough replicas: {why}", key.escape_ascii()))
+    Err(format!("the pair with the key `{}` does not reach enough replicas: {why}", shown(&key)))
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@
 //! directory's creation time, if the file system records one. Some copies still look the same, such as a snapshot of the whole
 //! volume. The other nodes detect those copies.
 
+use esker::encryption::MasterKey;
+use esker::{Builder, Db};
 use esker_cluster::store::{Continuity, OpenError, Store, StoreConfig};
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -26,11 +28,11 @@ pub struct Opened {
     pub entropy: u64,
 }
 
-/// Opens the store in this directory. Creates both if they do not exist.
+/// Opens the store in this directory. Creates both if they do not exist. `key` is that of an encrypted store.
 ///
 /// # Errors
 /// If the directory cannot be created or examined, or the store cannot be opened.
-pub fn open(directory: &Path, mut config: StoreConfig) -> Result<Opened, OpenError> {
+pub fn open(directory: &Path, mut config: StoreConfig, key: Option<MasterKey>) -> Result<Opened, OpenError> {
     let failed = |action| {
         move |source: io::Error| {
             let (path, source) = (directory.to_owned(), Arc::new(source));
@@ -41,7 +43,8 @@ pub fn open(directory: &Path, mut config: StoreConfig) -> Result<Opened, OpenErr
     let fingerprint = fingerprint(directory).map_err(failed("look at"))?;
     config.born = born(directory);
     let continuity = Continuity { fingerprint, boot: boot() };
-    let store = Store::open(directory, config, continuity, entropy(), wall_millis())?;
+    let builder = key.into_iter().fold(Db::builder(), Builder::encryption_key);
+    let store = Store::open_by(builder, directory, config, continuity, entropy(), wall_millis())?;
     Ok(Opened { store: Arc::new(store), entropy: entropy() })
 }
 

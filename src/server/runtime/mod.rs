@@ -22,6 +22,7 @@ use crate::keyspaces::{Choice, Levels};
 use crate::server::Server;
 use crate::tls::Tls;
 use crate::{events, health, http, log, node, resp, rpc, tasks};
+use esker::encryption::MasterKey;
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{OpenError, StoreConfig};
 use esker_redis::keyspace::wait_for_store;
@@ -249,7 +250,9 @@ fn open_store(config: &Config) -> Result<node::Opened, ServeError> {
     let wait: fn(&mut dyn FnMut()) = |work| wait_for_store(work);
     let joins = !config.join.is_empty();
     let store = StoreConfig { memory_budget, wait, joins, ..StoreConfig::default() };
-    let opened = node::open(&config.data, store).map_err(ServeError::Store)?;
+    let key_file = Some(&config.key_file).filter(|path| !path.as_os_str().is_empty());
+    let key = key_file.map(MasterKey::from_file).transpose().map_err(|error| error.to_string())?;
+    let opened = node::open(&config.data, store, key).map_err(ServeError::Store)?;
     let rate = (config.compaction_rate > 0).then_some(config.compaction_rate);
     opened.store.db().set_compaction_rate(rate).map_err(|error| error.to_string())?;
     if opened.store.joins_again() {

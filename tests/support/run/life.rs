@@ -4,7 +4,7 @@ use super::check::verify;
 use super::halt::{Check, ensure, ok, refused};
 use super::{DIR, World};
 use crate::op::Reopen;
-use crate::settings::{Hook, KeyspaceChoice, StoreChoice, Workers};
+use crate::settings::{Encryption, Hook, KeyspaceChoice, StoreChoice, Workers};
 use crate::tally::{call, count, set};
 use esker::memory::Pool;
 use esker::testing::SimEnv;
@@ -65,7 +65,13 @@ impl World {
         keyspace: Option<KeyspaceChoice>,
     ) -> Check {
         self.shut(how)?;
-        self.store = store;
+        if self.store.encryption == Encryption::Later {
+            // It has no key.
+            self.reader = None;
+        }
+        let is_plain = self.store.encryption == Encryption::Never;
+        self.store =
+            StoreChoice { encryption: if is_plain { Encryption::Never } else { Encryption::Now }, ..store };
         if let Some(choice) = keyspace {
             for open in self.open.iter_mut().flatten() {
                 // After a crash, a longer time to live may save entries that had expired. The model has forgotten them.
@@ -79,6 +85,7 @@ impl World {
 
     /// Ends the store in one of several ways.
     pub(super) fn shut(&mut self, how: Reopen) -> Check {
+        self.check_secrets()?;
         let mut left = if self.has_failed() { Left::Torn } else { Left::Killed };
         match how {
             Reopen::Kill => {

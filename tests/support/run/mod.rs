@@ -9,6 +9,7 @@ mod feeds;
 mod halt;
 mod in_memory;
 mod ingests;
+mod keys;
 mod keyspaces;
 mod liberties;
 mod life;
@@ -25,7 +26,7 @@ use crate::data::{KEYSPACES, Value};
 use crate::history::History;
 use crate::model::{Gone, State};
 use crate::op::{Case, Op, Trouble};
-use crate::settings::StoreChoice;
+use crate::settings::{Encryption, StoreChoice};
 use crate::tally::{Tally, count};
 use esker::testing::SimEnv;
 use esker::tools::KeptFiles;
@@ -79,6 +80,8 @@ struct World {
     epoch_millis: u64,
     db: Option<Db>,
     store: StoreChoice,
+    /// Whether the store was created without a key.
+    began_plain: bool,
     open: [Option<Open>; KEYSPACES],
     held: Holders,
     reader: Option<reader::Reader>,
@@ -115,7 +118,10 @@ pub fn run(case: &Case) -> Result<Tally, Finding> {
         world.attempt(op).map_err(|halt| Finding { at, what: halt.what })?;
         count("operations", 1);
     }
-    world.finish().map_err(|halt| Finding { at: case.ops.len(), what: halt.what })?;
+    world
+        .finish()
+        .and_then(|()| world.check_secrets())
+        .map_err(|halt| Finding { at: case.ops.len(), what: halt.what })?;
     Ok(Tally::take())
 }
 
@@ -127,6 +133,7 @@ impl World {
             env,
             db: None,
             store: case.store,
+            began_plain: case.store.encryption != Encryption::Now,
             open: Default::default(),
             held: Holders::default(),
             reader: None,
@@ -194,6 +201,8 @@ impl World {
             Op::Flush(which) => self.flush(*which),
             Op::Compact(keyspace, span) => self.compact(*keyspace, span),
             Op::CompactAll => self.compact_all(),
+            Op::ChangeKey(variant) => self.change_key(*variant),
+            Op::RetireKeys => self.retire_keys(),
             Op::DropTables(keyspace, span) => self.drop_tables(*keyspace, span),
             Op::Pause(keyspace, yes, variant) => self.pause(*keyspace, *yes, *variant),
             Op::Purge(keyspace) => self.purge(*keyspace),

@@ -10,7 +10,7 @@ use crate::data::KEYSPACES;
 use crate::history::{Entry, Path, Promise, Search};
 use crate::model::{Gone, Map, State, Tree, became};
 use crate::op::{Reopen, Trouble};
-use crate::settings::{Hook, Workers};
+use crate::settings::{Hook, Workers, any_key};
 use crate::tally::{call, count, set};
 use esker::testing::Fault;
 use esker::tools::{self, RepairOptions, RepairReport};
@@ -115,6 +115,9 @@ impl World {
             env(Arc::new(self.env.clone())),
             table_format(Arc::new(Bare))
         );
+        let has_keys = self.env.read_file(format!("/{DIR}/KEYS")).is_ok();
+        let options =
+            if has_keys { set!(RepairOptions, options, encryption_key(any_key())) } else { options };
         ok("repair", call!(tools::repair(DIR, options)))
     }
 

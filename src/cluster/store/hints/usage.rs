@@ -7,6 +7,7 @@ use crate::id::NodeId;
 use crate::store::config::StoreConfig;
 use crate::store::failure::OpenError;
 use crate::store::layout;
+use esker::encryption::shown;
 use esker::{Keyspace, Slice};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +39,7 @@ impl HintUsage {
         let limit = Usage { hints: config.hint_limit_entries, bytes: config.hint_limit_bytes };
         let (targets, dirty) = (BTreeMap::new(), BTreeSet::new());
         let mut usage = HintUsage { targets, dirty, next_stamp: 1, limit, is_damaged: false };
-        let damaged = |key: &Slice| OpenError::Damaged { entry: format!("`{}`", key.escape_ascii()) };
+        let damaged = |key: &Slice| OpenError::Damaged { entry: format!("`{}`", shown(key)) };
         for entry in hints.range(..) {
             let is_intact =
                 unless_damaged(entry)?.is_some_and(|(key, value)| usage.add(&key, &value).is_some());

@@ -12,6 +12,7 @@ use crate::bytes::{Reader, put_varint};
 use crate::causality::{Actor, Body, Content, Dot, Period, Periods, Sibling, SiblingSet, VectorClock};
 use crate::store::failure::StoreFailure;
 use esker::Slice;
+use esker::encryption::shown;
 use std::borrow::Cow;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
@@ -83,7 +84,7 @@ impl fmt::Display for RecordError {
 impl RecordError {
     /// The failure for the record under `storage_key`.
     pub(crate) fn at(&self, storage_key: &[u8]) -> StoreFailure {
-        StoreFailure::Unreadable(format!("the record of `{}`: {self}", storage_key.escape_ascii()))
+        StoreFailure::Unreadable(format!("the record of `{}`: {self}", shown(storage_key)))
     }
 }
 

@@ -8,6 +8,7 @@ use crate::store::failure::{Result, StoreFailure};
 use crate::store::layout::{self, LEAVES, first_key, leaf_of};
 use crate::store::operation::{CopiedLeaves, Page, Record};
 use crate::store::record::{each_intact, each_record_noting, loaded_bytes};
+use esker::encryption::shown;
 use esker::{Slice, Snapshot};
 use std::cell::Cell;
 use std::slice;
@@ -135,8 +136,7 @@ pub(crate) fn record_of(
 }
 
 fn user_key_of(storage_key: &Slice) -> Result<Slice> {
-    let invalid =
-        || StoreFailure::Unreadable(format!("the key `{}` is no stored key", storage_key.escape_ascii()));
+    let invalid = || StoreFailure::Unreadable(format!("the key `{}` is no stored key", shown(storage_key)));
     let is_its = |key: &Slice| storage_key.starts_with(&Token::of_key(key).to_be_bytes());
     layout::user_key(storage_key).filter(is_its).ok_or_else(invalid)
 }

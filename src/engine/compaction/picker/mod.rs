@@ -199,6 +199,8 @@ pub(crate) enum Reason {
     ValueGc,
     /// The collector considers a table's collected data outdated.
     Outdated,
+    /// A table is not encrypted with the current key.
+    OldKey,
     /// Many small tables lie side by side.
     SmallTables,
     /// A caller asked for the compaction.
@@ -221,6 +223,7 @@ impl Reason {
             Reason::Seeks => "many seeks that meet several runs",
             Reason::ValueGc => "long values that were overwritten or deleted",
             Reason::Outdated => "a table without current collected data",
+            Reason::OldKey => "a table with an old key",
             Reason::SmallTables => "many small tables",
             Reason::Manual => "asked for",
         }
@@ -345,8 +348,7 @@ impl Choice {
         Some(Choice::Merge(Merge::new(inputs, (level, run), u64::MAX)))
     }
 
-    /// Returns a merge that rewrites a table which points into the value table `number`, with these `moves`. Values may come back into
-    /// the table, so it is split at the size that `strategy` wants.
+    /// Returns a merge that rewrites a table which points into the value table `number`, with these `moves`.
     pub(crate) fn moving_out_of(
         version: &Version,
         number: u64,
@@ -354,6 +356,17 @@ impl Choice {
         strategy: &CompactionStrategy,
     ) -> Option<Choice> {
         let table = version.tables().find(|table| table.pointers.has(number))?;
+        Choice::rewrite_moving(version, table, moves, strategy)
+    }
+
+    /// Returns a merge that rewrites `table` with these `moves`. Values may come back into the table, so it is split at the size that
+    /// `strategy` wants.
+    pub(crate) fn rewrite_moving(
+        version: &Version,
+        table: &FileMeta,
+        moves: Moves,
+        strategy: &CompactionStrategy,
+    ) -> Option<Choice> {
         let Choice::Merge(merge) = Choice::rewrite(version, table.number)? else { return None };
         Some(Choice::Merge(Merge {
             moves,

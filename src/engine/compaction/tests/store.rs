@@ -4,6 +4,7 @@ use crate::Result;
 use crate::compaction::Expired;
 use crate::compaction::Region;
 use crate::compaction::{Choice, Done, JobContext, ManualPlan, Pick, PickContext, flush, pick, run};
+use crate::encryption::Keys;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
@@ -70,13 +71,14 @@ impl Store {
             keyspaces: vec![KeyspaceEdit { id: ID, record: Some(record.clone()), ..KeyspaceEdit::default() }],
             ..VersionEdit::default()
         };
-        let set = VersionSet::create(env.clone(), dir, first).unwrap();
+        let set = VersionSet::create(env.clone(), dir, &Keys::NONE, first).unwrap();
         let mut registry = FormatRegistry::default();
         formats.into_iter().for_each(|format| registry.register(format).unwrap());
         let registry = Arc::new(registry);
         let metrics = Arc::new(Metrics::default());
         let blocks = Arc::new(CachedBlocks::new(1 << 20, 4096, metrics.clone()));
-        let tables = TableCache::new(env.clone(), dir, TableIo::Pread, registry.clone(), blocks, metrics);
+        let tables =
+            TableCache::new(env.clone(), dir, &Keys::NONE, TableIo::Pread, registry.clone(), blocks, metrics);
         Store {
             sim,
             env,

@@ -24,7 +24,7 @@ use open_files::{Gate, SimFile, SimLock, SimMap, SimSource};
 use std::collections::HashMap;
 use std::io;
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -50,6 +50,7 @@ pub struct SimEnv {
     background: Background,
     memory_limit: Option<u64>,
     quota: Arc<TableQuota>,
+    forbidden: &'static [&'static [u8]],
 }
 
 #[derive(Debug)]
@@ -67,6 +68,7 @@ impl SimShared {
 
 #[derive(Debug, Default)]
 struct SimState {
+    leaks: Vec<PathBuf>,
     disk: Disk,
     locks: HashMap<Id, Holders>,
     calls: u64,
@@ -106,7 +108,13 @@ impl SimEnv {
     /// An empty disk. The clock stands at a fixed time in 2024, and background work is [stepped](Background::Stepped).
     pub fn new() -> SimEnv {
         let shared = SimShared::new(Disk::default(), Duration::from_secs(1_704_067_200));
-        SimEnv { shared, background: Background::Stepped, memory_limit: None, quota: TableQuota::unlimited() }
+        SimEnv {
+            shared,
+            background: Background::Stepped,
+            memory_limit: None,
+            quota: TableQuota::unlimited(),
+            forbidden: &[],
+        }
     }
 
     /// Sets how background work runs. The disk stays the same.
@@ -129,6 +137,18 @@ impl SimEnv {
     pub fn with_table_quota(mut self, open: usize, held: usize) -> SimEnv {
         self.quota = TableQuota::new(open, held);
         self
+    }
+
+    /// Makes this handle and its clones watch for these byte strings in everything that they append. See [`leaks`](SimEnv::leaks).
+    #[must_use]
+    pub fn with_forbidden(mut self, markers: &'static [&'static [u8]]) -> SimEnv {
+        self.forbidden = markers;
+        self
+    }
+
+    /// The files to which [forbidden](SimEnv::with_forbidden) bytes were appended since the last crash.
+    pub fn leaks(&self) -> Vec<PathBuf> {
+        self.state().leaks.clone()
     }
 
     fn state(&self) -> MutexGuard<'_, SimState> {

@@ -38,6 +38,14 @@ impl Drop for SimFile {
 impl WritableFile for SimFile {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         let (mut state, fault) = self.env.begin(Op::Append, &self.path, bytes.len() as u64)?;
+        if self
+            .env
+            .forbidden
+            .iter()
+            .any(|marker| bytes.windows(marker.len()).any(|part| part[0] == marker[0] && part == *marker))
+        {
+            state.leaks.push(self.path.clone());
+        }
         let room = state.disk.room(self.id, bytes.len());
         if fault.is_none() && room < bytes.len() {
             state.disk.file(self.id).spill(&bytes[..room]);

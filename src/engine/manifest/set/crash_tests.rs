@@ -95,7 +95,7 @@ impl Script {
     }
 
     fn run(&mut self) -> Result<()> {
-        let set = VersionSet::create(Arc::new(self.env.clone()), Path::new(DIR), first())?;
+        let set = VersionSet::create(Arc::new(self.env.clone()), Path::new(DIR), &Keys::NONE, first())?;
         self.acknowledged.push(picture(&set));
         self.work(set)?;
         let set = recover(&self.env)?;
@@ -104,8 +104,13 @@ impl Script {
 }
 
 fn recover(env: &SimEnv) -> Result<VersionSet> {
-    let (set, report) =
-        VersionSet::load(Arc::new(env.clone()), Path::new(DIR), Recovery::TolerateTornTail, false)?;
+    let (set, report) = VersionSet::load(
+        Arc::new(env.clone()),
+        Path::new(DIR),
+        &Keys::NONE,
+        Recovery::TolerateTornTail,
+        false,
+    )?;
     set.start_writing()?;
     set.remove_debris(&report.debris)?;
     Ok(set)
@@ -131,7 +136,7 @@ fn check(env: &SimEnv, acknowledged: usize, pictures: &[Picture], what: &str) {
     let set = match recover(env) {
         Ok(set) => set,
         Err(Error::NoStore { .. }) if acknowledged == 0 => {
-            VersionSet::create(Arc::new(env.clone()), Path::new(DIR), first())
+            VersionSet::create(Arc::new(env.clone()), Path::new(DIR), &Keys::NONE, first())
                 .unwrap_or_else(|e| panic!("{what}: {e}"))
         }
         Err(error) => panic!("{what}: {error}"),
@@ -218,7 +223,7 @@ fn a_failure_at_any_call_is_an_error_and_opening_again_recovers() {
 #[test]
 fn after_a_failure_everything_is_refused_with_the_reason() {
     let mut script = script();
-    let set = VersionSet::create(Arc::new(script.env.clone()), Path::new(DIR), first()).unwrap();
+    let set = VersionSet::create(Arc::new(script.env.clone()), Path::new(DIR), &Keys::NONE, first()).unwrap();
     script.flush(&set, 0).unwrap();
     let before = picture(&set);
     let (id, added) = script.write_table(&set, 0).unwrap();

@@ -19,12 +19,12 @@ fn default_keyspace() -> VersionEdit {
 
 fn create() -> (TempDir, VersionSet) {
     let dir = tempfile::tempdir().unwrap();
-    let set = VersionSet::create(Arc::new(LocalEnv), dir.path(), default_keyspace()).unwrap();
+    let set = VersionSet::create(Arc::new(LocalEnv), dir.path(), &Keys::NONE, default_keyspace()).unwrap();
     (dir, set)
 }
 
 fn load(dir: &Path, read_only: bool) -> Result<(VersionSet, LoadReport)> {
-    VersionSet::load(Arc::new(LocalEnv), dir, Recovery::TolerateTornTail, read_only)
+    VersionSet::load(Arc::new(LocalEnv), dir, &Keys::NONE, Recovery::TolerateTornTail, read_only)
 }
 
 fn keyspace(removed: &[(usize, u64)], added: Vec<AddedFile>) -> VersionEdit {
@@ -299,7 +299,7 @@ fn a_copy_of_the_state_makes_a_store() {
     state.obsolete.clear();
     let name = FileName::Table(number);
     LocalEnv.hard_link(&name.path(dir.path()), &name.path(copy.path())).unwrap();
-    write_store(&LocalEnv, copy.path(), &state).unwrap();
+    write_store(&LocalEnv, copy.path(), &Keys::NONE, &state).unwrap();
     let (loaded, report) = load(copy.path(), false).unwrap();
     assert_eq!(tables(&loaded), [number]);
     assert_eq!(report.debris, []);

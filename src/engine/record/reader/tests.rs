@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::record::{append_record, encode_header};
+use esker_table::codec::checksum::crc32c;
 use std::io;
 use std::sync::Mutex;
 
@@ -54,7 +55,7 @@ struct Outcome {
 fn read_with(bytes: &[u8], recovery: Recovery, synced: u64) -> Result<Outcome> {
     let source = Arc::new(Watched { bytes: bytes.to_vec(), largest: Mutex::new(0) });
     let expect = Expect { kind: LogKind::Wal, number: NUMBER, recovery, synced };
-    let mut reader = LogReader::open(source.clone(), Path::new("000007.wal"), expect)?;
+    let mut reader = LogReader::open(source.clone(), Path::new("000007.wal"), expect, &Keys::NONE)?;
     let mut payloads = Vec::new();
     while let Some(record) = reader.next()? {
         payloads.push(record.payload.to_vec());

@@ -2,6 +2,7 @@
 
 use super::index::Index;
 use crate::batch::decode_payload;
+use crate::encryption::Keys;
 use crate::entry::Entry;
 use crate::error::Error;
 use crate::record::{HEADER_LEN, LogKind, Salvage, peek_header};
@@ -23,8 +24,8 @@ pub(super) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
             _ => true,
         }
     };
-    let mut log =
-        Salvage::open(source.bytes().clone(), Path::new(""), LogKind::Wal, number).map_err(failed)?;
+    let mut log = Salvage::open(source.bytes().clone(), Path::new(""), LogKind::Wal, number, &Keys::NONE)
+        .map_err(failed)?;
     while let Some(record) = log.next().map_err(failed)? {
         let Some((first, ops)) = decode_payload(&record.payload).filter(|_| record.is_commit()) else {
             continue;

@@ -4,7 +4,7 @@ use super::identity::Identity;
 use super::pool::Stored;
 use crate::error::{Error, Result};
 use crate::fs::Env;
-use crate::fs::filename::CURRENT;
+use crate::fs::filename::{CURRENT, is_key_file};
 use crate::record::text::{TextFormat, numbers};
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ pub(super) const GENERATIONS: &str = "generations";
 
 const FORMAT: TextFormat = TextFormat {
     name: "esker-backup",
-    version: 2,
+    version: 3,
     advice: "this generation cannot be restored: remove it, and use another",
 };
 
@@ -39,6 +39,8 @@ pub struct Generation {
     pub nodes: Vec<String>,
     /// Whether it lacks some of its cluster's data.
     pub is_partial: bool,
+    /// Whether a store in it is [encrypted](crate::encryption). It opens with the master key that it had when the backup began.
+    pub is_encrypted: bool,
     /// A text that describes its cluster. The engine does not interpret it.
     pub state: String,
     /// The number of its files in the directory. A log segment may take several.
@@ -117,6 +119,7 @@ impl Catalog {
             identity: identity.map(|identity| identity.id),
             nodes: stores.keys().filter(|node| *node != NO_NODE).cloned().collect(),
             is_partial,
+            is_encrypted: pieces().any(|piece| is_key_file(&piece.name)),
             state,
             files: pieces().count() as u64,
             bytes: pieces().fold(0u64, |sum, piece| sum.saturating_add(piece.len)),
@@ -159,7 +162,9 @@ impl Catalog {
             let line = |Stored { name, len, digest, .. }: &Stored| format!("file {len} {digest} {name}");
             lines.extend(files.values().flatten().map(line));
         }
-        FORMAT.write(env, &root.join(GENERATIONS), &file_name(*number), lines)
+        // Versions of Esker that know no keys would take their file for damage of the catalog.
+        let version = if self.generation.is_encrypted { FORMAT.version } else { 2 };
+        TextFormat { version, ..FORMAT }.write(env, &root.join(GENERATIONS), &file_name(*number), lines)
     }
 }
 

@@ -8,8 +8,10 @@ use super::identity::Identity;
 use super::in_place;
 use super::pool::is_file_name;
 use crate::api::Db;
+use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
 use crate::fs::LocalEnv;
+use crate::fs::filename::is_key_file;
 use crate::store::directory::UNFINISHED_CHECKPOINT;
 use crate::sync::std_lock;
 use std::collections::BTreeMap;
@@ -28,6 +30,7 @@ const CHECK_MEMORY: usize = 16 << 20;
 pub struct ClusterBackup {
     new: NewGeneration,
     nodes: Mutex<BTreeMap<String, Files>>,
+    key: Option<MasterKey>,
 }
 
 impl ClusterBackup {
@@ -38,7 +41,14 @@ impl ClusterBackup {
     pub fn begin(path: impl AsRef<Path>) -> Result<ClusterBackup> {
         let root = absolute(&LocalEnv, path.as_ref())?;
         let new = NewGeneration::begin(Arc::new(LocalEnv), &root, EARLIER_MARKS)?;
-        Ok(ClusterBackup { new, nodes: Mutex::default() })
+        Ok(ClusterBackup { new, nodes: Mutex::default(), key: None })
+    }
+
+    /// Lets [`complete`](ClusterBackup::complete) check the copies of encrypted nodes too, which it otherwise cannot read. Join the
+    /// keys of several nodes by [`MasterKey::or`].
+    #[must_use]
+    pub fn encryption_key(self, key: MasterKey) -> ClusterBackup {
+        ClusterBackup { key: Some(key), ..self }
     }
 
     /// Adds the store of `node`. Compares it with the directory's files, and copies only what they lack. Several threads may add nodes
@@ -72,7 +82,7 @@ impl ClusterBackup {
     ///
     /// # Errors
     /// `Corruption` or `MissingFile` if a copy is damaged; the path ends with the node and the file. `Invalid` if no node was added, or
-    /// `state` has a control character. `Unsupported`, `Io`.
+    /// `state` has a control character. `WrongKey`, `Unsupported`, `Io`.
     pub fn complete(
         self,
         identity: u128,
@@ -96,7 +106,11 @@ impl ClusterBackup {
         };
         let catalog = Catalog::new(head, nodes);
         let checked = catalog.stores.iter().try_for_each(|(node, files)| {
-            let builder = Db::builder().memory_budget(CHECK_MEMORY);
+            let mut builder = Db::builder().memory_budget(CHECK_MEMORY);
+            if files.keys().any(|name| is_key_file(name)) {
+                let Some(key) = &self.key else { return Ok(()) };
+                builder = builder.encryption_key(key.clone());
+            }
             let dir = catalog::path(&new.backups.root, new.number).join(node);
             let db = in_place::open(new.backups.pool(), dir, files.clone(), None, builder)?;
             db.verify()?.problems.into_iter().next().map_or(Ok(()), Err)

@@ -12,14 +12,16 @@ use super::checksums::{self, Checksums};
 use super::digest::Content;
 use super::identity::Identity;
 use crate::api::Db;
+use crate::encryption::Keys;
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, CURRENT, FileName};
+use crate::fs::filename::{CHANGES, CURRENT, FileName, KEY_FILES};
 use crate::fs::{Env, foreign};
+use crate::key_file;
 use crate::manifest::{self, DataFile, StoreState};
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
 use crate::sync::std_lock;
-use crate::tools::checkpoint::{KeepLog, Moment};
+use crate::tools::checkpoint::{KeepLog, Moment, resting_keys};
 use crate::tools::verify::verify_log;
 use crate::wal;
 use std::path::{Path, PathBuf};
@@ -142,13 +144,9 @@ impl Run<'_> {
     /// Adds all files of the store to the pool. Returns the sequence number of the last write.
     fn copy_store(&mut self) -> Result<u64> {
         let core = self.core;
-        let (state, seqno) = if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
-        if let Some(ledger) = std_lock(&core.retention).for_a_copy().encode() {
-            let path = self.new.incoming.join(CHANGES);
-            let written = self.env.create(&path).and_then(|file| file.append(ledger.as_bytes()));
-            written.map_err(|error| Error::io(&path, "write", error))?;
-            self.add_whole(CHANGES, &path)?;
-        }
+        let (state, seqno, keys) =
+            if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
+        self.add_ledger_and_keys(&keys)?;
         for file in state.files() {
             // After the store was closed, another process may remove its files.
             core.store.health.check_open()?;
@@ -166,7 +164,7 @@ impl Run<'_> {
         if core.read_only {
             core.store.versions.verify()?
         } else {
-            manifest::write_store(self.env, &dir, &state)?
+            manifest::write_store(self.env, &dir, &keys, &state)?
         }
         let current =
             manifest::read_current(self.env, &dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
@@ -176,29 +174,48 @@ impl Run<'_> {
         core.store.health.check_open().map(|()| seqno)
     }
 
+    fn add_ledger_and_keys(&mut self, keys: &Keys) -> Result<()> {
+        let (ledger, dir) = (std_lock(&self.core.retention).for_a_copy(), &self.new.incoming);
+        ledger.write(self.env, dir, keys)?;
+        key_file::save(self.env, dir, keys)?;
+        let key_files = KEY_FILES.into_iter().filter(|_| keys.is_encrypted());
+        ledger
+            .has_file()
+            .then_some(CHANGES)
+            .into_iter()
+            .chain(key_files)
+            .try_for_each(|name| self.add_whole(name, &dir.join(name)))
+    }
+
     /// Captures the state of a writable store, and copies its log.
-    fn copy_live_log(&mut self) -> Result<(StoreState, u64)> {
+    fn copy_live_log(&mut self) -> Result<(StoreState, u64, Keys)> {
         let (_keep, dir) = (KeepLog::new(self.core), &self.core.store.dir);
-        let Moment { state, segments, seqno } = Moment::of(self.core)?;
+        let Moment { state, segments, seqno, keys } = Moment::of(self.core)?;
         let numbers: Vec<u64> = segments.iter().map(|(number, _)| *number).collect();
-        wal::replay(self.env, dir, &numbers, Recovery::Absolute, &known_log(&state), &mut |_, _, _| Ok(()))?;
+        wal::replay(
+            self.core.store.log_files(),
+            &numbers,
+            Recovery::Absolute,
+            &known_log(&state),
+            &mut |_, _, _| Ok(()),
+        )?;
         for (number, len) in segments {
             let name = FileName::Wal(number);
             self.add(&name.to_string(), &name.path(dir), len, || Ok(()))?;
         }
-        Ok((state, seqno))
+        Ok((state, seqno, keys))
     }
 
     /// Copies the log of a store that was opened read-only. Verifies the log again, because the store may have been opened long
     /// ago.
-    fn copy_resting_log(&mut self) -> Result<(StoreState, u64)> {
+    fn copy_resting_log(&mut self) -> Result<(StoreState, u64, Keys)> {
         verify_log(self.core)?;
         let (state, dir) = (self.core.store.versions.state(), &self.core.store.dir);
         for number in wal::list(self.env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal) {
             let name = FileName::Wal(number);
             self.add_whole(&name.to_string(), &name.path(dir))?;
         }
-        Ok((state, self.core.committer.visible()))
+        Ok((state, self.core.committer.visible(), resting_keys(self.core)?))
     }
 
     fn add_whole(&mut self, name: &str, path: &Path) -> Result<()> {

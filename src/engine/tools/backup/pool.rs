@@ -3,7 +3,7 @@
 use super::digest::{Content, Digest, Output};
 use crate::error::{Error, Result};
 use crate::fs::Env;
-use crate::fs::filename::{CHANGES, FileName};
+use crate::fs::filename::{CHANGES, FileName, KEY_FILES};
 use esker_table::ByteSource;
 use std::collections::BTreeSet;
 use std::io;
@@ -31,7 +31,9 @@ pub(super) struct Stored {
 /// Whether a backup can have a file with this name.
 pub(super) fn is_file_name(name: &str) -> bool {
     use FileName::{Current, Manifest, Table, Wal};
-    name == CHANGES || matches!(FileName::parse(name), Some(Current | Manifest(_) | Wal(_) | Table(_)))
+    name == CHANGES
+        || KEY_FILES.contains(&name)
+        || matches!(FileName::parse(name), Some(Current | Manifest(_) | Wal(_) | Table(_)))
 }
 
 impl Stored {

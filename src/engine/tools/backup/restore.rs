@@ -5,9 +5,9 @@
 //! itself is renamed to CURRENT, so no crash leaves a marker in a complete store.
 
 use super::catalog::Files;
-use super::pool::Pool;
+use super::pool::{Pool, is_file_name};
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, CURRENT, FileName, LOCK};
+use crate::fs::filename::{CURRENT, FileName, LOCK};
 use crate::fs::{Env, LockMode, foreign};
 use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
 use std::io;
@@ -64,7 +64,7 @@ fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     let is_ours = is_half_restored(&names);
     foreign::refuse(env, dir, &names)?;
     names.retain(|name| name != LOCK && name != UNFINISHED_RESTORE);
-    match names.iter().find(|name| !is_ours || (FileName::parse(name).is_none() && *name != CHANGES)) {
+    match names.iter().find(|name| !is_ours || (FileName::parse(name).is_none() && !is_file_name(name))) {
         None => Ok(names),
         Some(name) => {
             let what =

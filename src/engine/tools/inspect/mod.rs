@@ -1,9 +1,11 @@
 //! [`inspect`]: shows the contents of a store's file as text. It only reads, and the store need not be open.
 
 use crate::batch::decode_payload;
+use crate::encryption::{Keys, MasterKey, Seal};
 use crate::entry::Entry;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, foreign};
+use crate::key_file;
 use crate::manifest::{self, StoreState, VersionEdit};
 use crate::record::{HEADER_LEN, Link, LogKind, Record, Salvage, peek_header};
 use crate::tables::FormatRegistry;
@@ -33,6 +35,8 @@ pub struct InspectOptions {
     pub entries: bool,
     /// Table formats besides the built-in ones.
     pub formats: Vec<Arc<dyn TableFormat>>,
+    /// The key of the store, if the file is encrypted.
+    pub encryption_key: Option<MasterKey>,
 }
 
 impl InspectOptions {
@@ -45,6 +49,13 @@ impl InspectOptions {
     #[must_use]
     pub fn entries(mut self, yes: bool) -> Self {
         self.entries = yes;
+        self
+    }
+
+    /// Gives the key of an encrypted store. Its file `KEYS` must lie beside the inspected file, or in the directory above.
+    #[must_use]
+    pub fn encryption_key(mut self, key: impl Into<MasterKey>) -> Self {
+        self.encryption_key = Some(key.into());
         self
     }
 
@@ -128,7 +139,7 @@ impl fmt::Display for Inspected<'_> {
 ///
 /// # Errors
 /// `Corruption` for the first damage. `Unsupported` if the file is of another kind or from a newer version. `Invalid` if two
-/// table formats have the same name or number. `NotEmpty` if `path` is the directory of another engine. `Io`.
+/// table formats have the same name or number. `NotEmpty` if `path` is the directory of another engine. `WrongKey`, `Io`.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -155,6 +166,9 @@ pub(crate) fn inspect_in(
 ) -> Result<()> {
     foreign::refuse_at(env, path)?;
     let source = env.open(path).map_err(|e| Error::io(path, "open", e))?;
+    let keys = options.encryption_key.as_ref().map_or(Ok(Keys::NONE), |key| keys_near(env, path, key))?;
+    let seal = Seal::of_file(&*source, path)?;
+    let source = keys.open_table(source, path, seal.as_ref())?;
     let name = path.file_name().and_then(|name| name.to_str()).and_then(FileName::parse);
     let read = |offset, len: u64| source.read(offset, len as usize).map_err(|e| Error::io(path, "read", e));
     let head = read(0, source.len().min(HEADER_LEN as u64))?;
@@ -178,7 +192,7 @@ pub(crate) fn inspect_in(
     // An adopted segment is both.
     let is_table = format.is_some() && !matches!(name, Some(FileName::Wal(_)));
     if let Some((kind, number)) = log.filter(|&(kind, _)| !(kind == LogKind::Wal && is_table)) {
-        let salvage = Salvage::open(source, path, kind, number)?;
+        let salvage = Salvage::open(source, path, kind, number, &keys)?;
         let mut records = Records { path, salvage, shown: 0, damage: None };
         match kind {
             LogKind::Wal => inspect_segment(&mut records, number, options, out),
@@ -189,6 +203,14 @@ pub(crate) fn inspect_in(
     let what = "this is neither a table of a known format, nor a segment of the log, nor a MANIFEST, nor a CURRENT; check the path";
     let format = format.ok_or_else(|| Error::Unsupported { path: path.to_owned(), what: what.to_owned() })?;
     inspect_table(path, source, &**format, options, out)
+}
+
+/// The keys of the store that has this file, also in one of its folders.
+fn keys_near(env: &dyn Env, file: &Path, key: &MasterKey) -> Result<Keys> {
+    let file = env.absolute(file).map_err(|e| Error::io(file, "find", e))?;
+    let has_keys = |dir: &&Path| key_file::names_in(env, dir).is_ok_and(|names| !names.is_empty());
+    let dir = file.ancestors().skip(1).take(2).find(has_keys).or(file.parent()).unwrap_or(&file);
+    key_file::load(env, dir, Some(key), false)
 }
 
 fn inspect_current(path: &Path, bytes: &[u8], out: &mut dyn FnMut(Inspected<'_>)) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::batch::PayloadHeader;
+use crate::encryption::Keys;
 use crate::fs::simulated::SimEnv;
 use crate::manifest::{KeyspaceEdit, KeyspaceRecord, VersionSet};
 use crate::record::append_record;
@@ -31,7 +32,7 @@ fn store() -> SimEnv {
         keyspaces: vec![KeyspaceEdit { record: Some(record), ..KeyspaceEdit::default() }],
         ..VersionEdit::default()
     };
-    let set = VersionSet::create(Arc::new(env.clone()), Path::new("store"), first).unwrap();
+    let set = VersionSet::create(Arc::new(env.clone()), Path::new("store"), &Keys::NONE, first).unwrap();
     let edit = VersionEdit { last_seqno: Some(77), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ()).unwrap();
     env
@@ -71,7 +72,7 @@ fn a_segment() {
         let mut record = Vec::new();
         starts.push(segment.len());
         append_record(&mut record, 7, segment.len(), segment.len(), &[&payload]);
-        segment.append(&record).unwrap();
+        segment.append(&mut record).unwrap();
     }
     let (text, result) = show(&env, "store/000007.wal", true);
     result.unwrap();

@@ -1,5 +1,6 @@
 //! [`Knowledge`]: what can still be read from the MANIFEST of a store under repair.
 
+use crate::encryption::Keys;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{
@@ -42,11 +43,16 @@ impl Knowledge {
     ///
     /// # Errors
     /// `Unsupported` if it is from a newer version. Only that version can repair the store. `Io`.
-    pub(super) fn read(env: &dyn Env, dir: &Path, names: &BTreeSet<FileName>) -> Result<Knowledge> {
+    pub(super) fn read(
+        env: &dyn Env,
+        dir: &Path,
+        keys: &Keys,
+        names: &BTreeSet<FileName>,
+    ) -> Result<Knowledge> {
         let mut known = Knowledge::default();
         let problem = match manifest::read_current(env, dir) {
             Ok(Some(number)) if names.contains(&FileName::Manifest(number)) => {
-                return known.read_manifest(env, dir, number).map(|_| known);
+                return known.read_manifest(env, dir, keys, number).map(|_| known);
             }
             Ok(Some(number)) => format!("{}, which CURRENT names, is missing", FileName::Manifest(number)),
             Ok(None) => "CURRENT is missing".to_owned(),
@@ -60,7 +66,7 @@ impl Knowledge {
         for &name in names.iter().rev() {
             // The newest MANIFEST may be an unfinished replacement that has no edits yet. In that case, try the previous one.
             if let FileName::Manifest(number) = name
-                && known.read_manifest(env, dir, number)? > 0
+                && known.read_manifest(env, dir, keys, number)? > 0
             {
                 break;
             }
@@ -69,8 +75,8 @@ impl Knowledge {
     }
 
     /// Adds what the file of [`Bypassed`] says.
-    pub(super) fn read_bypassed(&mut self, env: &dyn Env, dir: &Path) -> Result<()> {
-        self.bypassed = Bypassed::read(env, dir)?;
+    pub(super) fn read_bypassed(&mut self, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+        self.bypassed = Bypassed::read(env, dir, keys)?;
         self.keyspaces.retain(|&id, _| !self.bypassed.is_dropped(id));
         self.tables.retain(|_, (id, _)| !self.bypassed.is_dropped(*id));
         self.last_seqno = self.last_seqno.max(self.bypassed.last_seqno());
@@ -93,18 +99,19 @@ impl Knowledge {
     }
 
     /// Reads one MANIFEST, past any damage. Returns the number of readable edits.
-    fn read_manifest(&mut self, env: &dyn Env, dir: &Path, number: u64) -> Result<u64> {
+    fn read_manifest(&mut self, env: &dyn Env, dir: &Path, keys: &Keys, number: u64) -> Result<u64> {
         let path = FileName::Manifest(number).path(dir);
         let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
         let reclaim = Arc::default();
-        match manifest::replay(Arc::clone(&source), &path, number, Recovery::TolerateTornTail, &reclaim) {
+        match manifest::replay(Arc::clone(&source), &path, keys, number, Recovery::TolerateTornTail, &reclaim)
+        {
             Ok(loaded) if loaded.read_only => return Err(newer(&path)),
             Ok(loaded) if loaded.edits > 0 => self.state = Some(loaded.state),
             Ok(_) => self.problems.push(format!("{} is empty", FileName::Manifest(number))),
             Err(error) if error.is_corruption() => self.problems.push(error.to_string()),
             Err(error) => return Err(error),
         }
-        let mut salvage = match Salvage::open(source, &path, LogKind::Manifest, number) {
+        let mut salvage = match Salvage::open(source, &path, LogKind::Manifest, number, keys) {
             Ok(salvage) => salvage,
             // The file's header belongs to another log, so the records say nothing about this store.
             Err(error) if error.is_corruption() => return Ok(0),

@@ -4,12 +4,11 @@
 use super::knowledge::newer;
 use super::report::DamagedLog;
 use crate::batch::{Ops, decode_payload, split_time};
-use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileMeta, KeyspaceId};
 use crate::options::Recovery;
 use crate::options::TableIo;
-use crate::record::{Damage, LogKind, Salvage, append_record, segment_features, with_times};
+use crate::record::{Damage, Framing, LogKind, Salvage, segment_features, with_times};
 use crate::salvage::Entry;
 use crate::tools::table_writer::Output;
 use crate::{Error, Result, wal};
@@ -17,7 +16,7 @@ use esker_table::footer::Features;
 use esker_table::{RangeTombstone, SeqNo, Slice};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// How many bytes are collected before they are appended to a copy.
 const COPY_BYTES: usize = 1 << 20;
@@ -27,8 +26,7 @@ type EachCommit<'a> = dyn FnMut(u64, &[u8], SeqNo, Ops<'_>) -> Result<()> + 'a;
 
 /// The segments of a store under repair.
 pub(super) struct OldLog<'a> {
-    env: &'a dyn Env,
-    dir: &'a Path,
+    files: wal::LogFiles<'a>,
     /// Ascending.
     pub(super) segments: Vec<u64>,
     /// Whether recovery could read the segments as they are.
@@ -51,15 +49,10 @@ impl<'a> OldLog<'a> {
     ///
     /// # Errors
     /// `Unsupported` if a segment is from a newer version. `Io`.
-    pub(super) fn read(
-        env: &'a dyn Env,
-        dir: &'a Path,
-        segments: Vec<u64>,
-        known: &wal::Known,
-    ) -> Result<Self> {
-        let mut decodable = true;
+    pub(super) fn read(files: wal::LogFiles<'a>, segments: Vec<u64>, known: &wal::Known) -> Result<Self> {
+        let (dir, mut decodable) = (files.dir, true);
         let mode = Recovery::TolerateTornTail;
-        let replayed = wal::replay(env, dir, &segments, mode, known, &mut |_, _, bytes| {
+        let replayed = wal::replay(files, &segments, mode, known, &mut |_, _, bytes| {
             decodable &= decode_payload(bytes).is_some();
             Ok(())
         });
@@ -85,8 +78,7 @@ impl<'a> OldLog<'a> {
             Err(error) => return Err(error),
         };
         let mut log = OldLog {
-            env,
-            dir,
+            files,
             segments,
             is_sound,
             damage: Vec::new(),
@@ -118,7 +110,7 @@ impl<'a> OldLog<'a> {
 
     /// Calls `each` once for every intact commit, in the order of sequence numbers. Returns the damaged parts between them.
     fn each_commit(&self, each: &mut EachCommit<'_>) -> Result<Vec<DamagedLog>> {
-        let (env, dir) = (self.env, self.dir);
+        let wal::LogFiles { env, dir, keys } = self.files;
         let mut damage = Vec::new();
         let mut next_seqno = 0;
         for &number in &self.segments {
@@ -126,7 +118,7 @@ impl<'a> OldLog<'a> {
             let note =
                 |part: &Damage| DamagedLog { path: path.clone(), offset: part.offset, bytes: part.bytes };
             let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
-            let mut salvage = match Salvage::open(source, &path, LogKind::Wal, number) {
+            let mut salvage = match Salvage::open(source, &path, LogKind::Wal, number, keys) {
                 Ok(salvage) => salvage,
                 Err(error) if error.is_corruption() => {
                     let bytes = env.file_len(&path).map_err(|e| Error::io(&path, "look at", e))?;
@@ -203,6 +195,7 @@ impl<'a> OldLog<'a> {
 struct Copy {
     old: u64,
     segment: wal::Segment,
+    framing: Framing,
     buffer: Vec<u8>,
 }
 
@@ -210,18 +203,24 @@ impl Copy {
     /// Begins the copy of segment `old`. `previous` is the number and end offset of the preceding new segment.
     fn begin(output: &Output<'_>, old: u64, previous: (u64, u64), features: Features) -> Result<Copy> {
         let (number, io) = (output.number(), TableIo::Pread);
-        let segment = wal::Segment::create_with(output.env, output.dir, number, previous, io, features)?;
-        Ok(Copy { old, segment, buffer: Vec::new() })
+        let segment =
+            wal::Segment::create_with(output.env, output.dir, number, previous, io, features, output.keys)?;
+        Ok(Copy {
+            old,
+            segment,
+            framing: Framing::of(number, output.keys.is_encrypted()),
+            buffer: Vec::new(),
+        })
     }
 
     fn add(&mut self, payload: &[u8]) -> Result<()> {
         let at = self.segment.len() + self.buffer.len() as u64;
-        append_record(&mut self.buffer, self.segment.number(), at, self.segment.synced(), &[payload]);
+        self.framing.append(&mut self.buffer, at, self.segment.synced(), &[payload]);
         if self.buffer.len() >= COPY_BYTES { self.write() } else { Ok(()) }
     }
 
     fn write(&mut self) -> Result<()> {
-        self.segment.append(&self.buffer)?;
+        self.segment.append(&mut self.buffer)?;
         self.buffer.clear();
         Ok(())
     }

@@ -20,8 +20,10 @@ mod report;
 pub use report::{DamagedLog, RepairReport};
 
 use super::table_writer::Output;
+use crate::encryption::{Keys, MasterKey};
 use crate::fs::filename::{FileName, LOST};
 use crate::fs::{Env, LockMode, foreign, refuses_links};
+use crate::key_file;
 use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
 use crate::options::Recovery;
 use crate::salvage::Candidate;
@@ -45,6 +47,8 @@ pub struct RepairOptions {
     pub env: Arc<dyn Env>,
     /// Table formats besides the built-in ones.
     pub formats: Vec<Arc<dyn TableFormat>>,
+    /// The key of an encrypted store.
+    pub encryption_key: Option<MasterKey>,
 }
 
 impl Default for RepairOptions {
@@ -56,13 +60,20 @@ impl Default for RepairOptions {
 impl RepairOptions {
     /// Options for a store in the operating system's files, with the built-in table formats.
     pub fn new() -> RepairOptions {
-        RepairOptions { env: Arc::new(LocalEnv), formats: Vec::new() }
+        RepairOptions { env: Arc::new(LocalEnv), formats: Vec::new(), encryption_key: None }
     }
 
     /// Sets the environment.
     #[must_use]
     pub fn env(mut self, env: Arc<dyn Env>) -> Self {
         self.env = env;
+        self
+    }
+
+    /// Gives the key of an encrypted store.
+    #[must_use]
+    pub fn encryption_key(mut self, key: impl Into<MasterKey>) -> Self {
+        self.encryption_key = Some(key.into());
         self
     }
 
@@ -81,7 +92,7 @@ impl RepairOptions {
 /// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is from a newer
 /// version or uses a table format that was not given. `Invalid` if two table formats have the same name or number.
 /// `NotEmpty` if the directory belongs to another engine, or a restore into it has not finished. `Corruption` if a file changes
-/// during the repair. `Io`. After an error the store is either as it was or repaired.
+/// during the repair. `WrongKey`, `Io`. After an error the store is either as it was or repaired.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -106,7 +117,14 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     directory::refuse_half_restored(dir, &directory::names_in(&*env, dir)?)?;
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
-    let mut repair = Repair::survey(&env, dir, list(&*env, dir)?, &formats)?;
+    let keys = key_file::load(&*env, dir, options.encryption_key.as_ref(), false)?;
+    let mut repair = Repair::survey(&env, dir, &keys, list(&*env, dir)?, &formats)?;
+    if key_file::verify(&*env, dir).is_err() {
+        repair.report.notes.push(
+            "one of the two files with the keys was damaged, and is a copy of the other again".to_owned(),
+        );
+    }
+    key_file::save(&*env, dir, &keys)?;
     if repair.needed() {
         let first = repair.output.number();
         repair.run().inspect_err(|_| clear(&*env, dir, first))?;
@@ -156,11 +174,12 @@ impl<'a> Repair<'a> {
     fn survey(
         shared: &'a Arc<dyn Env>,
         dir: &'a Path,
+        keys: &'a Keys,
         names: BTreeSet<FileName>,
         formats: &FormatRegistry,
     ) -> Result<Repair<'a>> {
         let env = &**shared;
-        let mut known = Knowledge::read(env, dir, &names)?;
+        let mut known = Knowledge::read(env, dir, keys, &names)?;
         let mut report = RepairReport { manifest: known.problems.clone(), ..RepairReport::default() };
         let trusted = known.state.take().filter(|state| {
             let proof = names.iter().find(|&&name| state.has_lost_edit_for(name));
@@ -181,7 +200,8 @@ impl<'a> Repair<'a> {
             // If a table exists under both names, the file with the final name is used. It comes first in `names`.
             if wanted && !candidates.contains_key(&number) {
                 let meta = known.tables.get(&number).map(|(_, meta)| Arc::clone(meta));
-                candidates.insert(number, Candidate::examine(shared, dir, name, number, formats, meta)?);
+                candidates
+                    .insert(number, Candidate::examine(shared, dir, keys, name, number, formats, meta)?);
             }
         }
         let listed = known.tables.values().map(|(_, meta)| meta);
@@ -191,10 +211,10 @@ impl<'a> Repair<'a> {
         let segments =
             names.iter().filter_map(|name| name.segment()).filter(|&number| number >= oldest).collect();
         let believed = trusted.as_ref().map_or(wal::Known::NOTHING, known_log);
-        let log = OldLog::read(env, dir, segments, &believed)?;
+        let log = OldLog::read(wal::LogFiles { env, dir, keys }, segments, &believed)?;
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
         let next_file = trusted.as_ref().map_or(0, |state| state.next_file).max(highest + 1);
-        let output = Output { env, dir, next_file: AtomicU64::new(next_file) };
+        let output = Output { env, dir, keys, next_file: AtomicU64::new(next_file) };
         let replaced = BTreeSet::new();
         let env = Arc::clone(shared);
         let mut repair =
@@ -315,7 +335,7 @@ impl<'a> Repair<'a> {
         }
         let set_aside = self.set_aside()?;
         env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
-        manifest::write_store(env, dir, &state)?;
+        manifest::write_store(env, dir, self.output.keys, &state)?;
         for (name, kept) in set_aside {
             let path = name.path(dir);
             let outcome = match kept {
@@ -326,7 +346,8 @@ impl<'a> Repair<'a> {
         }
         env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
         // Renames the new tables, and proves that the store can be opened.
-        let (set, _) = VersionSet::load(Arc::clone(&self.env), dir, Recovery::Absolute, false)?;
+        let (set, _) =
+            VersionSet::load(Arc::clone(&self.env), dir, self.output.keys, Recovery::Absolute, false)?;
         set.finish_renames()
     }
 

@@ -151,7 +151,7 @@ impl Repair<'_> {
 
     /// Builds a state without a trusted MANIFEST.
     pub(super) fn rebuild(&mut self) -> Result<VersionEdit> {
-        match self.known.read_bypassed(self.output.env, self.output.dir) {
+        match self.known.read_bypassed(self.output.env, self.output.dir, self.output.keys) {
             Err(error) if error.is_corruption() => {
                 self.report.notes.push(format!("deleted pairs may be back, because {error}"))
             }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::batch::{PayloadHeader, decode_payload};
+use crate::encryption::Keys;
 use crate::fs::simulated::{CrashMode, Fault, SimEnv};
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceRecord};
 use crate::options::TableIo;
@@ -57,7 +58,7 @@ impl Store {
             keyspaces: keyspaces.collect(),
             ..VersionEdit::default()
         };
-        let set = VersionSet::create(Arc::new(env.clone()), Path::new(DIR), first).unwrap();
+        let set = VersionSet::create(Arc::new(env.clone()), Path::new(DIR), &Keys::NONE, first).unwrap();
         let number = set.new_file_number();
         let segment = Segment::create(&env, Path::new(DIR), number, 0).unwrap();
         let edit =
@@ -91,7 +92,7 @@ impl Store {
         let mut bytes = Vec::new();
         let (number, at) = (self.segment.number(), self.segment.len());
         append_record(&mut bytes, number, at, self.segment.synced(), &[&payload]);
-        self.segment.append(&bytes).unwrap();
+        self.segment.append(&mut bytes).unwrap();
         self.segment.sync().unwrap();
     }
 
@@ -103,7 +104,12 @@ impl Store {
 
     fn output(&self) -> Output<'_> {
         // Reserve only one file number, because each output writes a single table.
-        Output { env: &self.env, dir: Path::new(DIR), next_file: AtomicU64::new(self.set.new_file_number()) }
+        Output {
+            env: &self.env,
+            dir: Path::new(DIR),
+            keys: &self.set.keys,
+            next_file: AtomicU64::new(self.set.new_file_number()),
+        }
     }
 
     /// Writes the memtable of a keyspace to a table at L0.
@@ -186,6 +192,7 @@ impl Store {
             (old, end),
             TableIo::Mmap,
             Default::default(),
+            &Keys::NONE,
         )
         .unwrap();
         let oldest_wal = drop_old.then_some(number);
@@ -224,8 +231,14 @@ fn all_entries(reader: &Arc<dyn esker_table::TableReader>) -> Vec<Entry> {
 /// Returns everything that a reader sees in the store: for each key, the entry in the first run that has it. Asserts that no
 /// later run has a newer entry.
 fn read(env: &SimEnv) -> Model {
-    let (set, _) =
-        VersionSet::load(Arc::new(env.clone()), Path::new(DIR), Recovery::TolerateTornTail, true).unwrap();
+    let (set, _) = VersionSet::load(
+        Arc::new(env.clone()),
+        Path::new(DIR),
+        &Keys::NONE,
+        Recovery::TolerateTornTail,
+        true,
+    )
+    .unwrap();
     let state = set.state();
     let segments: Vec<u64> = wal::list(env, Path::new(DIR))
         .unwrap()
@@ -234,28 +247,34 @@ fn read(env: &SimEnv) -> Model {
         .collect();
     let mut logged: BTreeMap<u32, (Vec<Entry>, Vec<RangeTombstone>)> = BTreeMap::new();
     let (mode, known) = (Recovery::TolerateTornTail, wal::Known::NOTHING);
-    wal::replay(env, Path::new(DIR), &segments, mode, &known, &mut |_, _, bytes| {
-        let (first, ops) = decode_payload(bytes).unwrap();
-        for (op, seqno) in ops.iter().zip(first..) {
-            assert!(op.keyspace < state.next_keyspace);
-            let flushed = state.keyspaces.get(&op.keyspace).map(|k| k.flushed_seqno);
-            if flushed.is_some_and(|flushed| seqno > flushed) {
-                let (entries, tombstones) = logged.entry(op.keyspace).or_default();
-                if op.kind == Kind::RangeDelete {
-                    let (start, end) = (op.key.to_vec(), op.value.to_vec());
-                    tombstones.push(RangeTombstone { start, end, seqno });
-                } else {
-                    let value = Slice::copy_from(op.value);
-                    entries.push(Entry {
-                        key: op.key.to_vec(),
-                        trailer: Trailer::new(seqno, op.kind),
-                        value,
-                    });
+    wal::replay(
+        wal::LogFiles { env, dir: Path::new(DIR), keys: &Keys::NONE },
+        &segments,
+        mode,
+        &known,
+        &mut |_, _, bytes| {
+            let (first, ops) = decode_payload(bytes).unwrap();
+            for (op, seqno) in ops.iter().zip(first..) {
+                assert!(op.keyspace < state.next_keyspace);
+                let flushed = state.keyspaces.get(&op.keyspace).map(|k| k.flushed_seqno);
+                if flushed.is_some_and(|flushed| seqno > flushed) {
+                    let (entries, tombstones) = logged.entry(op.keyspace).or_default();
+                    if op.kind == Kind::RangeDelete {
+                        let (start, end) = (op.key.to_vec(), op.value.to_vec());
+                        tombstones.push(RangeTombstone { start, end, seqno });
+                    } else {
+                        let value = Slice::copy_from(op.value);
+                        entries.push(Entry {
+                            key: op.key.to_vec(),
+                            trailer: Trailer::new(seqno, op.kind),
+                            value,
+                        });
+                    }
                 }
             }
-        }
-        Ok(())
-    })
+            Ok(())
+        },
+    )
     .unwrap();
     let mut model = Model::new();
     for (id, keyspace) in &state.keyspaces {

@@ -4,7 +4,7 @@ use super::*;
 use crate::fs::LocalEnv;
 use crate::fs::simulated::{CrashMode, Fault, SimEnv};
 use crate::options::TableIo;
-use crate::record::{HEADER_LEN, Link, append_link, append_record};
+use crate::record::{Framing, HEADER_LEN, Link, append_record};
 use crate::wal::{Segment, list};
 use std::fs;
 use std::sync::Arc;
@@ -38,11 +38,16 @@ impl Log {
     fn replay_knowing(&self, mode: Recovery, known: &Known) -> Result<(Vec<(u64, String)>, Replay)> {
         let mut seen = Vec::new();
         let numbers = list(&LocalEnv, self.dir.path())?;
-        let report =
-            replay(&LocalEnv, self.dir.path(), &numbers, mode, known, &mut |segment, _, payload| {
+        let report = replay(
+            LogFiles { env: &LocalEnv, dir: self.dir.path(), keys: &Keys::NONE },
+            &numbers,
+            mode,
+            known,
+            &mut |segment, _, payload| {
                 seen.push((segment, String::from_utf8(payload.to_vec()).unwrap()));
                 Ok(())
-            })?;
+            },
+        )?;
         Ok((seen, report))
     }
 
@@ -68,7 +73,7 @@ fn fill(segment: &Segment, payloads: &[&str], synced: bool) {
     for payload in payloads {
         let mut record = Vec::new();
         append_record(&mut record, segment.number(), segment.len(), segment.synced(), &[payload.as_bytes()]);
-        segment.append(&record).unwrap();
+        segment.append(&mut record).unwrap();
         if synced {
             segment.sync().unwrap();
             assert_eq!(segment.synced(), segment.len());
@@ -83,7 +88,14 @@ fn read_first(env: &dyn Env, dir: &Path) -> (Vec<String>, Replay) {
         seen.push(String::from_utf8(payload.to_vec()).unwrap());
         Ok(())
     };
-    let report = replay(env, dir, &[1], Recovery::Absolute, &Known::NOTHING, &mut each).unwrap();
+    let report = replay(
+        LogFiles { env, dir, keys: &Keys::NONE },
+        &[1],
+        Recovery::Absolute,
+        &Known::NOTHING,
+        &mut each,
+    )
+    .unwrap();
     (seen, report)
 }
 
@@ -114,11 +126,16 @@ fn an_error_of_the_receiver_ends_the_replay() {
     let log = Log::new();
     log.write(1, 0, &["a", "b"], true);
     let mut calls = 0;
-    let result =
-        replay(&LocalEnv, log.dir.path(), &[1], Recovery::Absolute, &Known::NOTHING, &mut |_, _, _| {
+    let result = replay(
+        LogFiles { env: &LocalEnv, dir: log.dir.path(), keys: &Keys::NONE },
+        &[1],
+        Recovery::Absolute,
+        &Known::NOTHING,
+        &mut |_, _, _| {
             calls += 1;
             Err(Error::Closed)
-        });
+        },
+    );
     assert!(matches!(result, Err(Error::Closed)));
     assert_eq!(calls, 1);
 }
@@ -134,7 +151,7 @@ fn a_torn_tail_is_reported_cut_and_then_gone() {
     assert_eq!(seen, [(1, "kept".into())]);
     let bytes = record_len("dropped") + record_len("intact but after the hole");
     assert_eq!(report.torn, [TornLog { path: log.path(1), offset, bytes, records: 1 }]);
-    settle(&LocalEnv, log.dir.path(), &report).unwrap();
+    settle(LogFiles { env: &LocalEnv, dir: log.dir.path(), keys: &Keys::NONE }, &report).unwrap();
     let (_, report) = log.replay(Recovery::Absolute).unwrap();
     assert_eq!(report.torn, []);
     // The log continues, and from now on states where segment 1 ends.
@@ -146,6 +163,7 @@ fn a_torn_tail_is_reported_cut_and_then_gone() {
         (previous, end),
         TableIo::Mmap,
         Default::default(),
+        &Keys::NONE,
     )
     .unwrap();
     fill(&next, &["next"], true);
@@ -158,8 +176,8 @@ fn a_torn_tail_is_reported_cut_and_then_gone() {
 /// `synced`: a segment and an offset in it.
 fn link(segment: &Segment, end: u64, synced: (u64, u64)) {
     let mut record = Vec::new();
-    append_link(&mut record, segment.number(), Link { end, synced });
-    segment.append(&record).unwrap();
+    Framing::of(segment.number(), false).append_link(&mut record, Link { end, synced });
+    segment.append(&mut record).unwrap();
 }
 
 #[test]
@@ -259,7 +277,7 @@ fn what_was_lost_of_segments_left_unsynced_takes_the_later_ones_along() {
             let dropped = report.dropped.iter().map(|dropped| dropped.number);
             assert!(dropped.eq(torn.unwrap_or(3) + 1..=3), "{number}: {report:?}");
             // The log continues after the remaining records.
-            settle(&LocalEnv, log.dir.path(), &report).unwrap();
+            settle(LogFiles { env: &LocalEnv, dir: log.dir.path(), keys: &Keys::NONE }, &report).unwrap();
             let (again, settled) = log.replay(Recovery::Absolute).unwrap();
             assert!(again.iter().map(|(_, payload)| &payload[..]).collect::<String>() == seen);
             assert_eq!(settled.last, report.last);
@@ -271,6 +289,7 @@ fn what_was_lost_of_segments_left_unsynced_takes_the_later_ones_along() {
                 (previous, end),
                 TableIo::Mmap,
                 Default::default(),
+                &Keys::NONE,
             )
             .unwrap();
             fill(&next, &["x"], true);
@@ -307,21 +326,27 @@ fn a_settling_that_is_interrupted_anywhere_is_done_again() {
         }
         let read = |env: &SimEnv, mode| {
             let mut seen = String::new();
-            let report = replay(env, dir, &list(env, dir)?, mode, &Known::NOTHING, &mut |_, _, payload| {
-                seen.push_str(std::str::from_utf8(payload).unwrap());
-                Ok(())
-            })?;
+            let report = replay(
+                LogFiles { env, dir, keys: &Keys::NONE },
+                &list(env, dir)?,
+                mode,
+                &Known::NOTHING,
+                &mut |_, _, payload| {
+                    seen.push_str(std::str::from_utf8(payload).unwrap());
+                    Ok(())
+                },
+            )?;
             Ok::<_, Error>((seen, report))
         };
         let (seen, report) = read(&env, Recovery::TolerateTornTail).unwrap();
         assert_eq!((&seen[..], report.dropped.len()), ("abc", 2));
         env.fail_at(env.calls() + calls, Fault::Stop);
-        let done = settle(&env, dir, &report).is_ok();
+        let done = settle(LogFiles { env: &env, dir, keys: &Keys::NONE }, &report).is_ok();
         for mode in [CrashMode::LoseAll, CrashMode::KeepAll, CrashMode::Subset(calls)] {
             let env = env.power_loss(mode);
             let (seen, report) = read(&env, Recovery::TolerateTornTail).unwrap();
             assert_eq!(seen, "abc", "stopped at call {calls}, {mode:?}");
-            settle(&env, dir, &report).unwrap();
+            settle(LogFiles { env: &env, dir, keys: &Keys::NONE }, &report).unwrap();
             assert_eq!(read(&env, Recovery::Absolute).unwrap().0, "abc");
         }
         if done {
@@ -395,8 +420,7 @@ fn a_missing_segment_is_noticed() {
     assert!(log.payloads().is_empty());
     // The caller lists segment 2, but it is missing.
     let error = replay(
-        &LocalEnv,
-        log.dir.path(),
+        LogFiles { env: &LocalEnv, dir: log.dir.path(), keys: &Keys::NONE },
         &[2, 3],
         Recovery::Absolute,
         &Known::NOTHING,
@@ -424,7 +448,7 @@ fn an_interrupted_creation_is_passed_over() {
         assert_eq!(seen.len(), 1);
         assert_eq!((report.last.unwrap().0, &report.unborn[..]), (1, &[2][..]));
         // After `settle`, the log continues as if the segment had never been created.
-        settle(&LocalEnv, log.dir.path(), &report).unwrap();
+        settle(LogFiles { env: &LocalEnv, dir: log.dir.path(), keys: &Keys::NONE }, &report).unwrap();
         log.write(3, 1, &["b"], true);
         assert_eq!(log.payloads(), ["a", "b"]);
         // But if another segment follows it, its creation was not interrupted.
@@ -473,20 +497,26 @@ fn what_a_failed_sync_left_in_the_page_cache_is_settled_for_good() {
     let payloads = |env: &SimEnv| {
         let mut seen = Vec::new();
         let numbers = list(env, dir).unwrap();
-        let report =
-            replay(env, dir, &numbers, Recovery::TolerateTornTail, &Known::NOTHING, &mut |_, _, payload| {
+        let report = replay(
+            LogFiles { env, dir, keys: &Keys::NONE },
+            &numbers,
+            Recovery::TolerateTornTail,
+            &Known::NOTHING,
+            &mut |_, _, payload| {
                 seen.push(String::from_utf8(payload.to_vec()).unwrap());
                 Ok(())
-            })
-            .unwrap();
+            },
+        )
+        .unwrap();
         (seen, report)
     };
     let (seen, report) = payloads(&env);
     assert_eq!(seen, ["first", "second"]);
-    settle(&env, dir, &report).unwrap();
+    settle(LogFiles { env: &env, dir, keys: &Keys::NONE }, &report).unwrap();
     let (previous, end) = report.last.unwrap();
     let next =
-        Segment::create_with(&env, dir, 2, (previous, end), TableIo::Mmap, Default::default()).unwrap();
+        Segment::create_with(&env, dir, 2, (previous, end), TableIo::Mmap, Default::default(), &Keys::NONE)
+            .unwrap();
     fill(&next, &["third"], false);
     next.sync().unwrap();
     for mode in [CrashMode::LoseAll, CrashMode::KeepAll] {
@@ -540,17 +570,24 @@ fn a_closing_record_that_was_never_synced_is_not_counted_upon() {
     let read = |env: &SimEnv| {
         let mut seen = Vec::new();
         let numbers = list(env, dir).unwrap();
-        let report = replay(env, dir, &numbers, Recovery::Absolute, &Known::NOTHING, &mut |_, _, payload| {
-            seen.push(String::from_utf8(payload.to_vec()).unwrap());
-            Ok(())
-        });
+        let report = replay(
+            LogFiles { env, dir, keys: &Keys::NONE },
+            &numbers,
+            Recovery::Absolute,
+            &Known::NOTHING,
+            &mut |_, _, payload| {
+                seen.push(String::from_utf8(payload.to_vec()).unwrap());
+                Ok(())
+            },
+        );
         (seen, report.unwrap())
     };
     let (_, report) = read(&env);
-    settle(&env, dir, &report).unwrap();
+    settle(LogFiles { env: &env, dir, keys: &Keys::NONE }, &report).unwrap();
     let (previous, end) = report.last.unwrap();
     let next =
-        Segment::create_with(&env, dir, 2, (previous, end), TableIo::Mmap, Default::default()).unwrap();
+        Segment::create_with(&env, dir, 2, (previous, end), TableIo::Mmap, Default::default(), &Keys::NONE)
+            .unwrap();
     fill(&next, &["second"], true);
     for mode in [CrashMode::LoseAll, CrashMode::KeepAll] {
         assert_eq!(read(&env.power_loss(mode)).0, ["first", "second"]);
@@ -586,12 +623,19 @@ fn room_behind_the_records_is_no_part_of_the_log() {
             (vec!["first".into(), "second".into()], Some((1, written)), vec![])
         );
         // After a crash, `settle` removes the zeros.
-        settle(env.as_ref(), &dir, &report).unwrap();
+        settle(LogFiles { env: env.as_ref(), dir: &dir, keys: &Keys::NONE }, &report).unwrap();
         assert_eq!(env.file_len(&path).unwrap(), written);
         // A closed segment has no zeros either.
-        let segment =
-            Segment::create_with(env.as_ref(), &dir, 2, (1, written), TableIo::Mmap, Default::default())
-                .unwrap();
+        let segment = Segment::create_with(
+            env.as_ref(),
+            &dir,
+            2,
+            (1, written),
+            TableIo::Mmap,
+            Default::default(),
+            &Keys::NONE,
+        )
+        .unwrap();
         fill(&segment, &["third"], true);
         segment.make_room();
         segment.end_here().unwrap();

@@ -3,8 +3,7 @@
 use super::log_index::{LogIndex, SPACING};
 use super::packing::PackedOps;
 use crate::batch::{Ops, PayloadHeader};
-use crate::record;
-use crate::record::{HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
+use crate::record::{Framing, HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
 use crate::wal::{LogPlace, LoggedValue, Lsn, ValueSegment};
 use esker_table::SeqNo;
 use std::collections::VecDeque;
@@ -20,8 +19,7 @@ const MOST_VALUE_SEGMENTS: usize = 64;
 pub(crate) struct LogBuffer {
     /// The segment that records are appended to. Its file may not exist yet.
     pub(crate) segment: u64,
-    /// Its [tag](record::tag).
-    tag: u32,
+    framing: Framing,
     /// The offset of the next record in this segment.
     pub(crate) offset: u64,
     /// The offset after the segment's link. The link is the first record, and describes the end of the previous segment.
@@ -38,10 +36,10 @@ pub(crate) struct LogBuffer {
     /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that segment may follow
     /// the current one.
     pub(crate) next: Option<u64>,
-    /// Whether this segment and all later ones are [marked](record::segment_features), so that they may hold merge operands
+    /// Whether this segment and all later ones are [marked](crate::record::segment_features), so that they may hold merge operands
     /// and entries with an expiry.
     pub(crate) is_marked: bool,
-    /// Whether this segment and all later ones may hold commits that carry [their time](record::with_times).
+    /// Whether this segment and all later ones may hold commits that carry [their time](crate::record::with_times).
     pub(crate) has_times: bool,
     /// Whether this segment and all later ones may hold [packed](super::packing) commits.
     pub(crate) has_packed: bool,
@@ -57,10 +55,10 @@ pub(crate) struct LogBuffer {
 }
 
 impl LogBuffer {
-    pub(crate) fn new(segment: u64, next_seqno: SeqNo) -> LogBuffer {
+    pub(crate) fn new(segment: u64, next_seqno: SeqNo, is_encrypted: bool) -> LogBuffer {
         LogBuffer {
             segment,
-            tag: record::tag(segment),
+            framing: Framing::of(segment, is_encrypted),
             offset: HEADER_LEN as u64,
             begin: HEADER_LEN as u64,
             synced: (segment, HEADER_LEN as u64),
@@ -116,8 +114,8 @@ impl LogBuffer {
         self.closed.push_back((self.segment, records));
         self.offer_values();
         self.segment = self.next.take().unwrap_or_else(number);
-        self.tag = record::tag(self.segment);
-        record::append_link(&mut self.records, self.segment, link);
+        self.framing = Framing::of(self.segment, self.framing.is_encrypted);
+        self.framing.append_link(&mut self.records, link);
         self.begin = (HEADER_LEN + self.records.len()) as u64;
         self.appended += self.records.len() as u64;
         self.offset = self.begin;
@@ -134,7 +132,7 @@ impl LogBuffer {
         }
     }
 
-    /// Switches to a [marked](record::segment_features) segment, which may hold merge operands and entries with an expiry.
+    /// Switches to a [marked](crate::record::segment_features) segment, which may hold merge operands and entries with an expiry.
     /// The caller need not wait until the mark is durable: a segment's header is synced before its first record is written.
     #[cold]
     pub(crate) fn mark(&mut self, number: impl Fn() -> u64) {
@@ -197,7 +195,7 @@ impl LogBuffer {
     pub(crate) fn append_payload(&mut self, parts: &[&[u8]]) -> Lsn {
         let before = self.records.len();
         let synced = self.synced_offset();
-        record::append_tagged(&mut self.records, self.tag, self.offset, synced, parts);
+        self.framing.append(&mut self.records, self.offset, synced, parts);
         let len = (self.records.len() - before) as u64;
         self.offset += len;
         self.appended += len;
@@ -208,6 +206,7 @@ impl LogBuffer {
 #[cfg(all(test, not(loom)))]
 mod tests {
     use super::*;
+    use crate::encryption::Keys;
     use crate::record::{LogHeader, LogKind, Salvage, encode_header};
     use esker_table::BlockSource;
     use std::path::Path;
@@ -221,10 +220,11 @@ mod tests {
                 LogHeader { kind: LogKind::Wal, number: buffer.segment, previous: 1, previous_end: 0 };
             let bytes = [&encode_header(&header)[..], &buffer.records].concat();
             let source = Arc::clone(BlockSource::from_memory(bytes).bytes());
-            let mut salvage = Salvage::open(source, Path::new("log"), LogKind::Wal, buffer.segment).unwrap();
+            let mut salvage =
+                Salvage::open(source, Path::new("log"), LogKind::Wal, buffer.segment, &Keys::NONE).unwrap();
             salvage.next().unwrap().unwrap().link().unwrap()
         };
-        let mut buffer = LogBuffer::new(1, 1);
+        let mut buffer = LogBuffer::new(1, 1, false);
         buffer.append_payload(&[b"first"]);
         let first = buffer.offset;
         buffer.rotate(|| 2);
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn the_mark_passes_a_segment_that_was_prepared_without_it() {
-        let mut buffer = LogBuffer::new(1, 1);
+        let mut buffer = LogBuffer::new(1, 1, false);
         buffer.append_payload(&[b"first"]);
         buffer.next = Some(2);
         buffer.mark(|| 3);

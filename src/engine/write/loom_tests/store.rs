@@ -3,6 +3,7 @@
 use crate::WriteOptions;
 use crate::batch::{DEFAULT_KEYSPACE, Op, Ops};
 use crate::context::{Health, StoreContext};
+use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
 use crate::fs::{Background, DirLock, Env, LockMode, WritableFile};
@@ -64,11 +65,12 @@ impl Ground {
             keyspaces: vec![keyspace],
             ..VersionEdit::default()
         };
-        let set = VersionSet::create(env.clone(), Path::new(""), first).unwrap();
+        let set = VersionSet::create(env.clone(), Path::new(""), &Keys::NONE, first).unwrap();
         let metrics: Arc<Metrics> = Arc::default();
         let blocks = Arc::new(CachedBlocks::new(0, 4096, metrics.clone()));
         let formats = Arc::new(FormatRegistry::builtin());
-        let tables = TableCache::new(env, Path::new(""), TableIo::default(), formats, blocks, metrics);
+        let tables =
+            TableCache::new(env, Path::new(""), &Keys::NONE, TableIo::default(), formats, blocks, metrics);
         Ground { sim, set: Arc::new(set), tables }
     }
 }

@@ -321,3 +321,49 @@ fn only_unrestricted_users_back_up_and_restore() {
         assert_eq!(http(&node, &format!("/backup/{route}?id=x&file=CURRENT&offset=0&length=1")).0, 401);
     }
 }
+
+#[test]
+fn nodes_with_keys_of_their_own_are_backed_up_and_restored() {
+    let start = |nodes, first_key: u8| {
+        Cluster::start_at(nodes, |scratch, number| {
+            let key = scratch.join(format!("key{number}"));
+            fs::write(&key, [first_key + number as u8; 32]).unwrap();
+            Settings {
+                flags: vec![format!("--key-file={}", key.display())],
+                ..Settings::new(scratch.join(format!("node{number}")))
+            }
+        })
+    };
+    let mut old = start(3, 200);
+    let set = |number| format!("SET secret-key-{number} secret-value-{number}");
+    all(&old.nodes[0], (0..100).map(set));
+    // The others keep hints for this node.
+    old.nodes[2].kill();
+    all(&old.nodes[0], (100..200).map(set));
+    old.restart(2);
+    old.nodes[0].until("see all", |node| run(node, &["status"]).status.success());
+
+    let keys = Vec::from_iter(old.nodes.iter().map(|node| node.settings.flags[0].as_str()));
+    let to = old.scratch.path().join("backups");
+    let to = to.to_str().unwrap();
+    expect(run(&old.nodes[0], &["backup", to]), 0, "an encrypted backup of 3");
+    expect(run(&old.nodes[0], &["backup", to, keys[0]]), 2, "does not open this store");
+    expect(run(&old.nodes[0], &[&["backup", to], &keys[..]].concat()), 0, "a verified backup of 3");
+
+    let new = start(1, 210);
+    expect(run(&new.nodes[0], &["restore", to]), 2, "no key was given");
+    expect(run(&new.nodes[0], &[&["restore", to], &keys[..]].concat()), 0, "is complete");
+    assert_eq!(
+        all(&new.nodes[0], ["GET secret-key-7", "GET secret-key-199"]),
+        ["secret-value-7", "secret-value-199"]
+    );
+
+    let mut paths = vec![old.scratch.path().to_owned(), new.scratch.path().to_owned()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(entries(&path));
+        }
+        let bytes = fs::read(&path).unwrap_or_default();
+        assert!(!bytes.windows(7).any(|part| part == b"secret-"), "{path:?}");
+    }
+}

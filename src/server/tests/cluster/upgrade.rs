@@ -240,3 +240,34 @@ fn replace_founder_by_new_node(cluster: &mut Cluster) -> Process {
     wait_until_stable(cluster);
     cluster.nodes.pop().unwrap()
 }
+
+#[test]
+#[ignore = "needs the binaries of all releases, which tests/upgrade/run builds"]
+fn repairs_of_0_1_2_and_earlier_leave_an_encrypted_store_alone() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("store");
+    let db = esker::Db::builder().encryption_key([1; 32]).open(&dir).unwrap();
+    db.put("in a table", "").and_then(|()| db.flush()).and_then(|()| db.put("in the log", "")).unwrap();
+    db.close().unwrap();
+    let files = || {
+        let paths = std::fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
+        std::collections::BTreeMap::from_iter(paths.map(|path| (path.clone(), std::fs::read(path).unwrap())))
+    };
+    for lost in ["nothing", "KEYS", "MANIFEST", "CURRENT", ".wal"] {
+        files()
+            .keys()
+            .filter(|path| path.to_str().unwrap().contains(lost))
+            .for_each(|path| std::fs::remove_file(path).unwrap());
+        let before = files();
+        for variable in ["ESKER_FIRST_RELEASE", "ESKER_SECOND_RELEASE", "ESKER_THIRD_RELEASE"] {
+            for command in [&["repair"][..], &["put", "k", "v"]] {
+                let mut old = std::process::Command::new(std::env::var_os(variable).unwrap());
+                let output = old.args(command).arg("--db").arg(&dir).output().unwrap();
+                assert!(
+                    output.status.code() == Some(2) && files() == before,
+                    "without {lost}: {variable} {output:?}"
+                );
+            }
+        }
+    }
+}

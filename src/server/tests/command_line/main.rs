@@ -7,6 +7,7 @@ mod backups;
 mod bench;
 mod cluster;
 mod demo;
+mod encryption;
 mod files;
 mod files_of_a_node;
 mod golden;

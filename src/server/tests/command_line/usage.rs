@@ -18,6 +18,8 @@ fn help_and_version_are_answers() {
         "stats",
         "verify",
         "compact",
+        "encrypt",
+        "keys",
         "repair",
         "checkpoint",
         "backup",

@@ -43,7 +43,7 @@ impl Member {
     ) -> Member {
         let listener = TcpListener::bind(address).await.expect("the address is free");
         let address = listener.local_addr().expect("it is bound").to_string();
-        let opened = node::open(directory, StoreConfig::default()).expect("the store opens");
+        let opened = node::open(directory, StoreConfig::default(), None).expect("the store opens");
         let mut config = config(&address);
         config.join = join.to_vec();
         let Started { handle, fatal } = node::start(config, opened).expect("the node starts");

@@ -14,6 +14,7 @@ use super::login::Login;
 use super::remote::in_parallel;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::generations::Kept;
+use crate::cli::key_files::KeyFiles;
 use crate::cli::output::{finish_with, say};
 use crate::cli::progress;
 use crate::database::now_ms;
@@ -29,10 +30,14 @@ use std::path::{Path, PathBuf};
 /// The generation has every write that replicas acknowledged before it began. Only what the directory lacks is copied. Earlier
 /// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store. Exit status 1 if a
 /// collection lacks pages; --keep then removes nothing.
+///
+/// Encrypted nodes are copied as they are. To verify their copies, give all their keys.
 #[derive(Args)]
 pub(crate) struct Backup {
     #[command(flatten)]
     login: Login,
+    #[command(flatten)]
+    keys: KeyFiles,
     /// Leave out nodes that are down or not ready, if the others have every write that was acknowledged at QUORUM.
     #[arg(long)]
     allow_missing: bool,
@@ -54,7 +59,7 @@ impl Backup {
     /// `damaged_collections` counts those of a generation that lack pages.
     pub(crate) fn run(
         &self,
-        damaged_collections: fn(&Path, &Generation) -> Result<usize, Failure>,
+        damaged_collections: fn(&Path, &Generation, &KeyFiles) -> Result<usize, Failure>,
     ) -> RunResult {
         let leniency = match (self.force, self.allow_missing) {
             (true, _) => Leniency::Forced,
@@ -71,6 +76,7 @@ impl Backup {
         })?;
         Earlier::convert(&self.destination)?;
         let (backup, began_millis) = (ClusterBackup::begin(&self.destination)?, now_ms());
+        let backup = self.keys.key().into_iter().fold(backup, ClusterBackup::encryption_key);
         let (cluster, checkpoints) = checkpoints::make(members, leniency)?;
         let report = copy_all(&backup, checkpoints).and_then(|()| cluster.complete(backup, began_millis));
         let report = report.map_err(|failure| {
@@ -78,7 +84,17 @@ impl Backup {
                 format!("{why}. Earlier generations are kept; run the command again to continue")
             })
         })?;
-        let damaged = damaged_collections(&self.destination, &report.generation)?;
+        let is_verified = self.is_verified(&report.generation);
+        let damaged = if is_verified {
+            damaged_collections(&self.destination, &report.generation, &self.keys)?
+        } else {
+            0
+        };
+        if !is_verified {
+            say(
+                "note: without --key-file, nothing has checked that the copies of encrypted nodes can be read",
+            );
+        }
         if damaged > 0 {
             say(&format!(
                 "generation {} is written, but {damaged} of its collections are not whole. Earlier generations are kept. Run the \
@@ -88,6 +104,10 @@ impl Backup {
             return Ok(Outcome::Negative);
         }
         self.report(&report, &cluster, &Kept::after(&self.destination, &report.generation, self.keep)?)
+    }
+
+    fn is_verified(&self, generation: &Generation) -> bool {
+        !generation.is_encrypted || self.keys.key().is_some()
     }
 
     fn report(&self, report: &BackupReport, cluster: &Description, kept: &Kept) -> RunResult {
@@ -100,8 +120,9 @@ impl Backup {
             json.to_string()
         } else {
             format!(
-                "{} has a verified backup of {} of {} nodes as generation {number}: {}, of which {} were copied{kept}",
+                "{} has {} backup of {} of {} nodes as generation {number}: {}, of which {} were copied{kept}",
                 self.destination.display(),
+                if self.is_verified(&report.generation) { "a verified" } else { "an encrypted" },
                 nodes.len(),
                 cluster.state.members.len(),
                 human_size(*bytes),

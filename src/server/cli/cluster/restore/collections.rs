@@ -10,6 +10,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use crate::database::is_collection;
 use esker::Slice;
+use esker::encryption::shown;
 use esker_cluster::NodeId;
 use esker_cluster::store::Offline;
 use esker_redis::keyspace::{PageSource, is_page};
@@ -68,7 +69,7 @@ impl Collections {
             self.pages_of(key, &header.bytes)
         });
         let what = if pages.is_some() { "gets the state that another node has" } else { "is left out" };
-        let (shown, keyspace) = (key.get(..100).unwrap_or(key).escape_ascii(), &self.keyspace);
+        let (shown, keyspace) = (shown(key), &self.keyspace);
         say(&format!(
             "the collection `{shown}` of `{keyspace}` {what}: the backup lacks pages of its newest state"
         ));

@@ -16,6 +16,7 @@ use super::login::Login;
 use super::remote::Remote;
 use crate::backup::protocol::Announcement;
 use crate::cli::failure::{Failure, Outcome, RunResult};
+use crate::cli::key_files::KeyFiles;
 use crate::cli::output::{finish_with, print_line, say};
 use crate::cli::{generations, progress};
 use crate::database::NEEDS_UPGRADE;
@@ -40,6 +41,8 @@ use upload::Upload;
 pub(crate) struct Restore {
     #[command(flatten)]
     login: Login,
+    #[command(flatten)]
+    keys: KeyFiles,
     /// The generation, as `esker backup list` shows it. [default: the newest one of a cluster]
     #[arg(long, value_name = "N")]
     generation: Option<u64>,
@@ -64,7 +67,7 @@ impl Restore {
             // Detect a wrong address now, because reading the backup may take a long time.
             self.login.at.status()?;
         }
-        let source = match Source::open(source, self.generation)? {
+        let source = match Source::open(source, self.generation, &self.keys)? {
             Ok(source) => source,
             Err(damages) => {
                 damages.iter().for_each(|damage| say(damage));
@@ -138,9 +141,13 @@ impl Restore {
 }
 
 /// Reads a generation as a restore would. Names the collections that lack pages, and returns their number.
-pub(super) fn damaged_collections(path: &Path, generation: &Generation) -> Result<usize, Failure> {
+pub(super) fn damaged_collections(
+    path: &Path,
+    generation: &Generation,
+    keys: &KeyFiles,
+) -> Result<usize, Failure> {
     let _spinner = progress::spinner("checking collections");
-    let source = Source::of_generation(path, &generations::open(path)?, generation.clone())?;
+    let source = Source::of_generation(path, &generations::open(path)?, generation.clone(), keys)?;
     let contents = Contents::of(&source)?;
     for part in contents.parts()? {
         contents.pairs(&part)?.try_for_each(|pair| pair.map(drop))?;

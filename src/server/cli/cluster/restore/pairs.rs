@@ -5,6 +5,7 @@ use super::source::unreadable;
 use crate::backup::protocol::{Pair, Value};
 use crate::cli::failure::Failure;
 use crate::database::ExpiryLookup;
+use esker::encryption::shown;
 use esker::{Db, Slice};
 use esker_cluster::causality::Sibling;
 use esker_cluster::consensus::is_bookkeeping;
@@ -25,8 +26,7 @@ fn of_record(Record { key, set }: &Record, now: u64) -> Result<Option<Pair>, Fai
     let value =
         |sibling: &Sibling| Some(Value { bytes: sibling.bytes()?.to_vec(), expires_at: sibling.expires_at });
     let values: Option<Vec<Value>> = visible.into_iter().map(value).collect();
-    let values =
-        values.ok_or_else(|| unreadable(format!("a value of `{}` is missing", key.escape_ascii())))?;
+    let values = values.ok_or_else(|| unreadable(format!("a value of `{}` is missing", shown(key))))?;
     // A journal holds only changes that were not yet acknowledged.
     Ok((!values.is_empty() && !is_bookkeeping(key)).then(|| Pair { key: key.to_vec(), values }))
 }

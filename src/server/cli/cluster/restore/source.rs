@@ -3,8 +3,9 @@
 use crate::cli::cluster::backup::{Description, Earlier};
 use crate::cli::failure::Failure;
 use crate::cli::generations::{self, plain, utc};
+use crate::cli::key_files::KeyFiles;
 use crate::cli::progress;
-use esker::{Backups, Builder, Db, Generation};
+use esker::{Backups, Builder, Db, Error, Generation};
 use esker_cluster::NodeId;
 use std::fs::File;
 use std::path::Path;
@@ -28,7 +29,7 @@ type Verified = Result<Source, Vec<String>>;
 
 impl Source {
     /// Opens the generation `wanted` in the directory `path`, or else the newest one of a cluster. Changes nothing.
-    pub(super) fn open(path: &Path, wanted: Option<u64>) -> Result<Verified, Failure> {
+    pub(super) fn open(path: &Path, wanted: Option<u64>, keys: &KeyFiles) -> Result<Verified, Failure> {
         let _spinner = progress::spinner("verifying");
         if !path.exists() {
             return Err(Failure::new(format!(
@@ -54,7 +55,7 @@ impl Source {
         if !problems.is_empty() {
             return Ok(Err(problems.iter().map(ToString::to_string).collect()));
         }
-        Source::of_generation(path, &backups, generation).map(Ok)
+        Source::of_generation(path, &backups, generation, keys).map(Ok)
     }
 
     /// Opens a generation that has been verified.
@@ -62,10 +63,16 @@ impl Source {
         path: &Path,
         backups: &Backups,
         generation: Generation,
+        keys: &KeyFiles,
     ) -> Result<Source, Failure> {
         let Generation { number, created_millis, nodes, state, .. } = generation;
         let open = |node: &String| {
-            Ok((node.parse().map_err(unreadable)?, backups.open_node(number, node, reader()).map_err(plain)?))
+            // While a cluster is encrypted node by node, some have no key yet.
+            let store = match backups.open_node(number, node, reader(Db::builder())) {
+                Err(Error::WrongKey { .. }) => backups.open_node(number, node, reader(keys.builder())),
+                opened => opened,
+            };
+            Ok((node.parse().map_err(unreadable)?, store.map_err(plain)?))
         };
         Ok(Source {
             name: format!("generation {number} in {} ({})", path.display(), utc(created_millis)),
@@ -85,7 +92,7 @@ impl Source {
             return Ok(Err(damages));
         }
         let open = |(node, store): (&String, _)| {
-            Ok((node.parse().map_err(unreadable)?, reader().open(store).map_err(plain)?))
+            Ok((node.parse().map_err(unreadable)?, reader(Db::builder()).open(store).map_err(plain)?))
         };
         let stores = earlier.stores().map(open).collect::<Result<_, Failure>>()?;
         Ok(Ok(Source {
@@ -98,8 +105,8 @@ impl Source {
     }
 }
 
-fn reader() -> Builder {
-    Db::builder().read_only(true).memory_budget(STORE_MEMORY)
+fn reader(builder: Builder) -> Builder {
+    builder.read_only(true).memory_budget(STORE_MEMORY)
 }
 
 /// The newest generation of a cluster. If that may lack acknowledged writes and there are others, the operator must choose.

@@ -9,6 +9,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use crate::cli::progress;
 use crate::config::show_conflicts;
+use esker::encryption::shown;
 use esker_cluster::store::{MAX_USER_KEY_LEN, StoreConfig};
 use esker_redis::keyspace::is_page;
 use prost::Message as _;
@@ -94,8 +95,7 @@ impl Upload {
             }
             _ => return Some(pair),
         };
-        let shown = pair.key.get(..100).unwrap_or(&pair.key).escape_ascii();
-        say(&format!("the key `{shown}` of `{keyspace}` {what}"));
+        say(&format!("the key `{}` of `{keyspace}` {what}", shown(&pair.key)));
         self.left_out += excess;
         pair.values.drain(..excess);
         Some(pair).filter(|pair| !pair.values.is_empty())

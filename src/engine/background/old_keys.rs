@@ -1,0 +1,141 @@
+//! Changes the keys of an encrypted store, and retires the old ones.
+//!
+//! KEYS always has the key of every file in the directory. So a key is added before any file gets it, and is removed only after its last
+//! file is durably gone. A file that is being written names no key yet, and holds a [use](crate::encryption::KeyUse) of it instead.
+
+use super::flush::flush_keyspaces;
+use super::slices::run_within_space;
+use crate::compaction::{Choice, Pick, Reason, Region};
+use crate::encryption::{KeyId, Keyring, Keys, MasterKey};
+use crate::error::{Error, Result};
+use crate::fs::filename::{FileName, KEPT_LOG};
+use crate::key_file;
+use crate::keyspaces::KeyspaceState;
+use crate::manifest::{DataFile, FileMeta, VersionEdit};
+use crate::store::Core;
+use crate::sync::std_lock;
+use crate::value_tables::Moves;
+use crate::workers::{Duty, Lane};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+/// See [`crate::Db::change_key`].
+pub(crate) fn change_key(core: &Core, master: MasterKey) -> Result<()> {
+    replace_keyring(core, |keyring| keyring.with_new_key(master))?;
+    // The edit that records the segment also begins a new MANIFEST.
+    core.note_failure(core.committer.begin_new_segment())
+}
+
+fn replace_keyring(core: &Core, change: impl FnOnce(&Keyring) -> io::Result<Keyring>) -> Result<()> {
+    let (_one_at_a_time, store) = (std_lock(&core.locks.keys), &core.store);
+    let Some(old) = store.keys().keyring() else { return Ok(()) };
+    let new = change(&old).map_err(|error| Error::io(&store.dir, "wrap the keys of", error))?;
+    // After a close, another process may have the directory.
+    let _open = std_lock(&core.locks.closing);
+    store.health.check_writable()?;
+    key_file::write(&*store.env, &store.dir, &new.wrapped)?;
+    store.keys().replace(new);
+    Ok(())
+}
+
+/// See [`crate::Db::retire_keys`].
+pub(crate) fn retire_keys(core: &Core) -> Result<()> {
+    let current = core.store.keys().current();
+    if core.store.keys().keyring().is_none_or(|keyring| keyring.ids().all(|id| id == current)) {
+        return Ok(());
+    }
+    leave_old_log(core)?;
+    for keyspace in core.all_keyspaces() {
+        // A merge that has begun may write with an old key.
+        keyspace.claims.wait_for_running();
+        while rewrite_next(core, &keyspace, current)? {}
+        keyspace.claims.wait_for_running();
+    }
+    core.remove_replaced();
+    core.store.versions.rewrite_bypassed()?;
+    std_lock(&core.retention).rewrite(&core.store)?;
+    let needed = needed_keys(core)?;
+    replace_keyring(core, |keyring| keyring.with_only(|id| id >= current || needed.contains(&id)))
+}
+
+/// Flushes everything, so that recovery needs none of the present segments.
+fn leave_old_log(core: &Core) -> Result<()> {
+    core.note_failure(core.committer.begin_new_segment())?;
+    flush_keyspaces(core, &core.all_keyspaces())?;
+    // A flush of nothing makes no edit.
+    let oldest = core.committer.oldest_needed_segment(&BTreeMap::new()).min(core.store.versions.newest_wal());
+    core.log_and_apply(VersionEdit { oldest_wal: Some(oldest), ..VersionEdit::default() }, |_| ())?;
+    core.remove_old_segments();
+    Ok(())
+}
+
+/// Rewrites a table, or waits for the compactions in its way. Returns `false` if none is left.
+fn rewrite_next(core: &Core, keyspace: &Arc<KeyspaceState>, current: KeyId) -> Result<bool> {
+    core.store.health.check_writable()?;
+    let Some(region) = next_rewrite(keyspace, current).map(|choice| Region::of(&choice)) else {
+        return Ok(false);
+    };
+    let claim = keyspace.claims.claim(&region);
+    if let Some(choice) = next_rewrite(keyspace, current).filter(|choice| Region::of(choice) == region) {
+        let taken = core.committer.workers.take(
+            Lane::Manual,
+            1,
+            keyspace.activity.is_filling(core.store.env.monotonic()),
+        );
+        run_within_space(core, keyspace, Pick { choice, reason: Reason::OldKey, score: 1.0 }, taken.threads)?;
+    }
+    drop(claim);
+    // Background work may have waited for the claim or for the thread.
+    core.committer.workers.wake_for(Duty::Compaction);
+    Ok(true)
+}
+
+/// A rewrite of the first table that has an old key, or points into a value table that has one.
+fn next_rewrite(keyspace: &KeyspaceState, current: KeyId) -> Option<Choice> {
+    if keyspace.is_dropped() {
+        return None;
+    }
+    let version = keyspace.version();
+    let is_old = |table: &FileMeta| table.key() < current;
+    let is_readable = |table: &FileMeta| {
+        !table.pointers.tables().chain([table.number]).any(|number| keyspace.unreadable.has(number))
+    };
+    let out_of: BTreeSet<u64> =
+        version.value_tables().filter(|table| is_old(table)).map(|table| table.number).collect();
+    let points_to_old = |table: &FileMeta| table.pointers.tables().any(|number| out_of.contains(&number));
+    let table =
+        version.tables().find(|table| (is_old(table) || points_to_old(table)) && is_readable(table))?;
+    Choice::rewrite_moving(
+        &version,
+        table,
+        Moves { out_of, ..Moves::default() },
+        &keyspace.options().compaction,
+    )
+}
+
+/// The keys of all tables and segments that exist or are being written. Also makes the removal of all others durable.
+fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
+    let (env, dir, versions) = (&*core.store.env, &core.store.dir, &core.store.versions);
+    // A file passes from one of these to the next, so this order misses none.
+    let mut needed = BTreeSet::from_iter(core.store.keys().in_use());
+    let replaced = versions.with_state(|state| {
+        needed.extend(state.files().map(|DataFile::Table(table)| table.key()));
+        state.obsolete.clone()
+    });
+    for path in replaced.into_iter().map(|number| FileName::Table(number).path(dir)) {
+        match env.open(&path) {
+            Ok(file) => _ = needed.insert(Keys::of_table(&*file, &path)?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(Error::io(&path, "open", error)),
+        }
+    }
+    needed.extend(core.store.follow_log(0).keys_of_segments()?);
+    for dir in [dir, &dir.join(KEPT_LOG)] {
+        match env.sync_dir(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            synced => synced.map_err(|error| Error::io(dir, "sync", error))?,
+        }
+    }
+    Ok(needed)
+}

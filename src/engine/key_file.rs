@@ -1,0 +1,133 @@
+//! The file KEYS, which holds the wrapped data keys of an encrypted store. `encryption/FORMAT.md` specifies it.
+//!
+//! Without it nothing can be read, so it has a copy. KEYS is replaced first, and that rename is the moment at which a new master key
+//! counts. A data key is used only after both files have it.
+
+use crate::encryption::{Keyring, Keys, MasterKey, WrappedKeys, hex, needs_key};
+use crate::error::{Error, Result};
+use crate::fs::filename::KEY_FILES;
+use crate::fs::{self, Env};
+use crate::record::text::TextFormat;
+use std::path::Path;
+
+const FORMAT: TextFormat = TextFormat {
+    name: "esker-keys",
+    version: 1,
+    advice: "no repair can replace it, so restore it from a backup",
+};
+
+/// Gives a new store its keys. An interrupted creation may have left others.
+pub(crate) fn create(env: &dyn Env, dir: &Path, master: Option<&MasterKey>) -> Result<Keys> {
+    let Some(master) = master else {
+        for name in names_in(env, dir)? {
+            fs::remove_if_there(env, &dir.join(name))?;
+        }
+        return Ok(Keys::NONE);
+    };
+    let keys = first(dir, master, false)?;
+    save(env, dir, &keys).map(|()| keys)
+}
+
+fn first(dir: &Path, master: &MasterKey, has_plain_files: bool) -> Result<Keys> {
+    let keyring = Keyring::first(master.clone(), has_plain_files);
+    keyring.map(Keys::of).map_err(|error| Error::io(dir, "make a key for", error))
+}
+
+/// Reads the keys of an existing store. Changes nothing. With `may_be_plain`, a store without keys gets its first ones.
+///
+/// # Errors
+/// `WrongKey` unless `master` is the store's key, or both have none. Also if both files are damaged. `Unsupported`, `Io`.
+pub(crate) fn load(
+    env: &dyn Env,
+    dir: &Path,
+    master: Option<&MasterKey>,
+    may_be_plain: bool,
+) -> Result<Keys> {
+    match (read(env, dir)?, master) {
+        (None, None) => Ok(Keys::NONE),
+        (Some(_), None) => Err(needs_key(dir)),
+        (Some(wrapped), Some(master)) => unwrap(dir, master, wrapped).map(Keys::of),
+        (None, Some(master)) if may_be_plain => first(dir, master, true),
+        (None, Some(_)) => {
+            let what = "a key was given, but the store has no file KEYS; if it is not encrypted, run `esker encrypt` or open it \
+                        with `encrypt_existing`, and otherwise restore that file";
+            Err(Error::WrongKey { path: dir.to_owned(), what: what.to_owned() })
+        }
+    }
+}
+
+/// Lets a reader follow the writer's changes of the keys.
+pub(crate) fn reload(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+    let Some(keyring) = keys.keyring() else { return Ok(()) };
+    if let Some(wrapped) = read(env, dir)?.filter(|wrapped| *wrapped != keyring.wrapped) {
+        keys.replace(unwrap(dir, keyring.master(), wrapped)?);
+    }
+    Ok(())
+}
+
+fn unwrap(dir: &Path, master: &MasterKey, wrapped: WrappedKeys) -> Result<Keyring> {
+    Keyring::unwrap(master.clone(), wrapped).map_err(|why| Error::WrongKey {
+        path: dir.to_owned(),
+        what: format!("the key does not open this store: {why}; give the key that it had last"),
+    })
+}
+
+/// The content of the first intact file. `None` if there is neither.
+fn read(env: &dyn Env, dir: &Path) -> Result<Option<WrappedKeys>> {
+    let mut damage = None;
+    for name in KEY_FILES {
+        match read_one(env, &dir.join(name)) {
+            Ok(None) => {}
+            Err(error) if error.is_corruption() => damage = damage.or(Some(error)),
+            found => return found,
+        }
+    }
+    // As damage, it would ask for a repair.
+    damage.map_or(Ok(None), |error| Err(Error::WrongKey { path: dir.to_owned(), what: error.to_string() }))
+}
+
+fn read_one(env: &dyn Env, path: &Path) -> Result<Option<WrappedKeys>> {
+    let mut wrapped = WrappedKeys::default();
+    let exists = FORMAT.read(env, path, |word, digits| {
+        let field = match word {
+            "key" => &mut wrapped.list_key,
+            "list" => &mut wrapped.list,
+            _ => return None,
+        };
+        hex::decode(digits.as_bytes()).map(|bytes| *field = bytes)
+    })?;
+    Ok(exists.then_some(wrapped))
+}
+
+/// Makes both files durable with this content, unless they have it.
+pub(crate) fn write(env: &dyn Env, dir: &Path, wrapped: &WrappedKeys) -> Result<()> {
+    for name in KEY_FILES {
+        if read_one(env, &dir.join(name)).ok().flatten().as_ref() != Some(wrapped) {
+            let lines = [("key", &wrapped.list_key), ("list", &wrapped.list)];
+            FORMAT.write(
+                env,
+                dir,
+                name,
+                lines.map(|(word, bytes)| format!("{word} {}", hex::encode(bytes))),
+            )?;
+        }
+    }
+    // A process may have been killed between a rename and its sync.
+    env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
+}
+
+/// Like [`write`], for the keys of a store that may have none.
+pub(crate) fn save(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+    keys.keyring().map_or(Ok(()), |keyring| write(env, dir, &keyring.wrapped))
+}
+
+/// The files that exist in `dir`.
+pub(crate) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<&'static str>> {
+    let names = env.read_dir(dir).map_err(|error| Error::io(dir, "list", error))?;
+    Ok(KEY_FILES.into_iter().filter(|file| names.iter().any(|name| name == file)).collect())
+}
+
+/// Checks that both files are intact.
+pub(crate) fn verify(env: &dyn Env, dir: &Path) -> Result<()> {
+    KEY_FILES.iter().try_for_each(|name| read_one(env, &dir.join(name)).map(drop))
+}

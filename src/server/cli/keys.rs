@@ -1,0 +1,98 @@
+//! `esker encrypt` and `esker keys`: encrypt an existing store, and change the keys of an encrypted one.
+
+use super::failure::{Failure, Outcome, RunResult};
+use super::key_files::key_in_file;
+use super::output::{finish_with, say};
+use super::progress;
+use super::stats::encryption;
+use super::store::{Layout, Location};
+use clap::{Args, Subcommand, ValueHint};
+use esker::Db;
+use esker::encryption::MasterKey;
+use esker::stats::EncryptionStats;
+
+/// Encrypt an existing store with the key in --key-file. After an interruption, run the same command again.
+///
+/// Exit status 1 if a subscription still needs a part of the old log. Checkpoints, backups and the folder `lost` stay as they are.
+#[derive(Args)]
+#[command(mut_arg("key_file", |key| key.required(true)))]
+pub(crate) struct Encrypt {
+    #[command(flatten)]
+    location: Location,
+    /// Print a JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+impl Encrypt {
+    pub(crate) fn run(&self) -> RunResult {
+        let builder = self.location.keys.builder().create_if_missing(false).encrypt_existing(true);
+        retire(Layout::default().open_by(builder, &self.location)?, self.json)
+    }
+}
+
+/// Change the key of an encrypted store, or retire its old data keys. `esker stats` shows how far it is.
+#[derive(Args)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Keys {
+    #[command(subcommand)]
+    command: Command,
+    /// Print a JSON object.
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Replace the key at once, without rewriting data. Keep the old one for the backups that were made with it.
+    Change(Change),
+    /// Rewrite the files that have old data keys, and forget those keys. Exit status 1 if a subscription still needs one.
+    Retire(Location),
+}
+
+#[derive(Args)]
+struct Change {
+    #[command(flatten)]
+    location: Location,
+    /// The new key.
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = key_in_file())]
+    new_key_file: MasterKey,
+}
+
+impl Keys {
+    pub(crate) fn run(&self) -> RunResult {
+        let open = |location| Layout::default().open(location, None).map(|(db, _)| db);
+        match &self.command {
+            Command::Retire(location) => retire(open(location)?, self.json),
+            Command::Change(Change { location, new_key_file }) => {
+                let db = open(location)?;
+                db.change_key(new_key_file.clone()).map_err(|error| {
+                    Failure::from(error)
+                        .reworded(|why| format!("{why}; keep both keys until this has succeeded"))
+                })?;
+                let stats = db.stats().encryption.unwrap_or_default();
+                db.close()?;
+                tell(&stats, self.json)
+            }
+        }
+    }
+}
+
+fn retire(db: Db, json: bool) -> RunResult {
+    let spinner = progress::spinner("encrypting with the current key");
+    let stats = db.retire_keys()?;
+    db.close()?;
+    spinner.finish_and_clear();
+    tell(&stats, json)?;
+    if stats.is_done() {
+        return Ok(Outcome::Done);
+    }
+    say(
+        "some files are left: let the subscriptions catch up, or repair damaged tables, and then run this command again",
+    );
+    Ok(Outcome::Negative)
+}
+
+fn tell(stats: &EncryptionStats, json: bool) -> RunResult {
+    finish_with(if json { encryption(stats).to_string() } else { stats.to_string() })
+}
