@@ -123,6 +123,11 @@ pub trait BlockCache: Send + Sync {
         true
     }
 
+    /// Whether a further block would evict nothing. The answer may be a little behind. The default is `false`.
+    fn has_room(&self) -> bool {
+        false
+    }
+
     /// Like [`wants`](BlockCache::wants), for a block that is probably also in the OS page cache. The cache may
     /// remember each call, and admit a block only if it has been asked about that block before.
     fn wants_too(&self, table: u64, offset: u64) -> bool {
@@ -314,6 +319,12 @@ impl BlockSource {
     #[inline]
     pub fn wants(&self) -> bool {
         self.cache.as_ref().is_some_and(|cache| cache.wants())
+    }
+
+    /// Whether a long scan should keep its blocks too: the file is not mapped, and the cache [has room](BlockCache::has_room).
+    #[inline]
+    pub fn keeps_scans(&self) -> bool {
+        !self.is_mapped && self.cache.as_ref().is_some_and(|cache| cache.has_room())
     }
 
     /// Whether the cache would keep a block that the page cache holds as well: see [`BlockCache::wants_too`].

@@ -4,7 +4,7 @@
 //! The hidden items are for the engine's own tests, which feed arbitrary bytes to the code that reads logs. They are
 //! not part of the engine's interface and may change at any time.
 
-pub use crate::encryption::nonces::{Seals, seals};
+pub use crate::encryption::nonces::{Encryptions, encryptions};
 pub use crate::fs::simulated::{Call, CrashMode, Fault, HeldSyncs, Op, PowerLoss, SimEnv};
 
 #[doc(hidden)]

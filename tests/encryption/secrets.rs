@@ -32,8 +32,8 @@ fn no_written_byte_shows_a_pair() {
         check(&db);
         assert_eq!(env.leaks(), [std::path::Path::new(""); 0], "{format}");
     }
-    let seals = esker::testing::seals();
-    assert!(seals.texts > 1000 && seals.repeated_nonces == 0, "{seals:?}");
+    let encryptions = esker::testing::encryptions();
+    assert!(encryptions.texts > 1000 && encryptions.repeated_nonces == 0, "{encryptions:?}");
 }
 
 #[test]
@@ -62,7 +62,8 @@ fn a_program_in_python_decrypts_a_table_and_a_log() {
             .is_ok_and(|run| run.status.success())
     };
     let Some(python) = ["python3", "/usr/bin/python3"].into_iter().find(has_package) else {
-        return assert!(std::env::var_os("CI").is_none(), "install Python's package `cryptography`");
+        assert!(std::env::var_os("CI").is_none(), "install Python's package `cryptography`");
+        return println!("SKIPPED: Python lacks the package `cryptography`");
     };
     let dir = tempfile::tempdir().unwrap();
     let (store, key_file) = (dir.path().join(DIR), dir.path().join("key"));

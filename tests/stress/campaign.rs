@@ -51,7 +51,7 @@ impl Campaign {
             }
             (None, None) => return false,
         };
-        println!("{tally}{:?}", esker::testing::seals());
+        println!("{tally}{:?}", esker::testing::encryptions());
         true
     }
 

@@ -36,7 +36,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("Pool", "used_bytes"),
     ("Builder", "has_encryption_key"),
     ("MasterKey", "from_file"),
-    ("encryption", "seals"),
+    ("encryption", "encryptions"),
     ("error", "shown"),
     ("tools", "inspect"),
     // Reads.

@@ -67,7 +67,7 @@ impl Spill {
         if file.needs_name() {
             files.hand_over();
         }
-        let bytes = context.set.keys.open_table(file.bytes.clone(), &path, meta.seal.as_ref())?;
+        let bytes = context.set.keys.open_table(file.bytes.clone(), &path, meta.key_source.as_ref())?;
         let reader = format.open(BlockSource::new(bytes)).map_err(|e| Error::table(&path, e))?;
         let last = meta.max_seqno;
         Ok(Spill {

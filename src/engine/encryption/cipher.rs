@@ -1,6 +1,6 @@
 //! [`Cipher`]: AES-256-GCM under a key that HKDF-SHA256 derives. Only this file knows the crate that implements them.
 
-/// The bytes that sealing adds to a text.
+/// The bytes that encrypting adds to a text.
 pub(crate) const TAG_LEN: usize = 16;
 
 /// The random bytes that make the key of a file unique.
@@ -15,7 +15,7 @@ pub(super) type Secret = [u8; 32];
 /// Derived beside a key, and stored in the clear. It proves that the secret is the right one, and that the context is unchanged.
 pub(crate) type Check = [u8; CHECK_LEN];
 
-/// Where a text lies in its file. No key may seal two different texts with one nonce.
+/// Where a text lies in its file. No key may encrypt two different texts with one nonce.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Nonce {
     pub(crate) position: u64,
@@ -31,16 +31,16 @@ impl Nonce {
 pub(crate) use implementation::{Cipher, random};
 
 impl Cipher {
-    /// Seals the only text of this key.
-    pub(crate) fn seal_only(&self, text: &[u8]) -> Vec<u8> {
-        let mut sealed = [text, &[0; TAG_LEN]].concat();
-        self.seal(Nonce::default(), &[], &mut sealed);
-        sealed
+    /// Encrypts the only text of this key.
+    pub(crate) fn encrypt_only(&self, text: &[u8]) -> Vec<u8> {
+        let mut encrypted = [text, &[0; TAG_LEN]].concat();
+        self.encrypt(Nonce::default(), &[], &mut encrypted);
+        encrypted
     }
 
-    /// Undoes [`seal_only`](Cipher::seal_only).
-    pub(crate) fn open_only(&self, sealed: &[u8]) -> Option<Vec<u8>> {
-        self.open(Nonce::default(), &[], &mut sealed.to_vec()).map(<[u8]>::to_vec)
+    /// Undoes [`encrypt_only`](Cipher::encrypt_only).
+    pub(crate) fn decrypt_only(&self, encrypted: &[u8]) -> Option<Vec<u8>> {
+        self.decrypt(Nonce::default(), &[], &mut encrypted.to_vec()).map(<[u8]>::to_vec)
     }
 }
 
@@ -82,7 +82,7 @@ mod implementation {
     }
 
     impl Cipher {
-        /// A `context` for sealing must hold a new random salt.
+        /// A `context` for encrypting must hold a new random salt.
         pub(crate) fn derive(secret: &Secret, context: &[u8]) -> Cipher {
             let (extracted, mut derived) =
                 (hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(secret), [0; KEY_LEN + CHECK_LEN]);
@@ -95,16 +95,16 @@ mod implementation {
         }
 
         /// Encrypts all but the last [`TAG_LEN`] bytes in place, and puts the tag there. The tag also covers `associated`.
-        pub(crate) fn seal(&self, nonce: Nonce, associated: &[u8], bytes: &mut [u8]) {
+        pub(crate) fn encrypt(&self, nonce: Nonce, associated: &[u8], bytes: &mut [u8]) {
             let (text, room) = bytes.split_at_mut(bytes.len() - TAG_LEN);
             #[cfg(feature = "testing")]
             crate::encryption::nonces::note(self.check, nonce, associated, text);
             let tag = self.key.seal_in_place_separate_tag(encoded(nonce), aead::Aad::from(associated), text);
-            room.copy_from_slice(tag.expect("AES-GCM seals up to 64 GiB").as_ref());
+            room.copy_from_slice(tag.expect("AES-GCM encrypts up to 64 GiB").as_ref());
         }
 
-        /// Decrypts in place, and returns the text. `None` unless this key has sealed exactly these bytes.
-        pub(crate) fn open<'b>(
+        /// Decrypts in place, and returns the text. `None` unless this key has encrypted exactly these bytes.
+        pub(crate) fn decrypt<'b>(
             &self,
             nonce: Nonce,
             associated: &[u8],
@@ -140,11 +140,11 @@ mod implementation {
             unreachable!("a secret needs the feature `encryption`")
         }
 
-        pub(crate) fn seal(&self, _: Nonce, _: &[u8], _: &mut [u8]) {
+        pub(crate) fn encrypt(&self, _: Nonce, _: &[u8], _: &mut [u8]) {
             match self.never {}
         }
 
-        pub(crate) fn open<'b>(&self, _: Nonce, _: &[u8], _: &'b mut [u8]) -> Option<&'b [u8]> {
+        pub(crate) fn decrypt<'b>(&self, _: Nonce, _: &[u8], _: &'b mut [u8]) -> Option<&'b [u8]> {
             match self.never {}
         }
     }

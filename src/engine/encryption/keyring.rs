@@ -5,7 +5,7 @@ use super::master::MasterKey;
 use std::collections::BTreeMap;
 use std::io;
 
-/// Numbers the data keys of a store. The highest one seals new files.
+/// Numbers the data keys of a store. The highest one encrypts new files.
 pub(crate) type KeyId = u32;
 
 /// Stands for no key. While a keyring lists it, the store accepts logs that are not encrypted.
@@ -19,7 +19,7 @@ const ENTRY_LEN: usize = size_of::<KeyId>() + size_of::<Secret>();
 pub(crate) struct WrappedKeys {
     /// A random key, as the master key has wrapped it. So a service sees 32 bytes, however many data keys there are.
     pub(crate) list_key: Vec<u8>,
-    /// The data keys, sealed under that key.
+    /// The data keys, encrypted under that key.
     pub(crate) list: Vec<u8>,
 }
 
@@ -48,7 +48,7 @@ impl Keyring {
         if master.0.unwrap_key(&list_key)? != key {
             return Err(io::Error::other("the key wrapper does not give back what it has wrapped"));
         }
-        let wrapped = WrappedKeys { list_key, list: Cipher::derive(&key, LIST_CONTEXT).seal_only(&list) };
+        let wrapped = WrappedKeys { list_key, list: Cipher::derive(&key, LIST_CONTEXT).encrypt_only(&list) };
         Ok(Keyring { master, secrets, wrapped })
     }
 
@@ -56,7 +56,7 @@ impl Keyring {
     /// If `master` is not the key that has wrapped them.
     pub(crate) fn unwrap(master: MasterKey, wrapped: WrappedKeys) -> io::Result<Keyring> {
         let key = master.0.unwrap_key(&wrapped.list_key)?;
-        let list = Cipher::derive(&key, LIST_CONTEXT).open_only(&wrapped.list).unwrap_or_default();
+        let list = Cipher::derive(&key, LIST_CONTEXT).decrypt_only(&wrapped.list).unwrap_or_default();
         let entry = |bytes: &[u8]| {
             let (id, secret) = bytes.split_first_chunk()?;
             Some((KeyId::from_le_bytes(*id), Secret::try_from(secret).ok()?))
@@ -79,7 +79,7 @@ impl Keyring {
         self.secrets.keys().copied()
     }
 
-    /// The key that seals new files.
+    /// The key that encrypts new files.
     pub(crate) fn current(&self) -> KeyId {
         self.ids().next_back().unwrap_or(PLAIN)
     }

@@ -72,7 +72,7 @@ impl Keys {
         Some(std_lock(self.0.as_ref()?).keyring.clone())
     }
 
-    /// The key that seals new files.
+    /// The key that encrypts new files.
     pub(crate) fn current(&self) -> KeyId {
         self.keyring().map_or(PLAIN, |keyring| keyring.current())
     }

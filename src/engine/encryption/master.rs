@@ -120,12 +120,13 @@ mod making {
     impl KeyWrapper for Raw {
         fn wrap_key(&self, key: &Secret) -> io::Result<Vec<u8>> {
             let salt = random()?;
-            Ok([&salt[..], &self.cipher(&salt).seal_only(key)].concat())
+            Ok([&salt[..], &self.cipher(&salt).encrypt_only(key)].concat())
         }
 
         fn unwrap_key(&self, wrapped: &[u8]) -> io::Result<Secret> {
-            let opened =
-                wrapped.split_first_chunk().and_then(|(salt, sealed)| self.cipher(salt).open_only(sealed));
+            let opened = wrapped
+                .split_first_chunk()
+                .and_then(|(salt, encrypted)| self.cipher(salt).decrypt_only(encrypted));
             opened
                 .and_then(|key| key.try_into().ok())
                 .ok_or_else(|| io::Error::other("it was encrypted with another one"))

@@ -27,7 +27,7 @@ mod keyring;
 mod keys;
 mod master;
 #[cfg(feature = "testing")]
-#[cfg_attr(not(feature = "encryption"), allow(dead_code, reason = "nothing is sealed then"))]
+#[cfg_attr(not(feature = "encryption"), allow(dead_code, reason = "nothing is encrypted then"))]
 pub(crate) mod nonces;
 mod pages;
 mod table;
@@ -38,4 +38,4 @@ pub(crate) use cipher::{CHECK_LEN, Cipher, Nonce, SALT_LEN, TAG_LEN};
 pub(crate) use keyring::{KeyId, Keyring, PLAIN, WrappedKeys};
 pub(crate) use keys::{KeyUse, Keys, needs_key};
 pub use master::{KeyWrapper, MasterKey};
-pub(crate) use table::{Seal, TableOutput, Unsealed};
+pub(crate) use table::{KeySource, Salvageable, TableOutput};

@@ -1,4 +1,4 @@
-//! For tests: notices if a key seals two different texts with one nonce.
+//! For tests: notices if a key encrypts two different texts with one nonce.
 
 use super::cipher::{Check, Nonce};
 use crate::sync::std_lock;
@@ -6,12 +6,12 @@ use esker_table::codec::checksum::{crc32c, crc32c_append};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-/// At least so many of the latest seals are remembered.
+/// At least so many of the latest encryptions are remembered.
 const REMEMBERED: usize = 1 << 19;
 
-/// What the stores of this process have sealed.
+/// What the stores of this process have encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seals {
+pub struct Encryptions {
     /// The number of texts.
     pub texts: u64,
     /// How many of them had the key and the nonce of another text.
@@ -22,20 +22,20 @@ pub struct Seals {
 type Texts = BTreeMap<(Check, u64, bool), u32>;
 
 struct Seen {
-    seals: Seals,
+    encryptions: Encryptions,
     newer: Texts,
     older: Texts,
 }
 
 static SEEN: Mutex<Seen> = Mutex::new(Seen {
-    seals: Seals { texts: 0, repeated_nonces: 0 },
+    encryptions: Encryptions { texts: 0, repeated_nonces: 0 },
     newer: Texts::new(),
     older: Texts::new(),
 });
 
-/// Counts what the stores of this process have sealed so far.
-pub fn seals() -> Seals {
-    std_lock(&SEEN).seals
+/// Counts what the stores of this process have encrypted so far.
+pub fn encryptions() -> Encryptions {
+    std_lock(&SEEN).encryptions
 }
 
 /// `key` identifies the key.
@@ -44,8 +44,8 @@ pub(super) fn note(key: Check, nonce: Nonce, associated: &[u8], text: &[u8]) {
         ((key, nonce.position, nonce.is_last_page), crc32c_append(crc32c(associated), text));
     let seen = &mut *std_lock(&SEEN);
     let before = seen.newer.insert(place, checksum).or_else(|| seen.older.get(&place).copied());
-    seen.seals.texts += 1;
-    seen.seals.repeated_nonces += u64::from(before.is_some_and(|before| before != checksum));
+    seen.encryptions.texts += 1;
+    seen.encryptions.repeated_nonces += u64::from(before.is_some_and(|before| before != checksum));
     if seen.newer.len() == REMEMBERED {
         seen.older = std::mem::take(&mut seen.newer);
     }

@@ -1,4 +1,4 @@
-//! The pages of an encrypted table. [`PageWriter`] seals the bytes that a format writes, and [`Pages`] shows them to it again.
+//! The pages of an encrypted table. [`PageWriter`] encrypts the bytes that a format writes, and [`Pages`] shows them to it again.
 
 use super::cipher::{Cipher, Nonce, TAG_LEN};
 use crate::fs::WritableFile;
@@ -14,32 +14,32 @@ const STORED_PAGE: usize = PAGE + TAG_LEN;
 /// The most pages that are written or read by one call.
 const PAGES_AT_ONCE: usize = 64;
 
-/// Seals the pages of a new file.
+/// Encrypts the pages of a new file.
 pub(super) struct PageWriter {
     cipher: Cipher,
-    /// Sealed pages that are not written yet, and then the plain bytes of the next one.
+    /// Encrypted pages that are not written yet, and then the plain bytes of the next one.
     pending: Vec<u8>,
-    /// The length of those sealed pages.
-    sealed: usize,
+    /// The length of those encrypted pages.
+    encrypted: usize,
     /// The number of the next page.
     page: u64,
 }
 
 impl PageWriter {
     pub(super) fn new(cipher: Cipher) -> PageWriter {
-        PageWriter { cipher, pending: Vec::new(), sealed: 0, page: 0 }
+        PageWriter { cipher, pending: Vec::new(), encrypted: 0, page: 0 }
     }
 
     pub(super) fn append(&mut self, file: &dyn WritableFile, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             // Only further bytes show that a full page is not the last.
-            if self.pending.len() - self.sealed == PAGE {
-                self.seal_page(false);
+            if self.pending.len() - self.encrypted == PAGE {
+                self.encrypt_page(false);
             }
-            if self.sealed == PAGES_AT_ONCE * STORED_PAGE {
+            if self.encrypted == PAGES_AT_ONCE * STORED_PAGE {
                 self.write(file)?;
             }
-            let room = PAGE - (self.pending.len() - self.sealed);
+            let room = PAGE - (self.pending.len() - self.encrypted);
             let (now, later) = bytes.split_at(room.min(bytes.len()));
             self.pending.extend_from_slice(now);
             bytes = later;
@@ -49,21 +49,25 @@ impl PageWriter {
 
     /// Writes the last page, and then `footer` as it is. Returns how many bytes the tags take.
     pub(super) fn finish(mut self, file: &dyn WritableFile, footer: &[u8]) -> io::Result<u64> {
-        self.seal_page(true);
+        self.encrypt_page(true);
         self.pending.extend_from_slice(footer);
         self.write(file).map(|()| self.page * TAG_LEN as u64)
     }
 
-    fn seal_page(&mut self, is_last_page: bool) {
+    fn encrypt_page(&mut self, is_last_page: bool) {
         self.pending.extend_from_slice(&[0; TAG_LEN]);
-        self.cipher.seal(Nonce { position: self.page, is_last_page }, &[], &mut self.pending[self.sealed..]);
-        (self.sealed, self.page) = (self.pending.len(), self.page + 1);
+        self.cipher.encrypt(
+            Nonce { position: self.page, is_last_page },
+            &[],
+            &mut self.pending[self.encrypted..],
+        );
+        (self.encrypted, self.page) = (self.pending.len(), self.page + 1);
     }
 
     fn write(&mut self, file: &dyn WritableFile) -> io::Result<()> {
         file.append(&self.pending)?;
         self.pending.clear();
-        self.sealed = 0;
+        self.encrypted = 0;
         Ok(())
     }
 }
@@ -115,12 +119,17 @@ impl Pages {
     }
 
     /// Decrypts a page in `buffer`. The copy also keeps it from changing between its check and its use.
-    fn open<'b>(&self, page: u64, stored: &[u8], buffer: &'b mut [u8; STORED_PAGE]) -> io::Result<&'b [u8]> {
+    fn decrypt<'b>(
+        &self,
+        page: u64,
+        stored: &[u8],
+        buffer: &'b mut [u8; STORED_PAGE],
+    ) -> io::Result<&'b [u8]> {
         let buffer = &mut buffer[..stored.len()];
         buffer.copy_from_slice(stored);
         let len = (self.len() - page * PAGE as u64).min(PAGE as u64) as usize;
         let nonce = Nonce { position: page, is_last_page: page + 1 == self.count };
-        match self.cipher.open(nonce, &[], buffer).filter(|text| text.len() == len) {
+        match self.cipher.decrypt(nonce, &[], buffer).filter(|text| text.len() == len) {
             Some(text) => Ok(text),
             None if self.skips_damage => Ok(&[0; PAGE][..len]),
             None => {
@@ -152,7 +161,7 @@ impl ByteSource for Pages {
             let stored = self.stored(first, count)?;
             let mut stored_pages = stored.chunks(STORED_PAGE);
             for page in first..first + count {
-                let text = self.open(page, stored_pages.next().unwrap_or_default(), &mut buffer)?;
+                let text = self.decrypt(page, stored_pages.next().unwrap_or_default(), &mut buffer)?;
                 let wanted = &text[(offset + bytes.len() as u64 - page * PAGE as u64) as usize..];
                 bytes.extend_from_slice(&wanted[..wanted.len().min(len - bytes.len())]);
             }

@@ -1,4 +1,4 @@
-//! Encrypted tables: [sealed pages](super::pages), and then a footer that names their key. Formats see only the plain bytes.
+//! Encrypted tables: [encrypted pages](super::pages), and then a footer that names their key. Formats see only the plain bytes.
 //!
 //! The footer is the common one, with a format of its own. So a version that cannot decrypt the table takes it for one of an unknown
 //! format, and not for damage.
@@ -20,33 +20,33 @@ const VERSION: u32 = 1;
 
 /// What the key of a table is derived from. The MANIFEST records it, so no other table can take the place of this one.
 #[derive(Clone, Debug)]
-pub(crate) struct Seal {
+pub(crate) struct KeySource {
     pub(crate) key: KeyId,
     salt: [u8; SALT_LEN],
     _in_use: Option<KeyUse>,
 }
 
-impl Seal {
+impl KeySource {
     const LEN: usize = size_of::<KeyId>() + SALT_LEN;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         [&self.key.to_le_bytes()[..], &self.salt].concat()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Seal> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<KeySource> {
         let (key, salt) = bytes.split_first_chunk()?;
-        Some(Seal { key: KeyId::from_le_bytes(*key), salt: salt.try_into().ok()?, _in_use: None })
+        Some(KeySource { key: KeyId::from_le_bytes(*key), salt: salt.try_into().ok()?, _in_use: None })
     }
 
-    /// The seal in the footer of a file. `None` if the file does not end like an encrypted table.
-    pub(crate) fn of_file(file: &dyn ByteSource, path: &Path) -> Result<Option<Seal>> {
+    /// The key source in the footer of a file. `None` if the file does not end like an encrypted table.
+    pub(crate) fn of_file(file: &dyn ByteSource, path: &Path) -> Result<Option<KeySource>> {
         match Footer::decode(&tail(file, path)?, file.len()) {
             Ok(footer) if footer.format != FormatId::ENCRYPTED => Ok(None),
             Ok(footer) if footer.version > VERSION => {
                 let what = "it is encrypted in a way that this version does not know; use a newer Esker";
                 Err(Error::Unsupported { path: path.to_owned(), what: what.to_owned() })
             }
-            Ok(footer) => Ok(Seal::decode(&footer.body[..Seal::LEN])),
+            Ok(footer) => Ok(KeySource::decode(&footer.body[..KeySource::LEN])),
             Err(_) => Ok(None),
         }
     }
@@ -62,8 +62,8 @@ impl Seal {
             features: Features::default(),
             body: Default::default(),
         };
-        footer.body[..Seal::LEN].copy_from_slice(&self.encode());
-        footer.body[Seal::LEN..].copy_from_slice(&cipher.check);
+        footer.body[..KeySource::LEN].copy_from_slice(&self.encode());
+        footer.body[KeySource::LEN..].copy_from_slice(&cipher.check);
         footer.encode()
     }
 }
@@ -78,40 +78,40 @@ fn tail(file: &dyn ByteSource, path: &Path) -> Result<Vec<u8>> {
 /// The file of a new table. It encrypts what it is given, if the store has keys.
 pub(crate) struct TableOutput {
     pub(crate) file: Box<dyn WritableFile>,
-    sealing: Option<(PageWriter, Seal, [u8; FOOTER_LEN])>,
+    encrypting: Option<(PageWriter, KeySource, [u8; FOOTER_LEN])>,
 }
 
 impl TableOutput {
     pub(crate) fn create(env: &dyn Env, path: &Path, keys: &Keys) -> io::Result<TableOutput> {
-        let sealing = keys.for_new_file()?.map(|key| {
-            let seal = Seal { key: key.id, salt: key.salt, _in_use: Some(key.in_use.clone()) };
-            let cipher = key.derive(&seal.context());
-            let footer = seal.footer(&cipher);
-            (PageWriter::new(cipher), seal, footer)
+        let encrypting = keys.for_new_file()?.map(|key| {
+            let key_source = KeySource { key: key.id, salt: key.salt, _in_use: Some(key.in_use.clone()) };
+            let cipher = key.derive(&key_source.context());
+            let footer = key_source.footer(&cipher);
+            (PageWriter::new(cipher), key_source, footer)
         });
-        Ok(TableOutput { file: env.create(path)?, sealing })
+        Ok(TableOutput { file: env.create(path)?, encrypting })
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        match &mut self.sealing {
+        match &mut self.encrypting {
             Some((pages, ..)) => pages.append(&*self.file, bytes),
             None => self.file.append(bytes),
         }
     }
 
-    /// Ends a table of `plain_len` bytes. Returns the length of its file, and its seal. Nothing may be appended afterwards.
-    pub(crate) fn finish(&mut self, plain_len: u64) -> io::Result<(u64, Option<Seal>)> {
-        let Some((pages, seal, footer)) = self.sealing.take() else { return Ok((plain_len, None)) };
+    /// Ends a table of `plain_len` bytes. Returns the length of its file, and its key source. Nothing may be appended afterwards.
+    pub(crate) fn finish(&mut self, plain_len: u64) -> io::Result<(u64, Option<KeySource>)> {
+        let Some((pages, key_source, footer)) = self.encrypting.take() else { return Ok((plain_len, None)) };
         let tags = pages.finish(&*self.file, &footer)?;
-        Ok((plain_len + tags + FOOTER_LEN as u64, Some(seal)))
+        Ok((plain_len + tags + FOOTER_LEN as u64, Some(key_source)))
     }
 }
 
 /// What can be read of a table that may be damaged.
-pub(crate) struct Unsealed {
+pub(crate) struct Salvageable {
     /// Its plain bytes, with zeros for each page that is not authentic.
     pub(crate) bytes: Arc<dyn ByteSource>,
-    pub(crate) seal: Option<Seal>,
+    pub(crate) key_source: Option<KeySource>,
     pub(crate) damage: Option<String>,
 }
 
@@ -119,7 +119,7 @@ const OTHER_FOOTER: &str =
     "its footer is not the one that the store has written; the file may be another table";
 
 impl Keys {
-    /// The plain bytes of a table that the MANIFEST records with this seal.
+    /// The plain bytes of a table that the MANIFEST records with this key source.
     ///
     /// # Errors
     /// `Corruption` if the file is not that table. `WrongKey`, `Io`.
@@ -127,18 +127,18 @@ impl Keys {
         &self,
         file: Arc<dyn ByteSource>,
         path: &Path,
-        seal: Option<&Seal>,
+        key_source: Option<&KeySource>,
     ) -> Result<Arc<dyn ByteSource>> {
-        let Some(seal) = seal else { return Ok(file) };
-        let (_, cipher) = self.find(path, &seal.context(), Some(seal.key), |_| true)?;
+        let Some(key_source) = key_source else { return Ok(file) };
+        let (_, cipher) = self.find(path, &key_source.context(), Some(key_source.key), |_| true)?;
         let stored_len = file.len().saturating_sub(FOOTER_LEN as u64);
-        if tail(&*file, path)? != seal.footer(&cipher) {
+        if tail(&*file, path)? != key_source.footer(&cipher) {
             return Err(Error::corruption(path, stored_len, OTHER_FOOTER));
         }
         Ok(Arc::new(Pages::new(file, cipher, stored_len)))
     }
 
-    /// Checks all pages of a table. `recorded` is its length and its seal, if the MANIFEST knows it.
+    /// Checks all pages of a table. `recorded` is its length and its key source, if the MANIFEST knows it.
     ///
     /// # Errors
     /// `WrongKey`, `Unsupported`, `Io`. Damage is no error here.
@@ -146,33 +146,36 @@ impl Keys {
         &self,
         file: Arc<dyn ByteSource>,
         path: &Path,
-        recorded: Option<(u64, Option<Seal>)>,
-    ) -> Result<Unsealed> {
+        recorded: Option<(u64, Option<KeySource>)>,
+    ) -> Result<Salvageable> {
         let is_recorded = recorded.is_some();
-        let (len, seal) =
-            recorded.map_or_else(|| Seal::of_file(&*file, path).map(|seal| (file.len(), seal)), Ok)?;
-        let Some(seal) = seal else {
+        let (len, key_source) = recorded.map_or_else(
+            || KeySource::of_file(&*file, path).map(|key_source| (file.len(), key_source)),
+            Ok,
+        )?;
+        let Some(key_source) = key_source else {
             if is_recorded || self.allow_plain() {
-                return Ok(Unsealed { bytes: file, seal: None, damage: None });
+                return Ok(Salvageable { bytes: file, key_source: None, damage: None });
             }
             let damage =
                 "it does not end like an encrypted table: it was cut, never finished, or is not encrypted";
             let nothing = BlockSource::from_memory(Vec::new()).bytes().clone();
-            return Ok(Unsealed { bytes: nothing, seal: None, damage: Some(damage.to_owned()) });
+            return Ok(Salvageable { bytes: nothing, key_source: None, damage: Some(damage.to_owned()) });
         };
         let found = tail(&*file, path)?;
-        let is_its_footer = |cipher: &Cipher| found == seal.footer(cipher);
-        let (_, cipher) =
-            self.find(path, &seal.context(), Some(seal.key), |cipher| is_recorded || is_its_footer(cipher))?;
+        let is_its_footer = |cipher: &Cipher| found == key_source.footer(cipher);
+        let (_, cipher) = self.find(path, &key_source.context(), Some(key_source.key), |cipher| {
+            is_recorded || is_its_footer(cipher)
+        })?;
         let of_footer = (!is_its_footer(&cipher)).then(|| OTHER_FOOTER.to_owned());
         let mut pages = Pages::new(file, cipher, len.saturating_sub(FOOTER_LEN as u64));
         let damage = pages.verify().err().map(|error| error.to_string()).or(of_footer);
         pages.skips_damage = true;
-        Ok(Unsealed { bytes: Arc::new(pages), seal: Some(seal), damage })
+        Ok(Salvageable { bytes: Arc::new(pages), key_source: Some(key_source), damage })
     }
 
     /// The data key of a table's file, by its footer.
     pub(crate) fn of_table(file: &dyn ByteSource, path: &Path) -> Result<KeyId> {
-        Ok(Seal::of_file(file, path)?.map_or(PLAIN, |seal| seal.key))
+        Ok(KeySource::of_file(file, path)?.map_or(PLAIN, |key_source| key_source.key))
     }
 }

@@ -98,7 +98,7 @@ impl Bypassed {
     /// Reads the file in `dir`. Without a file, nothing has bypassed the log.
     pub(crate) fn read(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<Bypassed> {
         let mut bypassed = Bypassed::default();
-        FORMAT.read_sealed(env, &dir.join(BYPASSED), keys, |word, rest| {
+        FORMAT.read_encrypted(env, &dir.join(BYPASSED), keys, |word, rest| {
             let ([id, number], _) = numbers(rest)?;
             let id = KeyspaceId::try_from(id).ok()?;
             match word {
@@ -117,7 +117,7 @@ impl Bypassed {
         }
         let seqnos = self.seqnos.iter().map(|(id, seqno)| format!("keyspace {id} {seqno}"));
         let dropped = self.dropped.iter().map(|ids| format!("dropped {} {}", ids.start, ids.end));
-        FORMAT.write(env, dir, BYPASSED, FORMAT.sealed(keys, dir, seqnos.chain(dropped).collect())?)
+        FORMAT.write(env, dir, BYPASSED, FORMAT.encrypted(keys, dir, seqnos.chain(dropped).collect())?)
     }
 }
 

@@ -9,7 +9,7 @@ use super::ages::{AgeSample, Ages};
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, FileMeta, Reclaim};
 use super::pointers::Pointers;
-use crate::encryption::Seal;
+use crate::encryption::KeySource;
 use esker_table::codec::varint::{self, Reader};
 use esker_table::{FormatId, Properties, RangeTombstone};
 use std::sync::Arc;
@@ -76,7 +76,7 @@ mod file_tag {
     pub(super) const HALF_EXPIRED: u64 = 18;
     pub(super) const POINTERS: u64 = 19;
     pub(super) const VALUE_BYTES: u64 = 20;
-    pub(super) const SEAL: u64 = 21;
+    pub(super) const KEY_SOURCE: u64 = 21;
 }
 
 /// Why bytes are not a valid edit.
@@ -319,8 +319,8 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
         put_bytes(out, file_tag::POINTERS, &meta.pointers.encode());
     }
     put_number(out, file_tag::VALUE_BYTES, meta.value_bytes);
-    if let Some(seal) = &meta.seal {
-        put_bytes(out, file_tag::SEAL, &seal.encode());
+    if let Some(key_source) = &meta.key_source {
+        put_bytes(out, file_tag::KEY_SOURCE, &key_source.encode());
     }
     put_flag(out, file_tag::FOREIGN, !meta.own);
     let mut value = Vec::new();
@@ -378,8 +378,8 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
                 fields.once(&mut f.pointers, Pointers::decode(value).ok_or_else(|| fields.cut_off())?)?
             }
             file_tag::VALUE_BYTES => fields.once(&mut f.value_bytes, number(value)?)?,
-            file_tag::SEAL => {
-                fields.once(&mut f.seal, Seal::decode(value).ok_or_else(|| fields.cut_off())?)?
+            file_tag::KEY_SOURCE => {
+                fields.once(&mut f.key_source, KeySource::decode(value).ok_or_else(|| fields.cut_off())?)?
             }
             file_tag::FOREIGN => fields.flag(&mut f.own, false, value)?,
             file_tag::KEPT_TOMBSTONE => {

@@ -2,7 +2,7 @@
 //! needs any more.
 
 use super::pointers::Pointers;
-use crate::encryption::{KeyId, PLAIN, Seal};
+use crate::encryption::{KeyId, KeySource, PLAIN};
 use crate::expiry::ExpiryTally;
 use esker_table::codec::varint::Reader;
 use esker_table::{FormatId, Properties, RangeTombstone, SeqNo};
@@ -50,7 +50,7 @@ pub(crate) struct FileMeta {
     /// Whether the engine itself wrote the file. Only such files are mapped.
     pub(crate) own: bool,
     /// Set if the file is encrypted. `size` then includes what that adds.
-    pub(crate) seal: Option<Seal>,
+    pub(crate) key_source: Option<KeySource>,
     /// The path of a file that is not in the store's directory. Only assembled stores have such tables. Not recorded.
     pub(crate) outside: Option<Arc<Path>>,
     /// Range tombstones that the table format could not store.
@@ -104,7 +104,7 @@ impl FileMeta {
             range_tombstones: properties.range_tombstones,
             created_millis,
             own: true,
-            seal: None,
+            key_source: None,
             outside: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
@@ -114,7 +114,7 @@ impl FileMeta {
 
     /// The data key of the file.
     pub(crate) fn key(&self) -> KeyId {
-        self.seal.as_ref().map_or(PLAIN, |seal| seal.key)
+        self.key_source.as_ref().map_or(PLAIN, |key_source| key_source.key)
     }
 
     pub(crate) fn is_value_table(&self) -> bool {
@@ -243,7 +243,7 @@ pub(super) mod tests {
             pointers: Pointers::default(),
             value_bytes: None,
             own: true,
-            seal: None,
+            key_source: None,
             outside: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),

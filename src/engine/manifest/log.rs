@@ -20,7 +20,7 @@ use crate::fs::{Env, WritableFile};
 use crate::options::Recovery;
 use crate::record::{
     Expect, Framing, HEADER_LEN, LogEnd, LogHeader, LogKey, LogKind, LogReader, MAX_PAYLOAD_LEN,
-    RECORDED_OPTIONS, append_sealed, begin_log,
+    RECORDED_OPTIONS, append_encrypted, begin_log,
 };
 use crate::{Error, Result};
 use esker_table::ByteSource;
@@ -182,7 +182,7 @@ impl Manifest {
         let mut record = Vec::new();
         Framing::of(self.number, self.key.is_some()).append(&mut record, self.len, self.synced, &[payload]);
         let appended = match &self.key {
-            Some(key) => append_sealed(&*self.file, key, self.len, &mut record),
+            Some(key) => append_encrypted(&*self.file, key, self.len, &mut record),
             None => self.file.append(&record),
         };
         appended.map_err(|e| Error::io(&self.path, "write", e))?;

@@ -431,7 +431,7 @@ impl std::fmt::Debug for LogReader {
 
 fn decrypted(cipher: &Cipher, stored: &Record) -> Option<Slice> {
     let mut bytes = stored.payload.to_vec();
-    let len = cipher.open(Nonce::at(stored.offset), &stored.synced.to_le_bytes(), &mut bytes)?.len();
+    let len = cipher.decrypt(Nonce::at(stored.offset), &stored.synced.to_le_bytes(), &mut bytes)?.len();
     bytes.truncate(len);
     Some(bytes.into())
 }

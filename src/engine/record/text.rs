@@ -12,7 +12,7 @@ use std::path::Path;
 const MAX_LEN: u64 = 256 << 20;
 
 /// The first word of a line that holds encrypted lines.
-const SEALED: &str = "sealed";
+const ENCRYPTED: &str = "encrypted";
 
 /// Describes one kind of checked text file.
 #[derive(Clone, Copy, Debug)]
@@ -100,36 +100,39 @@ impl TextFormat {
     }
 
     /// Returns the lines for a file of a store with these keys: as they are, or else encrypted in one line.
-    pub(crate) fn sealed(&self, keys: &Keys, dir: &Path, lines: Vec<String>) -> Result<Vec<String>> {
+    pub(crate) fn encrypted(&self, keys: &Keys, dir: &Path, lines: Vec<String>) -> Result<Vec<String>> {
         let key = keys.for_new_file().map_err(|error| Error::io(dir, "make a key for", error))?;
         let Some(key) = key else { return Ok(lines) };
         let cipher = key.derive(&[self.name.as_bytes(), &key.salt].concat());
-        let sealed = [&key.salt[..], &cipher.check, &cipher.seal_only(lines.join("\n").as_bytes())].concat();
-        Ok(vec![format!("{SEALED} {}", hex::encode(&sealed))])
+        let encrypted =
+            [&key.salt[..], &cipher.check, &cipher.encrypt_only(lines.join("\n").as_bytes())].concat();
+        Ok(vec![format!("{ENCRYPTED} {}", hex::encode(&encrypted))])
     }
 
-    /// Like [`read`](TextFormat::read), for lines that were [sealed](TextFormat::sealed). Also fails with `WrongKey`.
-    pub(crate) fn read_sealed(
+    /// Like [`read`](TextFormat::read), for lines that were [encrypted](TextFormat::encrypted). Also fails with `WrongKey`.
+    pub(crate) fn read_encrypted(
         &self,
         env: &dyn Env,
         path: &Path,
         keys: &Keys,
         mut each: impl FnMut(&str, &str) -> Option<()>,
     ) -> Result<()> {
-        let mut sealed = None;
+        let mut encrypted = None;
         self.read(env, path, |word, rest| match word {
-            SEALED => hex::decode(rest.as_bytes()).map(|bytes| sealed = Some(bytes)),
+            ENCRYPTED => hex::decode(rest.as_bytes()).map(|bytes| encrypted = Some(bytes)),
             _ if keys.allow_plain() => each(word, rest),
             _ => None,
         })?;
-        let Some(sealed) = sealed else { return Ok(()) };
+        let Some(encrypted) = encrypted else { return Ok(()) };
         let forged = || self.damaged(path, 0, "it is not what the store has written");
-        let (head, sealed) = sealed.split_at_checked(SALT_LEN + CHECK_LEN).ok_or_else(forged)?;
+        let (head, encrypted) = encrypted.split_at_checked(SALT_LEN + CHECK_LEN).ok_or_else(forged)?;
         let (salt, check) = head.split_at(SALT_LEN);
         let (_, cipher) =
             keys.find(path, &[self.name.as_bytes(), salt].concat(), None, |cipher| cipher.check == check)?;
-        let text =
-            cipher.open_only(sealed).and_then(|text| String::from_utf8(text).ok()).ok_or_else(forged)?;
+        let text = cipher
+            .decrypt_only(encrypted)
+            .and_then(|text| String::from_utf8(text).ok())
+            .ok_or_else(forged)?;
         text.lines()
             .try_for_each(|line| line.split_once(' ').and_then(|(word, rest)| each(word, rest)))
             .ok_or_else(forged)

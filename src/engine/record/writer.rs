@@ -1,7 +1,7 @@
 //! Encodes records. `FORMAT.md` draws the layout.
 //!
 //! The records of an encrypted log take two steps. They are encoded with room for their tags, perhaps before their file and its key
-//! exist. [`append_sealed`] seals them on their way to the file.
+//! exist. [`append_encrypted`] encrypts them on their way to the file.
 
 use super::header::LogKey;
 use super::reader::RecordHeader;
@@ -78,7 +78,7 @@ impl Framing {
 
 /// Appends encoded records to the file of an encrypted log, which ends at `offset`. They are encrypted in place, because a map of the
 /// file must never hold a plain byte. After an error they are as before, so another attempt writes the same bytes.
-pub(crate) fn append_sealed(
+pub(crate) fn append_encrypted(
     file: &dyn WritableFile,
     key: &LogKey,
     offset: u64,
@@ -86,12 +86,12 @@ pub(crate) fn append_sealed(
 ) -> io::Result<()> {
     let framing = Framing { tag: key.tag, is_encrypted: true };
     framing.each(records, offset, |record, offset, header| {
-        key.cipher.seal(Nonce::at(offset), &header.synced.to_le_bytes(), &mut record[header.header_len..]);
+        key.cipher.encrypt(Nonce::at(offset), &header.synced.to_le_bytes(), &mut record[header.header_len..]);
         framing.put_checksum(record, offset);
     });
     file.append(records).inspect_err(|_| {
         framing.each(records, offset, |record, offset, header| {
-            let opened = key.cipher.open(
+            let opened = key.cipher.decrypt(
                 Nonce::at(offset),
                 &header.synced.to_le_bytes(),
                 &mut record[header.header_len..],

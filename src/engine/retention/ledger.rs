@@ -85,7 +85,7 @@ impl Ledger {
     /// Reads the file in `dir`. Without a file, the ledger is empty.
     pub(crate) fn read(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<Ledger> {
         let mut ledger = Ledger::default();
-        FORMAT.read_sealed(env, &dir.join(CHANGES), keys, |word, rest| ledger.take_line(word, rest))?;
+        FORMAT.read_encrypted(env, &dir.join(CHANGES), keys, |word, rest| ledger.take_line(word, rest))?;
         Ok(ledger)
     }
 
@@ -145,7 +145,7 @@ impl Ledger {
         if !self.has_file() {
             return Ok(());
         }
-        self.format().write(env, dir, CHANGES, FORMAT.sealed(keys, dir, self.lines())?)
+        self.format().write(env, dir, CHANGES, FORMAT.encrypted(keys, dir, self.lines())?)
     }
 
     /// Replaces the file in `dir`. Removes it if there are no subscriptions.

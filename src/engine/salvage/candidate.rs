@@ -1,7 +1,7 @@
 //! [`Candidate`]: a table file in a store under repair, after a complete check.
 
 use super::entries::{Entry, TableEntries};
-use crate::encryption::{Keys, Seal, Unsealed};
+use crate::encryption::{KeySource, Keys, Salvageable};
 use crate::entry::{is_pointer, oldest_seqno};
 use crate::fs::filename::FileName;
 use crate::fs::{Env, LazyFile};
@@ -33,7 +33,7 @@ pub(crate) struct Candidate {
     pub(crate) reader: Option<Arc<dyn TableReader>>,
     pub(crate) format: Option<Arc<dyn TableFormat>>,
     source: BlockSource,
-    seal: Option<Seal>,
+    key_source: Option<KeySource>,
     /// The properties of an intact table that the MANIFEST does not know. Another engine's table does not record them.
     counted: Option<Properties>,
     /// What is wrong. `None` if the whole table is intact.
@@ -58,8 +58,9 @@ impl Candidate {
     ) -> Result<Candidate> {
         let path = name.path(dir);
         let source = LazyFile::open(env, &path).map_err(|e| Error::io(&path, "open", e))?;
-        let (len, recorded) = (source.len(), known.as_ref().map(|meta| (meta.size, meta.seal.clone())));
-        let Unsealed { bytes: source, seal, damage } = keys.salvage_table(source, &path, recorded)?;
+        let (len, recorded) = (source.len(), known.as_ref().map(|meta| (meta.size, meta.key_source.clone())));
+        let Salvageable { bytes: source, key_source, damage } =
+            keys.salvage_table(source, &path, recorded)?;
         let tail_len = source.len().min(FOOTER_LEN as u64);
         let tail = source
             .read(source.len() - tail_len, tail_len as usize)
@@ -85,7 +86,7 @@ impl Candidate {
             reader: None,
             format: format.cloned(),
             source,
-            seal,
+            key_source,
             counted: None,
             damage,
             seqno_override,
@@ -292,7 +293,7 @@ impl Candidate {
             max_seqno,
             seqno_override: self.seqno_override,
             own,
-            seal: self.seal.clone(),
+            key_source: self.key_source.clone(),
             ..meta
         })
     }

@@ -266,6 +266,10 @@ impl BlockCache for CachedBlocks {
         is_chosen || !self.is_full.load(Ordering::Relaxed)
     }
 
+    fn has_room(&self) -> bool {
+        !self.is_full.load(Ordering::Relaxed)
+    }
+
     fn wants_too(&self, table: u64, offset: u64) -> bool {
         self.shared.seen.again(Mix::default().hash_one((self.store, table, offset)))
     }

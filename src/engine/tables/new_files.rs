@@ -3,7 +3,7 @@
 //! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the caller. Nothing here
 //! renames a table: that happens after the MANIFEST lists it. A job that fails or is stopped removes what it wrote.
 
-use crate::encryption::{Seal, TableOutput};
+use crate::encryption::{KeySource, TableOutput};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
@@ -124,7 +124,7 @@ impl<'a> NewFiles<'a> {
     ) -> Result<FileMeta> {
         let NewTable { number, path, format, file, writer } = table;
         let mut summary = writer.finish(collected).map_err(|e| Error::table(&path, e))?;
-        let (len, file_len, seal) = file.finish().map_err(|e| Error::io(&path, "write", e))?;
+        let (len, file_len, key_source) = file.finish().map_err(|e| Error::io(&path, "write", e))?;
         if len != summary.file_size {
             return Err(Error::corruption(
                 &path,
@@ -140,7 +140,7 @@ impl<'a> NewFiles<'a> {
             _ => table.sync()?,
         }
         amend(&mut summary.properties);
-        Ok(FileMeta { seal, ..self.record(number, format, file_len, summary.properties) })
+        Ok(FileMeta { key_source, ..self.record(number, format, file_len, summary.properties) })
     }
 
     /// The record of a complete table of `len` bytes.
@@ -244,13 +244,13 @@ impl Buffer {
 }
 
 impl BufferedFile {
-    /// Writes the buffered bytes and frees the buffer. Returns the length of the table, that of its file, and its seal.
-    fn finish(&self) -> io::Result<(u64, u64, Option<Seal>)> {
+    /// Writes the buffered bytes and frees the buffer. Returns the length of the table, that of its file, and its key source.
+    fn finish(&self) -> io::Result<(u64, u64, Option<KeySource>)> {
         let mut buffer = std_lock(&self.0);
         buffer.write_out()?;
         buffer.bytes = Vec::new();
         let len = buffer.len;
-        buffer.output.finish(len).map(|(file_len, seal)| (len, file_len, seal))
+        buffer.output.finish(len).map(|(file_len, key_source)| (len, file_len, key_source))
     }
 }
 

@@ -268,7 +268,7 @@ impl TableSlot {
         let bytes = self.shared.keys.open_table(
             self.file.bytes(permit.is_some())?,
             &path,
-            self.meta.seal.as_ref(),
+            self.meta.key_source.as_ref(),
         )?;
         let source = BlockSource::with_cache(bytes, self.shared.blocks.clone(), self.meta.number);
         let reader = format.open(source).map_err(|e| Error::table(&path, e))?;

@@ -87,12 +87,12 @@ impl Output<'_> {
                 drop(output);
                 self.env.remove_file(&path).map_err(io("remove"))?;
             } else {
-                let (size, seal) = output.finish(summary.file_size).map_err(io("write"))?;
+                let (size, key_source) = output.finish(summary.file_size).map_err(io("write"))?;
                 output.file.sync().map_err(io("sync"))?;
                 let (format, now) = (BlockFormat::new().id(), self.env.now_millis());
                 let meta =
                     FileMeta::written(number, format, size, summary.properties, now, self.guard(number));
-                tables.push(FileMeta { seal, ..meta });
+                tables.push(FileMeta { key_source, ..meta });
             }
             lower = upper;
             if lower.is_none() {

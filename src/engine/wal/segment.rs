@@ -4,7 +4,9 @@ use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::options::TableIo;
-use crate::record::{HEADER_LEN, INDEX, LogHeader, LogKey, LogKind, append_record, append_sealed, begin_log};
+use crate::record::{
+    HEADER_LEN, INDEX, LogHeader, LogKey, LogKind, append_encrypted, append_record, begin_log,
+};
 use crate::sync::{AtomicU64, Mutex, Ordering, lock};
 use crate::{Error, Result};
 use esker_table::footer::Features;
@@ -137,7 +139,7 @@ impl Segment {
     /// [`appends_again`](Segment::appends_again) allows it.
     pub(crate) fn append(&self, records: &mut [u8]) -> Result<()> {
         let appended = match &self.key {
-            Some(key) => append_sealed(&*self.file, key, self.len(), records),
+            Some(key) => append_encrypted(&*self.file, key, self.len(), records),
             None => self.file.append(records),
         };
         appended.map_err(|e| Error::io(&self.path, "write", e))?;

@@ -44,15 +44,15 @@ impl World {
     }
 
     pub(super) fn check_secrets(&self) -> Check {
-        let (mut leaks, seals) = (self.env.leaks(), esker::testing::seals());
+        let (mut leaks, encryptions) = (self.env.leaks(), esker::testing::encryptions());
         // A copy of a file from before the encryption is plain too.
         leaks.retain(|path| {
             !self.began_plain || (path.starts_with(DIR) && !path.to_string_lossy().ends_with(".wal.tmp"))
         });
         ensure!(leaks.is_empty(), "plain bytes were written to {leaks:?}");
         ensure!(
-            seals.repeated_nonces == 0,
-            "in this case or another one, a nonce has sealed two texts: {seals:?}"
+            encryptions.repeated_nonces == 0,
+            "in this case or another one, a nonce has encrypted two texts: {encryptions:?}"
         );
         Ok(())
     }

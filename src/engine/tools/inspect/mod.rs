@@ -1,7 +1,7 @@
 //! [`inspect`]: shows the contents of a store's file as text. It only reads, and the store need not be open.
 
 use crate::batch::decode_payload;
-use crate::encryption::{Keys, MasterKey, Seal};
+use crate::encryption::{KeySource, Keys, MasterKey};
 use crate::entry::Entry;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, foreign};
@@ -167,8 +167,8 @@ pub(crate) fn inspect_in(
     foreign::refuse_at(env, path)?;
     let source = env.open(path).map_err(|e| Error::io(path, "open", e))?;
     let keys = options.encryption_key.as_ref().map_or(Ok(Keys::NONE), |key| keys_near(env, path, key))?;
-    let seal = Seal::of_file(&*source, path)?;
-    let source = keys.open_table(source, path, seal.as_ref())?;
+    let key_source = KeySource::of_file(&*source, path)?;
+    let source = keys.open_table(source, path, key_source.as_ref())?;
     let name = path.file_name().and_then(|name| name.to_str()).and_then(FileName::parse);
     let read = |offset, len: u64| source.read(offset, len as usize).map_err(|e| Error::io(path, "read", e));
     let head = read(0, source.len().min(HEADER_LEN as u64))?;
