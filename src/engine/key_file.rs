@@ -5,7 +5,7 @@
 
 use crate::encryption::{Keyring, Keys, MasterKey, WrappedKeys, hex, needs_key};
 use crate::error::{Error, Result};
-use crate::fs::filename::KEY_FILES;
+use crate::fs::filename::{KEY_FILES, is_key_file};
 use crate::fs::{self, Env};
 use crate::record::text::TextFormat;
 use std::path::Path;
@@ -18,14 +18,28 @@ const FORMAT: TextFormat = TextFormat {
 
 /// Gives a new store its keys. An interrupted creation may have left others.
 pub(crate) fn create(env: &dyn Env, dir: &Path, master: Option<&MasterKey>) -> Result<Keys> {
-    let Some(master) = master else {
-        for name in names_in(env, dir)? {
+    for name in names_in(env, dir)? {
+        if is_of_esker(env, dir, name) {
             fs::remove_if_there(env, &dir.join(name))?;
+        } else if master.is_some() {
+            let what = format!(
+                "an encrypted store needs the name `{name}` for a file of its own; move that file away"
+            );
+            return Err(Error::NotEmpty { path: dir.to_owned(), what });
         }
-        return Ok(Keys::NONE);
-    };
+    }
+    let Some(master) = master else { return Ok(Keys::NONE) };
     let keys = first(dir, master, false)?;
     save(env, dir, &keys).map(|()| keys)
+}
+
+/// Whether `name` is a file of keys that a store has written, or was writing. Users have files of such a name too.
+pub(crate) fn is_of_esker(env: &dyn Env, dir: &Path, name: &str) -> bool {
+    let begins_so = || {
+        let start = env.open(&dir.join(name)).and_then(|file| file.read(0, FORMAT.name.len()));
+        start.is_ok_and(|start| start == FORMAT.name)
+    };
+    is_key_file(name) && (!KEY_FILES.contains(&name) || begins_so())
 }
 
 fn first(dir: &Path, master: &MasterKey, has_plain_files: bool) -> Result<Keys> {
@@ -43,12 +57,15 @@ pub(crate) fn load(
     master: Option<&MasterKey>,
     may_be_plain: bool,
 ) -> Result<Keys> {
-    match (read(env, dir)?, master) {
-        (None, None) => Ok(Keys::NONE),
-        (Some(_), None) => Err(needs_key(dir)),
-        (Some(wrapped), Some(master)) => unwrap(dir, master, wrapped).map(Keys::of),
-        (None, Some(master)) if may_be_plain => first(dir, master, true),
-        (None, Some(_)) => {
+    let Some(master) = master else {
+        // If both files are damaged, each other file says that it is encrypted.
+        let is_encrypted = KEY_FILES.iter().any(|name| is_of_esker(env, dir, name));
+        return if is_encrypted { Err(needs_key(dir)) } else { Ok(Keys::NONE) };
+    };
+    match read(env, dir)? {
+        Some(wrapped) => unwrap(dir, master, wrapped).map(Keys::of),
+        None if may_be_plain => first(dir, master, true),
+        None => {
             let what = "a key was given, but the store has no file KEYS; if it is not encrypted, run `esker encrypt` or open it \
                         with `encrypt_existing`, and otherwise restore that file";
             Err(Error::WrongKey { path: dir.to_owned(), what: what.to_owned() })
@@ -66,7 +83,7 @@ pub(crate) fn reload(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
 }
 
 fn unwrap(dir: &Path, master: &MasterKey, wrapped: WrappedKeys) -> Result<Keyring> {
-    Keyring::unwrap(master.clone(), wrapped).map_err(|why| Error::WrongKey {
+    Keyring::unwrap(master, &wrapped).map_err(|why| Error::WrongKey {
         path: dir.to_owned(),
         what: format!("the key does not open this store: {why}; give the key that it had last"),
     })
@@ -74,16 +91,21 @@ fn unwrap(dir: &Path, master: &MasterKey, wrapped: WrappedKeys) -> Result<Keyrin
 
 /// The content of the first intact file. `None` if there is neither.
 fn read(env: &dyn Env, dir: &Path) -> Result<Option<WrappedKeys>> {
-    let mut damage = None;
+    let mut failure = None;
     for name in KEY_FILES {
         match read_one(env, &dir.join(name)) {
             Ok(None) => {}
-            Err(error) if error.is_corruption() => damage = damage.or(Some(error)),
+            Err(error) if !matches!(error, Error::Unsupported { .. }) => failure = failure.or(Some(error)),
             found => return found,
         }
     }
-    // As damage, it would ask for a repair.
-    damage.map_or(Ok(None), |error| Err(Error::WrongKey { path: dir.to_owned(), what: error.to_string() }))
+    match failure {
+        // As damage, it would ask for a repair.
+        Some(error) if error.is_corruption() => {
+            Err(Error::WrongKey { path: dir.to_owned(), what: error.to_string() })
+        }
+        other => other.map_or(Ok(None), Err),
+    }
 }
 
 fn read_one(env: &dyn Env, path: &Path) -> Result<Option<WrappedKeys>> {
@@ -127,7 +149,13 @@ pub(crate) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<&'static str>> {
     Ok(KEY_FILES.into_iter().filter(|file| names.iter().any(|name| name == file)).collect())
 }
 
-/// Checks that both files are intact.
-pub(crate) fn verify(env: &dyn Env, dir: &Path) -> Result<()> {
-    KEY_FILES.iter().try_for_each(|name| read_one(env, &dir.join(name)).map(drop))
+/// Checks that both files are intact, if the store is encrypted.
+pub(crate) fn verify(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+    for path in KEY_FILES.iter().filter(|_| keys.is_encrypted()).map(|name| dir.join(name)) {
+        // A crash may have interrupted the opening that began to encrypt the store.
+        if read_one(env, &path)?.is_none() && !keys.allow_plain() {
+            return Err(Error::MissingFile { path, what: "the store has its keys only once".to_owned() });
+        }
+    }
+    Ok(())
 }

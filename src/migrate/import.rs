@@ -95,7 +95,8 @@ impl Source {
     ) -> Result<ImportReport> {
         let (mut rewritten, mut attached) = (Vec::new(), Vec::new());
         let has_operator = self.operators_in(&builder)?;
-        let mode = if builder.has_encryption_key() { Mode::Rewrite } else { mode };
+        let is_encrypted = builder.has_encryption_key();
+        let mode = if is_encrypted { Mode::Rewrite } else { mode };
         for (keyspace, has_operator) in self.keyspaces.iter().zip(has_operator) {
             let mut parts = keyspace.parts.clone();
             parts.merge_operator = None;
@@ -119,7 +120,8 @@ impl Source {
             report.rewritten = rewritten.iter().map(|keyspace| keyspace.parts.name.clone()).collect();
         }
         let options = self.program_options();
-        if !options.is_empty() {
+        // They name the keyspaces, and no program for RocksDB opens an encrypted store.
+        if !options.is_empty() && !is_encrypted {
             self.disk.write(&staging.store().join(PROGRAM_OPTIONS), options.as_bytes())?;
         }
         staging.finish().map(|()| report)

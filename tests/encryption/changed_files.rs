@@ -111,6 +111,18 @@ fn an_encrypted_store_takes_no_plain_file() {
 }
 
 #[test]
+fn a_reader_takes_no_plain_file_once_the_store_is_encrypted() {
+    let env = filled(None);
+    let plain = contents(&env);
+    let db = builder(&env).encryption_key(KEY).encrypt_existing(true).open(DIR).unwrap();
+    let reader = builder(&env).encryption_key(KEY).open_reader(DIR).unwrap();
+    db.retire_keys().and_then(|_| db.close()).and_then(|()| reader.catch_up()).unwrap();
+    plain.iter().for_each(|(path, bytes)| env.write_file(path, bytes).unwrap());
+    let refused = reader.catch_up().unwrap_err();
+    assert!(refused.to_string().contains("it is not encrypted"), "{refused}");
+}
+
+#[test]
 fn a_repair_loses_only_what_is_damaged() {
     let all = repair(&sample()).unwrap();
     let manifest = indexes(|name| name.starts_with("MANIFEST"))[0];

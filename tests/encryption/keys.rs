@@ -66,6 +66,9 @@ fn one_intact_file_of_keys_is_enough() {
         env.write_file(name, b"damaged").unwrap();
         assert!(!builder(&env).encryption_key(KEY).open_reader(DIR).unwrap().verify().unwrap().is_intact());
         check(&builder(&env).encryption_key(KEY).open(DIR).unwrap());
+        env.remove_file(name.as_ref()).unwrap();
+        assert!(!builder(&env).encryption_key(KEY).open_reader(DIR).unwrap().verify().unwrap().is_intact());
+        check(&builder(&env).encryption_key(KEY).open(DIR).unwrap());
     }
     ["store/KEYS", "store/KEYS.copy"].iter().for_each(|name| env.write_file(name, b"damaged").unwrap());
     assert_refused(&env, Some(KEY), "restore it from a backup");
@@ -209,6 +212,31 @@ fn backups_need_no_key_and_keep_the_one_of_their_time() {
     check(&builder(&env).encryption_key(KEY).open("first").unwrap());
     check(&builder(&env).encryption_key(OTHER_KEY).open("second").unwrap());
     assert_eq!(revealing(&env), [""; 0]);
+}
+
+#[test]
+fn only_a_change_gives_a_store_another_of_several_keys() {
+    let env = filled(Some(KEY));
+    builder(&env).encryption_key(KEY).open(DIR).unwrap().change_key(OTHER_KEY).unwrap();
+    let both = MasterKey::from(KEY).or(OTHER_KEY.into());
+    assert!(builder(&env).encryption_key(both).open(DIR).unwrap().retire_keys().unwrap().is_done());
+    assert_refused(&env, Some(KEY), "does not open this store");
+    check(&builder(&env).encryption_key(OTHER_KEY).open(DIR).unwrap());
+}
+
+#[test]
+fn a_file_of_the_user_may_have_the_name_keys() {
+    let env = SimEnv::new();
+    env.create_dir_all(DIR.as_ref()).and_then(|()| env.write_file("store/KEYS", &KEY)).unwrap();
+    let beside = || builder(&env).allow_other_files(true);
+    for refused in [builder(&env), builder(&env).encryption_key(KEY), beside().encryption_key(KEY)] {
+        assert!(matches!(refused.open(DIR), Err(Error::NotEmpty { .. })));
+    }
+    fill(&beside().open(DIR).unwrap());
+    check(&builder(&env).open(DIR).unwrap());
+    assert!(esker::repair(DIR, RepairOptions::new().env(Arc::new(env.clone()))).unwrap().is_intact());
+    assert!(builder(&env).encryption_key(KEY).encrypt_existing(true).open(DIR).is_err());
+    assert_eq!(env.read_file("store/KEYS").unwrap(), KEY);
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn no_written_byte_shows_a_pair() {
         db.write(batch, esker::Durability::Synced).unwrap();
         db.checkpoint("checkpoint").and_then(|()| db.backup("backups")).and_then(|_| db.compact(..)).unwrap();
         check(&db);
-        assert_eq!(env.leaks(), [std::path::Path::new(""); 0], "{format}");
+        assert!(env.leaks().is_empty(), "{format}: {:?}", env.leaks());
     }
     let encryptions = esker::testing::encryptions();
     assert!(encryptions.texts > 1000 && encryptions.repeated_nonces == 0, "{encryptions:?}");

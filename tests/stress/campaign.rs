@@ -51,7 +51,7 @@ impl Campaign {
             }
             (None, None) => return false,
         };
-        println!("{tally}{:?}", esker::testing::encryptions());
+        println!("{tally}\n{:?}", esker::testing::encryptions());
         true
     }
 

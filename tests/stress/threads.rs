@@ -1,5 +1,6 @@
 //! Several threads on one store: writers, readers, and one that flushes, compacts and copies. Even seeds use a real directory. Odd
-//! ones simulate a machine without memory for tables, so that pairs are cached.
+//! ones simulate a machine without memory for tables, so that pairs are cached. Every third seed encrypts, and one more
+//! thread changes and retires the data keys.
 //!
 //! The seed and a count determine each batch of a writer, and the batch also writes the count. So the counts that a reader
 //! finds determine everything else that it must find. This shows partial batches, lost writes, and differences between two
@@ -25,6 +26,9 @@ const BATCHES: u64 = 4000;
 const NAMES: [&str; 2] = ["default", "other"];
 /// The number of snapshots that a reader keeps, to read them again later.
 const KEPT: usize = 4;
+
+/// The master key of the stores that are encrypted.
+const KEY: [u8; 32] = [0x5a; 32];
 
 /// The entries of one keyspace.
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -302,7 +306,7 @@ impl Shared {
                 _ => {
                     let acknowledged = self.acknowledged();
                     self.db.checkpoint(dir).expect("checkpoint");
-                    let copy = builder()
+                    let copy = builder_for(self.seed)
                         .env(self.env.clone())
                         .read_only(true)
                         .open(dir)
@@ -318,6 +322,17 @@ impl Shared {
         }
         println!("{rounds} rounds of maintenance");
     }
+
+    fn change_keys(&self) {
+        let mut random = Random::new(self.seed ^ 6);
+        while self.is_written() {
+            self.db.change_key(KEY).expect("a new data key");
+            if random.index(2) == 0 {
+                self.db.retire_keys().expect("retire");
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
 }
 
 fn builder() -> Builder {
@@ -331,6 +346,14 @@ fn builder() -> Builder {
         .background_threads(5)
         .segment_bytes(100_000)
         .keyspace_defaults(options)
+}
+
+fn is_encrypted(seed: u64) -> bool {
+    seed % 3 == 1
+}
+
+fn builder_for(seed: u64) -> Builder {
+    if is_encrypted(seed) { builder().encryption_key(KEY) } else { builder() }
 }
 
 fn check_all(db: &Db, model: &Model, what: &str) {
@@ -351,7 +374,7 @@ fn run(seed: u64) {
         Arc::new(SimEnv::new().with_memory_limit(Some(0)).with_background(Background::Threads))
     };
     let io = if (seed / 2).is_multiple_of(2) { TableIo::Mmap } else { TableIo::Pread };
-    let db = builder().env(env.clone()).table_io(io).open(&store).expect("a new store");
+    let db = builder_for(seed).env(env.clone()).table_io(io).open(&store).expect("a new store");
     db.create_keyspace(NAMES[1], KeyspaceOptions::new().block_bytes(200)).expect("a keyspace");
     let keyspaces = NAMES.iter().map(|name| db.keyspace(name).expect("a keyspace")).collect();
     let shared = Shared {
@@ -370,6 +393,9 @@ fn run(seed: u64) {
         (1..=2).for_each(|reader| drop(scope.spawn(move || shared.read(reader))));
         let copy = dir.path().join("copy");
         scope.spawn(move || shared.maintain(&copy));
+        if is_encrypted(seed) {
+            scope.spawn(move || shared.change_keys());
+        }
     });
     let Shared { db, keyspaces, wanted, called, .. } = shared;
     let mut model = Model::default();
@@ -379,10 +405,11 @@ fn run(seed: u64) {
     drop(keyspaces);
     db.close().expect("close");
     assert_eq!(called.load(Ordering::Acquire), wanted.into_inner(), "callbacks");
-    let db = builder().env(env).open(&store).expect("the store opens again");
+    let db = builder_for(seed).env(env).open(&store).expect("the store opens again");
     check_all(&db, &model, "the store opened again");
     assert!(db.verify().expect("verify").is_intact());
     db.compact(..).expect("compact");
+    assert!(!is_encrypted(seed) || db.retire_keys().expect("retire").is_done());
     check_all(&db, &model, "the store compacted");
     // How often the readers above met a cached pair depends on the scheduler. Whether such a store caches pairs does not.
     for _ in 0..10 {

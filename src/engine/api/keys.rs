@@ -19,7 +19,7 @@ impl Builder {
 
     /// Whether a store that is not encrypted takes the [key](Builder::encryption_key). All new files are then encrypted, and
     /// [`Db::retire_keys`] encrypts the old ones. Set it only for that one opening: with it, anybody who can write to the directory can
-    /// replace the whole store by a plain one. Default false.
+    /// replace the whole store by a plain one. For the same reason, [change the key](Db::change_key) when all is encrypted. Default false.
     pub fn encrypt_existing(mut self, yes: bool) -> Self {
         self.settings.encrypts_existing = yes;
         self

@@ -43,19 +43,32 @@ impl Keyring {
         let list = Vec::from_iter(
             secrets.iter().flat_map(|(id, secret)| id.to_le_bytes().into_iter().chain(*secret)),
         );
-        let list_key = master.0.wrap_key(&key)?;
+        let list_key = master.first.wrap_key(&key)?;
         // A wrapper that cannot undo its work would lose the whole store, and only at the next opening.
-        if master.0.unwrap_key(&list_key)? != key {
+        if master.first.unwrap_key(&list_key)? != key {
             return Err(io::Error::other("the key wrapper does not give back what it has wrapped"));
         }
         let wrapped = WrappedKeys { list_key, list: Cipher::derive(&key, LIST_CONTEXT).encrypt_only(&list) };
         Ok(Keyring { master, secrets, wrapped })
     }
 
+    /// Whichever of the keys in `master` opens the list goes on wrapping it.
+    ///
     /// # Errors
-    /// If `master` is not the key that has wrapped them.
-    pub(crate) fn unwrap(master: MasterKey, wrapped: WrappedKeys) -> io::Result<Keyring> {
-        let key = master.0.unwrap_key(&wrapped.list_key)?;
+    /// That of the first key, if none opens it.
+    pub(crate) fn unwrap(master: &MasterKey, wrapped: &WrappedKeys) -> io::Result<Keyring> {
+        let mut failure = None;
+        for master in master.each_first() {
+            match Keyring::unwrap_by_first(master, wrapped.clone()) {
+                Err(error) => failure = failure.or(Some(error)),
+                opened => return opened,
+            }
+        }
+        Err(failure.unwrap_or_else(|| io::ErrorKind::NotFound.into()))
+    }
+
+    fn unwrap_by_first(master: MasterKey, wrapped: WrappedKeys) -> io::Result<Keyring> {
+        let key = master.first.unwrap_key(&wrapped.list_key)?;
         let list = Cipher::derive(&key, LIST_CONTEXT).decrypt_only(&wrapped.list).unwrap_or_default();
         let entry = |bytes: &[u8]| {
             let (id, secret) = bytes.split_first_chunk()?;

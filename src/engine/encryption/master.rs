@@ -22,32 +22,36 @@ pub trait KeyWrapper: Send + Sync {
 
 /// The key that opens an encrypted store. Make one from 32 random bytes with `into`. It is cheap to clone.
 #[derive(Clone)]
-pub struct MasterKey(pub(super) Arc<dyn KeyWrapper>);
+pub struct MasterKey {
+    /// This one wraps.
+    pub(super) first: Arc<dyn KeyWrapper>,
+    others: Vec<Arc<dyn KeyWrapper>>,
+}
 
 impl MasterKey {
-    /// A key that also opens what `other` opens. Changes are wrapped by `self` alone. With this, a reader or a restart need not know
-    /// whether a [change of the key](crate::Db::change_key) has happened yet.
+    /// A key that also opens what `other` opens. With this, a reader or a restart need not know whether a
+    /// [change of the key](crate::Db::change_key) has happened yet. A store keeps whichever key it has. A new store, or a change, takes `self`.
     #[must_use]
-    pub fn or(self, other: MasterKey) -> MasterKey {
-        MasterKey(Arc::new(Either(self, other)))
+    pub fn or(mut self, other: MasterKey) -> MasterKey {
+        self.others.push(other.first);
+        self.others.extend(other.others);
+        self
+    }
+
+    /// The same keys, once with each of them as the first.
+    pub(super) fn each_first(&self) -> impl Iterator<Item = MasterKey> {
+        let with_first = |at: usize| {
+            let mut key = self.clone();
+            std::mem::swap(&mut key.first, &mut key.others[at]);
+            key
+        };
+        std::iter::once(self.clone()).chain((0..self.others.len()).map(with_first))
     }
 }
 
 impl fmt::Debug for MasterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("MasterKey")
-    }
-}
-
-struct Either(MasterKey, MasterKey);
-
-impl KeyWrapper for Either {
-    fn wrap_key(&self, key: &[u8; 32]) -> io::Result<Vec<u8>> {
-        self.0.0.wrap_key(key)
-    }
-
-    fn unwrap_key(&self, wrapped: &[u8]) -> io::Result<[u8; 32]> {
-        self.0.0.unwrap_key(wrapped).or_else(|_| self.1.0.unwrap_key(wrapped))
     }
 }
 
@@ -66,7 +70,7 @@ mod making {
     impl MasterKey {
         /// A key that the program keeps itself.
         pub fn from_wrapper(wrapper: Arc<dyn KeyWrapper>) -> MasterKey {
-            MasterKey(wrapper)
+            MasterKey { first: wrapper, others: Vec::new() }
         }
 
         /// Reads a file of exactly 32 bytes, or of 64 hexadecimal digits. The digits may have either case, white space, `0x` before them,
@@ -105,7 +109,7 @@ mod making {
 
     impl From<[u8; 32]> for MasterKey {
         fn from(bytes: [u8; 32]) -> MasterKey {
-            MasterKey(Arc::new(Raw(bytes)))
+            MasterKey::from_wrapper(Arc::new(Raw(bytes)))
         }
     }
 

@@ -69,9 +69,9 @@ pub(crate) struct Caches {
 pub(crate) struct Locks {
     /// Held while a keyspace is created or dropped, gets ingested tables, or changes its options.
     pub(crate) ddl: Mutex<()>,
-    /// Held during a large commit. Locked before all others of this struct.
+    /// Held during a large commit. Locked before all others of this struct but `keys`.
     pub(crate) large_commit: Mutex<()>,
-    /// Held while the keys change, and while a copy notes them with the state. Only `copying` is locked before it.
+    /// Held while the keys change, and while a copy notes them with the state. Locked after `copying`, and before `closing`.
     pub(crate) keys: Mutex<()>,
     /// Held during a checkpoint.
     pub(crate) copying: Mutex<()>,

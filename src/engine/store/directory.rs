@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::fork::{self, Origin};
 use crate::fs::filename::{self, CURRENT, FileName};
 use crate::fs::{self, DirLock, Env, LockMode, LockState, foreign};
+use crate::key_file;
 use crate::read::SnapshotList;
 use crate::sync::{std_lock, std_try_lock};
 use crate::write::committer::Committer;
@@ -140,6 +141,9 @@ pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     foreign::refuse(env.as_ref(), dir, &names)?;
     let ours = |name: &String| {
         let is_mark = [UNFINISHED_CHECKPOINT, UNFINISHED_RESTORE].contains(&name.as_str());
+        if filename::is_key_file(name) {
+            return key_file::is_of_esker(env.as_ref(), dir, name);
+        }
         filename::is_store_file(name) || is_mark || name == filename::PROGRAM_OPTIONS
     };
     if !names.iter().any(|name| FileName::parse(name).is_some()) {

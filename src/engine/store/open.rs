@@ -24,7 +24,7 @@ use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::event::Events;
-use crate::fs::filename::{FileName, is_key_file};
+use crate::fs::filename::FileName;
 use crate::fs::{DirLock, Env, LockMode, foreign};
 use crate::image::Image;
 use crate::key_file;
@@ -132,7 +132,8 @@ fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
         return Err(Error::NoStore { path: dir.to_owned() });
     }
     // Files from a crash during creation do not prevent another attempt.
-    let is_strange = |name: &&String| FileName::parse(name).is_none() && !is_key_file(name);
+    let is_strange =
+        |name: &&String| FileName::parse(name).is_none() && !key_file::is_of_esker(env, dir, name);
     let stranger = names.iter().find(is_strange).filter(|_| !settings.allow_other_files);
     if let Some(name) = stranger {
         let what =

@@ -110,9 +110,7 @@ fn verify(core: &Core) -> Result<VerifyReport> {
         }
     }
     report.note(core.store.versions.verify())?;
-    if core.store.keys().is_encrypted() {
-        report.note(key_file::verify(&*core.store.env, &core.store.dir))?;
-    }
+    report.note(key_file::verify(&*core.store.env, &core.store.dir, core.store.keys()))?;
     let log = verify_log(core);
     report.log_records = report.note(log)?.unwrap_or(0);
     Ok(report)

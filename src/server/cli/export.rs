@@ -7,7 +7,7 @@ use super::progress;
 use super::store::{EngineChoice, Location, open_any_for_reading};
 use clap::{Args, ValueEnum};
 use esker::options::Compression;
-use esker::{Db, KeyspaceOptions};
+use esker::{Builder, Db, KeyspaceOptions};
 use esker_migrate::{Engine, ExportReport};
 use std::ops::Bound::Unbounded;
 use std::path::PathBuf;
@@ -75,7 +75,7 @@ impl Export {
             }
             let sorted = match &mut sorted {
                 Some(sorted) => sorted,
-                none => none.insert(Sorted::beside(self.dest.clone())?),
+                none => none.insert(Sorted::beside(self.dest.clone(), self.location.keys.builder())?),
             };
             losses.extend(sorted.copy(&source, &name, engine)?);
             export.add(&sorted.db, &[name])?;
@@ -107,10 +107,10 @@ struct Sorted {
 }
 
 impl Sorted {
-    fn beside(dest: PathBuf) -> Result<Sorted, Failure> {
+    fn beside(dest: PathBuf, builder: Builder) -> Result<Sorted, Failure> {
         let dir = dest.with_extension(format!("sorted-{}.tmp", std::process::id()));
         Ok(Sorted {
-            db: Db::builder()
+            db: builder
                 .error_if_exists(true)
                 .keyspace_defaults(KeyspaceOptions::new().log(false))
                 .open(dir)?,

@@ -27,6 +27,10 @@ impl World {
 
     pub(super) fn retire_keys(&mut self) -> Check {
         let Some(before) = self.db()?.stats().encryption else { return Ok(()) };
+        if before.has_plain_files {
+            // Its feeds may still need plain segments, which it will refuse.
+            self.reader.iter_mut().for_each(|reader| reader.feeds.clear());
+        }
         let after = ok("retire_keys", call!(Db::retire_keys(self.db()?)))?;
         // A thread may have begun a flush with the old key.
         let is_alone = self.store.workers == Workers::Stepped;

@@ -262,7 +262,8 @@ fn versions_kinds_and_features_are_checked() {
         bytes[60..64].copy_from_slice(&crc.to_le_bytes());
         read(&bytes)
     };
-    assert!(matches!(change(8, 2), Err(Error::Unsupported { .. })));
+    assert!(matches!(change(8, 2), Err(Error::WrongKey { .. })));
+    assert!(matches!(change(8, 3), Err(Error::Unsupported { .. })));
     assert!(matches!(change(16, 1), Err(Error::Unsupported { .. })));
     assert_eq!(change(24, 1).unwrap().payloads.len(), 1);
     assert_eq!(corrupt_at(change(12, 2)), 12);

@@ -119,9 +119,10 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
     let keys = key_file::load(&*env, dir, options.encryption_key.as_ref(), false)?;
     let mut repair = Repair::survey(&env, dir, &keys, list(&*env, dir)?, &formats)?;
-    if key_file::verify(&*env, dir).is_err() {
+    if key_file::verify(&*env, dir, &keys).is_err_and(|error| error.is_corruption()) {
         repair.report.notes.push(
-            "one of the two files with the keys was damaged, and is a copy of the other again".to_owned(),
+            "one of the two files with the keys was damaged or missing, and is a copy of the other again"
+                .to_owned(),
         );
     }
     key_file::save(&*env, dir, &keys)?;

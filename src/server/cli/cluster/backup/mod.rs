@@ -31,7 +31,7 @@ use std::path::{Path, PathBuf};
 /// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store. Exit status 1 if a
 /// collection lacks pages; --keep then removes nothing.
 ///
-/// Encrypted nodes are copied as they are. To verify their copies, give all their keys.
+/// Encrypted nodes are copied as they are. To verify their copies, and for --keep, give all their keys.
 #[derive(Args)]
 pub(crate) struct Backup {
     #[command(flatten)]
@@ -92,7 +92,7 @@ impl Backup {
         };
         if !is_verified {
             say(
-                "note: without --key-file, nothing has checked that the copies of encrypted nodes can be read",
+                "note: without --key-file, nothing has checked that the copies of encrypted nodes can be read, so --keep removes nothing",
             );
         }
         if damaged > 0 {
@@ -103,7 +103,11 @@ impl Backup {
             ));
             return Ok(Outcome::Negative);
         }
-        self.report(&report, &cluster, &Kept::after(&self.destination, &report.generation, self.keep)?)
+        self.report(
+            &report,
+            &cluster,
+            &Kept::after(&self.destination, &report.generation, self.keep.filter(|_| is_verified))?,
+        )
     }
 
     fn is_verified(&self, generation: &Generation) -> bool {
