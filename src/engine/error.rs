@@ -20,7 +20,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// An error of the engine. Cheap to clone, because many writers may wait for the same log write and each gets
 /// its error.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub enum Error {
     /// A system call failed, for example because of a full disk, missing permissions or a failing device.
@@ -392,6 +392,61 @@ Error::Panicked { who, what } => write!(f, "{who} panicked: {what}"),
                 shown(key)
             ),
             Error::Invalid { option, what } => write!(f, "{option}: {what}"),
+        }
+    }
+}
+
+/// As if derived, except that it hides the keys that a message hides: `unwrap` and a `main` that fails print this form.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let holds_key = matches!(
+            self,
+            Error::Unmergeable { .. }
+                | Error::Conflict { .. }
+                | Error::Deadlock { .. }
+                | Error::LockTimeout { .. }
+                | Error::Undecodable { .. }
+        );
+        if holds_key && HIDES_KEYS.load(Ordering::Relaxed) {
+            return fmt::Display::fmt(self, f);
+        }
+        macro_rules! with_fields {
+            ($($variant:ident { $($field:ident),* })*) => {
+                match self {
+                    $(Error::$variant { $($field),* } => {
+                        f.debug_struct(stringify!($variant))$(.field(stringify!($field), $field))*.finish()
+                    })*
+                }
+            };
+        }
+        with_fields! {
+            Io { path, action, source }
+            Corruption { path, offset, what }
+            MissingFile { path, what }
+            Unsupported { path, what }
+            Locked { path }
+            NoStore { path }
+            NotEmpty { path, what }
+            ReadOnly { reason }
+            ChangesGone { path, since, what }
+            Closed {}
+            Panicked { who, what }
+            Busy { what }
+            KeyTooLong { len }
+            ValueTooLong { len }
+            BatchTooLarge { len, max }
+            Full { needed, max }
+            NoSuchKeyspace { name }
+            KeyspaceExists { name }
+            Unmergeable { key, what }
+            Conflict { keyspace, key }
+            Deadlock { key }
+            LockTimeout { key }
+            Invalid { option, what }
+            WrongTypes { keyspace, recorded, given }
+            Undecodable { key, what }
+            Forked {}
+            WrongKey { path, what }
         }
     }
 }

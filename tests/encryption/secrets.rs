@@ -47,7 +47,7 @@ fn no_message_shows_a_key() {
         db.increment(&key, 1, None).unwrap_err(),
         db.ingest(|writer| writer.put(&key, "").and_then(|()| writer.put(&key, ""))).unwrap_err(),
     ];
-    for message in errors.map(|error| error.to_string()) {
+    for message in errors.iter().flat_map(|error| [format!("{error}"), format!("{error:?}")]) {
         assert!(message.contains("<15 bytes>") && !message.contains(MARKER), "{message}");
     }
 }
