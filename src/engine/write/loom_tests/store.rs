@@ -218,6 +218,7 @@ impl Store {
             value_bytes: None,
             own: true,
             outside: None,
+            key_source: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
             guard: FileGuard::new(number, Arc::default()),

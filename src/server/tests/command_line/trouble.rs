@@ -90,8 +90,8 @@ fn a_newer_format() {
         let path = file_of(&db, |name| name.contains(kind));
         let good = std::fs::read(&path).unwrap();
         let mut newer = good.clone();
-        // Changes the version of the format, and the checksum at the end of the 64-byte header.
-        newer[8] += 1;
+        // Changes the version of the format, and the checksum at the end of the 64-byte header. Version 2 is an encrypted log.
+        newer[8] = 3;
         let sum = crc32c::crc32c(&newer[..60]);
         newer[60..64].copy_from_slice(&sum.to_le_bytes());
         std::fs::write(&path, newer).unwrap();
