@@ -13,6 +13,9 @@ pub(crate) struct Engine {
     pub(crate) config: StoreConfig,
 }
 
+/// How a write meets a stall: [`Engine::submit`] or [`Engine::submit_or_wait`].
+pub(crate) type Submit = fn(&Engine, &WriteBatch, WriteOptions) -> Result<Commit>;
+
 impl Engine {
     /// Submits a batch, and does not wait until it is durable.
     pub(crate) fn submit(&self, batch: &WriteBatch, options: WriteOptions) -> Result<Commit> {

@@ -4,7 +4,7 @@
 //! Tombstones and expired values normally stay until all replicas have them, because a replica that missed a delete must learn of
 //! it. If there is only one replica, they can be removed at once.
 
-use super::engine::{deferred, no_stall};
+use super::engine::{Engine, deferred, no_stall};
 use super::failure::StoreFailure;
 use super::keys::{RecordBatch, Stripes};
 use super::keyspace::KeyspaceId;
@@ -274,7 +274,8 @@ impl Store {
                 self.records.remove(&replicated, stripe, &before, options.no_stall(true))?
             }
             Some(change) => {
-                self.records.replace_all(&mut set, change, replicated.definition.mode, wall_millis)?;
+                let mode = replicated.definition.mode;
+                self.records.replace_all(&mut set, change, mode, wall_millis, Engine::submit_or_wait)?;
                 stripe.batch.clear().put(&replicated, &stripe.storage_key, &before, &set);
                 stripe.batch.submit_or_wait(&self.engine, &replicated, options.no_stall(true))?
             }
@@ -337,7 +338,8 @@ impl Store {
             let Some(change) = update.change_of(&seen.value).filter(|_| written.insert(*key)) else {
                 continue;
             };
-            self.records.replace_all(&mut set, change, replicated.definition.mode, wall_millis)?;
+            let mode = replicated.definition.mode;
+            self.records.replace_all(&mut set, change, mode, wall_millis, Engine::submit_or_wait)?;
             layout::storage_key(&mut storage_key, Token::of_key(key), key);
             batch.put(&replicated, &storage_key, &replaced, &set);
         }
@@ -381,7 +383,8 @@ impl Store {
             layout::storage_key(&mut storage_key, token, &pair.key);
             let (before, mut set) = replicated.read_previous(&storage_key)?;
             let change = Change::Put { value: pair.value.clone(), expires_at: pair.expires_at };
-            self.records.replace_all(&mut set, change, replicated.definition.mode, wall_millis)?;
+            let mode = replicated.definition.mode;
+            self.records.replace_all(&mut set, change, mode, wall_millis, Engine::submit_or_wait)?;
             batch.put(&replicated, &storage_key, &before, &set);
         }
         self.submit_any(&replicated, &batch, deferred(durability))

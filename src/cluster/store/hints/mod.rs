@@ -158,7 +158,8 @@ impl Hints {
         self.records.check_siblings(set, seen, mode)?;
         // The counter is above all known ones, so the dot is new under every actor.
         let floor = known.clock().max_counter().max(seen.clock().max_counter());
-        let Dot { actor: store, counter } = self.records.author.next_dot(wall_millis, |_| floor)?;
+        let Dot { actor: store, counter } =
+            self.records.author.next_dot(wall_millis, Engine::submit, |_| floor)?;
         // The actor of the copy is unique because the dot is unique.
         let fresh = CopyWriter { store, actor: Actor(hash_of(Dot { actor: store, counter })) };
         let writer = stored.hint.writer.filter(|writer| writer.store == store).unwrap_or(fresh);

@@ -7,7 +7,7 @@ use crate::causality::{
     Actor, ConflictMode, Dot, HybridClock, Period, SiblingSet, VectorClock, is_of_wrong_clock, millis_of,
 };
 use crate::random::Random;
-use crate::store::engine::{Engine, load, no_stall, unlimited};
+use crate::store::engine::{Engine, Submit, load, no_stall, unlimited};
 use crate::store::failure::{self, OpenError, Result, StoreFailure};
 use crate::store::lock::locked;
 use crate::store::watermark::{SETTLEMENT_KEY, Settlement};
@@ -198,6 +198,7 @@ impl Author {
         seen: &VectorClock,
         mode: ConflictMode,
         wall_millis: u64,
+        submit: Submit,
     ) -> Result<Dot> {
         let of_all = match mode {
             ConflictMode::LastWriteWins | ConflictMode::Linearizable => {
@@ -205,11 +206,17 @@ impl Author {
             }
             ConflictMode::Causal => 0,
         };
-        self.next_dot(wall_millis, |actor| set.counter(actor).max(seen.counter(actor)).max(of_all))
+        self.next_dot(wall_millis, submit, |actor| set.counter(actor).max(seen.counter(actor)).max(of_all))
     }
 
-    /// Assigns a dot to a new write. Its counter is above all earlier ones of its actor, and above `floor`.
-    pub(crate) fn next_dot(&self, wall_millis: u64, floor: impl Fn(Actor) -> u64) -> Result<Dot> {
+    /// Assigns a dot to a new write. Its counter is above all earlier ones of its actor, and above `floor`. If the clock needs
+    /// a new lease, `submit` writes it: a write that waits for the engine must also wait for its lease.
+    pub(crate) fn next_dot(
+        &self,
+        wall_millis: u64,
+        submit: Submit,
+        floor: impl Fn(Actor) -> u64,
+    ) -> Result<Dot> {
         let spent =
             || StoreFailure::Engine("the clock has come to its end: set the clocks of the nodes".to_owned());
         let mut state = locked(&self.state);
@@ -232,7 +239,7 @@ impl Author {
         let lease = HybridClock::lease_for(state.clock.peek(wall_millis, floor));
         let mut batch = WriteBatch::new();
         self.engine.node.put_to(&mut batch, IDENTITY_KEY, state.identity.encode(lease));
-        self.engine.submit(&batch, no_stall(Durability::Buffered))?;
+        submit(&self.engine, &batch, no_stall(Durability::Buffered))?;
         state.lease = lease;
         state.clock.extend(lease);
         let counter = state.clock.next(wall_millis, floor);

@@ -9,7 +9,7 @@ pub(crate) use stripes::Stripes;
 use crate::causality::{ConflictMode, Content, Context, Dot, Sibling, SiblingSet, VectorClock};
 use crate::consensus::without_vote;
 use crate::ring::Token;
-use crate::store::engine::{Engine, deferred, no_stall};
+use crate::store::engine::{Engine, Submit, deferred, no_stall};
 use crate::store::failure::{self, Result, StoreFailure};
 use crate::store::identity::Author;
 use crate::store::keyspace::KeyspaceId;
@@ -76,7 +76,8 @@ impl Records {
         let mode = replicated.definition.mode;
         let (truncated, context) = match seen {
             None => {
-                (self.replace_all(&mut set, change, mode, wall_millis)?, Context::from(set.clock().clone()))
+                let truncated = self.replace_all(&mut set, change, mode, wall_millis, Engine::submit)?;
+                (truncated, Context::from(set.clock().clone()))
             }
             Some(seen) => {
                 self.check_siblings(&set, seen, mode)?;
@@ -85,7 +86,7 @@ impl Records {
                 let rest = set.siblings().iter().filter(stays).cloned().collect();
                 set = SiblingSet::from_parts(set.clock().clone(), rest);
                 replicated.fill_bodies(&stripe.storage_key, &mut set, &ReadOptions::new())?;
-                let dot = self.author.dot_after(&set, seen.clock(), mode, wall_millis)?;
+                let dot = self.author.dot_after(&set, seen.clock(), mode, wall_millis, Engine::submit)?;
                 set.put(seen, sibling_of(change, dot), mode);
                 let context = set.context_after_write(dot);
                 (set.truncate_clock(self.engine.config.max_clock_entries), context)
@@ -103,9 +104,10 @@ impl Records {
         change: Change,
         mode: ConflictMode,
         wall_millis: u64,
+        submit: Submit,
     ) -> Result<usize> {
         let known = Context::from(set.clock().clone());
-        let dot = self.author.dot_after(&SiblingSet::new(), known.clock(), mode, wall_millis)?;
+        let dot = self.author.dot_after(&SiblingSet::new(), known.clock(), mode, wall_millis, submit)?;
         set.put(&known, sibling_of(change, dot), mode);
         Ok(set.truncate_clock(self.engine.config.max_clock_entries))
     }

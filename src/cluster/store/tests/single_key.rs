@@ -205,3 +205,16 @@ fn a_sweep_removes_expired_and_deleted_keys() {
     store.put_all(CAUSAL, &pairs[..1], NOW, Durability::Buffered).unwrap();
     assert_eq!(sweep(NOW + 1000), (1, true));
 }
+
+/// Nobody steps the background work here, so the engine falls behind. Each update comes after the clock's lease has ended.
+#[test]
+fn an_update_that_needs_a_new_lease_waits_for_the_engine_too() {
+    let store = open(&SimEnv::new(), 1);
+    let value = Slice::from(vec![7; 9000]);
+    for number in 1..2000u64 {
+        let now = NOW + number * 2 * crate::causality::LEASE_MILLIS;
+        let put = |_: Option<&[u8]>, _| (Update::Put { value: value.clone(), expires_at: None }, ());
+        store.update(CAUSAL, &number.to_be_bytes(), now, Durability::Buffered, put).unwrap();
+    }
+    assert!(store.db().stats().stalls > 0);
+}
