@@ -95,9 +95,11 @@ impl World {
 
     pub(super) fn size(&self, keyspace: usize, span: &Span) -> Check {
         let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-        let part = ok("approximate_size", handle.approximate_size(span.bounds()))?;
         let whole = ok("approximate_size", handle.approximate_size(..))?;
-        if part > whole {
+        let part = ok("approximate_size", handle.approximate_size(span.bounds()))?;
+        // A background thread may flush or merge between the calls.
+        let is_unchanged = ok("approximate_size", handle.approximate_size(..))? == whole;
+        if is_unchanged && part > whole {
             return wrong!("{span:?} takes {part} bytes, and everything {whole}");
         }
         Ok(())
