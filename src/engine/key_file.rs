@@ -19,7 +19,7 @@ const FORMAT: TextFormat = TextFormat {
 /// Gives a new store its keys. An interrupted creation may have left others.
 pub(crate) fn create(env: &dyn Env, dir: &Path, master: Option<&MasterKey>) -> Result<Keys> {
     for name in names_in(env, dir)? {
-        if is_of_esker(env, dir, name) {
+        if is_of_esker(env, dir, name)? {
             fs::remove_if_there(env, &dir.join(name))?;
         } else if master.is_some() {
             let what = format!(
@@ -34,12 +34,24 @@ pub(crate) fn create(env: &dyn Env, dir: &Path, master: Option<&MasterKey>) -> R
 }
 
 /// Whether `name` is a file of keys that a store has written, or was writing. Users have files of such a name too.
-pub(crate) fn is_of_esker(env: &dyn Env, dir: &Path, name: &str) -> bool {
-    let begins_so = || {
-        let start = env.open(&dir.join(name)).and_then(|file| file.read(0, FORMAT.name.len()));
-        start.is_ok_and(|start| start == FORMAT.name)
-    };
-    is_key_file(name) && (!KEY_FILES.contains(&name) || begins_so())
+pub(crate) fn is_of_esker(env: &dyn Env, dir: &Path, name: &str) -> Result<bool> {
+    use std::io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied, UnexpectedEof};
+    if !KEY_FILES.contains(&name) {
+        return Ok(is_key_file(name));
+    }
+    let path = dir.join(name);
+    match env.open(&path).and_then(|file| file.read(0, FORMAT.name.len())) {
+        Ok(start) => Ok(start == FORMAT.name),
+        Err(error)
+            if matches!(
+                error.kind(),
+                IsADirectory | NotADirectory | NotFound | PermissionDenied | UnexpectedEof
+            ) =>
+        {
+            Ok(false)
+        }
+        Err(error) => Err(Error::io(&path, "read", error)),
+    }
 }
 
 fn first(dir: &Path, master: &MasterKey, has_plain_files: bool) -> Result<Keys> {
@@ -59,8 +71,12 @@ pub(crate) fn load(
 ) -> Result<Keys> {
     let Some(master) = master else {
         // If both files are damaged, each other file says that it is encrypted.
-        let is_encrypted = KEY_FILES.iter().any(|name| is_of_esker(env, dir, name));
-        return if is_encrypted { Err(needs_key(dir)) } else { Ok(Keys::NONE) };
+        for name in KEY_FILES {
+            if is_of_esker(env, dir, name)? {
+                return Err(needs_key(dir));
+            }
+        }
+        return Ok(Keys::NONE);
     };
     match read(env, dir)? {
         Some(wrapped) => unwrap(dir, master, wrapped).map(Keys::of),

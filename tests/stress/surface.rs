@@ -111,7 +111,7 @@ fn collect(dir: &Path, module: &str, names: &mut BTreeSet<String>) {
 fn public_names(source: &str, module: &str) -> Vec<String> {
     let (mut names, mut owner, mut marks) = (Vec::new(), module, FUNCTIONS);
     for line in source.lines() {
-        if let Some(rest) = line.strip_prefix("impl") {
+        if let Some(rest) = line.trim_start().strip_prefix("impl") {
             owner = word(after_generics(rest));
         } else if let Some(rest) = line.strip_prefix("pub trait ") {
             (owner, marks) = (word(rest), &["fn "]);

@@ -139,10 +139,16 @@ pub(crate) fn sync_parent(env: &dyn Env, path: &Path) -> Result<()> {
 pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     let names = names_in(env.as_ref(), dir)?;
     foreign::refuse(env.as_ref(), dir, &names)?;
+    let mut key_files = Vec::new();
+    for name in &names {
+        if key_file::is_of_esker(env.as_ref(), dir, name)? {
+            key_files.push(name.clone());
+        }
+    }
     let ours = |name: &String| {
         let is_mark = [UNFINISHED_CHECKPOINT, UNFINISHED_RESTORE].contains(&name.as_str());
         if filename::is_key_file(name) {
-            return key_file::is_of_esker(env.as_ref(), dir, name);
+            return key_files.contains(name);
         }
         filename::is_store_file(name) || is_mark || name == filename::PROGRAM_OPTIONS
     };

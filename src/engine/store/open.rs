@@ -132,13 +132,12 @@ fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
         return Err(Error::NoStore { path: dir.to_owned() });
     }
     // Files from a crash during creation do not prevent another attempt.
-    let is_strange =
-        |name: &&String| FileName::parse(name).is_none() && !key_file::is_of_esker(env, dir, name);
-    let stranger = names.iter().find(is_strange).filter(|_| !settings.allow_other_files);
-    if let Some(name) = stranger {
-        let what =
-            format!("it is no Esker store and not empty (it holds `{name}`); choose an empty directory");
-        return Err(Error::NotEmpty { path: dir.to_owned(), what });
+    for name in names.iter().filter(|_| !settings.allow_other_files) {
+        if FileName::parse(name).is_none() && !key_file::is_of_esker(env, dir, name)? {
+            let what =
+                format!("it is no Esker store and not empty (it holds `{name}`); choose an empty directory");
+            return Err(Error::NotEmpty { path: dir.to_owned(), what });
+        }
     }
     Ok(false)
 }
