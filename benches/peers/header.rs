@@ -96,6 +96,7 @@ mod tests {
                 "esker",
                 "esker-attached",
                 "esker-block",
+                "esker-encrypted",
                 "esker-leveldb",
                 "esker-plain",
                 "esker-rocksdb",
