@@ -95,11 +95,15 @@ impl World {
 
     pub(super) fn size(&self, keyspace: usize, span: &Span) -> Check {
         let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-        let whole = ok("approximate_size", handle.approximate_size(..))?;
-        let part = ok("approximate_size", handle.approximate_size(span.bounds()))?;
-        // A background thread may flush or merge between the calls.
-        let is_unchanged = ok("approximate_size", handle.approximate_size(..))? == whole;
-        if is_unchanged && part > whole {
+        // A background thread may flush or merge between the calls. Then both are measured again.
+        let (part, whole) = loop {
+            let whole = ok("approximate_size", handle.approximate_size(..))?;
+            let part = ok("approximate_size", handle.approximate_size(span.bounds()))?;
+            if ok("approximate_size", handle.approximate_size(..))? == whole {
+                break (part, whole);
+            }
+        };
+        if part > whole {
             return wrong!("{span:?} takes {part} bytes, and everything {whole}");
         }
         Ok(())
