@@ -27,6 +27,10 @@ pub enum Workers {
     Threads(usize),
     /// The threads of a pool.
     Pool,
+    /// The same, and the store has a budget of its own in the pool.
+    PoolWithBudget,
+    /// The threads of a pool that shares no memory.
+    PoolOfThreads,
 }
 
 /// Whether a store is encrypted. It never goes back, so only the first choice of a case counts.
@@ -112,7 +116,14 @@ impl StoreChoice {
             absolute: byte & 0x40 != 0,
             small: byte & 0x80 != 0,
             workers: if has_threads {
-                bytes.pick(&[Workers::Threads(1), Workers::Threads(3), Workers::Threads(6), Workers::Pool])
+                bytes.pick(&[
+                    Workers::Threads(1),
+                    Workers::Threads(3),
+                    Workers::Threads(6),
+                    Workers::Pool,
+                    Workers::PoolWithBudget,
+                    Workers::PoolOfThreads,
+                ])
             } else {
                 Workers::Stepped
             },

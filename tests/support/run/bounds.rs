@@ -91,7 +91,8 @@ impl World {
     pub(super) fn check_released(&self) -> Check {
         ensure!(self.env.threads() == 0, "threads outlive their store");
         // A thread of a pool may be the last to let go.
-        let is_shared = self.reader.is_some() || self.store.workers == Workers::Pool;
+        let is_shared =
+            self.reader.is_some() || !matches!(self.store.workers, Workers::Stepped | Workers::Threads(_));
         ensure!(
             is_shared || self.env.descriptors() == 0,
             "{} descriptors outlive their store",

@@ -22,7 +22,7 @@ impl World {
             stats.is_some_and(|stats| stats.old_keys > 0 && !stats.is_done()),
             "after a change of the key: {stats:?}"
         );
-        Ok(())
+        if variant.is_multiple_of(4) { self.retire_keys() } else { Ok(()) }
     }
 
     pub(super) fn retire_keys(&mut self) -> Check {

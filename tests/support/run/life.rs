@@ -174,7 +174,7 @@ impl World {
         builder = match self.store.workers {
             Workers::Stepped => builder,
             Workers::Threads(threads) => set!(Builder, builder, background_threads(threads)),
-            Workers::Pool if self.store.pread => set!(
+            Workers::PoolWithBudget => set!(
                 Builder,
                 builder,
                 pool_with_budget(
@@ -182,7 +182,7 @@ impl World {
                     self.store.memory
                 )
             ),
-            Workers::Pool if self.store.paused => set!(Builder, builder, pool(&call!(Pool::of_threads(2))?)),
+            Workers::PoolOfThreads => set!(Builder, builder, pool(&call!(Pool::of_threads(2))?)),
             Workers::Pool => set!(Builder, builder, pool(&call!(Pool::new(self.store.memory, 2))?)),
         };
         let db = ok("open", call!(Builder::open(builder, DIR)))?;
