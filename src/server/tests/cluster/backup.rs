@@ -2,6 +2,7 @@
 
 use super::cluster::{Cluster, certify, esker, esker_cluster, flags, http, printed};
 use super::connection::{Answer, request};
+use super::encrypted::{assert_hidden, key_flag};
 use super::process::{Process, Settings};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -325,13 +326,9 @@ fn only_unrestricted_users_back_up_and_restore() {
 #[test]
 fn nodes_with_keys_of_their_own_are_backed_up_and_restored() {
     let start = |nodes, first_key: u8| {
-        Cluster::start_at(nodes, |scratch, number| {
-            let key = scratch.join(format!("key{number}"));
-            fs::write(&key, [first_key + number as u8; 32]).unwrap();
-            Settings {
-                flags: vec![format!("--key-file={}", key.display())],
-                ..Settings::new(scratch.join(format!("node{number}")))
-            }
+        Cluster::start_at(nodes, |scratch, number| Settings {
+            flags: vec![key_flag(&scratch, first_key + number as u8)],
+            ..Settings::new(scratch.join(format!("node{number}")))
         })
     };
     let mut old = start(3, 200);
@@ -358,12 +355,6 @@ fn nodes_with_keys_of_their_own_are_backed_up_and_restored() {
         ["secret-value-7", "secret-value-199"]
     );
 
-    let mut paths = vec![old.scratch.path().to_owned(), new.scratch.path().to_owned()];
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(entries(&path));
-        }
-        let bytes = fs::read(&path).unwrap_or_default();
-        assert!(!bytes.windows(7).any(|part| part == b"secret-"), "{path:?}");
-    }
+    assert_hidden(old.scratch.path(), b"secret-");
+    assert_hidden(new.scratch.path(), b"secret-");
 }

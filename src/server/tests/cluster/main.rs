@@ -22,6 +22,7 @@ mod crowds;
 mod data_centres;
 mod directories;
 mod disk;
+mod encrypted;
 mod faults;
 mod forming;
 mod full_lists;
