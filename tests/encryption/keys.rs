@@ -183,6 +183,26 @@ fn a_key_stays_while_a_subscription_a_cursor_or_an_ingest_needs_it() {
 }
 
 #[test]
+fn a_key_stays_while_a_file_that_a_repair_has_set_aside_has_it() {
+    for part in [".sst", ".wal", "MANIFEST"] {
+        let env = filled(Some(KEY));
+        let longest = contents(&env).into_iter().filter(|(path, _)| path.contains(part));
+        let (path, mut bytes) = longest.max_by_key(|(_, bytes)| bytes.len()).unwrap();
+        bytes[200] ^= 1;
+        env.write_file(&path, &bytes).unwrap();
+        let options = RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY);
+        assert!(!esker::repair(DIR, options).unwrap().set_aside.is_empty(), "{part}");
+
+        let db = builder(&env).encryption_key(KEY).open(DIR).unwrap();
+        let stats = db.change_key(OTHER_KEY).and_then(|()| db.retire_keys()).unwrap();
+        assert_eq!((stats.old_keys, stats.old_bytes), (1, 0), "{part}");
+        remove(&env, "store/lost/");
+        env.write_file("store/lost/notes.txt", b"of the user").unwrap();
+        assert!(db.retire_keys().unwrap().is_done(), "{part}");
+    }
+}
+
+#[test]
 fn a_reader_follows_a_change_if_it_has_the_new_key() {
     let env = filled(Some(KEY));
     let db = builder(&env).encryption_key(KEY).open(DIR).unwrap();

@@ -6,12 +6,13 @@
 use super::flush::flush_keyspaces;
 use super::slices::run_within_space;
 use crate::compaction::{Choice, Pick, Reason, Region};
-use crate::encryption::{KeyId, Keyring, Keys, MasterKey};
+use crate::encryption::{KeyId, Keyring, Keys, MasterKey, PLAIN};
 use crate::error::{Error, Result};
-use crate::fs::filename::{FileName, KEPT_LOG};
+use crate::fs::filename::{FileName, KEPT_LOG, LOST};
 use crate::key_file;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{DataFile, FileMeta, VersionEdit};
+use crate::record::{HEADER_LEN, peek_key};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::value_tables::Moves;
@@ -131,11 +132,46 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
         }
     }
     needed.extend(core.store.follow_log(0).keys_of_segments()?);
-    for dir in [dir, &dir.join(KEPT_LOG)] {
+    needed.extend(keys_of_lost_files(core)?);
+    for dir in [dir, &dir.join(KEPT_LOG), &dir.join(LOST)] {
         match env.sync_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             synced => synced.map_err(|error| Error::io(dir, "sync", error))?,
         }
     }
     Ok(needed)
+}
+
+/// The keys of the files that repairs have set aside. The plain ones among them can be read without the store.
+fn keys_of_lost_files(core: &Core) -> Result<Vec<KeyId>> {
+    let (env, lost) = (&*core.store.env, core.store.dir.join(LOST));
+    let is_no_file = |error: &io::Error| {
+        use io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
+        matches!(error.kind(), IsADirectory | NotADirectory | NotFound)
+    };
+    let names = match env.read_dir(&lost) {
+        Err(error) if is_no_file(&error) => return Ok(Vec::new()),
+        names => names.map_err(|error| Error::io(&lost, "list", error))?,
+    };
+    let mut ids = Vec::new();
+    // A later repair adds a number to a name that is taken.
+    let is_of_store = |name: &&String| {
+        let stem = name.rsplit_once('.').map_or("", |(stem, _)| stem);
+        FileName::parse(name).or(FileName::parse(stem)).is_some()
+    };
+    for path in names.iter().filter(is_of_store).map(|name| lost.join(name)) {
+        let file = match env.open(&path) {
+            Err(error) if is_no_file(&error) => continue,
+            file => file.map_err(|error| Error::io(&path, "open", error))?,
+        };
+        let len = file.len().min(HEADER_LEN as u64) as usize;
+        let header = file.populate(0, len).and_then(|()| file.read(0, len));
+        let header = header.map_err(|error| Error::io(&path, "read", error))?;
+        match peek_key(&header, &path, core.store.keys()) {
+            Some(id) => ids.push(id),
+            None => ids.push(Keys::of_table(&*file, &path)?),
+        }
+    }
+    ids.retain(|&id| id != PLAIN);
+    Ok(ids)
 }

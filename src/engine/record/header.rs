@@ -88,6 +88,11 @@ pub(crate) fn peek_header(bytes: &[u8]) -> Option<(LogKind, u64)> {
     Some((LogKind::from_code(kind as u32)?, number))
 }
 
+/// Returns the data key of a log from its header, or `None` if `bytes` does not begin with an intact header that these keys open.
+pub(crate) fn peek_key(bytes: &[u8], path: &Path, keys: &Keys) -> Option<KeyId> {
+    RawHeader::intact(bytes)?.key(path, keys).ok().map(|(id, _)| id)
+}
+
 /// The bytes of a log's header.
 pub(super) struct RawHeader<'a>(&'a [u8; HEADER_LEN]);
 

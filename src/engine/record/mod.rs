@@ -17,7 +17,7 @@ mod writer;
 
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use header::encode_header;
-pub(crate) use header::{LogKey, begin_log, peek_header};
+pub(crate) use header::{LogKey, begin_log, peek_header, peek_key};
 pub(crate) use packed::{INDEX, Packed};
 pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record};
 pub(crate) use salvage::{Damage, Salvage};
