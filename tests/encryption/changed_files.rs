@@ -111,15 +111,25 @@ fn an_encrypted_store_takes_no_plain_file() {
 }
 
 #[test]
-fn a_reader_takes_no_plain_file_once_the_store_is_encrypted() {
+fn no_plain_file_is_taken_once_the_store_is_encrypted() {
     let env = filled(None);
     let plain = contents(&env);
-    let db = builder(&env).encryption_key(KEY).encrypt_existing(true).open(DIR).unwrap();
-    let reader = builder(&env).encryption_key(KEY).open_reader(DIR).unwrap();
+    let encrypting = || builder(&env).encryption_key(KEY).encrypt_existing(true);
+    let (db, reader) = (encrypting().open(DIR).unwrap(), encrypting().open_reader(DIR).unwrap());
+    let early_keys = env.read_file("store/KEYS").unwrap();
     db.retire_keys().and_then(|_| db.close()).and_then(|()| reader.catch_up()).unwrap();
     plain.iter().for_each(|(path, bytes)| env.write_file(path, bytes).unwrap());
     let refused = reader.catch_up().unwrap_err();
     assert!(refused.to_string().contains("it is not encrypted"), "{refused}");
+
+    // These keys allow plain files, but only the program can ask for that.
+    env.write_file("store/KEYS", &early_keys).unwrap();
+    let strict = || builder(&env).encryption_key(KEY);
+    for refused in [reader.catch_up().err(), strict().open(DIR).err(), strict().open_reader(DIR).err()] {
+        let is_refused =
+            refused.as_ref().is_some_and(|error| error.to_string().contains("not wholly encrypted"));
+        assert!(is_refused, "{refused:?}");
+    }
 }
 
 #[test]

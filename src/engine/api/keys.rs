@@ -17,9 +17,10 @@ impl Builder {
         self
     }
 
-    /// Whether a store that is not encrypted takes the [key](Builder::encryption_key). All new files are then encrypted, and
-    /// [`Db::retire_keys`] encrypts the old ones. Set it only for that one opening: with it, anybody who can write to the directory can
-    /// replace the whole store by a plain one. For the same reason, [change the key](Db::change_key) when all is encrypted. Default false.
+    /// Whether a store that is not encrypted, or not wholly, opens with the [key](Builder::encryption_key). All new files are then
+    /// encrypted, and [`Db::retire_keys`] encrypts the old ones. Set it only while the store [has plain
+    /// files](EncryptionStats::has_plain_files): with it, anybody who can write to the directory can replace the whole store by a plain
+    /// one. Default false.
     pub fn encrypt_existing(mut self, yes: bool) -> Self {
         self.settings.encrypts_existing = yes;
         self
@@ -61,7 +62,8 @@ impl Db {
     /// and writes. An interrupted call keeps its progress.
     ///
     /// A key stays while a file on disk has it: a replaced table that a cursor or a backup reads, the log of a subscription that is
-    /// behind, or a [damaged table](crate::Keyspace::unreadable_tables). The result [tells](EncryptionStats::is_done), and a later call goes on.
+    /// behind, a [damaged table](crate::Keyspace::unreadable_tables), or a file that a [repair](crate::repair) has moved to `lost`. The result
+    /// [tells](EncryptionStats::is_done), and a later call goes on.
     ///
     /// # Errors
     /// Those of [`compact`](crate::Keyspace::compact). `Invalid` if the store is not encrypted.

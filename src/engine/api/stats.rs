@@ -123,7 +123,7 @@ impl EncryptionStats {
         let keyring = core.store.keys().keyring()?;
         let mut stats = EncryptionStats {
             old_keys: keyring.ids().filter(|&id| id != PLAIN).count() as u64 - 1,
-            has_plain_files: keyring.ids().any(|id| id == PLAIN),
+            has_plain_files: keyring.allows_plain(),
             ..EncryptionStats::default()
         };
         for keyspace in core.all_keyspaces() {

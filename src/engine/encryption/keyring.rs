@@ -92,6 +92,11 @@ impl Keyring {
         self.secrets.keys().copied()
     }
 
+    /// Whether files may be left from before the store was encrypted.
+    pub(crate) fn allows_plain(&self) -> bool {
+        self.secrets.contains_key(&PLAIN)
+    }
+
     /// The key that encrypts new files.
     pub(crate) fn current(&self) -> KeyId {
         self.ids().next_back().unwrap_or(PLAIN)

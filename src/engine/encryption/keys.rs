@@ -111,7 +111,7 @@ impl Keys {
 
     /// Whether a file may be plain although no MANIFEST says so.
     pub(crate) fn allow_plain(&self) -> bool {
-        self.0.as_ref().is_none_or(|known| std_lock(known).keyring.secrets.contains_key(&PLAIN))
+        self.0.as_ref().is_none_or(|known| std_lock(known).keyring.allows_plain())
     }
 
     /// Derives the key of the existing file at `path`, from the newest data key whose number is `wanted` and whose result `fits`.

@@ -11,6 +11,9 @@ pub(crate) struct KeyFiles {
     /// The key of an encrypted store: 32 random bytes, raw or in hexadecimal. If this is repeated, any of the keys may fit.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = key_in_file())]
     key_file: Vec<MasterKey>,
+    /// Also open a store that is not wholly encrypted, and encrypt its new files. Plain files are not authenticated.
+    #[arg(long, requires = "key_file", hide_short_help = true)]
+    encrypt_existing: bool,
 }
 
 /// Reads the file that an argument names.
@@ -24,8 +27,16 @@ impl KeyFiles {
         self.key_file.iter().cloned().reduce(MasterKey::or)
     }
 
+    /// The same keys, which also open a store that is not wholly encrypted.
+    pub(crate) fn with_plain_files(&self) -> KeyFiles {
+        KeyFiles { encrypt_existing: true, ..self.clone() }
+    }
+
     /// A builder that has that key.
     pub(crate) fn builder(&self) -> Builder {
-        self.key().into_iter().fold(Db::builder(), Builder::encryption_key)
+        self.key()
+            .into_iter()
+            .fold(Db::builder(), Builder::encryption_key)
+            .encrypt_existing(self.encrypt_existing)
     }
 }

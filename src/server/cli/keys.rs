@@ -26,7 +26,7 @@ pub(crate) struct Encrypt {
 
 impl Encrypt {
     pub(crate) fn run(&self) -> RunResult {
-        let builder = self.location.keys.builder().create_if_missing(false).encrypt_existing(true);
+        let builder = self.location.keys.with_plain_files().builder().create_if_missing(false);
         retire(Layout::default().open_by(builder, &self.location)?, self.json)
     }
 }
@@ -46,7 +46,7 @@ pub(crate) struct Keys {
 enum Command {
     /// Replace the key at once, without rewriting data. Keep the old one for the backups that were made with it.
     Change(Change),
-    /// Rewrite the files that have old data keys, and forget those keys. Exit status 1 if a subscription still needs one.
+    /// Rewrite the files that have old data keys, and forget those keys. Exit status 1 if a subscription or the folder `lost` still needs one.
     Retire(Location),
 }
 
@@ -88,7 +88,8 @@ fn retire(db: Db, json: bool) -> RunResult {
         return Ok(Outcome::Done);
     }
     say(
-        "some files are left: let the subscriptions catch up, or repair damaged tables, and then run this command again",
+        "some files are left: let the subscriptions catch up, repair damaged tables, or remove the folder `lost` if you no longer need \
+         it; then run this command again",
     );
     Ok(Outcome::Negative)
 }

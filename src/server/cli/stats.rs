@@ -18,7 +18,9 @@ pub(crate) struct Stats {
 
 impl Stats {
     pub(crate) fn run(&self) -> RunResult {
-        let stats = open_any_for_reading(&self.location)?.0.stats();
+        // It prints no pairs, and must show how far `esker encrypt` is.
+        let location = Location { db: self.location.db.clone(), keys: self.location.keys.with_plain_files() };
+        let stats = open_any_for_reading(&location)?.0.stats();
         finish_with(if self.json { object(&stats).to_string() } else { text(&stats) })
     }
 }

@@ -72,6 +72,22 @@ fn a_store_is_encrypted_copied_and_gets_a_new_key() {
 }
 
 #[test]
+fn a_store_that_is_not_wholly_encrypted_opens_only_on_request() {
+    let scratch = Scratch::with_pairs(b"");
+    let run = |line: &str| run(&scratch, line);
+    esker::Db::open(scratch.db()).unwrap().keep_changes("index").unwrap();
+    run("put --db @db card 4111").text(0);
+    assert_eq!(run("encrypt --db @db --key-file @old --json").json(1)["has_plain_files"], true);
+
+    assert!(run("stats --db @db --key-file @old").text(0).contains("not encrypted yet"));
+    assert!(run("get --db @db --key-file @old card").sentence(2).contains("--encrypt-existing"));
+    assert!(run("get --db @db --key-file @old --encrypt-existing card").text(0).contains("4111"));
+    run("subscriptions --db @db --key-file @old --encrypt-existing --release index").text(0);
+    run("encrypt --db @db --key-file @old").text(0);
+    assert!(run("get --db @db --key-file @old card").text(0).contains("4111"));
+}
+
+#[test]
 fn an_import_is_encrypted_and_an_export_is_not() {
     let scratch = Scratch::new();
     unpack_archive("foreign-stores.tar.zst", scratch.dir.path());
