@@ -210,13 +210,26 @@ impl Author {
     }
 
     /// Assigns a dot to a new write. Its counter is above all earlier ones of its actor, and above `floor`. If the clock needs
-    /// a new lease, `submit` writes it: a write that waits for the engine must also wait for its lease.
+    /// a new lease, `submit` decides how a stall is met: a write that waits for the engine must also wait for its lease.
     pub(crate) fn next_dot(
         &self,
         wall_millis: u64,
         submit: Submit,
         floor: impl Fn(Actor) -> u64,
     ) -> Result<Dot> {
+        loop {
+            match self.next_dot_at_once(wall_millis, &floor) {
+                Err(StoreFailure::Busy(_)) => {}
+                dot => return dot,
+            }
+            // Nobody may wait under the lock of the state, which the driver takes too. So a write without effect waits out the stall.
+            let mut batch = WriteBatch::new();
+            self.engine.node.delete_to(&mut batch, "");
+            submit(&self.engine, &batch, no_stall(Durability::Buffered))?;
+        }
+    }
+
+    fn next_dot_at_once(&self, wall_millis: u64, floor: impl Fn(Actor) -> u64) -> Result<Dot> {
         let spent =
             || StoreFailure::Engine("the clock has come to its end: set the clocks of the nodes".to_owned());
         let mut state = locked(&self.state);
@@ -239,7 +252,7 @@ impl Author {
         let lease = HybridClock::lease_for(state.clock.peek(wall_millis, floor));
         let mut batch = WriteBatch::new();
         self.engine.node.put_to(&mut batch, IDENTITY_KEY, state.identity.encode(lease));
-        submit(&self.engine, &batch, no_stall(Durability::Buffered))?;
+        self.engine.submit(&batch, no_stall(Durability::Buffered))?;
         state.lease = lease;
         state.clock.extend(lease);
         let counter = state.clock.next(wall_millis, floor);
