@@ -15,7 +15,7 @@ use crate::logs;
 use crate::staging::Staging;
 use crate::{Engine, ImportReport, Mode, Source, SourceOptions};
 use esker::env::{Env, LockMode};
-use esker::tools::{NEW_STORE, is_store_file};
+use esker::tools::{NEW_STORE, store_files_among};
 use esker::{Builder, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -256,6 +256,7 @@ fn store_files(disk: &Disk, dir: &Path) -> Result<Vec<String>> {
             || numbered.into_iter().any(is_numbered)
     };
     let mut names = disk.list(dir)?;
-    names.retain(|name| name != "CURRENT" && name != "LOCK" && (is_store_file(name) || is_theirs(name)));
+    let own = store_files_among(&*disk.env(), dir, &names)?;
+    names.retain(|name| name != "CURRENT" && name != "LOCK" && (own.contains(name) || is_theirs(name)));
     Ok(names)
 }

@@ -260,6 +260,16 @@ fn a_file_of_the_user_may_have_the_name_keys() {
 }
 
 #[test]
+fn the_removal_of_a_store_takes_only_its_own_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let (plain, encrypted) = (dir.path().join("plain"), dir.path().join("encrypted"));
+    Db::open(&plain).and(Db::builder().encryption_key(KEY).open(&encrypted)).unwrap();
+    std::fs::write(plain.join("KEYS"), KEY).unwrap();
+    [&plain, &encrypted].into_iter().try_for_each(esker_migrate::remove_store).unwrap();
+    assert!(std::fs::read(plain.join("KEYS")).unwrap() == KEY && !encrypted.exists());
+}
+
+#[test]
 fn a_wrapper_that_loses_keys_is_refused_before_it_matters() {
     struct Forgetful;
     impl KeyWrapper for Forgetful {

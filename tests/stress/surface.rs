@@ -38,6 +38,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("MasterKey", "from_file"),
     ("encryption", "encryptions"),
     ("error", "shown"),
+    ("store", "store_files_among"),
     ("tools", "inspect"),
     // Reads.
     (

@@ -11,6 +11,7 @@ use crate::read::SnapshotList;
 use crate::sync::{std_lock, std_try_lock};
 use crate::write::committer::Committer;
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
@@ -135,22 +136,28 @@ pub(crate) fn sync_parent(env: &dyn Env, path: &Path) -> Result<()> {
     env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))
 }
 
+/// Those of the `names` in `dir` that belong to its store. Users have files named KEYS too, so the content decides there.
+///
+/// # Errors
+/// `Io`.
+pub fn store_files_among(env: &dyn Env, dir: &Path, names: &[String]) -> Result<BTreeSet<String>> {
+    let mut own = BTreeSet::new();
+    for name in names.iter().filter(|name| filename::is_store_file(name)) {
+        if !filename::is_key_file(name) || key_file::is_of_esker(env, dir, name)? {
+            own.insert(name.clone());
+        }
+    }
+    Ok(own)
+}
+
 /// See [`crate::Db::destroy`].
 pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     let names = names_in(env.as_ref(), dir)?;
     foreign::refuse(env.as_ref(), dir, &names)?;
-    let mut key_files = Vec::new();
-    for name in &names {
-        if key_file::is_of_esker(env.as_ref(), dir, name)? {
-            key_files.push(name.clone());
-        }
-    }
+    let own_files = store_files_among(env.as_ref(), dir, &names)?;
     let ours = |name: &String| {
         let is_mark = [UNFINISHED_CHECKPOINT, UNFINISHED_RESTORE].contains(&name.as_str());
-        if filename::is_key_file(name) {
-            return key_files.contains(name);
-        }
-        filename::is_store_file(name) || is_mark || name == filename::PROGRAM_OPTIONS
+        own_files.contains(name) || is_mark || name == filename::PROGRAM_OPTIONS
     };
     if !names.iter().any(|name| FileName::parse(name).is_some()) {
         return Err(Error::NoStore { path: dir.to_owned() });

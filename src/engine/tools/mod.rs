@@ -12,6 +12,8 @@ mod verify;
 #[doc(hidden)]
 pub use crate::fs::filename::{NEW_STORE, is_store_file};
 pub use crate::salvage::DamagedTable;
+#[doc(hidden)]
+pub use crate::store::directory::store_files_among;
 pub use assembly::{KeyspaceParts, TablePart};
 pub use backup::*;
 pub use inspect::{InspectOptions, Inspected, inspect};
