@@ -89,35 +89,23 @@ pub(crate) fn load(
     }
 }
 
-/// Like [`load`], for a store whose data will be served. Nobody can tell forged plain files from real ones, and anybody can put back a KEYS
-/// that allows them. So only the program can consent to them, with `may_be_plain`.
-pub(crate) fn load_to_serve(
-    env: &dyn Env,
-    dir: &Path,
-    master: Option<&MasterKey>,
-    may_be_plain: bool,
-) -> Result<Keys> {
-    let keys = load(env, dir, master, may_be_plain)?;
-    if keys.is_encrypted() && keys.allow_plain() && !may_be_plain {
-        return Err(not_wholly_encrypted(dir));
+/// Refuses the keys of a store that may have plain files, unless the program allows those. Nobody can tell forged plain files from real
+/// ones, and anybody can put back a KEYS that allows them.
+pub(crate) fn refuse_plain(dir: &Path, keyring: Option<&Keyring>, may_be_plain: bool) -> Result<()> {
+    if may_be_plain || !keyring.is_some_and(Keyring::allows_plain) {
+        return Ok(());
     }
-    Ok(keys)
-}
-
-fn not_wholly_encrypted(dir: &Path) -> Error {
     let what = "it is not wholly encrypted yet; run `esker encrypt` again, or open it with `encrypt_existing` (--encrypt-existing); \
                 if it was encrypted before, somebody has put back an old file KEYS, so restore a backup";
-    Error::WrongKey { path: dir.to_owned(), what: what.to_owned() }
+    Err(Error::WrongKey { path: dir.to_owned(), what: what.to_owned() })
 }
 
 /// Lets a reader follow the writer's changes of the keys.
-pub(crate) fn reload(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
+pub(crate) fn reload(env: &dyn Env, dir: &Path, keys: &Keys, may_be_plain: bool) -> Result<()> {
     let Some(keyring) = keys.keyring() else { return Ok(()) };
     if let Some(wrapped) = read(env, dir)?.filter(|wrapped| *wrapped != keyring.wrapped) {
         let new = unwrap(dir, keyring.master(), wrapped)?;
-        if new.allows_plain() && !keyring.allows_plain() {
-            return Err(not_wholly_encrypted(dir));
-        }
+        refuse_plain(dir, Some(&new), may_be_plain)?;
         keys.replace(new);
     }
     Ok(())

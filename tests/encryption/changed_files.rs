@@ -118,6 +118,7 @@ fn no_plain_file_is_taken_once_the_store_is_encrypted() {
     let (db, reader) = (encrypting().open(DIR).unwrap(), encrypting().open_reader(DIR).unwrap());
     let early_keys = env.read_file("store/KEYS").unwrap();
     db.retire_keys().and_then(|_| db.close()).and_then(|()| reader.catch_up()).unwrap();
+    let strict_reader = builder(&env).encryption_key(KEY).open_reader(DIR).unwrap();
     plain.iter().for_each(|(path, bytes)| env.write_file(path, bytes).unwrap());
     let refused = reader.catch_up().unwrap_err();
     assert!(refused.to_string().contains("it is not encrypted"), "{refused}");
@@ -125,11 +126,32 @@ fn no_plain_file_is_taken_once_the_store_is_encrypted() {
     // These keys allow plain files, but only the program can ask for that.
     env.write_file("store/KEYS", &early_keys).unwrap();
     let strict = || builder(&env).encryption_key(KEY);
-    for refused in [reader.catch_up().err(), strict().open(DIR).err(), strict().open_reader(DIR).err()] {
+    let repair = esker::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY);
+    let openings = [strict().open(DIR).err(), strict().open_reader(DIR).err()];
+    for refused in
+        openings.into_iter().chain([strict_reader.catch_up().err(), esker::repair(DIR, repair).err()])
+    {
         let is_refused =
             refused.as_ref().is_some_and(|error| error.to_string().contains("not wholly encrypted"));
         assert!(is_refused, "{refused:?}");
     }
+}
+
+#[test]
+fn an_early_manifest_vouches_for_no_plain_table() {
+    let env = filled(None);
+    let encrypting = || builder(&env).encryption_key(KEY).encrypt_existing(true).open(DIR).unwrap();
+    encrypting().flush().unwrap();
+    let early = contents(&env);
+    assert!(encrypting().retire_keys().unwrap().is_done());
+    let is_replaced = |(path, _): &&(String, Vec<u8>)| !path.contains("KEYS");
+    contents(&env).iter().filter(is_replaced).for_each(|(path, _)| env.remove_file(path.as_ref()).unwrap());
+    early.iter().filter(is_replaced).for_each(|(path, bytes)| env.write_file(path, bytes).unwrap());
+
+    let refused = builder(&env).encryption_key(KEY).open(DIR).unwrap_err();
+    assert!(refused.to_string().contains("a table that is not encrypted"), "{refused}");
+    esker::repair(DIR, esker::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY)).unwrap();
+    assert!(!builder(&env).encryption_key(KEY).open(DIR).unwrap().contains_key(pair(1).0).unwrap());
 }
 
 #[test]

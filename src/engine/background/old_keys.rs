@@ -135,7 +135,7 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
     needed.extend(keys_of_lost_files(core)?);
     for dir in [dir, &dir.join(KEPT_LOG), &dir.join(LOST)] {
         match env.sync_dir(dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if is_absent(&error) => {}
             synced => synced.map_err(|error| Error::io(dir, "sync", error))?,
         }
     }
@@ -145,12 +145,8 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
 /// The keys of the files that repairs have set aside. The plain ones among them can be read without the store.
 fn keys_of_lost_files(core: &Core) -> Result<Vec<KeyId>> {
     let (env, lost) = (&*core.store.env, core.store.dir.join(LOST));
-    let is_no_file = |error: &io::Error| {
-        use io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
-        matches!(error.kind(), IsADirectory | NotADirectory | NotFound)
-    };
     let names = match env.read_dir(&lost) {
-        Err(error) if is_no_file(&error) => return Ok(Vec::new()),
+        Err(error) if is_absent(&error) => return Ok(Vec::new()),
         names => names.map_err(|error| Error::io(&lost, "list", error))?,
     };
     let mut ids = Vec::new();
@@ -161,7 +157,7 @@ fn keys_of_lost_files(core: &Core) -> Result<Vec<KeyId>> {
     };
     for path in names.iter().filter(is_of_store).map(|name| lost.join(name)) {
         let file = match env.open(&path) {
-            Err(error) if is_no_file(&error) => continue,
+            Err(error) if is_absent(&error) => continue,
             file => file.map_err(|error| Error::io(&path, "open", error))?,
         };
         let len = file.len().min(HEADER_LEN as u64) as usize;
@@ -174,4 +170,9 @@ fn keys_of_lost_files(core: &Core) -> Result<Vec<KeyId>> {
     }
     ids.retain(|&id| id != PLAIN);
     Ok(ids)
+}
+
+/// The user may have a file in the place of a folder.
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }

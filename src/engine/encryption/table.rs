@@ -154,7 +154,7 @@ impl Keys {
             Ok,
         )?;
         let Some(key_source) = key_source else {
-            if is_recorded || self.allow_plain() {
+            if self.allow_plain() {
                 return Ok(Salvageable { bytes: file, key_source: None, damage: None });
             }
             let damage =

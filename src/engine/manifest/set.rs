@@ -27,7 +27,7 @@ use super::inventory::{Inventory, check_len};
 use super::log::{self, FIRST_MANIFEST, Loaded, Manifest};
 use super::state::StoreState;
 use super::version::Version;
-use crate::encryption::Keys;
+use crate::encryption::{Keys, PLAIN};
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env};
 use crate::options::Recovery;
@@ -194,6 +194,11 @@ impl VersionSet {
         mut loaded: Loaded,
         reclaim: Arc<Reclaim>,
     ) -> Result<(VersionSet, LoadReport)> {
+        // An authentic MANIFEST from before the store was wholly encrypted would vouch for forged tables.
+        if !keys.allow_plain() && loaded.state.files().any(|DataFile::Table(table)| table.key() == PLAIN) {
+            let what = "it names a table that is not encrypted, so somebody has put back an old MANIFEST; restore a backup";
+            return Err(Error::corruption(&loaded.path, 0, what));
+        }
         let names = env.read_dir(dir).map_err(|e| Error::io(dir, "list", e))?;
         let names: BTreeSet<FileName> = names.iter().filter_map(|name| FileName::parse(name)).collect();
         let found = Inventory { env: &*env, dir, keys, names: &names, manifest: &loaded.path };

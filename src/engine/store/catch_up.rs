@@ -26,7 +26,12 @@ pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
     reader.image.check_path()?;
     let (before, seen) = (reader.image.listing(), progress(reader));
     let caught_up = reader.image.advance(|| {
-        key_file::reload(&*core.store.env, &core.store.dir, core.store.keys())?;
+        key_file::reload(
+            &*core.store.env,
+            &core.store.dir,
+            core.store.keys(),
+            core.settings.encrypts_existing,
+        )?;
         let now = reader.image.listing();
         let has_edits = !now.has_manifest_of(&before);
         let earlier = replayed.take().filter(|_| now.continues(&before));

@@ -91,7 +91,8 @@ fn load(settings: Settings, dir: &Path, exists: bool, access: Access) -> Result<
     let registry = Arc::new(settings.registry()?);
     let (set, report) = if exists {
         let master = settings.master_key.as_ref();
-        let keys = key_file::load_to_serve(&*settings.env, dir, master, settings.encrypts_existing)?;
+        let keys = key_file::load(&*settings.env, dir, master, settings.encrypts_existing)?;
+        key_file::refuse_plain(dir, keys.keyring().as_deref(), settings.encrypts_existing)?;
         let (set, report) =
             VersionSet::load(settings.env.clone(), dir, &keys, settings.recovery, settings.read_only)?;
         if set.with_state(|state| state.keyspaces.values().all(|k| k.record.name != DEFAULT_KEYSPACE_NAME)) {

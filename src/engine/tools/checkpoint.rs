@@ -170,7 +170,7 @@ pub(super) fn resting_keys(core: &Core) -> Result<Keys> {
         return Ok(Keys::NONE);
     }
     // A reader that has failed to catch up may have newer keys than files.
-    key_file::reload(env, dir, &keys).map(|()| keys)
+    key_file::reload(env, dir, &keys, core.settings.encrypts_existing).map(|()| keys)
 }
 
 /// The state of an open store at one moment, which a copy of the store must reproduce.

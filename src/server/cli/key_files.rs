@@ -3,7 +3,7 @@
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, ValueHint};
 use esker::encryption::MasterKey;
-use esker::{Builder, Db};
+use esker::{Builder, Db, RepairOptions};
 
 /// The keys.
 #[derive(Args, Clone)]
@@ -11,7 +11,7 @@ pub(crate) struct KeyFiles {
     /// The key of an encrypted store: 32 random bytes, raw or in hexadecimal. If this is repeated, any of the keys may fit.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = key_in_file())]
     key_file: Vec<MasterKey>,
-    /// Also open a store that is not wholly encrypted, and encrypt its new files. Plain files are not authenticated.
+    /// Also take a store that is not wholly encrypted. Its plain files are not authenticated, and stay plain in a copy.
     #[arg(long, requires = "key_file", hide_short_help = true)]
     encrypt_existing: bool,
 }
@@ -30,6 +30,12 @@ impl KeyFiles {
     /// The same keys, which also open a store that is not wholly encrypted.
     pub(crate) fn with_plain_files(&self) -> KeyFiles {
         KeyFiles { encrypt_existing: true, ..self.clone() }
+    }
+
+    /// The options of a repair with that key.
+    pub(crate) fn repair_options(&self) -> RepairOptions {
+        let options = RepairOptions::new().encrypt_existing(self.encrypt_existing);
+        self.key().into_iter().fold(options, RepairOptions::encryption_key)
     }
 
     /// A builder that has that key.

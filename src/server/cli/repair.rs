@@ -6,7 +6,7 @@ use super::progress;
 use super::store::Location;
 use clap::Args;
 use esker::encryption::MasterKey;
-use esker::{Db, Error, InspectOptions, Inspected, RepairOptions, RepairReport};
+use esker::{Db, Error, InspectOptions, Inspected, RepairReport};
 use esker_cluster::formation;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -31,10 +31,7 @@ impl Repair {
         if !self.force {
             refuse_member(&self.location)?;
         }
-        let report = esker::repair(
-            &self.location.db,
-            self.location.keys.key().into_iter().fold(RepairOptions::new(), RepairOptions::encryption_key),
-        )?;
+        let report = esker::repair(&self.location.db, self.location.keys.repair_options())?;
         spinner.finish_and_clear();
         finish_with(if self.json { object(&report).to_string() } else { report.to_string() })
     }

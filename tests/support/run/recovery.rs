@@ -116,8 +116,11 @@ impl World {
             table_format(Arc::new(Bare))
         );
         let has_keys = self.env.read_file(format!("/{DIR}/KEYS")).is_ok();
-        let options =
-            if has_keys { set!(RepairOptions, options, encryption_key(any_key())) } else { options };
+        let options = if has_keys {
+            set!(RepairOptions, options, encryption_key(any_key()), encrypt_existing(true))
+        } else {
+            options
+        };
         ok("repair", call!(tools::repair(DIR, options)))
     }
 

@@ -49,6 +49,8 @@ pub struct RepairOptions {
     pub formats: Vec<Arc<dyn TableFormat>>,
     /// The key of an encrypted store.
     pub encryption_key: Option<MasterKey>,
+    /// Whether the store may be one that is not wholly encrypted yet. Default false.
+    pub encrypt_existing: bool,
 }
 
 impl Default for RepairOptions {
@@ -60,7 +62,12 @@ impl Default for RepairOptions {
 impl RepairOptions {
     /// Options for a store in the operating system's files, with the built-in table formats.
     pub fn new() -> RepairOptions {
-        RepairOptions { env: Arc::new(LocalEnv), formats: Vec::new(), encryption_key: None }
+        RepairOptions {
+            env: Arc::new(LocalEnv),
+            formats: Vec::new(),
+            encryption_key: None,
+            encrypt_existing: false,
+        }
     }
 
     /// Sets the environment.
@@ -74,6 +81,13 @@ impl RepairOptions {
     #[must_use]
     pub fn encryption_key(mut self, key: impl Into<MasterKey>) -> Self {
         self.encryption_key = Some(key.into());
+        self
+    }
+
+    /// Allows a store that is [not wholly encrypted](crate::Builder::encrypt_existing) yet. The repair then trusts its plain files.
+    #[must_use]
+    pub fn encrypt_existing(mut self, yes: bool) -> Self {
+        self.encrypt_existing = yes;
         self
     }
 
@@ -118,6 +132,7 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
     let keys = key_file::load(&*env, dir, options.encryption_key.as_ref(), false)?;
+    key_file::refuse_plain(dir, keys.keyring().as_deref(), options.encrypt_existing)?;
     let mut repair = Repair::survey(&env, dir, &keys, list(&*env, dir)?, &formats)?;
     if key_file::verify(&*env, dir, &keys).is_err_and(|error| error.is_corruption()) {
         repair.report.notes.push(

@@ -147,7 +147,9 @@ pub(super) fn damaged_collections(
     keys: &KeyFiles,
 ) -> Result<usize, Failure> {
     let _spinner = progress::spinner("checking collections");
-    let source = Source::of_generation(path, &generations::open(path)?, generation.clone(), keys)?;
+    // While a cluster is encrypted node by node, some have no key yet.
+    let keys = keys.with_plain_files();
+    let source = Source::of_generation(path, &generations::open(path)?, generation.clone(), &keys)?;
     let contents = Contents::of(&source)?;
     for part in contents.parts()? {
         contents.pairs(&part)?.try_for_each(|pair| pair.map(drop))?;

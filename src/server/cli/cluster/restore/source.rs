@@ -5,7 +5,7 @@ use crate::cli::failure::Failure;
 use crate::cli::generations::{self, plain, utc};
 use crate::cli::key_files::KeyFiles;
 use crate::cli::progress;
-use esker::{Backups, Builder, Db, Error, Generation};
+use esker::{Backups, Builder, Db, Generation};
 use esker_cluster::NodeId;
 use std::fs::File;
 use std::path::Path;
@@ -67,11 +67,7 @@ impl Source {
     ) -> Result<Source, Failure> {
         let Generation { number, created_millis, nodes, state, .. } = generation;
         let open = |node: &String| {
-            // While a cluster is encrypted node by node, some have no key yet.
-            let store = match backups.open_node(number, node, reader(Db::builder())) {
-                Err(Error::WrongKey { .. }) => backups.open_node(number, node, reader(keys.builder())),
-                opened => opened,
-            };
+            let store = backups.open_node(number, node, reader(keys.builder()));
             Ok((node.parse().map_err(unreadable)?, store.map_err(plain)?))
         };
         Ok(Source {
