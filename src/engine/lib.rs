@@ -115,7 +115,7 @@ pub mod memory {
 pub mod stats {
     pub use crate::api::{EncryptionStats, KeyspaceStats, LevelStats, Stats, UnreadableTable};
     pub use crate::event::{Event, EventListener};
-    pub use crate::store::RecoveryReport;
+    pub use crate::store::{BackupStats, RecoveryReport};
     pub use crate::wal::TornLog;
 }
 

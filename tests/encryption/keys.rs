@@ -3,7 +3,7 @@
 use super::*;
 use esker::encryption::{KeyWrapper, MasterKey};
 use esker::testing::{CrashMode, Fault};
-use esker::tools::{Backups, RepairOptions};
+use esker::tools::{Backups, ContinuousOptions, RepairOptions, Until};
 use esker::{Env, Error};
 use std::io;
 
@@ -231,6 +231,30 @@ fn backups_need_no_key_and_keep_the_one_of_their_time() {
     backups.restore(None, "second").unwrap();
     check(&builder(&env).encryption_key(KEY).open("first").unwrap());
     check(&builder(&env).encryption_key(OTHER_KEY).open("second").unwrap());
+    assert_eq!(revealing(&env), [""; 0]);
+}
+
+#[test]
+fn a_continuous_backup_stays_encrypted_and_follows_a_change() {
+    let (env, patience) = (SimEnv::new(), std::time::Duration::MAX);
+    let db = builder(&env).encryption_key(KEY).open(DIR).unwrap();
+    let backup = db.back_up_continuously("backups", ContinuousOptions::new()).unwrap();
+    backup
+        .wait(patience)
+        .and_then(|()| db.change_key(OTHER_KEY))
+        .and_then(|()| backup.wait(patience))
+        .unwrap();
+    fill(&db);
+    backup.finish(patience).unwrap();
+
+    let backups = Backups::open_in(Arc::new(env.clone()), "backups").unwrap();
+    assert_eq!(backups.verify(None).unwrap().intact, [1, 2]);
+    assert!(matches!(backups.restore(None, "restored"), Err(Error::WrongKey { .. })));
+    let restore =
+        |key| backups.restore_until(None, Until::End, builder(&env).encryption_key(key), "restored");
+    assert!(matches!(restore(KEY), Err(Error::WrongKey { .. })));
+    assert_eq!(restore(OTHER_KEY).unwrap().seqno, PAIRS as u64);
+    check(&builder(&env).encryption_key(OTHER_KEY).open("restored").unwrap());
     assert_eq!(revealing(&env), [""; 0]);
 }
 

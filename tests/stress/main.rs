@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod buckets;
 mod campaign;
 mod every_call;
 mod serializable;
@@ -30,6 +31,7 @@ const EVENTS: &[&str] = &[
     "lost MANIFESTs",
     "power losses during a recovery",
     "refused tables",
+    "restores from a trail",
     "retired keys",
     "stores that were encrypted later",
     "trees of five levels or more",

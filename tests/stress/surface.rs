@@ -29,10 +29,14 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("Transaction Scoped Typed", "get_for_update lock"),
     ("Typed IngestWriter WriteBatch", "is_empty len"),
     ("WriteBatch", "byte_len keyspace"),
-    ("Builder KeyspaceOptions ReadOptions RepairOptions TransactionOptions WriteBatch", "new"),
+    (
+        "Builder ContinuousOptions KeyspaceOptions ReadOptions RepairOptions TransactionOptions WriteBatch",
+        "new",
+    ),
     ("Backups", "generation numbers open open_in open_node verify"),
     ("Changes", "next_async next_timeout position"),
     ("Commit", "poll seqno"),
+    ("BackupPlace", "directory on_progress"),
     ("Pool", "used_bytes"),
     ("Builder", "has_encryption_key"),
     ("MasterKey", "from_file"),
@@ -52,7 +56,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ),
     // Traits that the engine calls.
     ("AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock SpareTime WritableFile", "*"),
-    ("Collector CollectorFactory CompactionFilter EventListener Fold KeyWrapper MergeOperator", "*"),
+    ("Bucket Collector CollectorFactory CompactionFilter EventListener Fold KeyWrapper MergeOperator", "*"),
     // The lock table that `esker-rocksdb` keeps beside a store.
     ("KeyLocks LockOwner Origin", "*"),
     // Tools for tests.

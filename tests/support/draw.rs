@@ -61,6 +61,7 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (5, |d| if d.has_threads { Op::Rest } else { Op::Limit(d.keyspace(), d.bytes.pick(&[30, 70, 95, 150])) }),
     (2, |_| Op::Checkpoint),
     (3, |d| Op::Backup(d.bytes.u8())),
+    (8, |d| Op::Ship(d.bytes.u8())),
     (1, |d| Op::InMemory(d.keyspace(), d.bytes.u8())),
     (10, |d| if d.bytes.one_in(3) { d.follow(true) } else { Op::CatchUp }),
     (8, |d| if d.bytes.one_in(2) { d.follow(false) } else { Op::ReadFeeds }),

@@ -1,6 +1,7 @@
 //! Code that the tests of the whole store share: operations, the model, the fuzz targets, and the generator of random cases.
 
 pub mod bare;
+pub mod bucket;
 pub mod bytes;
 pub mod collected;
 pub mod counting;

@@ -268,6 +268,8 @@ pub enum Op {
     Checkpoint,
     /// Makes a backup, and may remove older ones.
     Backup(Variant),
+    /// Waits for a continuous backup, and restores one of its moments.
+    Ship(Variant),
     /// Copies a keyspace through a store in memory to real files.
     InMemory(usize, Variant),
     /// Opens a reader, or lets it catch up.

@@ -173,7 +173,8 @@ impl Db {
         // Held to the end, so that no feed begins meanwhile.
         let retention = std_lock(&core.retention);
         core.store.health.check_writable()?;
-        if !retention.feeds.is_empty() || !retention.ledger.subscriptions.is_empty() {
+        let has_feeds = retention.feeds.values().any(|feed| feed.backup_bytes.is_none());
+        if has_feeds || !retention.ledger.subscriptions.is_empty() {
             let what =
                 format!("feeds know `{from}` by its name; end the store's feeds and subscriptions first");
             return Err(Error::invalid("keyspace", what));

@@ -3,7 +3,8 @@
 use crate::background;
 use crate::encryption::PLAIN;
 use crate::keyspaces::KeyspaceState;
-use crate::store::Core;
+use crate::store::{BackupStats, Core};
+use crate::sync::std_lock;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -100,6 +101,8 @@ pub struct Stats {
     pub is_disk_full: bool,
     /// The state of its keys. `None` if the store is not encrypted.
     pub encryption: Option<EncryptionStats>,
+    /// How far its continuous backup is. `None` if none runs.
+    pub backup: Option<BackupStats>,
 }
 
 /// How far an [encrypted](crate::encryption) store is with its current key. [`Db::retire_keys`](crate::Db::retire_keys) does the rest.
@@ -255,6 +258,11 @@ pub(super) fn keyspace_stats(core: &Core, keyspace: &KeyspaceState) -> KeyspaceS
     }
 }
 
+fn backup_stats(core: &Core) -> Option<BackupStats> {
+    let lag = std_lock(&core.backup_lag).upgrade()?;
+    Some(std_lock(&lag).stats(core.seqno(), core.store.env.monotonic()))
+}
+
 pub(super) fn stats(core: &Core) -> Stats {
     if let Err(forked) = core.store.health.origin.check() {
         return Stats { read_only: Some(forked.to_string()), ..Stats::default() };
@@ -314,6 +322,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         read_only: core.store.health.reason(),
         is_disk_full: background::is_disk_full(core),
         encryption: EncryptionStats::of(core),
+        backup: backup_stats(core),
     }
 }
 
@@ -386,6 +395,10 @@ impl fmt::Display for Stats {
             "memtables: {} bytes active, {} bytes sealed; {} log segments; {} snapshots",
             self.memtable_bytes, self.sealed_bytes, self.wal_segments, self.snapshots
         )?;
+        if let Some(BackupStats { lag, error, .. }) = &self.backup {
+            write!(f, "\ncontinuous backup: {:.1} s behind", lag.as_secs_f64())?;
+            error.iter().try_for_each(|error| write!(f, ", because: {error}"))?;
+        }
         if let Some(encryption) = &self.encryption {
             write!(f, "\n{encryption}")?;
         }

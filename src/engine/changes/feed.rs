@@ -444,7 +444,7 @@ impl Changes {
             retention.ledger.marks.range(self.next..).next().map_or(u64::MAX, |(_, mark)| mark.segment);
         self.held = segment.map(|segment| segment.min(ahead));
         let anchor = self.held.map(|segment| Anchor { since: self.next, segment });
-        retention.feeds.insert(self.id, FeedHold { anchor, watch: self.watch.clone() });
+        retention.feeds.insert(self.id, FeedHold { anchor, watch: self.watch.clone(), backup_bytes: None });
     }
 }
 

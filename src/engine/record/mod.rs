@@ -21,7 +21,7 @@ pub(crate) use header::{LogKey, begin_log, peek_header, peek_key};
 pub(crate) use packed::{INDEX, Packed};
 pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record};
 pub(crate) use salvage::{Damage, Salvage};
-pub(crate) use writer::{Framing, append_encrypted, append_record};
+pub(crate) use writer::{Framing, WholeSegment, append_encrypted, append_record};
 
 use esker_table::codec::checksum::{crc32c, crc32c_append};
 use esker_table::footer::Features;

@@ -67,7 +67,7 @@ impl TextFormat {
         &self,
         env: &dyn Env,
         path: &Path,
-        mut each: impl FnMut(&str, &str) -> Option<()>,
+        each: impl FnMut(&str, &str) -> Option<()>,
     ) -> Result<bool> {
         let source = match env.open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -76,8 +76,17 @@ impl TextFormat {
         let bytes = source
             .read(0, source.len().min(MAX_LEN) as usize)
             .map_err(|error| Error::io(path, "read", error))?;
-        let mut lines =
-            checked(&bytes).ok_or_else(|| self.damaged(path, 0, "its checksum is wrong"))?.lines();
+        self.parse(path, &bytes, each).map(|()| true)
+    }
+
+    /// Like [`read`](TextFormat::read), for the `bytes` of the file at `path`.
+    pub(crate) fn parse(
+        &self,
+        path: &Path,
+        bytes: &[u8],
+        mut each: impl FnMut(&str, &str) -> Option<()>,
+    ) -> Result<()> {
+        let mut lines = checked(bytes).ok_or_else(|| self.damaged(path, 0, "its checksum is wrong"))?.lines();
         let first = lines.next().unwrap_or_default();
         match first.strip_prefix(self.name).and_then(|version| version.trim().parse::<u32>().ok()) {
             None => return Err(self.damaged(path, 0, "it is another kind of file")),
@@ -96,7 +105,7 @@ impl TextFormat {
             known.ok_or_else(|| self.damaged(path, offset, "this line is not valid"))?;
             offset += line.len() + 1;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Returns the lines for a file of a store with these keys: as they are, or else encrypted in one line.

@@ -3,10 +3,12 @@
 //! The records of an encrypted log take two steps. They are encoded with room for their tags, perhaps before their file and its key
 //! exist. [`append_encrypted`] encrypts them on their way to the file.
 
-use super::header::LogKey;
+use super::header::{LogKey, begin_log};
 use super::reader::RecordHeader;
-use super::{HEADER_LEN, Link, MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN};
-use crate::encryption::{Nonce, TAG_LEN};
+use super::{
+    HEADER_LEN, Link, LogHeader, MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN, segment_features, with_times,
+};
+use crate::encryption::{Keys, Nonce, TAG_LEN};
 use crate::fs::WritableFile;
 use esker_table::codec::checksum::crc32c_append;
 use esker_table::codec::varint;
@@ -64,6 +66,18 @@ impl Framing {
         record[..4].copy_from_slice(&crc.to_le_bytes());
     }
 
+    #[inline]
+    fn encrypt(self, key: &LogKey, offset: u64, records: &mut [u8]) {
+        self.each(records, offset, |record, offset, header| {
+            key.cipher.encrypt(
+                Nonce::at(offset),
+                &header.synced.to_le_bytes(),
+                &mut record[header.header_len..],
+            );
+            self.put_checksum(record, offset);
+        });
+    }
+
     /// Calls `each` with every record in `records`, its offset in the log, and its header.
     fn each(self, mut records: &mut [u8], mut offset: u64, each: impl Fn(&mut [u8], u64, RecordHeader)) {
         while !records.is_empty() {
@@ -85,10 +99,7 @@ pub(crate) fn append_encrypted(
     records: &mut [u8],
 ) -> io::Result<()> {
     let framing = Framing { tag: key.tag, is_encrypted: true };
-    framing.each(records, offset, |record, offset, header| {
-        key.cipher.encrypt(Nonce::at(offset), &header.synced.to_le_bytes(), &mut record[header.header_len..]);
-        framing.put_checksum(record, offset);
-    });
+    framing.encrypt(key, offset, records);
     file.append(records).inspect_err(|_| {
         framing.each(records, offset, |record, offset, header| {
             let opened = key.cipher.decrypt(
@@ -110,4 +121,34 @@ pub(crate) fn append_record(
     payload_parts: &[&[u8]],
 ) {
     Framing::of(number, false).append(out, offset, synced, payload_parts);
+}
+
+/// A segment of the write-ahead log that is built in memory, and then written at once. It takes any commit that is not packed.
+pub(crate) struct WholeSegment {
+    bytes: Vec<u8>,
+    framing: Framing,
+    key: Option<LogKey>,
+}
+
+impl WholeSegment {
+    pub(crate) fn new(header: &LogHeader, keys: &Keys) -> io::Result<WholeSegment> {
+        let (bytes, key) = begin_log(header, with_times(segment_features(false, true), true), keys)?;
+        Ok(WholeSegment { bytes: bytes.to_vec(), framing: Framing::of(header.number, key.is_some()), key })
+    }
+
+    pub(crate) fn push(&mut self, payload: &[u8]) {
+        let offset = self.bytes.len() as u64;
+        self.framing.append(&mut self.bytes, offset, HEADER_LEN as u64, &[payload]);
+    }
+
+    pub(crate) fn bytes_so_far(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<u8> {
+        if let Some(key) = &self.key {
+            self.framing.encrypt(key, HEADER_LEN as u64, &mut self.bytes[HEADER_LEN..]);
+        }
+        self.bytes
+    }
 }

@@ -36,6 +36,8 @@ pub(crate) struct FeedHold {
     /// Where it reads the log. `None` while its watch has all that it needs.
     pub(crate) anchor: Option<Anchor>,
     pub(crate) watch: Option<Arc<Watch>>,
+    /// Set for a continuous backup: its own limit in place of [`Retention::feed_bytes`].
+    pub(crate) backup_bytes: Option<u64>,
 }
 
 impl FeedHold {
@@ -214,20 +216,27 @@ impl Retention {
         *self = Retention { feeds: std::mem::take(&mut self.feeds), next_feed: self.next_feed, ..found };
     }
 
-    /// Stops keeping the log for the feeds that need more of it than `feed_bytes`.
+    /// Stops keeping the log for the feeds that need more of it than their limit.
     fn end_slow_feeds(&mut self, store: &StoreContext) {
-        let Some(most) = self.feed_bytes else { return };
+        let feed_bytes = self.feed_bytes;
+        let limit_of = |feed: &FeedHold| feed.backup_bytes.or(feed_bytes);
+        for most in BTreeSet::from_iter(self.feeds.values().filter_map(limit_of)) {
+            let Some(too_old) = self.first_beyond(store, most) else { continue };
+            let is_recent = |feed: &FeedHold| feed.segment().is_none_or(|segment| segment > too_old);
+            self.feeds.retain(|_, feed| limit_of(feed) != Some(most) || is_recent(feed));
+            self.prune(store);
+        }
+    }
+
+    /// The newest segment that only feeds need, and that does not fit into `most` bytes with the later ones.
+    fn first_beyond(&self, store: &StoreContext, most: u64) -> Option<u64> {
         let subscribed = self.ledger.anchors().map(|anchor| anchor.segment).min().unwrap_or(u64::MAX);
         let (kept, mut bytes) = (store.dir.join(KEPT_LOG), 0);
         // The newest segment does not count, so that one large write ends no feed.
-        let too_old = self.set_aside.range(..subscribed).rev().skip(1).find(|&&number| {
+        self.set_aside.range(..subscribed).rev().skip(1).copied().find(|&number| {
             bytes += store.env.file_len(&FileName::Wal(number).path(&kept)).unwrap_or(0);
             bytes > most
-        });
-        if let Some(&too_old) = too_old {
-            self.feeds.retain(|_, feed| feed.segment().is_none_or(|segment| segment > too_old));
-            self.prune(store);
-        }
+        })
     }
 
     /// Notes that a segment is removed.
@@ -301,7 +310,7 @@ impl Retention {
     /// Registers a feed. Returns its id.
     pub(crate) fn add_feed(&mut self, anchor: Anchor) -> u64 {
         self.next_feed += 1;
-        self.feeds.insert(self.next_feed, FeedHold { anchor: Some(anchor), watch: None });
+        self.feeds.insert(self.next_feed, FeedHold { anchor: Some(anchor), watch: None, backup_bytes: None });
         self.next_feed
     }
 

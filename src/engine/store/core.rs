@@ -1,5 +1,6 @@
 //! [`Core`]: the shared state of an open store, and work that concerns more than one keyspace.
 
+use super::backup_lag::BackupLag;
 use super::directory::Directory;
 use super::marks::Marks;
 use super::reader::Reader;
@@ -25,7 +26,7 @@ use esker_table::SeqNo;
 use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 
 /// An open store. Shared by every handle and by the background threads.
 pub(crate) struct Core {
@@ -47,6 +48,8 @@ pub(crate) struct Core {
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
     /// the log.
     pub(crate) retention: Mutex<Retention>,
+    /// Of the continuous backup, while one runs.
+    pub(crate) backup_lag: Mutex<Weak<Mutex<BackupLag>>>,
     pub(crate) directory: Directory,
     /// Set if the store is read beside its writer.
     pub(crate) reader: Option<Box<Reader>>,
@@ -75,6 +78,8 @@ pub(crate) struct Locks {
     pub(crate) keys: Mutex<()>,
     /// Held during a checkpoint.
     pub(crate) copying: Mutex<()>,
+    /// Held by the thread of a continuous backup. Otherwise the last generation of an earlier one could hide those of the next.
+    pub(crate) shipping: Mutex<()>,
     /// Held while the store is being closed.
     pub(crate) closing: Mutex<()>,
     /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0, under this

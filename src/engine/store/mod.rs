@@ -1,5 +1,6 @@
 //! An open store, below its handles and its background work: the state that they share, and how it comes from the directory.
 
+mod backup_lag;
 mod catch_up;
 mod core;
 pub(crate) mod directory;
@@ -14,6 +15,8 @@ mod surveys;
 pub(crate) mod ttl;
 
 pub(crate) use self::core::Core;
+pub(crate) use backup_lag::BackupLag;
+pub use backup_lag::BackupStats;
 pub(crate) use catch_up::catch_up;
 pub(crate) use open::{open, open_in_state};
 pub use recovery::RecoveryReport;

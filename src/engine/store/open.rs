@@ -216,6 +216,7 @@ fn assemble(
         reserve: Reserve::default(),
         compaction_rate: RateLimit::default(),
         retention: Mutex::new(retention),
+        backup_lag: Mutex::default(),
         directory: Directory::new(lock),
         reader,
         settings,

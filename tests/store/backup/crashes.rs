@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 /// Runs `work` once for each of its calls and each fault, and lets `check` look at each disk that a crash can then leave. `check`
 /// also learns whether the work has succeeded.
-fn fail_everywhere<T>(
+pub(super) fn fail_everywhere<T>(
     prepare: impl Fn(&SimEnv) -> T,
     work: impl Fn(&T) -> Result<()>,
     check: impl Fn(&SimEnv, bool),

@@ -1,5 +1,7 @@
 //! Tests of backups. They are a part of the test `store`.
 
+mod buckets;
+mod continuous;
 mod crashes;
 mod generations;
 mod identities;

@@ -79,6 +79,7 @@ impl World {
                 self.env.descriptors() as u64,
                 of_tables
                     + self.held.feeds.len() as u64
+                    + u64::from(self.held.continuous.is_some())
                     + stats.wal_segments.min(OPEN_SEGMENTS)
                     + OWN_DESCRIPTORS,
             );
@@ -154,7 +155,7 @@ impl World {
         ensure!(in_tables <= most, "tables take {in_tables} bytes at rest, not {most} at most");
         let most = 2 * (self.store.memory as u64 + self.store.segment);
         ensure!(
-            in_log <= most || self.is_followed(),
+            in_log <= most || self.is_followed() || self.held.continuous.is_some(),
             "the log takes {in_log} bytes at rest, not {most} at most"
         );
         self.check_files()

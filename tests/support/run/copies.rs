@@ -7,6 +7,7 @@ use super::liberties::entries;
 use super::{DIR, World};
 use crate::model::{Gone, State, became};
 use crate::op::Variant;
+use crate::settings::Hook;
 use crate::tally::{call, count};
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::Backups;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 const BACKUPS: &str = "backups";
 
 /// The store at the moment of a copy.
-struct Original {
+pub(super) struct Original {
     state: State,
     keyspaces: Vec<Open>,
     /// Whether the copy must exist.
@@ -32,7 +33,7 @@ pub(super) struct Copies {
 }
 
 impl World {
-    fn original(&self, state: State) -> Original {
+    pub(super) fn original(&self, state: State) -> Original {
         let keyspaces = self.keyspaces().map(|(_, open, _)| open.without_handle()).collect();
         Original { state, keyspaces, is_promised: false }
     }
@@ -89,7 +90,7 @@ impl World {
     }
 
     /// What is durable of the disk, for checks that write.
-    fn spare_disk(&self) -> SimEnv {
+    pub(super) fn spare_disk(&self) -> SimEnv {
         let env = self.env.power_loss(CrashMode::LoseAll);
         env.set_capacity(None);
         env
@@ -107,7 +108,7 @@ impl World {
         if let Some((dir, original)) = &self.copies.checkpoint
             && (original.is_promised || env.read_dir(dir.as_ref()).is_ok())
         {
-            ok("the checkpoint", self.compare(env, dir, original))?;
+            ok("the checkpoint", self.compare(env, dir, original, false))?;
         }
         let numbers = generations(env)?;
         for (number, original) in self
@@ -119,12 +120,13 @@ impl World {
             let (backups, dir) =
                 (Backups::open_in(Arc::new(env.clone()), BACKUPS)?, format!("restored{number}"));
             ok("restore", call!(Backups::restore(&backups, Some(*number), &dir)))?;
-            ok("a restored backup", self.compare(env, &dir, original))?;
+            ok("a restored backup", self.compare(env, &dir, original, false))?;
         }
         Ok(())
     }
 
-    fn compare(&self, env: &SimEnv, dir: &str, original: &Original) -> Check {
+    /// A copy that `is_replayed` has all writes since its generation, also those that compactions have taken from the store.
+    pub(super) fn compare(&self, env: &SimEnv, dir: &str, original: &Original, is_replayed: bool) -> Check {
         let copy = self.store.builder(env).read_only(true).open(dir)?;
         ensure!(
             copy.keyspaces().len() == original.keyspaces.len(),
@@ -135,6 +137,9 @@ impl World {
         state.advance_to(self.state.now);
         for (tree, open) in state.trees.iter().flatten().zip(&original.keyspaces) {
             let handle = copy.keyspace(&tree.name)?;
+            if is_replayed && (open.had_limit || matches!(open.choice.hook, Hook::Filter | Hook::Fold)) {
+                continue;
+            }
             ok(
                 &tree.name,
                 became(

@@ -3,6 +3,7 @@
 mod bounds;
 mod check;
 mod commits;
+mod continuous;
 mod copies;
 mod failures;
 mod feeds;
@@ -70,6 +71,7 @@ struct Holders {
     /// The submitted writes that are still watched, the oldest first.
     commits: Vec<commits::Submitted>,
     feeds: Vec<feeds::Feed>,
+    continuous: Option<continuous::Continuous>,
     files: Option<KeptFiles>,
 }
 
@@ -221,6 +223,7 @@ impl World {
             Op::Limit(keyspace, percent) => self.limit(*keyspace, *percent),
             Op::Checkpoint => self.checkpoint(),
             Op::Backup(variant) => self.backup(*variant),
+            Op::Ship(variant) => self.ship(*variant),
             Op::InMemory(keyspace, variant) => self.in_memory(*keyspace, *variant),
             Op::CatchUp => self.catch_up(),
             Op::Follow(only, on_reader, variant) => self.follow(only.as_ref(), *on_reader, *variant),

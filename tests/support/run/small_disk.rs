@@ -85,6 +85,7 @@ impl World {
             *table_bytes = LEAST_FILE.max(*table_bytes);
         }
         self.set_options(keyspace, choice)?;
+        self.held.continuous = None;
         self.unsubscribe()?;
         self.remove_copies()?;
         self.env.set_capacity(Some(2 * self.env.used_space() + ROOM as u64));

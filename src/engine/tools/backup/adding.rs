@@ -4,19 +4,21 @@
 //! and one for the rest. An interrupted backup leaves complete pieces in the pool. The next backup reuses them, and removes those that
 //! it does not need.
 
-use super::catalog::{self, Catalog, Generation};
+use super::catalog::{self, Catalog, GENERATIONS, Generation};
 use super::digest::{Content, Digest};
 use super::generations::Backups;
-use super::pool::{Pool, Stored};
+use super::notice::{Notice, lapsed, taken_by_removal};
+use super::pool::{FILES, Listing, Pool, Stored};
+use super::storage::Storage;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
+use crate::fs::DirLock;
 use crate::fs::filename::FileName;
-use crate::fs::{DirLock, Env};
+use crate::sync::std_lock;
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 /// The subdirectory that holds unfinished files during a backup.
 const INCOMING: &str = "incoming";
@@ -38,44 +40,96 @@ pub struct BackupReport {
     pub copied_bytes: u64,
 }
 
-/// A backup in progress. It has locked the directory.
+/// How many numbers a backup to a bucket tries, while other backups take them first.
+const MOST_NUMBERS: usize = 20;
+
+/// A backup in progress. It has locked the directory, or has posted a notice in the bucket.
 #[derive(Debug)]
 pub(super) struct NewGeneration {
     pub(super) backups: Backups,
+    /// In a bucket, another backup may take it first.
     pub(super) number: u64,
-    pub(super) incoming: PathBuf,
-    /// The pieces that the pool had at the start.
-    present: BTreeSet<Stored>,
+    /// The pieces that the pool had at the start, and that it may rely on.
+    present: Listing,
+    /// The files that a removal may take at any moment.
+    condemned: BTreeSet<String>,
     copied_files: AtomicU64,
     copied_bytes: AtomicU64,
-    _lock: Box<dyn DirLock>,
+    _lock: Option<Box<dyn DirLock>>,
+    presence: Arc<Mutex<Presence>>,
     pub(super) origin: Origin,
 }
 
-impl NewGeneration {
-    /// `marks` are further names that show that `root` is meant for backups.
-    pub(super) fn begin(env: Arc<dyn Env>, root: &Path, marks: &[&str]) -> Result<NewGeneration> {
-        let (backups, _lock) = Backups::create(env, root, marks)?;
-        let number = backups.numbers()?.last().map_or(Some(1), |last| last.checked_add(1));
-        let number = number.ok_or_else(|| {
-            Error::invalid("backup", "no generation can follow the last one; use another directory")
-        })?;
-        let (env, incoming) = (&*backups.env, root.join(INCOMING));
-        match env.remove_dir_all(&incoming) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Error::io(&incoming, "remove", error));
-            }
-            _ => env.create_dir_all(&incoming).map_err(|error| Error::io(&incoming, "create", error))?,
+/// Keeps removals in a bucket away while a backup runs.
+#[derive(Debug)]
+struct Presence {
+    notice: Option<Notice>,
+    /// Whether a removal may have ignored the notice.
+    has_lapsed: bool,
+}
+
+impl Presence {
+    fn renew(&mut self, storage: &Storage) -> Result<()> {
+        let new = Notice::of_backup(storage)?;
+        self.has_lapsed |= self.notice.as_ref().is_some_and(|old| !old.is_usable());
+        self.notice = new;
+        Ok(())
+    }
+}
+
+/// Makes each progress of a transfer renew the notice when that is due.
+fn renewing(storage: &Storage, presence: &Arc<Mutex<Presence>>) -> Storage {
+    let (inner, presence) = (storage.clone(), Arc::downgrade(presence));
+    let place = storage.place.clone().on_progress(move |bytes| {
+        inner.note_progress(bytes as usize);
+        let Some(presence) = presence.upgrade() else { return };
+        let mut presence = std_lock(&presence);
+        if presence.notice.as_ref().is_some_and(Notice::is_due_for_renewal) {
+            // The next part tries again.
+            let _ = presence.renew(&inner);
         }
-        let (present, (copied_files, copied_bytes)) = (backups.pool().list()?, Default::default());
+    });
+    Storage { place, ..storage.clone() }
+}
+
+/// The number after all `taken` ones. A catalog that a removal may still take keeps its number.
+fn next_number(taken: &[u64], condemned: &BTreeSet<String>) -> Result<u64> {
+    let condemned = condemned.iter().filter_map(|name| catalog::number_of(name));
+    let last = condemned.chain(taken.last().copied()).max().unwrap_or(0);
+    let none = || Error::invalid("backup", "no generation can follow the last one; use another directory");
+    last.checked_add(1).ok_or_else(none)
+}
+
+impl NewGeneration {
+    /// `marks` are further names that show that the place is meant for backups.
+    pub(super) fn begin(storage: Storage, marks: &[&str]) -> Result<NewGeneration> {
+        let (backups, _lock) = Backups::create(storage, marks)?;
+        let (storage, notice) = (&backups.storage, Notice::of_backup(&backups.storage)?);
+        let condemned = notice.as_ref().map(Notice::others).transpose()?.unwrap_or_default().condemned;
+        let number = next_number(&backups.numbers()?, &condemned)?;
+        if storage.bucket().is_none() {
+            let (env, incoming) = (&*storage.env, storage.path(INCOMING));
+            match env.remove_dir_all(&incoming) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(Error::io(&incoming, "remove", error));
+                }
+                _ => env.create_dir_all(&incoming).map_err(|error| Error::io(&incoming, "create", error))?,
+            }
+        }
+        let mut present = backups.pool().list()?;
+        present.retain(|file, len| {
+            len.is_none_or(|len| len == file.len) && !condemned.contains(&file.full_name())
+        });
+        let presence = Arc::new(Mutex::new(Presence { notice, has_lapsed: false }));
         Ok(NewGeneration {
-            backups,
+            backups: Backups { storage: renewing(storage, &presence) },
             number,
-            incoming,
             present,
-            copied_files,
-            copied_bytes,
+            condemned,
+            copied_files: AtomicU64::new(0),
+            copied_bytes: AtomicU64::new(0),
             _lock,
+            presence,
             origin: Origin::default(),
         })
     }
@@ -84,7 +138,7 @@ impl NewGeneration {
     /// as a full backup.
     pub(super) fn known(&self, name: &str, len: u64, digest: Digest) -> Option<Stored> {
         let table = Stored { name: name.to_owned(), offset: 0, len, digest };
-        (self.present.contains(&table) && self.backups.pool().open(&table).is_ok()).then_some(table)
+        self.backups.pool().check_len(&self.present, &table).is_ok().then_some(table)
     }
 
     /// Returns the pieces of the file `name`. If the pool lacks its end, copies that and calls `check`, which verifies the original.
@@ -103,8 +157,22 @@ impl NewGeneration {
             }
         }
         pieces.truncate(worth_keeping(&pieces, file.end));
-        let tmp = self.incoming.join(format!("copy-{}", self.copied_files.fetch_add(1, Relaxed)));
-        let piece = pool.add(name, rest(&pieces), &tmp, check)?;
+        let (content, count) = (rest(&pieces), self.copied_files.fetch_add(1, Relaxed));
+        let piece = match pool.storage.bucket() {
+            None => {
+                pool.copy_in(name, content, &pool.storage.path(&format!("{INCOMING}/copy-{count}")), check)?
+            }
+            Some(bucket) => {
+                // An object cannot be renamed, so its digest must be known first.
+                let (offset, len, digest) = (content.start, content.len(), pool.digest_of(content)?);
+                let piece = Stored { name: name.to_owned(), offset, len, digest };
+                if self.condemned.contains(&piece.full_name()) {
+                    return Err(taken_by_removal(&pool.storage, &piece.full_name()));
+                }
+                check()?;
+                pool.upload(&**bucket, &piece, content).map(|()| piece)?
+            }
+        };
         self.copied_bytes.fetch_add(piece.len, Relaxed);
         pieces.push(piece);
         Ok(pieces)
@@ -116,7 +184,7 @@ impl NewGeneration {
         let shortest = if grows { rest.len().min(1) } else { rest.len() };
         let first =
             |len| Stored { name: name.to_owned(), offset: rest.start, len, digest: Digest::default() };
-        for piece in self.present.range(first(shortest)..first(rest.len().saturating_add(1))).rev() {
+        for (piece, _) in self.present.range(first(shortest)..first(rest.len().saturating_add(1))).rev() {
             if pool.is_part_of(piece, rest)? {
                 return Ok(Some(piece.clone()));
             }
@@ -124,10 +192,14 @@ impl NewGeneration {
         Ok(None)
     }
 
-    /// Writes the catalog. The caller should then [sweep](Backups::sweep).
-    pub(super) fn complete(&self, catalog: &Catalog) -> Result<BackupReport> {
-        self.backups.pool().sync()?;
-        catalog.write(&*self.backups.env, &self.backups.root)?;
+    /// Writes the catalog. The caller should then [tidy](NewGeneration::tidy).
+    pub(super) fn complete(&self, catalog: &mut Catalog) -> Result<BackupReport> {
+        let storage = &self.backups.storage;
+        if storage.bucket().is_none() {
+            storage.sync(FILES).and_then(|()| catalog.write(storage))?;
+        } else {
+            self.complete_in_bucket(catalog)?;
+        }
         Ok(BackupReport {
             generation: catalog.generation.clone(),
             copied_files: self.copied_files.load(Relaxed),
@@ -135,20 +207,63 @@ impl NewGeneration {
         })
     }
 
-    /// Removes what earlier attempts left and this one, which has failed with `catalog`, did not need. So failures do not add up.
-    pub(super) fn abandon(&self, catalog: &Catalog) -> Result<()> {
-        catalog::sync(&*self.backups.env, &self.backups.root)?;
-        self.backups.sweep(Some(catalog))
+    /// Checks under a new notice that all files are there and will stay. So nothing depends on how long the copying took.
+    fn complete_in_bucket(&self, catalog: &mut Catalog) -> Result<()> {
+        let (pool, storage) = (self.backups.pool(), &self.backups.storage);
+        let mut presence = std_lock(&self.presence);
+        presence.renew(storage)?;
+        // A removal may have taken the first stretches of the trail, which no catalog lists.
+        let Some(notice) =
+            presence.notice.as_ref().filter(|_| !presence.has_lapsed || catalog.trail.is_none())
+        else {
+            return Err(storage.failed(GENERATIONS, "write")(lapsed()));
+        };
+        for _ in 0..MOST_NUMBERS {
+            // In this order, whatever a removal has taken or may take is missing from a listing, or is condemned.
+            let (taken, condemned, listing) =
+                (self.backups.numbers()?, notice.others()?.condemned, pool.list()?);
+            let is_gone =
+                |file: &&Stored| condemned.contains(&file.full_name()) || !listing.contains_key(file);
+            if let Some(file) = catalog.pieces().find(is_gone) {
+                return Err(taken_by_removal(storage, &file.full_name()));
+            }
+            catalog.pieces().try_for_each(|file| pool.check_len(&listing, file))?;
+            catalog.generation.number = next_number(&taken, &condemned)?;
+            let (name, text) = (catalog::full_name(catalog.generation.number), catalog.encode());
+            match notice.send(|bucket| bucket.put_if_absent(&name, text.as_bytes())) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                    // A repeated request can lose to its first attempt.
+                    if storage.read(&name)?.is_some_and(|found| found == text) {
+                        return Ok(());
+                    }
+                }
+                written => return written.map_err(storage.failed(&name, "write")),
+            }
+        }
+        let what = "other backups keep taking the next number; try again";
+        Err(storage.failed(GENERATIONS, "write")(io::Error::new(io::ErrorKind::WouldBlock, what)))
+    }
+
+    /// Removes what earlier attempts have left in a directory, so that failures do not add up. If this backup has failed, it keeps the
+    /// files of its `unfinished` catalog. In a bucket that would cost a request for each generation, so only removals do it.
+    pub(super) fn tidy(&self, unfinished: Option<&Catalog>) -> Result<()> {
+        if self.backups.storage.bucket().is_some() {
+            return Ok(());
+        }
+        if unfinished.is_some() {
+            self.backups.storage.sync(GENERATIONS)?;
+        }
+        self.backups.sweep(unfinished, &BTreeSet::new())
     }
 }
 
 impl Drop for NewGeneration {
     fn drop(&mut self) {
-        if self.origin.is_inherited() {
-            return;
+        let storage = &self.backups.storage;
+        if !self.origin.is_inherited() && storage.bucket().is_none() {
+            // Ignore errors: the next backup removes this directory too.
+            let _ = storage.env.remove_dir_all(&storage.path(INCOMING));
         }
-        // Ignore errors: the next backup removes this directory too.
-        let _ = self.backups.env.remove_dir_all(&self.incoming);
     }
 }
 

@@ -2,13 +2,12 @@
 
 use super::identity::Identity;
 use super::pool::Stored;
-use crate::error::{Error, Result};
-use crate::fs::Env;
+use super::storage::Storage;
+use crate::error::Result;
 use crate::fs::filename::{CURRENT, is_key_file};
 use crate::record::text::{TextFormat, numbers};
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The subdirectory that holds the catalogs.
 pub(super) const GENERATIONS: &str = "generations";
@@ -25,7 +24,7 @@ const FORMAT: TextFormat = TextFormat {
 pub struct Generation {
     /// The generation's number: one more than the highest number in the directory when the backup began. Numbers start at 1.
     pub number: u64,
-    /// When the backup began, in milliseconds since 1970.
+    /// When the backup began, and took the state of its store, in milliseconds since 1970.
     pub created_millis: u64,
     /// The sequence number of the last write in it. 0 for a cluster.
     pub seqno: u64,
@@ -43,6 +42,8 @@ pub struct Generation {
     pub is_encrypted: bool,
     /// A text that describes its cluster. The engine does not interpret it.
     pub state: String,
+    /// Whether a [continuous backup](crate::Db::back_up_continuously) has made it, so that later writes may follow it.
+    pub is_continued: bool,
     /// The number of its files in the directory. A log segment may take several.
     pub files: u64,
     /// Their size in bytes, including the files that it shares with other generations.
@@ -62,6 +63,7 @@ pub(super) struct Head {
     pub(super) identity: Option<Identity>,
     pub(super) is_partial: bool,
     pub(super) state: String,
+    pub(super) trail: Option<u128>,
 }
 
 /// A generation and its files.
@@ -69,6 +71,8 @@ pub(super) struct Head {
 pub(super) struct Catalog {
     pub(super) generation: Generation,
     pub(super) identity: Option<Identity>,
+    /// The [trail](super::trail) that has the writes after it.
+    pub(super) trail: Option<u128>,
     /// The stores by node. The only one in the generation of a store has the name [`NO_NODE`].
     pub(super) stores: BTreeMap<String, Files>,
 }
@@ -83,33 +87,29 @@ fn file_name(number: u64) -> String {
     format!("{number:06}")
 }
 
-/// The path of a catalog.
-pub(super) fn path(root: &Path, number: u64) -> PathBuf {
-    root.join(GENERATIONS).join(file_name(number))
+/// The name of a catalog among all files of the backups.
+pub(super) fn full_name(number: u64) -> String {
+    format!("{GENERATIONS}/{}", file_name(number))
+}
+
+/// The number of the generation whose catalog has this [`full_name`].
+pub(super) fn number_of(name: &str) -> Option<u64> {
+    let number = name.strip_prefix(GENERATIONS)?.get(1..)?.parse().ok()?;
+    (full_name(number) == name).then_some(number)
 }
 
 /// The numbers of the generations, ascending.
-pub(super) fn list(env: &dyn Env, root: &Path) -> Result<Vec<u64>> {
-    let dir = root.join(GENERATIONS);
-    let names = match env.read_dir(&dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        listed => listed.map_err(|error| Error::io(&dir, "list", error))?,
-    };
-    let number = |name: &String| name.parse().ok().filter(|&number| file_name(number) == *name);
-    let mut numbers: Vec<u64> = names.iter().filter_map(number).collect();
+pub(super) fn list(storage: &Storage) -> Result<Vec<u64>> {
+    let names = storage.list(GENERATIONS)?.into_iter();
+    let mut numbers =
+        Vec::from_iter(names.filter_map(|(name, _)| number_of(&format!("{GENERATIONS}/{name}"))));
     numbers.sort_unstable();
     Ok(numbers)
 }
 
-/// Makes the creations and removals of catalogs durable.
-pub(super) fn sync(env: &dyn Env, root: &Path) -> Result<()> {
-    let dir = root.join(GENERATIONS);
-    env.sync_dir(&dir).map_err(|error| Error::io(&dir, "sync", error))
-}
-
 impl Catalog {
     pub(super) fn new(head: Head, stores: BTreeMap<String, Files>) -> Catalog {
-        let Head { number, created_millis, seqno, store, identity, is_partial, state } = head;
+        let Head { number, created_millis, seqno, store, identity, is_partial, state, trail } = head;
         let pieces = || stores.values().flat_map(Files::values).flatten();
         let generation = Generation {
             number,
@@ -121,10 +121,11 @@ impl Catalog {
             is_partial,
             is_encrypted: pieces().any(|piece| is_key_file(&piece.name)),
             state,
+            is_continued: trail.is_some(),
             files: pieces().count() as u64,
             bytes: pieces().fold(0u64, |sum, piece| sum.saturating_add(piece.len)),
         };
-        Catalog { generation, identity, stores }
+        Catalog { generation, identity, trail, stores }
     }
 
     /// All files of the pool that the generation needs.
@@ -133,11 +134,11 @@ impl Catalog {
     }
 
     /// Reads a catalog. `None` if there is no such generation.
-    pub(super) fn read(env: &dyn Env, root: &Path, number: u64) -> Result<Option<Catalog>> {
-        let (path, mut read) = (path(root, number), Reading::default());
-        if !FORMAT.read(env, &path, |word, rest| read.line(word, rest))? {
-            return Ok(None);
-        }
+    pub(super) fn read(storage: &Storage, number: u64) -> Result<Option<Catalog>> {
+        let (name, mut read) = (full_name(number), Reading::default());
+        let Some(bytes) = storage.read(&name)? else { return Ok(None) };
+        let path = storage.path(&name);
+        FORMAT.parse(&path, &bytes, |word, rest| read.line(word, rest))?;
         let Reading { head, stores, .. } = read;
         let has_stores = !stores.is_empty() && stores.values().all(|files| files.contains_key(CURRENT));
         if head.number == number && has_stores {
@@ -147,11 +148,28 @@ impl Catalog {
         }
     }
 
-    /// Writes the catalog, which completes the generation.
-    pub(super) fn write(&self, env: &dyn Env, root: &Path) -> Result<()> {
+    /// Writes the catalog to a directory, which completes the generation.
+    pub(super) fn write(&self, storage: &Storage) -> Result<()> {
+        let (dir, name) = (storage.path(GENERATIONS), file_name(self.generation.number));
+        self.format().write(&*storage.env, &dir, &name, self.lines())
+    }
+
+    /// The content of its file.
+    pub(super) fn encode(&self) -> String {
+        self.format().encode(self.lines())
+    }
+
+    /// Versions of Esker that know neither keys nor trails would take them for damage of the catalog.
+    fn format(&self) -> TextFormat {
+        let is_new = self.generation.is_encrypted || self.trail.is_some();
+        TextFormat { version: if is_new { FORMAT.version } else { 2 }, ..FORMAT }
+    }
+
+    fn lines(&self) -> Vec<String> {
         let Generation { number, created_millis, seqno, store, is_partial, state, .. } = &self.generation;
         let mut lines = vec![format!("generation {number} {created_millis} {seqno} {}", store.display())];
         lines.extend(self.identity.map(|identity| format!("identity {}", identity.encode())));
+        lines.extend(self.trail.map(|trail| format!("trail {trail:032x}")));
         if !self.stores.contains_key(NO_NODE) {
             lines.push(format!("cluster {} {state}", u8::from(*is_partial)));
         }
@@ -162,9 +180,7 @@ impl Catalog {
             let line = |Stored { name, len, digest, .. }: &Stored| format!("file {len} {digest} {name}");
             lines.extend(files.values().flatten().map(line));
         }
-        // Versions of Esker that know no keys would take their file for damage of the catalog.
-        let version = if self.generation.is_encrypted { FORMAT.version } else { 2 };
-        TextFormat { version, ..FORMAT }.write(env, &root.join(GENERATIONS), &file_name(*number), lines)
+        lines
     }
 }
 
@@ -187,6 +203,7 @@ impl Reading {
                 ([head.number, head.created_millis, head.seqno], head.store) = (numbers, store.to_owned());
             }
             "identity" => head.identity = Some(Identity::decode(rest)?),
+            "trail" => head.trail = Some(u128::from_str_radix(rest, 16).ok()?),
             "cluster" => {
                 let ([is_partial], state) = numbers(rest)?;
                 (head.is_partial, head.state) = (is_partial != 0, state.to_owned());

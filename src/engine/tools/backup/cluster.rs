@@ -2,11 +2,12 @@
 
 use super::adding::{BackupReport, NewGeneration};
 use super::catalog::{self, Catalog, Files, Head, is_node_name};
-use super::create::absolute;
 use super::digest::{BackupSource, Content, Source};
 use super::identity::Identity;
 use super::in_place;
+use super::place::BackupPlace;
 use super::pool::is_file_name;
+use super::storage::Storage;
 use crate::api::Db;
 use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
@@ -34,13 +35,12 @@ pub struct ClusterBackup {
 }
 
 impl ClusterBackup {
-    /// Locks the directory of backups at `path`, which is created if it is missing.
+    /// Begins a generation in a bucket, or in a directory, which it locks, and creates if it is missing.
     ///
     /// # Errors
-    /// `NotEmpty` if `path` holds files but no backups. `Io`, also if another call uses the directory.
-    pub fn begin(path: impl AsRef<Path>) -> Result<ClusterBackup> {
-        let root = absolute(&LocalEnv, path.as_ref())?;
-        let new = NewGeneration::begin(Arc::new(LocalEnv), &root, EARLIER_MARKS)?;
+    /// `NotEmpty` if the place holds files but no backups. `Io`, also if another call uses the directory.
+    pub fn begin(place: impl Into<BackupPlace>) -> Result<ClusterBackup> {
+        let new = NewGeneration::begin(Storage::new(Arc::new(LocalEnv), place.into())?, EARLIER_MARKS)?;
         Ok(ClusterBackup { new, nodes: Mutex::default(), key: None })
     }
 
@@ -104,19 +104,19 @@ impl ClusterBackup {
             state: state.to_owned(),
             ..Head::default()
         };
-        let catalog = Catalog::new(head, nodes);
+        let mut catalog = Catalog::new(head, nodes);
         let checked = catalog.stores.iter().try_for_each(|(node, files)| {
             let mut builder = Db::builder().memory_budget(CHECK_MEMORY);
             if files.keys().any(|name| is_key_file(name)) {
                 let Some(key) = &self.key else { return Ok(()) };
                 builder = builder.encryption_key(key.clone());
             }
-            let dir = catalog::path(&new.backups.root, new.number).join(node);
+            let dir = new.backups.storage.path(&catalog::full_name(new.number)).join(node);
             let db = in_place::open(new.backups.pool(), dir, files.clone(), None, builder)?;
             db.verify()?.problems.into_iter().next().map_or(Ok(()), Err)
         });
         // Removing unused files only saves space, and the next backup tries again.
-        checked.inspect_err(|_| drop(new.abandon(&catalog)))?;
-        new.complete(&catalog).inspect(|_| drop(new.backups.sweep(None)))
+        checked.inspect_err(|_| drop(new.tidy(Some(&catalog))))?;
+        new.complete(&mut catalog).inspect(|_| drop(new.tidy(None)))
     }
 }

@@ -11,10 +11,15 @@ use super::catalog::{Catalog, Files, Head, NO_NODE};
 use super::checksums::{self, Checksums};
 use super::digest::Content;
 use super::identity::Identity;
+use super::place::BackupPlace;
+use super::pool::Stored;
+use super::storage::Storage;
+use super::trail;
 use crate::api::Db;
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fs::filename::{CHANGES, CURRENT, FileName, KEY_FILES};
+use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::fs::{Env, foreign};
 use crate::key_file;
 use crate::manifest::{self, DataFile, StoreState};
@@ -24,10 +29,17 @@ use crate::sync::std_lock;
 use crate::tools::checkpoint::{KeepLog, Moment, resting_keys};
 use crate::tools::verify::verify_log;
 use crate::wal;
+use esker_table::ByteSource;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+/// So many segments of the log are opened before they are copied. The store can then remove them, however slow the copy is.
+const OPEN_SEGMENTS: usize = 64;
 
 impl Db {
-    /// Adds a generation to the [backups](crate::Backups) in the directory `to`, which is created if it is missing. The generation
+    /// Adds a generation to the [backups](crate::Backups) in `to`: a [bucket](BackupPlace), or a directory, which is created if it is missing. The generation
     /// captures the store's state at the start of the call, or the moment that a [reader](Db::open_reader) sees,
     /// and is durable when the call returns. Reads continue, and writers
     /// pause only briefly.
@@ -58,9 +70,9 @@ impl Db {
     /// assert_eq!(Db::open(path("restored"))?.get("k")?.unwrap(), "monday");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn backup(&self, to: impl AsRef<Path>) -> Result<BackupReport> {
+    pub fn backup(&self, to: impl Into<BackupPlace>) -> Result<BackupReport> {
         let core = self.core();
-        backup(core, to.as_ref(), &core.store.dir, !core.read_only)
+        backup(core, to.into(), &core.store.dir, !core.read_only, None)
     }
 
     /// Like [`backup`](Db::backup), but records the generation as a backup of the store in `origin`. `self` must be open
@@ -90,42 +102,74 @@ impl Db {
     /// assert_eq!(Db::open(path("restored"))?.get("k")?.unwrap(), "v");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn backup_for(&self, origin: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<BackupReport> {
+    pub fn backup_for(&self, origin: impl AsRef<Path>, to: impl Into<BackupPlace>) -> Result<BackupReport> {
         let core = self.core();
         if !core.read_only {
             return Err(Error::invalid("backup_for", "open the store read-only, or use `backup`"));
         }
         let origin = absolute(&*core.store.env, origin.as_ref())?;
         foreign::refuse_at(&*core.store.env, &origin)?;
-        backup(core, to.as_ref(), &origin, true)
+        backup(core, to.into(), &origin, true, None)
     }
 }
 
-pub(super) fn absolute(env: &dyn Env, path: &Path) -> Result<PathBuf> {
+fn absolute(env: &dyn Env, path: &Path) -> Result<PathBuf> {
     let path = env.absolute(path).map_err(|error| Error::io(path, "find", error))?;
     Ok(path.components().collect())
 }
 
-fn backup(core: &Core, to: &Path, origin: &Path, remembers: bool) -> Result<BackupReport> {
+/// What a continuous backup shares with the making of one of its generations.
+pub(super) struct Continued<'a> {
+    pub(super) trail: u128,
+    /// Set once the place is known to be one for backups. Until then, no stretch may go there.
+    pub(super) is_ready: AtomicBool,
+    pub(super) is_stopped: &'a (dyn Fn() -> bool + Sync),
+}
+
+/// The store `remembers` its identity and checksums in `origin`.
+pub(super) fn backup(
+    core: &Core,
+    to: BackupPlace,
+    origin: &Path,
+    remembers: bool,
+    continued: Option<&Continued<'_>>,
+) -> Result<BackupReport> {
     let (env, health) = (&*core.store.env, &core.store.health);
     if core.read_only { health.check_open() } else { health.check_writable() }?;
     let _still = core.hold_still();
-    let new = NewGeneration::begin(core.store.env.clone(), &absolute(env, to)?, &[])?;
-    let created_millis = env.now_millis();
+    let new = NewGeneration::begin(Storage::new(core.store.env.clone(), to)?, &[])?;
+    if let Some(continued) = continued {
+        trail::prepare(&new.backups.storage, continued.trail)?;
+        continued.is_ready.store(true, SeqCst);
+    }
+    let trail = continued.map(|continued| continued.trail);
     let identity = Identity::next(env, origin, remembers, |id| new.backups.last_count(id));
     let (known, found) = (Checksums::read(env, origin), Checksums::default());
-    let mut run = Run { core, env, new: &new, known, found, files: Files::new() };
-    let seqno = run.copy_store()?;
+    let scratch = MemoryEnv::within(core.store.env.clone());
+    let mut run = Run { core, env, new: &new, continued, scratch, known, found, files: Files::new() };
+    let Captured { seqno, millis: created_millis, .. } = run.copy_store()?;
     let store = absolute(env, origin)?.to_string_lossy().into_owned();
-    let head = Head { number: new.number, created_millis, seqno, store, identity, ..Head::default() };
-    let report = new.complete(&Catalog::new(head, [(NO_NODE.to_owned(), run.files)].into()))?;
+    let head = Head { number: new.number, created_millis, seqno, store, identity, trail, ..Head::default() };
+    let report = new.complete(&mut Catalog::new(head, [(NO_NODE.to_owned(), run.files)].into()))?;
     // The generation is complete. The rest only saves space and time.
     let must_remember = remembers && run.found != run.known && health.check_open().is_ok();
     let remembered = if must_remember { run.found.write(env, origin) } else { Ok(()) };
-    if let Err(error) = remembered.and(new.backups.sweep(None)) {
+    // A continuous backup tidies when it prunes.
+    let tidied = if trail.is_none() { new.tidy(None) } else { Ok(()) };
+    if let Err(error) = remembered.and(tidied) {
         core.store.events.report(&error);
     }
     Ok(report)
+}
+
+/// The store at the moment of a backup.
+struct Captured {
+    state: StoreState,
+    keys: Keys,
+    /// The sequence number of the last write.
+    seqno: u64,
+    /// No write is later than this, in milliseconds since 1970.
+    millis: u64,
 }
 
 /// A backup of a store in progress.
@@ -133,6 +177,9 @@ struct Run<'a> {
     core: &'a Core,
     env: &'a dyn Env,
     new: &'a NewGeneration,
+    continued: Option<&'a Continued<'a>>,
+    /// Holds the small files that are made for the backup, in its [`DIRECTORY`].
+    scratch: MemoryEnv,
     /// `known` holds the table digests that the store saved earlier. `found` holds the digests of this generation's tables.
     known: Checksums,
     found: Checksums,
@@ -141,56 +188,88 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Adds all files of the store to the pool. Returns the sequence number of the last write.
-    fn copy_store(&mut self) -> Result<u64> {
+    /// Adds all files of the store to the pool.
+    fn copy_store(&mut self) -> Result<Captured> {
         let core = self.core;
-        let (state, seqno, keys) =
-            if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
-        self.add_ledger_and_keys(&keys)?;
-        for file in state.files() {
-            // After the store was closed, another process may remove its files.
-            core.store.health.check_open()?;
-            let DataFile::Table(table) = file;
-            let (key, name) = (checksums::key(&state, table), file.name().to_string());
-            let check = || core.caches.tables.slot(table).table()?.verify();
-            match self.known.0.get(&key).and_then(|digest| self.new.known(&name, file.len(), *digest)) {
-                Some(shared) => _ = self.files.insert(name.clone(), vec![shared]),
-                None => self.add(&name, &core.store.versions.path(file), file.len(), check)?,
-            }
-            self.found.0.extend(self.files[&name].first().map(|whole| (key, whole.digest)));
+        let captured = if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
+        let Captured { state, keys, .. } = &captured;
+        self.add_ledger_and_keys(keys)?;
+        let files = Vec::from_iter(state.files());
+        let added = self.new.backups.storage.for_each(&files, |&file| self.add_table(state, file))?;
+        for (file @ DataFile::Table(table), pieces) in files.into_iter().zip(added) {
+            self.found.0.extend(pieces.first().map(|whole| (checksums::key(state, table), whole.digest)));
+            self.files.insert(file.name().to_string(), pieces);
         }
         // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied as it is.
-        let dir = if core.read_only { core.store.dir.clone() } else { self.new.incoming.clone() };
-        if core.read_only {
-            core.store.versions.verify()?
+        let (env, dir): (&dyn Env, &Path) = if core.read_only {
+            core.store.versions.verify()?;
+            (self.env, &core.store.dir)
         } else {
-            manifest::write_store(self.env, &dir, &keys, &state)?
-        }
+            manifest::write_store(&self.scratch, DIRECTORY.as_ref(), keys, state)?;
+            (&self.scratch, DIRECTORY.as_ref())
+        };
         let current =
-            manifest::read_current(self.env, &dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
+            manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.to_owned() })?;
         for name in [FileName::Manifest(current).to_string(), CURRENT.to_owned()] {
-            self.add_whole(&name, &dir.join(&name))?;
+            let pieces = self.add_whole(env, dir, &name)?;
+            self.files.insert(name, pieces);
         }
-        core.store.health.check_open().map(|()| seqno)
+        self.check_wanted().map(|()| captured)
+    }
+
+    fn add_table(&self, state: &StoreState, file: DataFile<'_>) -> Result<Vec<Stored>> {
+        let (core, DataFile::Table(table), name) = (self.core, file, file.name().to_string());
+        self.check_wanted()?;
+        let digest = self.known.0.get(&checksums::key(state, table));
+        if let Some(shared) = digest.and_then(|digest| self.new.known(&name, file.len(), *digest)) {
+            return Ok(vec![shared]);
+        }
+        self.check_room(state)?;
+        let (path, check) =
+            (core.store.versions.path(file), || core.caches.tables.slot(table).table()?.verify());
+        self.new.add(&name, Content::of(&*open(self.env, &path)?, &path, file.len()), check)
+    }
+
+    /// After the store was closed, another process may remove its files.
+    fn check_wanted(&self) -> Result<()> {
+        if self.continued.is_some_and(|continued| (continued.is_stopped)()) {
+            return Err(Error::Closed);
+        }
+        self.core.store.health.check_open()
+    }
+
+    /// The store cannot remove the tables of `state` while they are copied. A continuous backup gives up once the replaced ones take
+    /// more of the disk than is left. Its next attempt reuses what has arrived.
+    fn check_room(&self, state: &StoreState) -> Result<()> {
+        let store = &self.core.store;
+        let Some(free) = self.continued.and_then(|_| self.env.free_space(&store.dir)) else { return Ok(()) };
+        let replaced: u64 = store.versions.with_state(|now| {
+            state.files().filter(|file| !now.is_live(file.number())).map(|file| file.len()).sum()
+        });
+        if replaced > free {
+            let what = "the backup is so slow that the old tables which it still needs would fill the disk";
+            return Err(Error::io(&store.dir, "back up", io::Error::new(io::ErrorKind::TimedOut, what)));
+        }
+        Ok(())
     }
 
     fn add_ledger_and_keys(&mut self, keys: &Keys) -> Result<()> {
-        let (ledger, dir) = (std_lock(&self.core.retention).for_a_copy(), &self.new.incoming);
-        ledger.write(self.env, dir, keys)?;
-        key_file::save(self.env, dir, keys)?;
+        let (ledger, dir) = (std_lock(&self.core.retention).for_a_copy(), Path::new(DIRECTORY));
+        ledger.write(&self.scratch, dir, keys)?;
+        key_file::save(&self.scratch, dir, keys)?;
         let key_files = KEY_FILES.into_iter().filter(|_| keys.is_encrypted());
-        ledger
-            .has_file()
-            .then_some(CHANGES)
-            .into_iter()
-            .chain(key_files)
-            .try_for_each(|name| self.add_whole(name, &dir.join(name)))
+        for name in ledger.has_file().then_some(CHANGES).into_iter().chain(key_files) {
+            let pieces = self.add_whole(&self.scratch, dir, name)?;
+            self.files.insert(name.to_owned(), pieces);
+        }
+        Ok(())
     }
 
     /// Captures the state of a writable store, and copies its log.
-    fn copy_live_log(&mut self) -> Result<(StoreState, u64, Keys)> {
-        let (_keep, dir) = (KeepLog::new(self.core), &self.core.store.dir);
+    fn copy_live_log(&mut self) -> Result<Captured> {
+        let (keep, dir) = (KeepLog::new(self.core), &self.core.store.dir);
         let Moment { state, segments, seqno, keys } = Moment::of(self.core)?;
+        let millis = self.env.now_millis();
         let numbers: Vec<u64> = segments.iter().map(|(number, _)| *number).collect();
         wal::replay(
             self.core.store.log_files(),
@@ -199,38 +278,50 @@ impl Run<'_> {
             &known_log(&state),
             &mut |_, _, _| Ok(()),
         )?;
-        for (number, len) in segments {
-            let name = FileName::Wal(number);
-            self.add(&name.to_string(), &name.path(dir), len, || Ok(()))?;
+        let (env, mut keep) = (self.env, Some(keep));
+        for (left, some) in segments.chunks(OPEN_SEGMENTS).enumerate().rev() {
+            let open_one =
+                |&(number, len): &(u64, u64)| Ok((number, len, open(env, &FileName::Wal(number).path(dir))?));
+            let opened = some.iter().map(open_one).collect::<Result<Vec<_>>>()?;
+            if left == 0 {
+                drop(keep.take());
+            }
+            let added = self.new.backups.storage.for_each(&opened, |(number, len, file)| {
+                let name = FileName::Wal(*number);
+                let pieces = self.new.add(
+                    &name.to_string(),
+                    Content::of(&**file, &name.path(dir), *len),
+                    || Ok(()),
+                )?;
+                Ok((name.to_string(), pieces))
+            })?;
+            self.files.extend(added);
         }
-        Ok((state, seqno, keys))
+        Ok(Captured { state, keys, seqno, millis })
     }
 
     /// Copies the log of a store that was opened read-only. Verifies the log again, because the store may have been opened long
     /// ago.
-    fn copy_resting_log(&mut self) -> Result<(StoreState, u64, Keys)> {
+    fn copy_resting_log(&mut self) -> Result<Captured> {
+        let millis = self.env.now_millis();
         verify_log(self.core)?;
         let (state, dir) = (self.core.store.versions.state(), &self.core.store.dir);
         for number in wal::list(self.env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal) {
-            let name = FileName::Wal(number);
-            self.add_whole(&name.to_string(), &name.path(dir))?;
+            let name = FileName::Wal(number).to_string();
+            let pieces = self.add_whole(self.env, dir, &name)?;
+            self.files.insert(name, pieces);
         }
-        Ok((state, self.core.committer.visible(), resting_keys(self.core)?))
+        Ok(Captured { state, keys: resting_keys(self.core)?, seqno: self.core.committer.visible(), millis })
     }
 
-    fn add_whole(&mut self, name: &str, path: &Path) -> Result<()> {
-        let len = self.env.file_len(path).map_err(|error| Error::io(path, "look at", error))?;
-        self.add(name, path, len, || Ok(()))
+    /// Adds the file `name` in `dir` to the pool. See [`NewGeneration::add`].
+    fn add_whole(&self, env: &dyn Env, dir: &Path, name: &str) -> Result<Vec<Stored>> {
+        let path = dir.join(name);
+        let len = env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?;
+        self.new.add(name, Content::of(&*open(env, &path)?, &path, len), || Ok(()))
     }
+}
 
-    /// Adds the first `len` bytes of a file to the generation. See [`NewGeneration::add`].
-    fn add(&mut self, name: &str, path: &Path, len: u64, check: impl FnOnce() -> Result<()>) -> Result<()> {
-        let file = self
-            .env
-            .open(path)
-            .map_err(|error| Error::of_needed(path, "open", error, "the backup needs it"))?;
-        let pieces = self.new.add(name, Content::of(&*file, path, len), check)?;
-        self.files.insert(name.to_owned(), pieces);
-        Ok(())
-    }
+fn open(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
+    env.open(path).map_err(|error| Error::of_needed(path, "open", error, "the backup needs it"))
 }

@@ -32,6 +32,10 @@ impl Digest {
         (digest.to_string() == text).then_some(digest)
     }
 
+    pub(super) fn crc(self) -> u32 {
+        self.crc
+    }
+
     fn add(&mut self, block: &[u8]) {
         self.hash = xxh3([self.hash.to_le_bytes(), xxh3(block).to_le_bytes()].as_flattened());
         self.crc = crc32c_append(self.crc, block);
@@ -91,6 +95,10 @@ impl<'a> Content<'a> {
         Content { start, ..self }
     }
 
+    pub(super) fn up_to(self, end: u64) -> Content<'a> {
+        Content { end, ..self }
+    }
+
     pub(super) fn len(self) -> u64 {
         self.end - self.start
     }
@@ -104,19 +112,24 @@ impl<'a> Content<'a> {
         found.map_err(|error| Error::io(self.path, "read", error))
     }
 
+    /// Reads at most [`READ_AT_ONCE`] of the next `most` bytes from `offset` on.
+    pub(super) fn part(self, offset: u64, most: usize) -> Result<Slice> {
+        let len = (self.end - offset).min(most.min(READ_AT_ONCE) as u64) as usize;
+        let bytes = match self.source {
+            Source::Open(file) => file.read(offset, len),
+            Source::Node(node, name) => node.read(name, offset, len).map(Slice::from),
+        };
+        let bytes = bytes.and_then(|bytes| {
+            if bytes.len() == len { Ok(bytes) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+        });
+        bytes.map_err(|error| Error::io(self.path, "read", error))
+    }
+
     /// Passes the bytes to `each`, part by part with their offsets, and returns their digest. Stops at the first error.
     pub(super) fn read(self, mut each: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<Digest> {
         let mut digest = Digest::default();
         for offset in (self.start..self.end).step_by(READ_AT_ONCE) {
-            let len = (self.end - offset).min(READ_AT_ONCE as u64) as usize;
-            let bytes = match self.source {
-                Source::Open(file) => file.read(offset, len),
-                Source::Node(node, name) => node.read(name, offset, len).map(Slice::from),
-            };
-            let bytes = bytes.and_then(|bytes| {
-                if bytes.len() == len { Ok(bytes) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
-            });
-            let bytes = bytes.map_err(|error| Error::io(self.path, "read", error))?;
+            let bytes = self.part(offset, READ_AT_ONCE)?;
             bytes.chunks(BLOCK).for_each(|block| digest.add(block));
             each(offset, &bytes)?;
         }

@@ -65,7 +65,7 @@ impl Identity {
 }
 
 /// The standard library seeds its hashers from the system's randomness. Clones of a running process share the seed.
-fn random() -> u128 {
+pub(super) fn random() -> u128 {
     let half = || u128::from(RandomState::new().hash_one((std::time::SystemTime::now(), std::process::id())));
     half() << 64 | half()
 }

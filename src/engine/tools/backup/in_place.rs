@@ -5,10 +5,12 @@ use super::pool::{Pool, Stored};
 use crate::api::{Builder, Db};
 use crate::error::Result;
 use crate::fs::{DirLock, Env, LockMode, TableQuota, WritableFile};
+use crate::sync::std_lock;
 use esker_table::{ByteSource, Slice};
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Opens a store of `files` read-only. It appears in `dir`, which does not exist. The store keeps `lock`, which keeps its files from
@@ -20,7 +22,7 @@ pub(super) fn open(
     lock: Option<Box<dyn DirLock>>,
     builder: Builder,
 ) -> Result<Db> {
-    let env = PooledEnv { pool, dir: dir.clone(), files, _lock: lock };
+    let env = PooledEnv { pool, dir: dir.clone(), files, chunks: Arc::default(), _lock: lock };
     builder.env(Arc::new(env)).read_only(true).open(dir)
 }
 
@@ -30,6 +32,7 @@ struct PooledEnv {
     pool: Pool,
     dir: PathBuf,
     files: Files,
+    chunks: Arc<Chunks>,
     _lock: Option<Box<dyn DirLock>>,
 }
 
@@ -51,19 +54,21 @@ fn refused<T>() -> io::Result<T> {
 
 impl Env for PooledEnv {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        let (env, pool) = (&self.pool.env, &self.pool);
-        match self.pieces(path)? {
-            [whole] => env.open(&pool.path(whole)),
-            pieces => {
-                let pieces = pieces.iter().map(|piece| (piece.end(), pool.path(piece))).collect();
-                Ok(Arc::new(Pieces { env: env.clone(), pieces }))
-            }
+        let (storage, pieces) = (&self.pool.storage, self.pieces(path)?);
+        match pieces {
+            [whole] if storage.bucket().is_none() => storage.env.open(&self.pool.path(whole)),
+            _ => Ok(Arc::new(Pieces {
+                pool: self.pool.clone(),
+                pieces: pieces.to_vec(),
+                chunks: self.chunks.clone(),
+            })),
         }
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
+        let storage = &self.pool.storage;
         match self.pieces(path)? {
-            [whole] => self.pool.env.map(&self.pool.path(whole), len),
+            [whole] if storage.bucket().is_none() => storage.env.map(&self.pool.path(whole), len),
             _ => self.open(path),
         }
     }
@@ -86,23 +91,23 @@ impl Env for PooledEnv {
     }
 
     fn now_millis(&self) -> u64 {
-        self.pool.env.now_millis()
+        self.pool.storage.env.now_millis()
     }
 
     fn monotonic(&self) -> Duration {
-        self.pool.env.monotonic()
+        self.pool.storage.env.monotonic()
     }
 
     fn memory_limit(&self) -> Option<u64> {
-        self.pool.env.memory_limit()
+        self.pool.storage.env.memory_limit()
     }
 
     fn table_quota(&self) -> Arc<TableQuota> {
-        self.pool.env.table_quota()
+        self.pool.storage.env.table_quota()
     }
 
     fn file_limit(&self) -> Option<u64> {
-        self.pool.env.file_limit()
+        self.pool.storage.env.file_limit()
     }
 
     fn create(&self, _: &Path) -> io::Result<Box<dyn WritableFile>> {
@@ -138,28 +143,60 @@ impl Env for PooledEnv {
     }
 }
 
-/// A log segment in several pieces. The log is read in long runs, so each read opens the pieces that it needs.
+/// A bucket is read in chunks of this length, because a request for each block would take too long.
+const CHUNK: u64 = 1 << 20;
+
+/// Enough for a scan that merges all levels.
+const KEPT_CHUNKS: usize = 32;
+
+/// The chunks that were read last, by their file and offset. The most recent is first.
+type Chunks = Mutex<VecDeque<(Stored, u64, Slice)>>;
+
+/// A log segment in several pieces, or any file in a bucket. Each read opens the pieces that it needs.
 struct Pieces {
-    env: Arc<dyn Env>,
-    /// The offset at which each piece ends, and its path.
-    pieces: Vec<(u64, PathBuf)>,
+    pool: Pool,
+    pieces: Vec<Stored>,
+    chunks: Arc<Chunks>,
+}
+
+impl Pieces {
+    /// The chunk of `piece` that begins at its offset `start`.
+    fn chunk(&self, piece: &Stored, start: u64) -> io::Result<Slice> {
+        let take = |chunks: &mut VecDeque<(Stored, u64, Slice)>| {
+            chunks.remove(chunks.iter().position(|(of, at, _)| *at == start && of == piece)?)
+        };
+        let kept = take(&mut std_lock(&self.chunks));
+        let bytes = match kept {
+            Some((.., bytes)) => bytes,
+            None => {
+                let (storage, len) = (&self.pool.storage, CHUNK.min(piece.len - start) as usize);
+                storage.note_progress(len);
+                storage.open(&piece.full_name(), piece.len)?.read(start, len)?
+            }
+        };
+        let mut chunks = std_lock(&self.chunks);
+        chunks.push_front((piece.clone(), start, bytes.clone()));
+        chunks.truncate(KEPT_CHUNKS);
+        Ok(bytes)
+    }
 }
 
 impl ByteSource for Pieces {
     fn len(&self) -> u64 {
-        self.pieces.last().map_or(0, |(end, _)| *end)
+        self.pieces.last().map_or(0, Stored::end)
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
         let end = offset.checked_add(len as u64).filter(|end| *end <= self.len());
         let end = end.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let (mut bytes, mut start) = (Vec::with_capacity(len), 0);
-        for (piece_end, path) in &self.pieces {
-            let (from, to) = (offset.max(start), end.min(*piece_end));
-            if from < to {
-                bytes.extend_from_slice(&self.env.open(path)?.read(from - start, (to - from) as usize)?);
-            }
-            start = *piece_end;
+        let mut bytes = Vec::with_capacity(len);
+        while bytes.len() < len {
+            let at = offset + bytes.len() as u64;
+            let piece = &self.pieces[self.pieces.partition_point(|piece| piece.end() <= at)];
+            let within = at - piece.offset;
+            let chunk = self.chunk(piece, within / CHUNK * CHUNK)?;
+            let rest = &chunk[(within % CHUNK) as usize..];
+            bytes.extend_from_slice(&rest[..rest.len().min((end - at) as usize)]);
         }
         Ok(bytes.into())
     }

@@ -3,15 +3,24 @@
 //! The files are copied directly into the target directory, because it may be a mount point. CURRENT comes last. Until then a
 //! marker file keeps the directory from being opened, and tells the next restore that it may remove the files there. The marker
 //! itself is renamed to CURRENT, so no crash leaves a marker in a complete store.
+//!
+//! A store that gets later writes must be opened for that. So it is built in a folder of the target, and then moved up.
 
 use super::catalog::Files;
-use super::pool::{Pool, is_file_name};
+use super::digest::Content;
+use super::pool::{Pool, Stored, is_file_name};
 use crate::error::{Error, Result};
 use crate::fs::filename::{CURRENT, FileName, LOCK};
-use crate::fs::{Env, LockMode, foreign};
+use crate::fs::{self, Env, LockMode, foreign};
 use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
 use std::io;
 use std::path::Path;
+
+/// The folder in which a store gets the writes after its generation.
+const REPLAYING: &str = "replaying";
+
+/// Adds writes to the closed store in a directory.
+pub(super) type Replay<'a> = &'a mut dyn FnMut(&Path) -> Result<()>;
 
 /// Lists the names in `dir`, except `lost+found`, which a new file system has. Creates the directory if it is missing.
 pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
@@ -31,24 +40,74 @@ pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
 }
 
 /// See [`Backups::restore`](super::Backups::restore).
-pub(super) fn restore(env: &dyn Env, pool: &Pool, files: &Files, to: &Path) -> Result<()> {
+pub(super) fn restore(pool: &Pool, files: &Files, to: &Path, replay: Option<Replay<'_>>) -> Result<()> {
+    let env = &*pool.storage.env;
     let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
     // Check before locking, so that no lock file is created in somebody else's directory.
     leftovers(env, to)?;
     let _lock = directory::lock(env, to, LockMode::Exclusive)?;
-    clear(env, to)?;
+    // What came from a bucket is worth keeping.
+    let resumes = pool.storage.bucket().is_some();
+    let may_stay = |name: &str| if replay.is_some() { name == REPLAYING } else { files.contains_key(name) };
+    clear(env, to, |name| resumes && may_stay(name))?;
     let mark = to.join(UNFINISHED_RESTORE);
     env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
     sync(env, to)?;
-    // After a failure, remove the copied files, because the disk may be full. The next attempt removes any that remain.
-    fill(env, pool, files, to).inspect_err(|_| drop(clear(env, to)))
+    let filled = match replay {
+        None => fill(pool, files, to, UNFINISHED_RESTORE),
+        Some(replay) => fill_and_replay(pool, files, to, replay),
+    };
+    filled.and_then(|()| finish(env, to)).inspect_err(|error| {
+        // Remove the copied files, because the disk may be full. The next attempt removes any that remain.
+        if !resumes || error.is_out_of_space() {
+            drop(clear(env, to, |_| false));
+        }
+    })
 }
 
-fn fill(env: &dyn Env, pool: &Pool, files: &Files, to: &Path) -> Result<()> {
-    for (name, pieces) in files {
-        pool.copy(pieces, &to.join(if name == CURRENT { UNFINISHED_RESTORE } else { name }))?;
+/// Copies the files to `dir`, unless they are there. CURRENT gets the name `current`.
+fn fill(pool: &Pool, files: &Files, dir: &Path, current: &str) -> Result<()> {
+    let env = &*pool.storage.env;
+    pool.storage.for_each(&Vec::from_iter(files), |&(name, pieces)| {
+        let path = dir.join(if name == CURRENT { current } else { name });
+        if pool.storage.bucket().is_some() && has_pieces(pool, &path, pieces) {
+            return env.sync_file(&path).map_err(|error| Error::io(&path, "sync", error));
+        }
+        // A leftover may be linked under a second name.
+        if name != CURRENT && pool.storage.bucket().is_some() {
+            fs::remove_if_there(env, &path)?;
+        }
+        pool.copy_out(pieces, &path)
+    })?;
+    sync(env, dir)
+}
+
+fn has_pieces(pool: &Pool, path: &Path, pieces: &[Stored]) -> bool {
+    let Ok(file) = pool.storage.env.open(path) else { return false };
+    let has = |piece: &Stored| {
+        let digest = pool.digest_of(Content::of(&*file, path, piece.end()).from(piece.offset));
+        digest.is_ok_and(|digest| digest == piece.digest)
+    };
+    file.len() == pieces.last().map_or(0, Stored::end) && pieces.iter().all(has)
+}
+
+fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, replay: Replay<'_>) -> Result<()> {
+    let (env, dir) = (&*pool.storage.env, &to.join(REPLAYING));
+    for name in names_in(env, dir)?.iter().filter(|name| !files.contains_key(*name)) {
+        fs::remove_if_there(env, &dir.join(name))?;
+    }
+    fill(pool, files, dir, CURRENT)?;
+    replay(dir)?;
+    for name in names_in(env, dir)?.iter().filter(|name| is_file_name(name)) {
+        let path = to.join(if name == CURRENT { UNFINISHED_RESTORE } else { name });
+        env.rename(&dir.join(name), &path).map_err(|error| Error::io(&path, "create", error))?;
     }
     sync(env, to)?;
+    env.remove_dir_all(dir).map_err(|error| Error::io(dir, "remove", error))?;
+    sync(env, to)
+}
+
+fn finish(env: &dyn Env, to: &Path) -> Result<()> {
     let current = to.join(CURRENT);
     env.rename(&to.join(UNFINISHED_RESTORE), &current)
         .map_err(|error| Error::io(&current, "create", error))?;
@@ -64,7 +123,8 @@ fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     let is_ours = is_half_restored(&names);
     foreign::refuse(env, dir, &names)?;
     names.retain(|name| name != LOCK && name != UNFINISHED_RESTORE);
-    match names.iter().find(|name| !is_ours || (FileName::parse(name).is_none() && !is_file_name(name))) {
+    let is_restored = |name: &str| FileName::parse(name).is_some() || is_file_name(name) || name == REPLAYING;
+    match names.iter().find(|name| !is_ours || !is_restored(name)) {
         None => Ok(names),
         Some(name) => {
             let what =
@@ -74,11 +134,13 @@ fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     }
 }
 
-fn clear(env: &dyn Env, dir: &Path) -> Result<()> {
-    leftovers(env, dir)?
-        .iter()
-        .map(|name| dir.join(name))
-        .try_for_each(|path| env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error)))
+fn clear(env: &dyn Env, dir: &Path, stays: impl Fn(&str) -> bool) -> Result<()> {
+    for name in leftovers(env, dir)?.iter().filter(|name| !stays(name)) {
+        let path = dir.join(name);
+        let removed = if name == REPLAYING { env.remove_dir_all(&path) } else { env.remove_file(&path) };
+        removed.map_err(|error| Error::io(&path, "remove", error))?;
+    }
+    Ok(())
 }
 
 pub(super) fn sync(env: &dyn Env, dir: &Path) -> Result<()> {

@@ -1,0 +1,36 @@
+//! [`BackupLag`]: how far the continuous backup of a store is behind.
+
+use esker_table::SeqNo;
+use std::time::Duration;
+
+/// How far a [continuous backup](crate::Db::back_up_continuously) is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupStats {
+    /// The last write that a restore would get. `None` before the first generation is complete.
+    pub seqno: Option<u64>,
+    /// No write that is older than this is missing. Zero if none is missing.
+    pub lag: Duration,
+    /// The bytes of log that were sent.
+    pub shipped_bytes: u64,
+    /// Why the last attempt has failed. `None` once the backup has all writes again, and its last generation has succeeded.
+    pub error: Option<String>,
+}
+
+/// What the continuous backup tells its store.
+#[derive(Debug)]
+pub(crate) struct BackupLag {
+    /// Without its lag.
+    pub(crate) stats: BackupStats,
+    /// The backup has all that was written before this time of the monotonic clock.
+    pub(crate) complete_at: Duration,
+}
+
+impl BackupLag {
+    /// `last` is the store's last write.
+    pub(crate) fn stats(&self, last: SeqNo, now: Duration) -> BackupStats {
+        let has_all = self.stats.error.is_none() && self.stats.seqno.is_some_and(|seqno| seqno >= last);
+        let lag = if has_all { Duration::ZERO } else { now.saturating_sub(self.complete_at) };
+        BackupStats { lag, ..self.stats.clone() }
+    }
+}

@@ -1,0 +1,120 @@
+//! [`ContinuousBackup`]: sends the writes of a store to a place of backups as they come.
+//!
+//! The [shipper] makes a generation, and then adds the log to its [trail](super::trail). Whatever the log does not show *breaks* the
+//! trail: a sequence number without a record, other keyspaces or options, or another key. A new trail then begins with a new generation.
+//! So does each start. A restore never crosses a break, and nothing about the backup is kept in the store.
+
+mod options;
+mod shipper;
+mod signals;
+mod tail;
+
+pub use options::ContinuousOptions;
+
+use super::place::BackupPlace;
+use super::storage::Storage;
+use crate::api::Db;
+use crate::error::{Error, Result};
+use crate::fork::Origin;
+use crate::fs::Background;
+use crate::store::{BackupLag, BackupStats};
+use crate::sync::std_lock;
+use shipper::Shipper;
+use signals::Signals;
+use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+/// A running [continuous backup](Db::back_up_continuously). It ends when this is dropped, or when the store is closed. Neither waits
+/// for the last writes: call [`finish`](ContinuousBackup::finish) for that.
+#[must_use = "the backup ends when this is dropped"]
+pub struct ContinuousBackup {
+    signals: Arc<Signals>,
+    /// The store shows it in its statistics while this exists.
+    _lag: Arc<Mutex<BackupLag>>,
+    /// Set if the environment has no threads. The caller of `wait` then does the work.
+    stepped: Option<Mutex<Shipper>>,
+    origin: Origin,
+}
+
+impl Db {
+    /// Begins to back up the store continuously to `to`, a [bucket](BackupPlace) or a directory. A thread makes a generation, and then
+    /// syncs the log and sends its new part once a second. It sends nothing while the store is idle. See
+    /// [`restore_until`](crate::Backups::restore_until) for an example.
+    ///
+    /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new generation. That comes at once,
+    /// but no more often than every ten seconds unless somebody [waits](ContinuousBackup::wait).
+    ///
+    /// The call does not reach out to `to`. Failures never stop writes. They show in [`Stats::backup`](crate::Stats::backup), as events,
+    /// and to those who wait. The backup tries again by itself.
+    ///
+    /// # Errors
+    /// `Invalid` if one is running, or if an option is zero. `ReadOnly`, `Closed`. `Io` if no thread can be started.
+    pub fn back_up_continuously(
+        &self,
+        to: impl Into<BackupPlace>,
+        options: ContinuousOptions,
+    ) -> Result<ContinuousBackup> {
+        let (core, env) = (self.core(), &self.core().store.env);
+        core.store.health.check_writable().and_then(|()| options.check())?;
+        let storage = Storage::new(env.clone(), to.into())?;
+        let lag = BackupLag { stats: BackupStats::default(), complete_at: env.monotonic() };
+        let (lag, signals) = (Arc::new(Mutex::new(lag)), Arc::new(Signals::default()));
+        let mut shown = std_lock(&core.backup_lag);
+        if Weak::strong_count(&shown) > 0 {
+            return Err(Error::invalid("backup", "the store has a continuous backup; end that first"));
+        }
+        *shown = Arc::downgrade(&lag);
+        let shipper = Shipper::new(core.clone(), storage, options, signals.clone(), Arc::downgrade(&lag));
+        let mut stepped = None;
+        if env.background() == Background::Stepped {
+            stepped = Some(Mutex::new(shipper));
+        } else {
+            let thread = env.spawn("esker-backup", Box::new(move || shipper.run()));
+            thread.map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?;
+        }
+        Ok(ContinuousBackup { signals, _lag: lag, stepped, origin: Origin::default() })
+    }
+}
+
+impl ContinuousBackup {
+    /// Sends all writes so far at once, and waits until a restore would get them. Calls from several threads share their requests.
+    ///
+    /// # Errors
+    /// That of an attempt which fails meanwhile. `Busy` after the `timeout`. `Closed`. The backup goes on in any case.
+    pub fn wait(&self, timeout: Duration) -> Result<()> {
+        self.origin.check()?;
+        let deadline = Instant::now().checked_add(timeout);
+        self.signals
+            .ask_and_wait(deadline, || self.stepped.iter().for_each(|shipper| std_lock(shipper).step()))
+    }
+
+    /// [Waits](ContinuousBackup::wait) for all writes so far, and ends the backup. Call it before the store is closed.
+    ///
+    /// # Errors
+    /// Those of [`wait`](ContinuousBackup::wait).
+    pub fn finish(self, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now().checked_add(timeout);
+        self.wait(timeout)?;
+        if self.stepped.is_none() {
+            // It may be pruning, and hold the lock of a directory.
+            self.signals.stop();
+            self.signals.wait_for_end(deadline);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for ContinuousBackup {
+    fn drop(&mut self) {
+        if !self.origin.is_inherited() {
+            self.signals.stop();
+        }
+    }
+}
+
+impl fmt::Debug for ContinuousBackup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ContinuousBackup").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,270 @@
+//! [`Shipper`]: decides when a continuous backup sends the log, makes a generation, and prunes.
+
+use super::options::ContinuousOptions;
+use super::signals::Signals;
+use super::tail::Tail;
+use crate::error::{Error, Result};
+use crate::fs::Background;
+use crate::store::{BackupLag, Core};
+use crate::sync::std_lock;
+use crate::tools::backup::catalog::{Catalog, Generation};
+use crate::tools::backup::create::{Continued, backup};
+use crate::tools::backup::generations::Backups;
+use crate::tools::backup::storage::Storage;
+use esker_table::SeqNo;
+use std::panic::resume_unwind;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, Weak};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The least time between two attempts at a generation, unless somebody waits. Each pauses the writers and costs a dozen requests.
+const GENERATION_PAUSE: Duration = Duration::from_secs(10);
+
+/// The same while the trail is whole, so that no write depends on the generation.
+const LONG_PAUSE: Duration = Duration::from_secs(300);
+
+/// How often a backup that sends checks that nobody has removed its generation.
+const CHECK_EVERY: Duration = Duration::from_secs(60);
+
+/// The work of a continuous backup. Times are those of the monotonic clock.
+pub(super) struct Shipper {
+    core: Arc<Core>,
+    storage: Storage,
+    options: ContinuousOptions,
+    signals: Arc<Signals>,
+    lag: Weak<Mutex<BackupLag>>,
+    tail: Option<Tail>,
+    /// The last generation on the tail's trail. Without one, the trail cannot be restored.
+    base: Option<Base>,
+    /// When the last attempt at a generation ended, and why it has failed.
+    attempted_at: Option<Duration>,
+    attempt_error: Option<String>,
+    pruned_at: Option<Duration>,
+}
+
+#[derive(Clone, Copy)]
+struct Base {
+    number: u64,
+    seqno: SeqNo,
+    began_at: Duration,
+    /// When it was last seen, and the last write of the store then.
+    seen: (Duration, SeqNo),
+}
+
+/// A moment before a look at the store. It answers the tickets so far.
+#[derive(Clone, Copy)]
+struct Round {
+    ticket: u64,
+    at: Duration,
+}
+
+impl Shipper {
+    pub(super) fn new(
+        core: Arc<Core>,
+        storage: Storage,
+        options: ContinuousOptions,
+        signals: Arc<Signals>,
+        lag: Weak<Mutex<BackupLag>>,
+    ) -> Shipper {
+        let (tail, base, attempted_at, attempt_error, pruned_at) = Default::default();
+        Shipper { core, storage, options, signals, lag, tail, base, attempted_at, attempt_error, pruned_at }
+    }
+
+    /// Works until the backup is stopped or the store is closed.
+    pub(super) fn run(mut self) {
+        let core = self.core.clone();
+        let _alone = std_lock(&core.locks.shipping);
+        while core.store.health.check_open().is_ok() && !self.signals.is_stopped() {
+            let (deadline, seen) = (self.next_deadline(), self.signals.last_ticket());
+            self.step();
+            self.signals.sleep(deadline, seen, || false);
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        Instant::now().checked_add(self.options.interval)
+    }
+
+    fn now(&self) -> Duration {
+        self.core.store.env.monotonic()
+    }
+
+    fn has_passed(&self, span: Duration, since: Option<Duration>) -> bool {
+        since.is_none_or(|since| self.now().saturating_sub(since) >= span)
+    }
+
+    fn round(&self) -> Round {
+        Round { ticket: self.signals.last_ticket(), at: self.now() }
+    }
+
+    /// Sends all writes so far, by a generation if one is needed and due.
+    pub(super) fn step(&mut self) {
+        let stepped = self.check_base().and(self.ship()).and_then(|_| {
+            if !self.is_generation_due() {
+                return Ok(());
+            }
+            let made = self.add_generation();
+            (self.attempted_at, self.attempt_error) =
+                (Some(self.now()), made.as_ref().err().map(Error::to_string));
+            made.map(|generation| self.prune(&generation))
+        });
+        if self.base.is_none() || self.whole_trail().is_none() {
+            (self.tail, self.base) = (None, None);
+        }
+        if let Err(error) = stepped {
+            self.note_failure(error);
+        }
+    }
+
+    fn whole_trail(&self) -> Option<u128> {
+        self.tail.as_ref().filter(|tail| !tail.is_broken).map(|tail| tail.trail)
+    }
+
+    /// Gives up the trail if its generation is gone or damaged.
+    fn check_base(&mut self) -> Result<()> {
+        let (Some(base), last) = (self.base, self.core.seqno()) else { return Ok(()) };
+        if last == base.seen.1 || !self.has_passed(CHECK_EVERY, Some(base.seen.0)) {
+            return Ok(());
+        }
+        self.base = Some(Base { seen: (self.now(), last), ..base });
+        match Catalog::read(&self.storage, base.number) {
+            Ok(Some(catalog)) if catalog.trail == self.whole_trail() => {}
+            Err(error) if !error.is_corruption() => return Err(error),
+            _ => (self.tail, self.base) = (None, None),
+        }
+        Ok(())
+    }
+
+    /// Returns the round and the last write that the trail has reached, unless it is broken.
+    fn ship(&mut self) -> Result<Option<(Round, SeqNo)>> {
+        let (round, lag) = (self.round(), self.lag.clone());
+        let Some(tail) = &mut self.tail else { return Ok(None) };
+        let count =
+            |bytes| lag.upgrade().iter().for_each(|lag| std_lock(lag).stats.shipped_bytes += bytes as u64);
+        let reached = tail.ship(&self.storage, count)?.map(|last| (round, last));
+        if let Some((round, last)) = reached.filter(|_| self.base.is_some()) {
+            self.note_success(round, last);
+        }
+        Ok(reached)
+    }
+
+    fn is_generation_due(&self) -> bool {
+        let interval = self.options.generation_interval;
+        let has_paused = |pause: Duration| self.has_passed(pause.min(interval), self.attempted_at);
+        match self.base.filter(|_| self.whole_trail().is_some()) {
+            Some(base) => {
+                has_paused(LONG_PAUSE)
+                    && self.has_passed(interval, Some(base.began_at))
+                    && self.core.seqno() > base.seqno
+            }
+            None => has_paused(GENERATION_PAUSE) || self.signals.is_awaited(),
+        }
+    }
+
+    fn add_generation(&mut self) -> Result<Generation> {
+        let trail = self.whole_trail().unwrap_or_else(|| {
+            (self.tail, self.base) = (None, None);
+            self.tail.insert(Tail::begin(&self.core, self.options.max_kept_bytes)).trail
+        });
+        let (core, signals, place) = (self.core.clone(), self.signals.clone(), self.storage.place.clone());
+        let is_ready = AtomicBool::new(self.base.is_some());
+        let (continued, round) =
+            (Continued { trail, is_ready, is_stopped: &|| signals.is_stopped() }, self.round());
+        let make = || backup(&core, place.clone(), &core.store.dir, true, Some(&continued));
+        let (made, reached) = self.ship_beside(&make, &continued.is_ready);
+        let generation = made?.generation;
+        let Generation { number, seqno, .. } = generation;
+        self.base = Some(Base { number, seqno, began_at: round.at, seen: (self.now(), seqno) });
+        self.attempt_error = None;
+        for (round, last) in [(round, seqno)].into_iter().chain(reached) {
+            self.note_success(round, last);
+        }
+        Ok(generation)
+    }
+
+    /// Goes on sending the log, once the place `is_ready`, while another thread calls `work`, which may take hours. Also returns how
+    /// far the trail has got.
+    fn ship_beside<T: Send>(
+        &mut self,
+        work: &(impl Fn() -> T + Sync),
+        is_ready: &AtomicBool,
+    ) -> (T, Option<(Round, SeqNo)>) {
+        if self.core.store.env.background() == Background::Stepped {
+            return (work(), None);
+        }
+        let (signals, is_done) = (self.signals.clone(), AtomicBool::new(false));
+        let work_and_tell = || {
+            let result = work();
+            is_done.store(true, SeqCst);
+            signals.wake();
+            result
+        };
+        thread::scope(|scope| {
+            let Ok(worker) =
+                thread::Builder::new().name("esker-backup".to_owned()).spawn_scoped(scope, work_and_tell)
+            else {
+                return (work(), None);
+            };
+            let (mut deadline, mut seen, mut reached) = (self.next_deadline(), signals.last_ticket(), None);
+            let is_over = || is_done.load(SeqCst) || worker.is_finished();
+            while signals.sleep(deadline, seen, is_over) && !is_over() {
+                (deadline, seen) = (self.next_deadline(), signals.last_ticket());
+                if !is_ready.load(SeqCst) {
+                    continue;
+                }
+                match self.ship() {
+                    Ok(further) => reached = further.or(reached),
+                    // The generation may still bring what the callers wait for.
+                    Err(_) if self.base.is_none() => {}
+                    Err(error) => self.note_failure(error),
+                }
+            }
+            (worker.join().unwrap_or_else(|panic| resume_unwind(panic)), reached)
+        })
+    }
+
+    /// Removes what is too old, once in each interval between generations. A failure only costs space.
+    fn prune(&mut self, newest: &Generation) {
+        let is_due = self.has_passed(self.options.generation_interval, self.pruned_at);
+        let Some(identity) = newest.identity.filter(|_| is_due) else { return };
+        self.pruned_at = Some(self.now());
+        let kept_millis = self.options.keep_for.as_millis().try_into().unwrap_or(u64::MAX);
+        let backups = Backups { storage: self.storage.clone() };
+        let prune = || backups.forget_before(identity, newest.created_millis.saturating_sub(kept_millis));
+        if let Err(error) = self.ship_beside(&prune, &AtomicBool::new(true)).0 {
+            self.core.store.events.report(&format_args!("old backups were not removed: {error}"));
+        }
+    }
+
+    fn note_success(&self, round: Round, last: SeqNo) {
+        if let Some(lag) = self.lag.upgrade() {
+            let BackupLag { stats, complete_at } = &mut *std_lock(&lag);
+            (stats.seqno, stats.error) = (stats.seqno.max(Some(last)), self.attempt_error.clone());
+            *complete_at = round.at.max(*complete_at);
+        }
+        self.signals.answer(round.ticket);
+    }
+
+    fn note_failure(&self, error: Error) {
+        let text = error.to_string();
+        let is_first =
+            |lag: Arc<Mutex<BackupLag>>| std_lock(&lag).stats.error.replace(text.clone()).is_none();
+        if self.lag.upgrade().is_some_and(is_first) && !matches!(error, Error::Closed) {
+            self.core
+                .store
+                .events
+                .report(&format_args!("the continuous backup has failed, and keeps trying: {text}"));
+        }
+        self.signals.fail(error);
+    }
+}
+
+impl Drop for Shipper {
+    fn drop(&mut self) {
+        if !self.core.is_inherited() {
+            self.tail = None;
+            self.signals.end();
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! [`Notice`]: keeps a removal in a bucket from taking a file that a backup needs. A lock would outlast a process that is killed.
+//!
+//! Each side posts its notice first, and then looks for those of the other side. So at least one of them sees the other:
+//!
+//! - A removal that sees a backup removes no files.
+//! - The notice of a removal lists what it removes. A backup that sees it relies on none of that.
+//!
+//! A notice expires after an hour by the server's clock. Its owner sends no request under it after half an hour, and a request arrives
+//! within 15 minutes or never. An owner leaves its notice behind if one of its requests may still arrive.
+
+use super::bucket::{Bucket, is_in_doubt};
+use super::identity::random;
+use super::storage::Storage;
+use crate::error::{Error, Result};
+use crate::fork::Origin;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// The folder of the notices.
+const BUSY: &str = "busy";
+
+const BACKUP: &str = "backup-";
+const REMOVAL: &str = "removal-";
+
+const MINUTE_MILLIS: u64 = 60_000;
+const RENEWED_AFTER: u64 = 5 * MINUTE_MILLIS;
+const USABLE_FOR: u64 = 30 * MINUTE_MILLIS;
+const EXPIRES_AFTER: u64 = 60 * MINUTE_MILLIS;
+
+/// How often a request is sent while its outcome is unknown.
+const ATTEMPTS: usize = 3;
+
+/// Announces a backup or a removal, until it is dropped.
+#[derive(Debug)]
+pub(super) struct Notice {
+    storage: Storage,
+    bucket: Arc<dyn Bucket>,
+    /// Within [`BUSY`].
+    name: String,
+    /// By the wall clock, because a monotonic one stops while the machine sleeps.
+    posted_millis: u64,
+    is_in_doubt: AtomicBool,
+    origin: Origin,
+}
+
+/// What the other notices say.
+#[derive(Default)]
+pub(super) struct Others {
+    pub(super) has_backup: bool,
+    /// The files that a removal may take at any moment.
+    pub(super) condemned: BTreeSet<String>,
+}
+
+impl Notice {
+    /// `None` for a directory, which has a lock.
+    pub(super) fn of_backup(storage: &Storage) -> Result<Option<Notice>> {
+        Notice::post(storage, BACKUP, "")
+    }
+
+    /// `None` for a directory, which has a lock.
+    pub(super) fn of_removal(storage: &Storage, names: &[String]) -> Result<Option<Notice>> {
+        Notice::post(storage, REMOVAL, &names.join("\n"))
+    }
+
+    fn post(storage: &Storage, kind: &str, text: &str) -> Result<Option<Notice>> {
+        let Some(bucket) = storage.bucket() else { return Ok(None) };
+        let notice = Notice {
+            storage: storage.clone(),
+            bucket: bucket.clone(),
+            name: format!("{kind}{:032x}", random()),
+            posted_millis: storage.env.now_millis(),
+            is_in_doubt: AtomicBool::new(false),
+            origin: Origin::default(),
+        };
+        let name = in_folder(&notice.name);
+        bucket.put(&name, text.len() as u64, &mut text.as_bytes()).map_err(storage.failed(&name, "write"))?;
+        Ok(Some(notice))
+    }
+
+    fn age_millis(&self) -> u64 {
+        self.storage.env.now_millis().abs_diff(self.posted_millis)
+    }
+
+    pub(super) fn is_due_for_renewal(&self) -> bool {
+        self.age_millis() > RENEWED_AFTER
+    }
+
+    /// Whether everybody else still heeds it.
+    pub(super) fn is_usable(&self) -> bool {
+        self.age_millis() < USABLE_FOR
+    }
+
+    /// Reads the other notices, and removes those that have expired.
+    pub(super) fn others(&self) -> Result<Others> {
+        let failed = self.storage.failed(BUSY, "list");
+        let all = self.bucket.list(BUSY).map_err(&failed)?;
+        let Some(own) = all.iter().find(|entry| entry.name == self.name) else {
+            let what = "the server does not list an object that it has just written; use one whose listings are consistent";
+            return Err(failed(io::Error::other(what)));
+        };
+        let mut others = Others::default();
+        for entry in all.iter().filter(|entry| entry.name != self.name) {
+            let name = in_folder(&entry.name);
+            if entry.modified_millis.saturating_add(EXPIRES_AFTER) < own.modified_millis {
+                // The next one to see it tries again.
+                let _ = self.bucket.delete(&name);
+            } else if entry.name.starts_with(REMOVAL) {
+                let text = self.storage.read(&name)?.unwrap_or_default();
+                others.condemned.extend(String::from_utf8_lossy(&text).lines().map(str::to_owned));
+            } else {
+                others.has_backup |= entry.name.starts_with(BACKUP);
+            }
+        }
+        Ok(others)
+    }
+
+    /// Sends a request that is safe only while the others heed this notice.
+    pub(super) fn send(&self, request: impl Fn(&dyn Bucket) -> io::Result<()>) -> io::Result<()> {
+        let mut attempts = 0;
+        loop {
+            if !self.is_usable() {
+                return Err(lapsed());
+            }
+            attempts += 1;
+            let outcome = request(&*self.bucket);
+            if !outcome.as_ref().is_err_and(is_in_doubt) {
+                return outcome;
+            }
+            self.is_in_doubt.store(true, Relaxed);
+            if attempts == ATTEMPTS {
+                return outcome;
+            }
+        }
+    }
+}
+
+impl Drop for Notice {
+    fn drop(&mut self) {
+        if !self.is_in_doubt.load(Relaxed) && !self.origin.is_inherited() {
+            // If this fails, the notice expires.
+            let _ = self.bucket.delete(&in_folder(&self.name));
+        }
+    }
+}
+
+fn in_folder(name: &str) -> String {
+    format!("{BUSY}/{name}")
+}
+
+pub(super) fn lapsed() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "half an hour has passed, or the clock was set; try again")
+}
+
+/// The error of a backup that needs the file `name`, which a removal has taken or may take.
+pub(super) fn taken_by_removal(storage: &Storage, name: &str) -> Error {
+    let what = "a removal of old backups takes this file; try again when it has finished, or an hour after it was interrupted";
+    storage.failed(name, "keep")(io::Error::new(io::ErrorKind::WouldBlock, what))
+}

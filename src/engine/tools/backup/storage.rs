@@ -1,0 +1,162 @@
+//! [`Storage`]: lists, reads and removes the files of backups by name, alike in a directory and in a bucket.
+
+use super::bucket::Bucket;
+use super::place::BackupPlace;
+use crate::error::{Error, Result};
+use crate::fs::Env;
+use crate::sync::std_lock;
+use crate::workers::side_by_side;
+use esker_table::{ByteSource, Slice, TableError};
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+/// How many requests go to a bucket at once.
+pub(super) const TRANSFERS: usize = 8;
+
+/// The advice in errors about a damaged file. Backups avoid [`Error::MissingFile`], whose advice suits only stores.
+pub(super) const ADVICE: &str =
+    "restore another generation; if the store still exists, remove this file and make a new backup";
+
+pub(super) const MISSING: &str = "it is missing; restore another generation, or make a new backup";
+
+/// A place of backups, with the environment of this machine.
+#[derive(Clone, Debug)]
+pub(super) struct Storage {
+    pub(super) env: Arc<dyn Env>,
+    /// The path of a directory is absolute.
+    pub(super) place: BackupPlace,
+}
+
+impl Storage {
+    pub(super) fn new(env: Arc<dyn Env>, mut place: BackupPlace) -> Result<Storage> {
+        if let Some(path) = place.directory() {
+            let path = env.absolute(path).map_err(|error| Error::io(path, "find", error))?;
+            place.path = path.components().collect();
+        }
+        Ok(Storage { env, place })
+    }
+
+    pub(super) fn bucket(&self) -> Option<&Arc<dyn Bucket>> {
+        self.place.bucket.as_ref()
+    }
+
+    /// The path or the URL of a file.
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        match self.bucket() {
+            Some(_) => format!("{}/{name}", self.place).into(),
+            None => name.split('/').fold(self.place.path.clone(), |path, part| path.join(part)),
+        }
+    }
+
+    /// Turns the failure of `action` on the file `name` into an error.
+    pub(super) fn failed(&self, name: &str, action: &'static str) -> impl Fn(io::Error) -> Error + use<> {
+        let path = self.path(name);
+        move |error| Error::io(&path, action, error)
+    }
+
+    pub(super) fn note_progress(&self, bytes: usize) {
+        if let Some(progress) = &self.place.progress {
+            progress(bytes as u64);
+        }
+    }
+
+    /// The names in a folder, which may be missing. A bucket also tells the lengths.
+    pub(super) fn list(&self, folder: &str) -> Result<Vec<(String, Option<u64>)>> {
+        let listed = match self.bucket() {
+            Some(bucket) => {
+                bucket.list(folder).map(|all| all.into_iter().map(|one| (one.name, Some(one.len))).collect())
+            }
+            None => {
+                let names = self.env.read_dir(&self.path(folder));
+                names.map(|names| names.into_iter().map(|name| (name, None)).collect())
+            }
+        };
+        match listed {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            listed => listed.map_err(self.failed(folder, "list")),
+        }
+    }
+
+    /// Reads a small file. `None` if it is missing.
+    pub(super) fn read(&self, name: &str) -> Result<Option<Slice>> {
+        const MOST_BYTES: u64 = u32::MAX as u64;
+        let read = match self.bucket() {
+            Some(bucket) => bucket.get(name, None).map(Slice::from),
+            None => {
+                let file = self.env.open(&self.path(name));
+                file.and_then(|file| file.read(0, file.len().min(MOST_BYTES) as usize))
+            }
+        };
+        match read {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(self.failed(name, "read")),
+        }
+    }
+
+    /// Opens a file that should have `len` bytes. A bucket is not asked before the first read.
+    pub(super) fn open(&self, name: &str, len: u64) -> io::Result<Arc<dyn ByteSource>> {
+        match self.bucket() {
+            Some(bucket) => Ok(Arc::new(Object { bucket: bucket.clone(), name: name.to_owned(), len })),
+            None => self.env.open(&self.path(name)),
+        }
+    }
+
+    /// Makes the creations and removals in a folder durable.
+    pub(super) fn sync(&self, folder: &str) -> Result<()> {
+        match self.bucket() {
+            Some(_) => Ok(()),
+            None => self.env.sync_dir(&self.path(folder)).map_err(self.failed(folder, "sync")),
+        }
+    }
+
+    /// Calls `work` for each item, for a bucket on several threads. Returns the results in order. Begins nothing after an error.
+    pub(super) fn for_each<I: Sync, T: Send>(
+        &self,
+        items: &[I],
+        work: impl Fn(&I) -> Result<T> + Sync,
+    ) -> Result<Vec<T>> {
+        let threads = if self.bucket().is_some() { TRANSFERS.min(items.len()) } else { 1 };
+        let left = Mutex::new(0..items.len());
+        let take_next = || std_lock(&left).next();
+        let done = side_by_side(self.env.background(), "esker-backup", &vec![(); threads], |()| {
+            let results = std::iter::from_fn(take_next).map(|at| Ok((at, work(&items[at])?)));
+            results.collect::<Result<Vec<_>>>().inspect_err(|_| *std_lock(&left) = 0..0)
+        })?;
+        let mut done = Vec::from_iter(done.into_iter().flatten());
+        done.sort_by_key(|(at, _)| *at);
+        Ok(done.into_iter().map(|(_, result)| result).collect())
+    }
+}
+
+/// An object that should have `len` bytes. Each read is a request.
+struct Object {
+    bucket: Arc<dyn Bucket>,
+    name: String,
+    len: u64,
+}
+
+impl ByteSource for Object {
+    fn len(&self) -> u64 {
+        self.len
+    }
+
+    fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
+        let end = offset.checked_add(len as u64).filter(|end| *end <= self.len);
+        let end = end.ok_or(io::ErrorKind::UnexpectedEof)?;
+        if len == 0 {
+            return Ok(Slice::new());
+        }
+        let damage = |what: &str| Err(io::Error::other(TableError::corruption(offset, what)));
+        match self.bucket.get(&self.name, Some(offset..end)) {
+            Ok(bytes) if bytes.len() == len => Ok(bytes.into()),
+            Ok(_) => damage(&format!("it has fewer than {} bytes; {ADVICE}", self.len)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => damage(MISSING),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn is_mapped(&self) -> bool {
+        false
+    }
+}

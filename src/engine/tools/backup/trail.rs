@@ -1,0 +1,159 @@
+//! The *trail* of a continuous backup: the commits after a generation, without a gap, in [stretches](Stretch) of about a second.
+//!
+//! Each trail has a random id and one writer. So no two writers share a name, and a restored store cannot touch the history that it came
+//! from. Several generations may lie on one trail.
+
+use super::digest::Output;
+use super::storage::Storage;
+use crate::batch::decode_payload;
+use crate::encryption::Keys;
+use crate::error::{Error, Result};
+use crate::options::Recovery;
+use crate::record::{Expect, LogHeader, LogKind, LogReader, WholeSegment};
+use crate::store::directory::create_dir;
+use esker_table::codec::checksum::crc32c;
+use esker_table::{BlockSource, SeqNo, Slice};
+use std::io;
+use std::ops::RangeInclusive;
+
+/// The folder with a folder for each trail.
+const TRAILS: &str = "trails";
+
+const ADVICE: &str = "restore a moment before it, or a generation alone";
+
+/// A file of a trail. It has the format of a segment of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Stretch {
+    pub(super) trail: u128,
+    pub(super) first: SeqNo,
+    pub(super) last: SeqNo,
+    /// All its writes were made before this time, in milliseconds since 1970.
+    pub(super) millis: u64,
+    /// The CRC32C of the file, by which it is verified without a key.
+    pub(super) crc: u32,
+}
+
+/// The sequence numbers of a commit, and its payload.
+pub(super) type Commit = (RangeInclusive<SeqNo>, Slice);
+
+/// Returns `None` if the payload is no commit. The range is empty for a commit without operations.
+pub(super) fn commit_of(payload: Slice) -> Option<Commit> {
+    let (first, ops) = decode_payload(&payload)?;
+    Some((first..=(first + u64::from(ops.count())).checked_sub(1)?, payload))
+}
+
+pub(super) fn folder(trail: u128) -> String {
+    format!("{TRAILS}/{trail:032x}")
+}
+
+/// Makes the folder of a trail, if it lies in a directory.
+pub(super) fn prepare(storage: &Storage, trail: u128) -> Result<()> {
+    if storage.bucket().is_some() {
+        return Ok(());
+    }
+    [TRAILS, &folder(trail)].into_iter().try_for_each(|name| create_dir(&*storage.env, &storage.path(name)))
+}
+
+/// The ids of all trails.
+pub(super) fn list(storage: &Storage) -> Result<Vec<u128>> {
+    let id = |name: &str| u128::from_str_radix(name, 16).ok().filter(|id| format!("{id:032x}") == name);
+    Ok(storage.list(TRAILS)?.iter().filter_map(|(name, _)| id(name)).collect())
+}
+
+/// The number in the header of each stretch. It binds an encrypted one to its trail.
+fn log_number(trail: u128) -> u64 {
+    u64::from(trail as u32) + 1
+}
+
+/// Begins the content of a stretch.
+pub(super) fn begin_stretch(trail: u128, keys: &Keys) -> io::Result<WholeSegment> {
+    let header = LogHeader { kind: LogKind::Wal, number: log_number(trail), previous: 0, previous_end: 0 };
+    WholeSegment::new(&header, keys)
+}
+
+/// Checks that no write is missing between the write `reached` and `stretch`.
+pub(super) fn check_follows(storage: &Storage, reached: SeqNo, stretch: &Stretch) -> Result<()> {
+    if stretch.first <= reached.saturating_add(1) {
+        return Ok(());
+    }
+    let what =
+        format!("the file with the writes {} to {} is missing; {ADVICE}", reached + 1, stretch.first - 1);
+    Err(Error::corruption(&storage.path(&folder(stretch.trail)), 0, what))
+}
+
+impl Stretch {
+    /// The stretches of a trail, in order.
+    pub(super) fn list(storage: &Storage, trail: u128) -> Result<Vec<Stretch>> {
+        let parse = |name: &str| {
+            let [first, last, millis, crc] = Vec::from_iter(name.split('-'))[..] else { return None };
+            let (first, last, millis) = (first.parse().ok()?, last.parse().ok()?, millis.parse().ok()?);
+            let stretch = Stretch { trail, first, last, millis, crc: u32::from_str_radix(crc, 16).ok()? };
+            (stretch.file_name() == name).then_some(stretch)
+        };
+        let mut all =
+            Vec::from_iter(storage.list(&folder(trail))?.iter().filter_map(|(name, _)| parse(name)));
+        all.sort_unstable();
+        Ok(all)
+    }
+
+    fn file_name(&self) -> String {
+        format!("{:020}-{}-{}-{:08x}", self.first, self.last, self.millis, self.crc)
+    }
+
+    /// Its name among all files of the backups.
+    pub(super) fn full_name(&self) -> String {
+        format!("{}/{}", folder(self.trail), self.file_name())
+    }
+
+    /// Writes it durably, whole or not at all.
+    pub(super) fn write(&self, storage: &Storage, mut bytes: &[u8]) -> Result<()> {
+        let (env, name, folder) = (&*storage.env, self.full_name(), folder(self.trail));
+        if let Some(bucket) = storage.bucket() {
+            return bucket.put(&name, bytes.len() as u64, &mut bytes).map_err(storage.failed(&name, "write"));
+        }
+        // The folder is missing if somebody has removed the generations of the trail.
+        let tmp = storage.path(&format!("{folder}/next.tmp"));
+        let mut output = Output::create(env, &tmp)?;
+        output.append(bytes).and_then(|()| output.sync())?;
+        drop(output);
+        env.rename(&tmp, &storage.path(&name)).map_err(storage.failed(&name, "create"))?;
+        storage.sync(&folder)
+    }
+
+    /// Reads it and compares its checksum. Returns its length.
+    pub(super) fn verify(&self, storage: &Storage) -> Result<u64> {
+        self.fetch(storage).map(|bytes| bytes.len() as u64)
+    }
+
+    fn fetch(&self, storage: &Storage) -> Result<Slice> {
+        let name = self.full_name();
+        let damaged = |what: &str| Error::corruption(&storage.path(&name), 0, format!("{what}; {ADVICE}"));
+        let bytes = storage.read(&name)?.ok_or_else(|| damaged("it is missing"))?;
+        storage.note_progress(bytes.len());
+        if crc32c(&bytes) == self.crc { Ok(bytes) } else { Err(damaged("its checksum is wrong")) }
+    }
+
+    /// Reads its commits, and checks that they are exactly those that its name promises.
+    ///
+    /// # Errors
+    /// `Corruption`, `WrongKey`, `Unsupported`, `Io`.
+    pub(super) fn read(&self, storage: &Storage, keys: &Keys) -> Result<Vec<Commit>> {
+        let (bytes, path) = (self.fetch(storage)?, storage.path(&self.full_name()));
+        let damaged = |offset, what: &str| Error::corruption(&path, offset, format!("{what}; {ADVICE}"));
+        let (number, len) = (log_number(self.trail), bytes.len() as u64);
+        let expect = Expect { kind: LogKind::Wal, number, recovery: Recovery::Absolute, synced: len };
+        let mut reader =
+            LogReader::open(BlockSource::from_memory(bytes).bytes().clone(), &path, expect, keys)?;
+        let (mut commits, mut next) = (Vec::new(), self.first);
+        while let Some(record) = reader.next()? {
+            let commit = commit_of(record.payload).filter(|(seqnos, _)| *seqnos.start() == next);
+            let commit = commit.ok_or_else(|| damaged(record.offset, "this is not the next commit"))?;
+            next = commit.0.end() + 1;
+            commits.push(commit);
+        }
+        if self.last.checked_add(1) != Some(next) {
+            return Err(damaged(len, "its last writes are missing"));
+        }
+        Ok(commits)
+    }
+}

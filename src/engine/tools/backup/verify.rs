@@ -1,0 +1,127 @@
+//! Reads the files of generations, and finds those that are damaged.
+
+use super::catalog::Catalog;
+use super::generations::Backups;
+use super::pool::Stored;
+use super::trail::{self, Stretch};
+use crate::error::{Error, Result};
+use crate::fs::LockMode;
+use std::collections::btree_map::{BTreeMap, Entry};
+
+/// What [`Backups::verify`] found.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BackupCheck {
+    /// The generations that can be restored, ascending.
+    pub intact: Vec<u64>,
+    /// The generations that cannot be restored.
+    pub damaged: Vec<u64>,
+    /// The number of intact files. A shared file is read and counted once.
+    pub files: u64,
+    /// The total size of the intact files in bytes.
+    pub bytes: u64,
+    /// An error for each file that is damaged, missing or unreadable.
+    pub problems: Vec<Error>,
+}
+
+impl BackupCheck {
+    /// Whether all checked generations can be restored.
+    pub fn is_intact(&self) -> bool {
+        self.damaged.is_empty()
+    }
+
+    /// Counts a file by its length, or its problem. Returns whether it is intact.
+    fn count(&mut self, read: Result<u64>) -> bool {
+        match read {
+            Ok(len) => (self.files, self.bytes) = (self.files + 1, self.bytes + len),
+            Err(problem) => {
+                self.problems.push(problem);
+                return false;
+            }
+        }
+        true
+    }
+}
+
+impl Backups {
+    /// Reads all files of a generation, or of all generations if `generation` is `None`, and compares their checksums. A
+    /// [continued](crate::Generation::is_continued) generation also needs the writes after it.
+    ///
+    /// # Errors
+    /// `Invalid` if there is no such generation, or none at all. `Unsupported`, `Io`. Damage is not an error here: the result
+    /// lists it.
+    pub fn verify(&self, generation: Option<u64>) -> Result<BackupCheck> {
+        let _lock = self.lock(LockMode::Shared)?;
+        self.newest()?;
+        let (mut check, mut checked) = (BackupCheck::default(), BTreeMap::new());
+        let mut trails = BTreeMap::new();
+        for number in generation.map_or_else(|| self.numbers(), |number| Ok(vec![number]))? {
+            let is_intact = match self.catalog(number) {
+                Ok(catalog) => {
+                    let has_files = self.verify_files(&catalog, &mut checked, &mut check)?;
+                    self.verify_trail(&catalog, &mut trails, &mut check)? && has_files
+                }
+                Err(error) if error.is_corruption() => {
+                    check.problems.push(error);
+                    false
+                }
+                Err(error) => return Err(error),
+            };
+            if is_intact { &mut check.intact } else { &mut check.damaged }.push(number);
+        }
+        Ok(check)
+    }
+
+    /// Reads the files that are not `checked` yet. Returns whether all are intact.
+    fn verify_files(
+        &self,
+        catalog: &Catalog,
+        checked: &mut BTreeMap<Stored, bool>,
+        check: &mut BackupCheck,
+    ) -> Result<bool> {
+        let (pool, mut new) = (self.pool(), Vec::from_iter(catalog.pieces()));
+        new.retain(|&file| !checked.contains_key(file) && checked.insert(file.clone(), true).is_none());
+        let outcomes = self.storage.for_each(&new, |file| self.damage_of(pool.read(file, |_, _| Ok(()))))?;
+        for (file, outcome) in new.into_iter().zip(outcomes) {
+            checked.insert(file.clone(), check.count(outcome.map(|()| file.len)));
+        }
+        Ok(catalog.pieces().all(|file| checked[file]))
+    }
+
+    /// Reads the trail after a generation, unless an earlier one has. `trails` has the last write of each that is damaged or missing.
+    fn verify_trail(
+        &self,
+        catalog: &Catalog,
+        trails: &mut BTreeMap<u128, u64>,
+        check: &mut BackupCheck,
+    ) -> Result<bool> {
+        let (Some(id), seqno) = (catalog.trail, catalog.generation.seqno) else { return Ok(true) };
+        if let Entry::Vacant(unread) = trails.entry(id) {
+            let (mut stretches, mut last_lost) = (Stretch::list(&self.storage, id)?, 0);
+            stretches.retain(|stretch| stretch.last > seqno);
+            let outcomes =
+                self.storage.for_each(&stretches, |one| self.damage_of(one.verify(&self.storage)))?;
+            let mut reached = seqno;
+            for (stretch, outcome) in stretches.iter().zip(outcomes) {
+                if let Err(gap) = trail::check_follows(&self.storage, reached, stretch) {
+                    check.problems.push(gap);
+                    last_lost = stretch.first - 1;
+                }
+                if !check.count(outcome) {
+                    last_lost = stretch.last;
+                }
+                reached = stretch.last;
+            }
+            unread.insert(last_lost);
+        }
+        Ok(trails[&id] <= seqno)
+    }
+
+    /// A file that a device cannot read is damaged. A bucket that cannot be reached says nothing about its files.
+    fn damage_of<T>(&self, read: Result<T>) -> Result<Result<T>> {
+        match read {
+            Err(error) if self.storage.bucket().is_some() && !error.is_corruption() => Err(error),
+            read => Ok(read),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Generations in a bucket.
+
+use super::{Contents, builder, contents, restored, write_day};
+use esker::testing::SimEnv;
+use esker::tools::Bucket;
+use esker::{Backups, Db, Env, Error};
+use esker_tests::bucket::{SimBucket, Weather};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+pub(super) fn opened(env: &SimEnv, bucket: &SimBucket) -> Backups {
+    Backups::open_in(Arc::new(env.clone()), bucket.place()).unwrap()
+}
+
+fn from_bucket(env: &SimEnv, bucket: &SimBucket) -> Contents {
+    opened(env, bucket).restore(None, "restored").unwrap();
+    let found = contents(&builder(env).open("restored").unwrap());
+    env.remove_dir_all("restored".as_ref()).unwrap();
+    found
+}
+
+/// A store with so many tables, and an empty bucket.
+fn filled(days: u8) -> (SimEnv, Db, SimBucket) {
+    let env = SimEnv::new();
+    let db = builder(&env).open("store").unwrap();
+    db.pause_compaction().unwrap();
+    (1..=days).for_each(|day| write_day(&db, day));
+    let bucket = SimBucket::new(&env, 0);
+    (env, db, bucket)
+}
+
+#[test]
+fn a_bucket_and_a_directory_can_be_copied_to_each_other() {
+    let (env, db, bucket) = filled(2);
+    db.backup(bucket.place()).unwrap();
+    for (name, bytes) in bucket.objects("") {
+        let path = std::path::Path::new("backups").join(name);
+        env.create_dir_all(path.parent().unwrap()).and_then(|()| env.write_file(&path, &bytes)).unwrap();
+    }
+    assert!(restored(&env, None) == contents(&db));
+
+    write_day(&db, 3);
+    let (report, other) = (db.backup("backups").unwrap(), SimBucket::new(&env, 0));
+    assert!(report.generation.number == 2 && report.copied_files < report.generation.files);
+    for (path, len) in env.files() {
+        if let Some(name) = path.strip_prefix("/backups/") {
+            other.put(name, len, &mut &env.read_file(&path).unwrap()[..]).unwrap();
+        }
+    }
+    assert!(from_bucket(&env, &other) == contents(&db));
+    assert_eq!(opened(&env, &other).verify(None).unwrap().intact, [1, 2]);
+    assert!(contents(&opened(&env, &other).open_node(2, "", Db::builder()).unwrap()) == contents(&db));
+}
+
+#[test]
+fn a_backup_sends_only_what_is_new_and_shows_its_progress() {
+    let (_env, db, bucket) = filled(5);
+    let shown = Arc::new(AtomicU64::new(0));
+    let counted = shown.clone();
+    let first =
+        db.backup(bucket.place().on_progress(move |bytes| _ = counted.fetch_add(bytes, Relaxed))).unwrap();
+    assert_eq!(shown.load(Relaxed), first.generation.bytes);
+    db.put("one", "more").unwrap();
+    let second = db.backup(bucket.place()).unwrap();
+    assert!(second.copied_bytes < first.copied_bytes / 5, "{first:?} {second:?}");
+    // Only the last catalog comes back.
+    assert_eq!(
+        bucket.traffic().bytes_out,
+        bucket.objects("generations/000001").into_values().flatten().count() as u64
+    );
+    assert!(bucket.objects("busy/").is_empty());
+}
+
+#[test]
+fn an_interrupted_transfer_goes_on() {
+    let (env, db, bucket) = filled(20);
+    bucket.set_weather(Weather::AwayAfter(25));
+    assert!(matches!(db.backup(bucket.place()), Err(Error::Io { .. })));
+    bucket.set_weather(Weather::Calm);
+    let (sent, report) = (bucket.objects("files/").len() as u64, db.backup(bucket.place()).unwrap());
+    assert!(sent >= 10 && report.copied_files == report.generation.files - sent, "{sent} {report:?}");
+
+    let backups = opened(&env, &bucket);
+    bucket.set_weather(Weather::AwayAfter(15));
+    assert!(matches!(backups.restore(None, "restored"), Err(Error::Io { .. })));
+    assert!(builder(&env).open("restored").is_err());
+    // One of the files that have come is damaged meanwhile.
+    let tables = super::files(&env, "/restored/", ".sst");
+    env.flip(&tables[0], 10, 1).unwrap();
+    bucket.set_weather(Weather::Calm);
+    let before = bucket.traffic().requests;
+    assert!(from_bucket(&env, &bucket) == contents(&db));
+    assert!(tables.len() >= 10 && bucket.traffic().requests - before < report.generation.files);
+}
+
+#[test]
+fn an_interrupted_removal_and_an_interrupted_backup_block_no_backup() {
+    for requests in 0.. {
+        let (env, db, bucket) = filled(2);
+        db.backup(bucket.place())
+            .and_then(|_| db.compact(..))
+            .and_then(|()| db.backup(bucket.place()))
+            .unwrap();
+        let backups = opened(&env, &bucket);
+        bucket.set_weather(Weather::AwayAfter(requests));
+        let is_done = backups.keep_newest(1).and_then(|_| db.backup(bucket.place())).is_ok();
+        bucket.set_weather(Weather::Calm);
+        write_day(&db, 3);
+        let newest = db.backup(bucket.place()).unwrap().generation;
+        assert!(from_bucket(&env, &bucket) == contents(&db));
+
+        env.advance(Duration::from_secs(61 * 60));
+        backups.keep_newest(1).unwrap();
+        assert_eq!((bucket.objects("files/").len() as u64, bucket.objects("busy/").len()), (newest.files, 0));
+        assert_eq!(bucket.incomplete(), None);
+        if is_done {
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_bucket_that_will_not_do_is_refused() {
+    let (env, db, bucket) = filled(1);
+    let refusal = || db.backup(bucket.place()).unwrap_err().to_string();
+    let none = Backups::open_in(Arc::new(env.clone()), bucket.place()).unwrap_err();
+    assert!(none.to_string().contains("sim://bucket has no file ESKER-BACKUPS"), "{none}");
+    bucket.put("photos/cat", 0, &mut std::io::empty()).unwrap();
+    assert!(refusal().contains("it holds `photos`"));
+    bucket.delete("photos/cat").unwrap();
+    bucket.set_weather(Weather::IgnoresConditions);
+    assert!(refusal().contains("ignores conditional puts") && bucket.objects("files/").is_empty());
+}
+
+#[test]
+fn damage_in_a_bucket_is_found_but_an_absent_bucket_is_no_damage() {
+    let changes: [fn(&mut Vec<u8>); 3] = [|bytes| bytes[9] ^= 1, |bytes| bytes.truncate(9), Vec::clear];
+    for change in changes {
+        let (env, db, bucket) = filled(1);
+        db.backup(bucket.place()).unwrap();
+        let (name, mut bytes) =
+            bucket.objects("files/").into_iter().find(|(name, _)| name.contains(".sst")).unwrap();
+        change(&mut bytes);
+        bucket.delete(&name).unwrap();
+        if !bytes.is_empty() {
+            bucket.put(&name, bytes.len() as u64, &mut &bytes[..]).unwrap();
+        }
+        let backups = opened(&env, &bucket);
+        assert!(backups.restore(None, "restored").unwrap_err().is_corruption());
+        let check = backups.verify(None).unwrap();
+        assert!(check.damaged == [1] && check.problems[0].to_string().contains(&name), "{check:?}");
+        bucket.set_weather(Weather::AwayAfter(4));
+        assert!(matches!(backups.verify(None), Err(Error::Io { .. })));
+    }
+}

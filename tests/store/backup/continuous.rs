@@ -1,0 +1,326 @@
+//! Continuous backups, and restores to a moment.
+
+use super::buckets::opened;
+use super::crashes::fail_everywhere;
+use super::{Contents, backups, builder, contents, files, restored, write_day};
+use esker::testing::SimEnv;
+use esker::tools::{Backups, Bucket, ContinuousBackup, ContinuousOptions, Until};
+use esker::{Builder, Db, Durability, Env, Error, KeyspaceOptions, Writable, WriteOptions};
+use esker_tests::bucket::{SimBucket, Weather};
+use esker_tests::hooks::Carry;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+const PATIENCE: Duration = Duration::from_secs(600);
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// A store whose continuous backup has its first generation.
+struct Backed {
+    env: SimEnv,
+    db: Db,
+    bucket: SimBucket,
+    backup: ContinuousBackup,
+}
+
+impl Backed {
+    fn new(options: ContinuousOptions) -> Backed {
+        let env = SimEnv::new();
+        let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+        let backup = db.back_up_continuously(bucket.place(), options).unwrap();
+        backup.wait(PATIENCE).unwrap();
+        Backed { env, db, bucket, backup }
+    }
+
+    fn wait(&self) {
+        self.backup.wait(PATIENCE).unwrap();
+    }
+
+    fn backups(&self) -> Backups {
+        opened(&self.env, &self.bucket)
+    }
+
+    fn now(&self) -> Until {
+        Until::Time(SystemTime::UNIX_EPOCH + Duration::from_millis(self.env.now_millis()))
+    }
+
+    fn at(&self, until: Until) -> esker::Result<Contents> {
+        self.backups().restore_until(None, until, builder(&self.env), "restored")?;
+        let db = builder(&self.env).open("restored")?;
+        assert!(db.verify()?.is_intact());
+        let found = contents(&db);
+        db.close()?;
+        self.env.remove_dir_all("restored".as_ref()).unwrap();
+        Ok(found)
+    }
+}
+
+#[test]
+fn every_commit_is_a_moment_that_can_be_restored() {
+    let backed = Backed::new(ContinuousOptions::new());
+    let (db, mut moments) = (&backed.db, Vec::new());
+    for number in 0..20u8 {
+        moments.push((db.seqno(), contents(db)));
+        db.transaction(|tx| tx.put([number], vec![number; 20_000]).and_then(|()| tx.delete([number / 2, 1])))
+            .unwrap();
+        if number % 7 == 0 {
+            db.flush().map(|()| backed.wait()).unwrap();
+        }
+    }
+    backed.wait();
+    for (seqno, expected) in moments {
+        // The second number lies within the next commit.
+        assert!(
+            [seqno, seqno + 1].into_iter().all(|seqno| backed.at(Until::Seqno(seqno)).unwrap() == expected)
+        );
+    }
+    assert!(backed.at(Until::End).unwrap() == contents(db));
+    assert_eq!(backed.backups().numbers().unwrap(), [1]);
+}
+
+#[test]
+fn a_restore_to_a_time_has_no_later_write_and_an_idle_store_sends_nothing() {
+    let backed = Backed::new(ContinuousOptions::new());
+    write_day(&backed.db, 1);
+    backed.wait();
+    let (before_the_mistake, expected) = (backed.now(), contents(&backed.db));
+    backed.env.advance(Duration::from_millis(1));
+    backed.db.delete_range(..).unwrap();
+    backed.env.advance(Duration::from_secs(3));
+    assert_eq!(backed.db.stats().backup.unwrap().lag, Duration::from_millis(3001));
+    backed.wait();
+    assert!(
+        backed.at(before_the_mistake).unwrap() == expected && backed.at(backed.now()).unwrap().is_empty()
+    );
+    assert!(matches!(backed.at(Until::Time(SystemTime::UNIX_EPOCH)), Err(Error::Invalid { .. })));
+
+    backed.env.advance(HOUR);
+    backed.wait();
+    let traffic = backed.bucket.traffic();
+    backed.env.advance(100 * HOUR);
+    backed.wait();
+    assert_eq!(backed.bucket.traffic(), traffic);
+}
+
+#[test]
+fn whatever_the_log_does_not_show_brings_a_generation() {
+    let backed = Backed::new(ContinuousOptions::new());
+    let db = &backed.db;
+    let create = |name| db.keyspace_or_create(name, KeyspaceOptions::new());
+    let changes: [&dyn Fn() -> esker::Result<()>; 7] = [
+        &|| db.ingest(|writer| writer.put("ingested", "1")).map(drop),
+        &|| db.transaction(|tx| (0..100u8).try_for_each(|key| tx.put([key], [key; 10_000]))),
+        &|| db.with(WriteOptions::new(Durability::Buffered).unlogged(true)).put("unlogged", "1"),
+        &|| create("new")?.put("k", "v"),
+        &|| db.rename_keyspace("new", "renamed"),
+        &|| create("brief")?.put("k", "v").and_then(|()| db.drop_keyspace("brief")),
+        &|| db.drop_keyspace("renamed"),
+    ];
+    for (number, change) in (1u8..).zip(changes) {
+        db.put("before", [number]).unwrap();
+        let (seqno, before) = (db.seqno(), contents(db));
+        change().and_then(|()| db.put("after", [number])).unwrap();
+        backed.wait();
+        assert_eq!(backed.backups().numbers().unwrap().len(), usize::from(number) + 1);
+        assert!(backed.at(Until::End).unwrap() == contents(db), "{number}");
+        // The last writes before a new name have no place in any trail.
+        assert!([4, 5].contains(&number) || backed.at(Until::Seqno(seqno)).unwrap() == before, "{number}");
+    }
+}
+
+#[test]
+fn a_bucket_that_is_away_or_full_stops_no_write_and_fills_no_disk() {
+    for weather in [Weather::Away, Weather::Full] {
+        let backed = Backed::new(ContinuousOptions::new().max_kept_bytes(100_000));
+        backed.bucket.set_weather(weather);
+        for round in 0..50u8 {
+            (0..50).for_each(|key| backed.db.put([key], [round; 1000]).unwrap());
+            backed.db.flush().unwrap();
+            backed.env.advance(Duration::from_secs(1));
+            assert!(matches!(backed.backup.wait(PATIENCE), Err(Error::Io { .. })));
+            let log = backed.env.files().into_iter().filter(|(path, _)| path.ends_with(".wal"));
+            assert!(log.map(|(_, len)| len).sum::<u64>() < 200_000);
+        }
+        let stats = backed.db.stats().backup.unwrap();
+        assert!(stats.lag == Duration::from_secs(50) && stats.error.is_some(), "{stats:?}");
+
+        backed.bucket.set_weather(Weather::Calm);
+        backed.wait();
+        assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
+        assert_eq!(backed.db.stats().backup.unwrap().error, None);
+    }
+}
+
+#[test]
+fn a_backlog_keeps_its_times() {
+    let (backed, mut moments) = (Backed::new(ContinuousOptions::new()), Vec::new());
+    backed.bucket.set_weather(Weather::Away);
+    for key in 0..5 {
+        backed.env.advance(Duration::from_secs(1));
+        backed.db.put([key], "v").unwrap();
+        assert!(backed.backup.wait(PATIENCE).is_err());
+        moments.push(backed.now());
+    }
+    backed.bucket.set_weather(Weather::Calm);
+    backed.env.advance(Duration::from_secs(1));
+    backed.wait();
+    assert!(moments.into_iter().map(|until| backed.at(until).unwrap().len()).eq(1..=5));
+}
+
+#[test]
+fn a_generation_that_somebody_removes_is_replaced() {
+    let backed = Backed::new(ContinuousOptions::new());
+    backed.backups().remove(1).unwrap();
+    backed.env.advance(Duration::from_secs(60));
+    backed.db.put("k", "v").map(|()| backed.wait()).unwrap();
+    assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
+}
+
+#[test]
+fn a_generation_that_keeps_failing_stays_in_the_statistics() {
+    let backed = Backed::new(ContinuousOptions::new());
+    write_day(&backed.db, 1);
+    backed.env.flip(&files(&backed.env, "/store/", ".sst")[0], 10, 1).unwrap();
+    backed.env.advance(HOUR);
+    for key in 0..2 {
+        backed.db.put([key], "v").map(|()| backed.wait()).unwrap();
+        assert!(backed.db.stats().backup.unwrap().error.is_some_and(|error| error.contains("is damaged")));
+    }
+    assert_eq!(backed.at(Until::End).unwrap().len(), 27);
+}
+
+#[test]
+fn a_long_trail_is_restored_without_the_hooks_of_its_program() {
+    let env = SimEnv::new();
+    let with_hooks = || builder(&env).keyspace_defaults(KeyspaceOptions::new().fold(Arc::new(Carry)));
+    let db = with_hooks().open("store").unwrap();
+    let backup = db.back_up_continuously("backups", ContinuousOptions::new()).unwrap();
+    backup.wait(PATIENCE).unwrap();
+    (0..9).for_each(|key| db.put([key], vec![key; 70_000]).unwrap());
+    backup.finish(PATIENCE).unwrap();
+    backups(&env).restore_until(None, Until::End, builder(&env), "restored").unwrap();
+    assert!(builder(&env).open("restored").is_err());
+    assert_eq!(contents(&with_hooks().open("restored").unwrap()).len(), 9);
+}
+
+#[test]
+fn old_moments_are_pruned_and_recent_ones_stay() {
+    let backed = Backed::new(ContinuousOptions::new().keep_for(3 * HOUR));
+    let mut moments = Vec::new();
+    for day in 0..40 {
+        backed.env.advance(HOUR / 4);
+        write_day(&backed.db, day);
+        backed.wait();
+        moments.push((backed.now(), contents(&backed.db)));
+    }
+    assert!(moments[27..].iter().all(|(until, expected)| backed.at(*until).unwrap() == *expected));
+    assert!(matches!(backed.at(moments[26].0), Err(Error::Invalid { .. })));
+    assert_eq!((backed.backups().numbers().unwrap().len(), backed.bucket.objects("trails/").len()), (4, 12));
+
+    // A single backup neither hides the later writes nor pushes their generation out.
+    backed.db.backup(backed.bucket.place()).and_then(|_| backed.backups().keep_newest(1)).unwrap();
+    backed.db.put("later", "1").map(|()| backed.wait()).unwrap();
+    assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
+}
+
+#[test]
+fn a_restored_store_that_writes_on_leaves_its_history_alone() {
+    let backed = Backed::new(ContinuousOptions::new());
+    write_day(&backed.db, 1);
+    let early = Until::Seqno(backed.db.seqno());
+    write_day(&backed.db, 2);
+    backed.wait();
+    let (history, end) = (backed.bucket.objects(""), backed.now());
+
+    backed.backups().restore_until(None, early, builder(&backed.env), "branch").unwrap();
+    let branch = builder(&backed.env).open("branch").unwrap();
+    let backup = branch
+        .back_up_continuously(backed.bucket.place(), ContinuousOptions::new().keep_for(Duration::ZERO))
+        .unwrap();
+    for day in 3..6 {
+        backed.env.advance(2 * HOUR);
+        write_day(&branch, day);
+        backup.wait(PATIENCE).unwrap();
+    }
+    let now = backed.bucket.objects("");
+    assert!(history.iter().all(|(name, bytes)| now.get(name) == Some(bytes)));
+    assert!(
+        backed.at(Until::End).unwrap() == contents(&branch)
+            && backed.at(end).unwrap() == contents(&backed.db)
+    );
+}
+
+#[test]
+fn a_missing_or_damaged_stretch_is_an_error_and_no_shorter_history() {
+    for is_missing in [true, false] {
+        let backed = Backed::new(ContinuousOptions::new());
+        (0..3).for_each(|key| backed.db.put([key], "v").map(|()| backed.wait()).unwrap());
+        let (name, mut bytes) = backed.bucket.objects("trails/").into_iter().nth(1).unwrap();
+        backed.bucket.delete(&name).unwrap();
+        if !is_missing {
+            bytes[70] ^= 1;
+            backed.bucket.put(&name, bytes.len() as u64, &mut &bytes[..]).unwrap();
+        }
+        assert!(backed.at(Until::End).unwrap_err().is_corruption());
+        assert_eq!(backed.backups().verify(None).unwrap().damaged, [1]);
+        assert_eq!(backed.at(Until::Seqno(1)).unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn a_crash_of_the_store_loses_no_write_that_a_directory_has_got() {
+    let prepare = |env: &SimEnv| builder(env).open("store").unwrap();
+    let work = |db: &Db| {
+        let backup = db.back_up_continuously("backups", ContinuousOptions::new())?;
+        (0..3).try_for_each(|key| db.put([key], "v").and_then(|()| backup.wait(PATIENCE)))
+    };
+    fail_everywhere(prepare, work, |env, has_succeeded| {
+        let has_one = !files(env, "/backups/generations/", "").iter().all(|path| path.ends_with(".tmp"));
+        let found = if has_one { restored(env, None) } else { Contents::new() };
+        assert!(
+            found.iter().map(|(_, key, _)| key[0]).eq(0..found.len() as u8)
+                && (found.len() == 3 || !has_succeeded)
+        );
+    });
+}
+
+#[test]
+fn an_interrupted_replay_is_never_opened_and_can_be_repeated() {
+    let prepare = |env: &SimEnv| {
+        let db = builder(env).open("store").unwrap();
+        let backup = db.back_up_continuously("backups", ContinuousOptions::new()).unwrap();
+        backup.wait(PATIENCE).unwrap();
+        // These take two stages.
+        (0..3).for_each(|key| db.put([key], vec![key; 70_000]).unwrap());
+        backup.finish(PATIENCE).unwrap();
+        (backups(env), builder(env))
+    };
+    let work = |(backups, builder): &(Backups, Builder)| {
+        backups.restore_until(None, Until::End, builder.clone(), "restored").map(drop)
+    };
+    fail_everywhere(prepare, work, |env, has_succeeded| {
+        match builder(env).create_if_missing(false).open("restored") {
+            Ok(db) => assert_eq!(contents(&db).len(), 3),
+            Err(error) => assert!(!has_succeeded && restored(env, None).len() == 3, "{error}"),
+        }
+    });
+}
+
+#[test]
+fn the_thread_sends_by_itself_and_ends_with_the_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    let db = Db::open(path("store")).unwrap();
+    let options = ContinuousOptions::new().interval(Duration::from_millis(10));
+    let backup = db.back_up_continuously(path("backups"), options.clone()).unwrap();
+    assert!(matches!(db.back_up_continuously(path("other"), options), Err(Error::Invalid { .. })));
+    for key in ["a", "b", "c"] {
+        db.put(key, "v").unwrap();
+        while db.stats().backup.unwrap().seqno != Some(db.seqno()) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+    db.close().unwrap();
+    while !matches!(backup.wait(PATIENCE), Err(Error::Closed)) {}
+    Backups::open(path("backups")).unwrap().restore(None, path("restored")).unwrap();
+    assert_eq!(contents(&Db::open(path("restored")).unwrap()).len(), 3);
+}
