@@ -7,6 +7,7 @@ use crate::backup::unfinished_restore;
 use crate::config::{Config, show_conflicts};
 use crate::database::{ATOMIC_COMMANDS, Database, ServedKeyspace, TO_LINEARIZABLE};
 use crate::server::{Server, why_no_writes};
+use esker::stats::BackupStats;
 use esker_cluster::membership::Liveness;
 use esker_cluster::request::Level;
 use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem, Severity};
@@ -19,6 +20,9 @@ use xxhash_rust::xxh3::xxh3_64;
 const STOPPED: &str = "the node is stopped; start it again";
 
 const STOPPED_COMMANDS: &str = "needs_linearizable";
+
+/// A continuous backup that is further behind is a problem, even if nothing fails.
+const WORRYING_LAG: Duration = Duration::from_secs(60);
 
 /// How often the server announces its state, and once in how many times it looks for something to log.
 const EVERY: Duration = Duration::from_millis(500);
@@ -133,8 +137,20 @@ fn own_problems(server: &Server) -> Vec<Problem> {
         let severity = if is_alone { Severity::Warning } else { Severity::UnsafeToStop };
         problems.push(Problem::new("damaged_table", severity, text.to_owned()));
     }
+    problems.extend(stats.backup.as_ref().and_then(backup_behind));
     problems.extend(stopped_commands(server));
     problems
+}
+
+fn backup_behind(BackupStats { seqno, lag, error, .. }: &BackupStats) -> Option<Problem> {
+    let why = match (error, seqno) {
+        (Some(error), _) => error.as_str(),
+        _ if *lag < WORRYING_LAG => return None,
+        (None, None) => "its first generation is not complete yet",
+        (None, Some(_)) => "it takes the writes more slowly than they come",
+    };
+    let text = format!("the continuous backup is {} s behind: {why}", lag.as_secs());
+    Some(Problem::new("backup_behind", Severity::Warning, text))
 }
 
 /// Reports the databases in which clients send commands that only a single node or consensus can run.

@@ -107,7 +107,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     (
         "src/engine/store",
-        "directory marks reserve settings surveys < recorded < recovery < reader < core < ttl < catch_up < open",
+        "backup_lag directory marks reserve settings surveys < recorded < recovery < reader < core < ttl < catch_up < open",
     ),
     (
         "src/engine/tables",
@@ -117,9 +117,10 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
-        "digest identity < checksums pool < catalog < in_place restore < generations < adding < create < \
-         cluster",
+        "bucket digest identity < checksums place < storage < notice pool trail < catalog replay < in_place restore < \
+         generations < moment removal verify < adding < create < cluster continuous",
     ),
+    ("src/engine/tools/backup/continuous", "options signals tail < shipper"),
     ("src/engine/tools/repair", "knowledge rebuild report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
     ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
@@ -253,6 +254,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/replicated",
         "env fetched responses < receipt < carried < rounds < connection < assumed pages < linearizable",
     ),
+    ("src/s3", "failure settings < bucket"),
     ("src/tools", "pairs size < bench"),
     (
         "src/tools/bench",
@@ -270,7 +272,7 @@ const FLOORS: &[(&str, &str)] = &[
          warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
          runtime < cli",
     ),
-    ("src/server/backup", "checkpoints protocol < mark < target < writing"),
+    ("src/server/backup", "checkpoints place protocol < mark < target < writing"),
     (
         "src/server/cli/cluster",
         "at document table < login plan status < adopt drain join keyspace operator remote repair < backup \
@@ -288,7 +290,7 @@ const FLOORS: &[(&str, &str)] = &[
         "identity notices responders traffic view < inbox < handle < pending_commits transport < driver",
     ),
     ("src/server/rpc", "convert limits peer < client"),
-    ("src/server/runtime", "cache descriptors listener signals store_watch users_watch"),
+    ("src/server/runtime", "cache continuous_backup descriptors listener signals store_watch users_watch"),
     ("src/server/tls", "explain files port < credentials greeting < reload stream < connect < authority"),
     ("src/server/events", "post timers < channels < census < batch < peers < tracking < hub < expiry"),
     ("src/server/clients", "mailbox < connected < memory"),
@@ -307,7 +309,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/server/cli",
-        "failure key_files progress < generations kubernetes output < certificates cluster demo inspect serve store < \
+        "failure key_files progress time < generations kubernetes output < certificates cluster demo inspect serve store < \
          bench borrowed compact import load pair_source repair restore stats subscriptions verify < backup \
          checkpoint export keys scan < kv",
     ),

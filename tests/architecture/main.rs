@@ -36,10 +36,19 @@ const CRATES: &[(&str, &[&str])] = &[
     ("src/cluster", &["esker"]),
     (
         "src/server",
-        &["esker", "esker-cluster", "esker-migrate", "esker-redis", "esker-replicated", "esker-tools"],
+        &[
+            "esker",
+            "esker-cluster",
+            "esker-migrate",
+            "esker-redis",
+            "esker-replicated",
+            "esker-s3",
+            "esker-tools",
+        ],
     ),
     ("src/replicated", &["esker", "esker-cluster", "esker-redis"]),
     ("src/redis", &["esker"]),
+    ("src/s3", &["esker"]),
     ("src/tools", &["esker"]),
     // This example must use only published crates.
     ("examples/third-party-format", &["esker", "esker-table"]),

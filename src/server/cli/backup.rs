@@ -2,19 +2,22 @@
 
 use super::borrowed::Server;
 use super::failure::{Failure, Outcome, RunResult};
-use super::generations::{Kept, described, listed, open, plain, sentence_on_others, utc};
+use super::generations::{
+    Kept, described, listed, open, open_showing, place_showing, plain, sentence_on_others,
+};
 use super::output::{finish_with, say};
 use super::progress;
 use super::store::{Location, open_for_copying};
+use super::time::utc;
 use crate::backup::unfinished_restore;
 use clap::{Args, Subcommand};
 use esker::{Backups, Error, Generation};
 use esker_tools::size::human_size;
 use serde_json::{Value, json};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// Back up a store to a directory, and list, verify or remove backups, also those that `esker cluster backup` made.
+/// Back up a store to a directory or a bucket, and list, verify or remove backups, also those that `esker cluster backup` made.
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
 pub(crate) struct Backup {
@@ -27,9 +30,9 @@ pub(crate) struct Backup {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Add a generation. Only files that the directory lacks are copied. The store may be in use.
+    /// Add a generation. Only files that the backups lack are copied. The store may be in use.
     Create(Create),
-    /// List the generations. Exit status 1 if one cannot be read.
+    /// List the generations. A `+` says that later writes may follow one. Exit status 1 if one cannot be read.
     List(Directory),
     /// Read the files of the generations and compare their checksums. Exit status 1 if something is damaged.
     Verify(Verify),
@@ -39,7 +42,7 @@ enum Command {
 
 #[derive(Args)]
 struct Directory {
-    /// The directory of the backups.
+    /// The backups: a directory, or s3://BUCKET/PREFIX.
     backups: PathBuf,
 }
 
@@ -52,7 +55,7 @@ struct Create {
     /// Afterwards, remove all but the newest N generations of each store and cluster.
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// The directory of the backups. It is created if it is missing.
+    /// The backups: a directory, which is created if it is missing, or s3://BUCKET/PREFIX.
     backups: PathBuf,
 }
 
@@ -88,9 +91,7 @@ impl Backup {
         match &self.command {
             Command::Create(create) => self.create(create),
             Command::List(directory) => self.list(&open(&directory.backups)?),
-            Command::Verify(Verify { directory, generation }) => {
-                self.verify(&open(&directory.backups)?, *generation)
-            }
+            Command::Verify(Verify { directory, generation }) => self.verify(&directory.backups, *generation),
             Command::Remove(remove) => self.remove(remove),
         }
     }
@@ -103,15 +104,16 @@ impl Backup {
         if let Some(why) = unfinished_restore(&location.db) {
             return Err(Failure::new(why));
         }
-        let spinner = progress::spinner("backing up");
+        let bar = progress::bytes("backing up", None);
+        let backups = place_showing(backups, &bar)?;
         let report = {
             let borrowed = server.borrow(location)?;
             let source = borrowed.as_ref().map_or(location, |borrowed| &borrowed.location);
             let db = open_for_copying(source)?;
-            db.backup_for(&location.db, backups)?
+            db.backup_for(&location.db, backups.clone())?
         };
         let kept = Kept::after(backups, &report.generation, *keep)?;
-        spinner.finish_and_clear();
+        bar.finish_and_clear();
         let Generation { number, files, bytes, .. } = report.generation;
         let mut json = described(&report.generation);
         json["copied_files"] = report.copied_files.into();
@@ -144,10 +146,10 @@ impl Backup {
         Ok(outcome)
     }
 
-    fn verify(&self, backups: &Backups, generation: Option<u64>) -> RunResult {
-        let spinner = progress::spinner("verifying");
-        let check = backups.verify(generation)?;
-        spinner.finish_and_clear();
+    fn verify(&self, backups: &Path, generation: Option<u64>) -> RunResult {
+        let bar = progress::bytes("verifying", None);
+        let check = open_showing(backups, &bar)?.verify(generation)?;
+        bar.finish_and_clear();
         let damages: Vec<String> = check.problems.iter().map(Error::to_string).collect();
         let json = json!({
             "intact": check.intact, "damaged": check.damaged, "files": check.files, "bytes": check.bytes, "damages": damages,
@@ -196,6 +198,7 @@ fn row(generation: &Generation) -> String {
     let (made, size) = (utc(*created_millis), human_size(*bytes));
     let identity = identity.map_or_else(|| "unknown".to_owned(), |id| format!("{:08x}", id >> 96));
     let (seqno, store) = match (nodes.is_empty(), if *is_partial { ", partial" } else { "" }) {
+        (true, _) if generation.is_continued => (format!("{seqno}+"), store.display().to_string()),
         (true, _) => (seqno.to_string(), store.display().to_string()),
         (false, partial) => ("-".to_owned(), format!("cluster{partial}: {}", nodes.join(" "))),
     };

@@ -92,11 +92,13 @@ pub(super) fn advice(error: &esker::Error) -> &'static str {
         }
         esker::Error::WrongKey { what, .. } if what.ends_with("its key") => " with --key-file",
         esker::Error::Locked { .. } => IF_A_NODE_RUNS,
-        esker::Error::Io { source, .. } => match source.kind() {
-            io::ErrorKind::PermissionDenied => "; check the owner and the permissions of the directory",
-            io::ErrorKind::ReadOnlyFilesystem => "; write to another place, or make this one writable",
-            _ => "",
-        },
+        esker::Error::Io { path, source, .. } if crate::backup::scheme_of(path).is_none() => {
+            match source.kind() {
+                io::ErrorKind::PermissionDenied => "; check the owner and the permissions of the directory",
+                io::ErrorKind::ReadOnlyFilesystem => "; write to another place, or make this one writable",
+                _ => "",
+            }
+        }
         _ => "",
     }
 }

@@ -1,7 +1,10 @@
-//! Opens a directory of backups, applies `--keep`, and describes generations. This is the same for stores and clusters.
+//! Opens a place of backups, applies `--keep`, and describes generations. This is the same for stores and clusters.
 
 use super::failure::Failure;
+use crate::backup::place;
+use esker::tools::BackupPlace;
 use esker::{Backups, Error, Generation};
+use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::fmt;
@@ -17,9 +20,9 @@ pub(super) struct Kept {
 }
 
 impl Kept {
-    /// Applies `--keep` to the directory `backups`, to which `new` was just added.
+    /// Applies `--keep` to the place `backups`, to which `new` was just added.
     pub(super) fn after(
-        backups: &Path,
+        backups: BackupPlace,
         new: &Generation,
         keep: Option<NonZeroUsize>,
     ) -> Result<Kept, Failure> {
@@ -63,9 +66,20 @@ pub(super) fn sentence_on_others(others: &[u64]) -> String {
     }
 }
 
-/// Opens a directory of backups.
+/// The place that an argument names. `bar` counts the bytes of its transfers.
+pub(super) fn place_showing(given: &Path, bar: &ProgressBar) -> Result<BackupPlace, Failure> {
+    let bar = bar.clone();
+    Ok(place(given)?.on_progress(move |bytes| bar.inc(bytes)))
+}
+
+/// Opens a directory or a bucket of backups.
 pub(super) fn open(path: &Path) -> Result<Backups, Failure> {
-    Backups::open(path).map_err(|error| if path.join("BACKUP").is_file() { Failure::new(format!(
+    open_showing(path, &ProgressBar::hidden())
+}
+
+/// Like [`open`], and `bar` counts the bytes of its transfers.
+pub(super) fn open_showing(path: &Path, bar: &ProgressBar) -> Result<Backups, Failure> {
+    Backups::open(place_showing(path, bar)?).map_err(|error| if path.join("BACKUP").is_file() { Failure::new(format!(
             "{} has one backup of a cluster, made by an earlier release; `esker cluster restore` restores it or, with --dry-run, \
              verifies it, and the next `esker cluster backup` makes it generation 1",
             path.display()
@@ -85,36 +99,11 @@ pub(super) fn described(generation: &Generation) -> Value {
     json!({
         "generation": number, "created_millis": created_millis, "seqno": seqno, "store": store.to_string_lossy(),
         "files": files, "bytes": bytes, "identity": identity.map(|id| format!("{id:032x}")), "nodes": nodes, "partial": is_partial,
+        "continued": generation.is_continued,
     })
 }
 
 pub(super) fn listed(numbers: &[u64]) -> String {
     let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
     if numbers.is_empty() { "none".to_owned() } else { numbers.join(", ") }
-}
-
-/// Formats `millis`, a time in milliseconds since 1970, as a UTC date and time.
-pub(super) fn utc(millis: u64) -> String {
-    let (days, seconds) = (millis / 86_400_000, millis / 1000 % 86_400);
-    // Days are counted from 1 March of the year 0, so that a leap day is the last day of its year. 400 years have 146,097 days.
-    let (era, day) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let from_march = (5 * day + 2) / 153;
-    let (month, day) = ((from_march + 2) % 12 + 1, day - (153 * from_march + 2) / 5 + 1);
-    let year = era * 400 + year + u64::from(month <= 2);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::utc;
-
-    #[test]
-    fn dates_know_leap_years() {
-        assert_eq!(utc(0), "1970-01-01 00:00:00 UTC");
-        assert_eq!(utc(1_709_251_199_999), "2024-02-29 23:59:59 UTC");
-        assert_eq!(utc(4_107_542_400_000), "2100-03-01 00:00:00 UTC");
-    }
 }

@@ -33,6 +33,7 @@ mod serve;
 mod stats;
 mod store;
 mod subscriptions;
+mod time;
 mod verify;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};

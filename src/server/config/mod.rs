@@ -19,7 +19,9 @@ pub(crate) use maxmemory::show_policy;
 pub(crate) use notifications::Classes;
 pub(crate) use options::OPTIONS;
 pub(crate) use sources::Sources;
-pub(crate) use value::{Siblings, conflicts as parse_conflicts, path, show_conflicts};
+pub(crate) use value::{
+    Siblings, conflicts as parse_conflicts, duration as parse_duration, path, show_conflicts,
+};
 
 use crate::tls::{Port, TlsFiles};
 use esker::{Durability, Eviction};
@@ -37,6 +39,9 @@ pub(crate) struct Config {
     pub(crate) data: PathBuf,
     /// Empty if the store is not encrypted.
     pub(crate) key_file: PathBuf,
+    /// A directory or the URL of a bucket. Empty if the store has no continuous backup.
+    pub(crate) backup_to: PathBuf,
+    pub(crate) backup_keep: Duration,
     pub(crate) listen_resp: String,
     pub(crate) listen_peer: String,
     pub(crate) listen_http: String,
@@ -123,6 +128,8 @@ impl Default for Config {
         Config {
             data: PathBuf::new(),
             key_file: PathBuf::new(),
+            backup_to: PathBuf::new(),
+            backup_keep: esker::tools::ContinuousOptions::new().keep_for,
             listen_resp: "127.0.0.1:6379".to_owned(),
             listen_peer: "127.0.0.1:7379".to_owned(),
             listen_http: "127.0.0.1:8379".to_owned(),

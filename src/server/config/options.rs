@@ -75,6 +75,20 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         show: |c| c.key_file.display().to_string(),
     },
     OptionInfo {
+        name: "backup-to",
+        kind: "directory",
+        what: "Backs up the store of a single node continuously, to a directory or to `s3://BUCKET/PREFIX`.",
+        set: |c, v| v.text().map(|text| c.backup_to = text.into()),
+        show: |c| c.backup_to.display().to_string(),
+    },
+    OptionInfo {
+        name: "backup-keep",
+        kind: "time",
+        what: "How far back that backup can be restored, such as `7d`.",
+        set: |c, v| value::duration(v.text()?).map(|d| c.backup_keep = d),
+        show: |c| value::show_duration(c.backup_keep),
+    },
+    OptionInfo {
         name: "listen-resp",
         kind: "address",
         what: "Where Redis clients connect. With port 0, here and below, the system chooses a port and the node prints it.",

@@ -118,7 +118,7 @@ pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValu
 }
 
 /// Parses a duration from 1 ms to a year, such as `500ms`, `0.5s`, `5min` or `1m30s`. A number without a unit means seconds.
-pub(super) fn duration(text: &str) -> Result<Duration, InvalidValue> {
+pub(crate) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     let bad = || format!("`{text}` is not a time; write one like 500ms, 5s, 2m or 1m30s");
     let mut rest = text.trim();
     let is_bare = split_number(rest).1.is_empty();

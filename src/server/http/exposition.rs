@@ -239,6 +239,10 @@ fn store(page: &mut Exposition, server: &Server) {
         "Bytes written to disk for each byte that users wrote.",
         stats.write_amplification,
     );
+    if let Some(backup) = &stats.backup {
+        let help = "No write that is older than this is missing from the continuous backup.";
+        page.gauge("esker_backup_lag_seconds", help, backup.lag.as_secs_f64());
+    }
     let name = "esker_store_level_bytes";
     page.head(name, "gauge", "Bytes of tables by keyspace and level.");
     for keyspace in &stats.keyspaces {

@@ -65,6 +65,9 @@ fn store(server: &Server) -> Value {
         "wal_segments": stats.wal_segments,
         "unreadable_tables": stats.unreadable_tables,
         "read_only": why_no_writes(&stats),
+        "backup": stats.backup.as_ref().map(|backup| {
+            json!({ "seqno": backup.seqno, "lag_seconds": backup.lag.as_secs_f64(), "error": backup.error })
+        }),
     })
 }
 

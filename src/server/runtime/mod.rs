@@ -7,6 +7,7 @@
 //!   acknowledged writes. While the store is opening, one signal is enough.
 
 mod cache;
+mod continuous_backup;
 mod descriptors;
 mod listener;
 mod signals;
@@ -23,6 +24,7 @@ use crate::server::Server;
 use crate::tls::Tls;
 use crate::{events, health, http, log, node, resp, rpc, tasks};
 use esker::encryption::MasterKey;
+use esker::tools::ContinuousBackup;
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{OpenError, StoreConfig};
 use esker_redis::keyspace::wait_for_store;
@@ -128,7 +130,7 @@ async fn serve(
     let (http_listener, health) = split_listener(http.listen()?).map_err(no_system)?;
     let opening = http::Opening::begin(&config.data, addresses, tls.clone());
     let opened = tasks::blocking(move || open(config, addresses, peer, tls));
-    let (server, peer_listener, mut fatal) = tokio::select! {
+    let (server, peer_listener, mut fatal, backup) = tokio::select! {
         opened = opened => opened.map_err(|panic| panic.to_string())??,
         () = opening.serve(health) => return Ok(ExitCode::SUCCESS),
         () = signals.stop() => {
@@ -164,7 +166,7 @@ async fn serve(
         () = store_watch::watch_store(&server) => None,
     };
     let forced = tokio::select! {
-        () = stop(&server, accepting, sweeping) => false,
+        () = stop(&server, accepting, sweeping, backup) => false,
         () = signals.stop() => true,
     };
     [answering, defining, watching, announcing, listening].iter().for_each(JoinHandle::abort);
@@ -222,9 +224,9 @@ fn load_tls(config: &Config, bound: Addresses) -> Result<Option<Arc<Tls>>, Serve
     Ok(Some(tls))
 }
 
-/// The result of `open`: the shared state, the peer listener (a cache has none), and a channel that receives the reason if the
-/// node fails.
-type OpenServer = (Arc<Server>, Option<TcpListener>, oneshot::Receiver<String>);
+/// The result of `open`: the shared state, the peer listener (a cache has none), a channel that receives the reason if the
+/// node fails, and the continuous backup.
+type OpenServer = (Arc<Server>, Option<TcpListener>, oneshot::Receiver<String>, Option<ContinuousBackup>);
 
 /// Opens the store, starts the node and creates the shared state. After a crash this replays the log first.
 fn open(
@@ -233,6 +235,7 @@ fn open(
     peer: ReservedAddress,
     tls: Option<Arc<Tls>>,
 ) -> Result<OpenServer, ServeError> {
+    let place = continuous_backup::place_of(&config)?;
     let store = open_store(&config)?;
     let cache = cache::open(&config, &store.store)?;
     // Other nodes and gRPC clients would reach the store on disk, which a cache does not serve.
@@ -241,7 +244,9 @@ fn open(
     let server = Server::new(config, started.handle, cache, COMMANDS).map_err(|e| e.to_string())?;
     let _ = server.addresses.set(addresses);
     server.is_restoring.store(unfinished_restore(&server.config.data).is_some(), Ordering::Relaxed);
-    Ok((Arc::new(server), peer_listener, started.fatal))
+    let backup =
+        place.map(|place| continuous_backup::start(&server.db, place, &server.config)).transpose()?;
+    Ok((Arc::new(server), peer_listener, started.fatal, backup))
 }
 
 fn open_store(config: &Config) -> Result<node::Opened, ServeError> {
@@ -373,7 +378,13 @@ async fn define_databases(server: Arc<Server>) {
 }
 
 /// Accepts no more connections. Lets open connections answer what they have received and close, for at most `shutdown_timeout`.
-async fn stop(server: &Arc<Server>, accepting: JoinHandle<()>, sweeping: JoinHandle<()>) {
+/// The backup then gets as long for the last writes.
+async fn stop(
+    server: &Arc<Server>,
+    accepting: JoinHandle<()>,
+    sweeping: JoinHandle<()>,
+    backup: Option<ContinuousBackup>,
+) {
     server.set_ready(false);
     server.node.leave();
     tracing::info!("stopping; {} connections answer what they received", server.clients.count());
@@ -391,6 +402,7 @@ async fn stop(server: &Arc<Server>, accepting: JoinHandle<()>, sweeping: JoinHan
             patience.as_secs()
         );
     }
+    continuous_backup::finish(backup, patience).await;
 }
 
 fn host_flag(address: SocketAddr) -> String {

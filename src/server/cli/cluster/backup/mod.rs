@@ -12,6 +12,7 @@ pub(super) use earlier::Earlier;
 
 use super::login::Login;
 use super::remote::in_parallel;
+use crate::backup::{ensure_directory, place};
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::generations::Kept;
 use crate::cli::key_files::KeyFiles;
@@ -25,7 +26,7 @@ use esker_tools::size::human_size;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
-/// Add a verified generation with all data of a running cluster to a directory of this machine.
+/// Add a verified generation with all data of a running cluster to a directory of this machine, or to a bucket.
 ///
 /// The generation has every write that replicas acknowledged before it began. Only what the directory lacks is copied. Earlier
 /// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store. Exit status 1 if a
@@ -50,7 +51,7 @@ pub(crate) struct Backup {
     /// Print a JSON object with `generation`, `nodes`, `missing`, `partial`, `bytes`, `copied_bytes`, `removed` and `others`.
     #[arg(long)]
     json: bool,
-    /// The directory: new, empty, or with backups.
+    /// A directory or s3://BUCKET/PREFIX: new, empty, or with backups.
     #[arg(value_name = "DEST", value_hint = ValueHint::DirPath)]
     destination: PathBuf,
 }
@@ -67,15 +68,9 @@ impl Backup {
             _ => Leniency::None,
         };
         let members = checkpoints::members(&self.login, leniency)?;
-        // A missing parent is more likely a volume that is not mounted.
-        crate::backup::ensure_directory(&self.destination).map_err(|error| {
-            format!(
-                "cannot create the directory {}: {error}; give a directory, or a new name in one that you can write to",
-                self.destination.display()
-            )
-        })?;
-        Earlier::convert(&self.destination)?;
-        let (backup, began_millis) = (ClusterBackup::begin(&self.destination)?, now_ms());
+        let place = place(&self.destination)?;
+        place.directory().into_iter().try_for_each(prepare_directory)?;
+        let (backup, began_millis) = (ClusterBackup::begin(place.clone())?, now_ms());
         let backup = self.keys.key().into_iter().fold(backup, ClusterBackup::encryption_key);
         let (cluster, checkpoints) = checkpoints::make(members, leniency)?;
         let report = copy_all(&backup, checkpoints).and_then(|()| cluster.complete(backup, began_millis));
@@ -106,7 +101,7 @@ impl Backup {
         self.report(
             &report,
             &cluster,
-            &Kept::after(&self.destination, &report.generation, self.keep.filter(|_| is_verified))?,
+            &Kept::after(place, &report.generation, self.keep.filter(|_| is_verified))?,
         )
     }
 
@@ -134,6 +129,17 @@ impl Backup {
             )
         })
     }
+}
+
+fn prepare_directory(directory: &Path) -> Result<(), Failure> {
+    // A missing parent is more likely a volume that is not mounted.
+    ensure_directory(directory).map_err(|error| {
+        format!(
+            "cannot create the directory {}: {error}; give a directory, or a new name in one that you can write to",
+            directory.display()
+        )
+    })?;
+    Earlier::convert(directory)
 }
 
 /// Downloads the checkpoints, all in parallel, because a checkpoint's lease expires unless reads keep renewing it.

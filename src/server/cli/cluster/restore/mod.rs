@@ -52,7 +52,7 @@ pub(crate) struct Restore {
     /// Give up an unfinished restore. The cluster serves clients again, with the keys that it has got so far.
     #[arg(long, conflicts_with_all = ["dry_run", "generation", "source"])]
     abandon: bool,
-    /// The directory that `esker cluster backup` wrote.
+    /// The directory or the bucket that `esker cluster backup` wrote.
     #[arg(value_name = "SRC", value_hint = ValueHint::DirPath, required_unless_present = "abandon")]
     source: Option<PathBuf>,
 }

@@ -1,10 +1,12 @@
 //! [`Source`]: chooses the generation to restore, verifies it, and opens the stores of its nodes.
 
+use crate::backup::scheme_of;
 use crate::cli::cluster::backup::{Description, Earlier};
 use crate::cli::failure::Failure;
-use crate::cli::generations::{self, plain, utc};
+use crate::cli::generations::{self, plain};
 use crate::cli::key_files::KeyFiles;
 use crate::cli::progress;
+use crate::cli::time::utc;
 use esker::{Backups, Builder, Db, Generation};
 use esker_cluster::NodeId;
 use std::fs::File;
@@ -31,7 +33,7 @@ impl Source {
     /// Opens the generation `wanted` in the directory `path`, or else the newest one of a cluster. Changes nothing.
     pub(super) fn open(path: &Path, wanted: Option<u64>, keys: &KeyFiles) -> Result<Verified, Failure> {
         let _spinner = progress::spinner("verifying");
-        if !path.exists() {
+        if scheme_of(path).is_none() && !path.exists() {
             return Err(Failure::new(format!(
                 "{} does not exist; give the directory that `esker cluster backup` wrote",
                 path.display()
