@@ -3,12 +3,12 @@
 #   docker build -f examples/kubernetes/Dockerfile -t esker .
 FROM rust:1-slim-trixie AS build
 COPY . /esker
-RUN cargo install --path /esker/src/server --locked
+RUN cargo install --path /esker/src/server --locked --features s3
 
 FROM registry.k8s.io/kubectl:v1.34.3 AS kubectl
 
 FROM debian:trixie-slim
-RUN apt-get update && apt-get install -y --no-install-recommends jq && rm -r /var/lib/apt/lists
+RUN apt-get update && apt-get install -y --no-install-recommends jq ca-certificates && rm -r /var/lib/apt/lists
 COPY --from=kubectl /bin/kubectl /usr/local/bin/
 COPY --from=build /usr/local/cargo/bin/esker /usr/local/bin/
 USER 10001:10001
