@@ -94,7 +94,6 @@ fn run(seed: u64) -> Result<Tally, String> {
     });
     let (bucket, mut random) = (SimBucket::new(&env, seed), Random::new(seed));
     let [first, second] = ["first", "second"].map(|name| builder(&env).open(name).unwrap());
-    let threads = env.threads();
     // The first write is there before the place is.
     let starting = first.back_up_continuously(bucket.place(), ContinuousOptions::new()).unwrap();
     write(&first, &mut random);
@@ -115,11 +114,10 @@ fn run(seed: u64) -> Result<Tally, String> {
             }
             savers.map(|saver| saver.join().unwrap())
         });
-        // No request may be sent across the jump of the clock.
+        // No request may be sent across the jump of the clock. A backup begins only when the one before it has ended.
         drop(continuous);
-        while env.threads() > threads {
-            std::thread::yield_now();
-        }
+        let next = first.back_up_continuously(SimBucket::new(&env, 0).place(), options.clone()).unwrap();
+        next.finish(Duration::MAX).unwrap();
         bucket.set_weather(Weather::Calm);
         env.advance(Duration::from_secs(80 * 60));
         backups.keep_newest(2).unwrap();
