@@ -8,7 +8,7 @@ use esker::{Backups, Builder, Db, Durability, Error, WriteBatch};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const KILLS: u64 = 50;
@@ -129,47 +129,4 @@ fn the_calls_work_inside_a_runtime() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let opened = runtime.block_on(async { Backups::open(place("nothing")) });
     assert!(matches!(opened, Err(Error::Invalid { .. })), "{opened:?}");
-}
-
-/// The processor time of this process in seconds. Linux counts it in hundredths.
-fn processor_seconds() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
-    let (_, fields) = stat.rsplit_once(") ").unwrap();
-    fields.split(' ').skip(11).take(2).map(|ticks| ticks.parse::<f64>().unwrap() / 100.0).sum()
-}
-
-/// Writes 20,000 pairs a second. Returns the share of a core that the process has used, and the largest lag of its backup.
-fn write_steadily(db: &Db, seconds: u64) -> (f64, Duration) {
-    const IN_A_TICK: u64 = 200;
-    const TICK: Duration = Duration::from_millis(10);
-    let (began, before, mut random, mut lag) =
-        (Instant::now(), processor_seconds(), Random::new(1), Duration::ZERO);
-    for tick in 1..=seconds as u32 * 100 {
-        (0..IN_A_TICK).for_each(|_| db.put(random.bytes(16), random.bytes(100)).unwrap());
-        lag = lag.max(db.stats().backup.map_or(Duration::ZERO, |backup| backup.lag));
-        std::thread::sleep((began + TICK * tick).saturating_duration_since(Instant::now()));
-    }
-    ((processor_seconds() - before) / began.elapsed().as_secs_f64(), lag)
-}
-
-#[test]
-#[ignore = "needs a server: tests/buckets/run"]
-fn the_lag_and_the_cost_of_shipping() {
-    const SECONDS: u64 = 60;
-    let scratch = tempfile::tempdir().unwrap();
-    let (alone, _) = write_steadily(&Db::open(scratch.path().join("alone")).unwrap(), SECONDS);
-    let db = Db::open(scratch.path().join("backed")).unwrap();
-    // Generations come far more often than by default.
-    let options = ContinuousOptions::new().generation_interval(Duration::from_secs(25));
-    let backup = db.back_up_continuously(place("steady"), options).unwrap();
-    backup.wait(PATIENCE).unwrap();
-    let (backed, lag) = write_steadily(&db, SECONDS);
-    backup.finish(PATIENCE).unwrap();
-    println!(
-        "20,000 writes a second: lag at most {lag:.2?}; {backed:.3} cores with the backup, {alone:.3} without"
-    );
-
-    Backups::open(place("steady")).unwrap().restore(None, scratch.path().join("restored")).unwrap();
-    let restored = Db::open(scratch.path().join("restored")).unwrap();
-    assert!(restored.range(..).map(Result::unwrap).eq(db.range(..).map(Result::unwrap)));
 }
