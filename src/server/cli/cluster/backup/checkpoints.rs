@@ -10,7 +10,8 @@ use crate::cli::output::say;
 use esker::BackupSource;
 use esker_cluster::{ClusterState, NodeId};
 use indicatif::ProgressBar;
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 
 /// The advice of every refusal that a forced backup overcomes.
@@ -57,8 +58,23 @@ impl Checkpoint {
 
 /// Reads a checkpoint, and shows the progress.
 pub(super) struct Download<'a> {
-    pub(super) checkpoint: &'a Checkpoint,
-    pub(super) bar: &'a ProgressBar,
+    checkpoint: &'a Checkpoint,
+    bar: &'a ProgressBar,
+    /// How far each file has been read. A file for a bucket is read twice, and counts once.
+    reached: RefCell<HashMap<String, u64>>,
+}
+
+impl<'a> Download<'a> {
+    pub(super) fn new(checkpoint: &'a Checkpoint, bar: &'a ProgressBar) -> Download<'a> {
+        Download { checkpoint, bar, reached: RefCell::default() }
+    }
+
+    fn show(&self, name: &str, end: u64) {
+        let mut all = self.reached.borrow_mut();
+        let reached = all.entry(name.to_owned()).or_default();
+        self.bar.inc(end.saturating_sub(*reached));
+        *reached = end.max(*reached);
+    }
 }
 
 impl BackupSource for Download<'_> {
@@ -67,13 +83,15 @@ impl BackupSource for Download<'_> {
     }
 
     fn read(&self, name: &str, offset: u64, len: usize) -> io::Result<Vec<u8>> {
-        self.checkpoint.get("bytes", name, offset, len).inspect(|_| self.bar.inc(len as u64))
+        self.checkpoint.get("bytes", name, offset, len).inspect(|_| self.show(name, offset + len as u64))
     }
 
     fn has(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<bool> {
         let is_equal =
             self.checkpoint.get("checksum", name, offset, bytes.len())? == checksum(bytes).as_bytes();
-        self.bar.inc(if is_equal { bytes.len() as u64 } else { 0 });
+        if is_equal {
+            self.show(name, offset + bytes.len() as u64);
+        }
         Ok(is_equal)
     }
 }

@@ -148,7 +148,7 @@ fn copy_all(backup: &ClusterBackup, checkpoints: Vec<Checkpoint>) -> Result<(), 
     let bar = progress::bytes("copying", Some(total));
     let copies = in_parallel(checkpoints, |checkpoint| {
         let node = &checkpoint.listing.node;
-        let added = backup.add_node(node, &Download { checkpoint: &checkpoint, bar: &bar });
+        let added = backup.add_node(node, &Download::new(&checkpoint, &bar));
         added.map_err(|error| {
             Failure::from(error).reworded(|why| format!("the node {node} was not copied: {why}"))
         })
