@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 
 /// The codes of S3's reference "Error responses" and of other servers, with their kinds and their sentences.
 const KNOWN: &[(&[&str], ErrorKind, &str)] = &[
+    // The status 404 alone may come from a proxy. A removal would then take the files of a generation that seems to be gone.
+    (&["NoSuchKey"], ErrorKind::NotFound, "the object does not exist"),
     (
         &["NoSuchBucket"],
         ErrorKind::InvalidInput,
@@ -40,7 +42,11 @@ const KNOWN: &[(&[&str], ErrorKind, &str)] = &[
         ErrorKind::Unsupported,
         "the server lacks a request that backups need, such as conditional puts (If-None-Match); upgrade it, or use another one",
     ),
-    (&["QuotaExceeded", "XMinioStorageFull", "507"], ErrorKind::StorageFull, "the bucket is full"),
+    (
+        &["QuotaExceeded", "XMinioStorageFull", "507"],
+        ErrorKind::StorageFull,
+        "the bucket is full; raise its quota, because even a removal writes first",
+    ),
     (&["InvalidRange", "416"], ErrorKind::UnexpectedEof, "the object is shorter"),
 ];
 
@@ -51,7 +57,7 @@ fn word_after<'t>(text: &'t str, start: &str) -> Option<&'t str> {
 }
 
 pub(crate) fn explain(error: &object_store::Error, secrets: &[String]) -> io::Error {
-    use object_store::Error::{AlreadyExists, NotFound};
+    use object_store::Error::AlreadyExists;
     let text = error.to_string();
     let (code, status) = (word_after(&text, "<Code>"), word_after(&text, "status code: "));
     let known = |word: &str| KNOWN.iter().find(|(words, ..)| words.contains(&word));
@@ -59,7 +65,6 @@ pub(crate) fn explain(error: &object_store::Error, secrets: &[String]) -> io::Er
         return io::Error::new(*kind, *sentence);
     }
     match (error, status.or(code)) {
-        (NotFound { .. }, _) => io::Error::new(ErrorKind::NotFound, "the object does not exist"),
         (AlreadyExists { .. }, _) => io::Error::new(ErrorKind::AlreadyExists, "the object exists"),
         (_, Some(status)) => {
             let code = code.map_or_else(String::new, |code| format!(" ({code})"));
@@ -80,4 +85,20 @@ pub(crate) fn explain(error: &object_store::Error, secrets: &[String]) -> io::Er
 
 pub(crate) fn without(secrets: &[String], text: &str) -> String {
     secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_is_missing_only_if_the_server_says_so() {
+        let kind = |body: &str| {
+            let source = format!("Server returned non-2xx status code: 404 Not Found: {body}").into();
+            explain(&object_store::Error::NotFound { path: "a".to_owned(), source }, &[]).kind()
+        };
+        assert_eq!(kind("<Error><Code>NoSuchKey</Code></Error>"), ErrorKind::NotFound);
+        assert_eq!(kind("<Error><Code>NoSuchBucket</Code></Error>"), ErrorKind::InvalidInput);
+        assert_eq!(kind("404 page not found"), ErrorKind::Other);
+    }
 }
