@@ -5,7 +5,7 @@ use super::key_files::KeyFiles;
 use super::output::say;
 use crate::database::ExpiryLookup;
 use clap::{Args, ValueEnum};
-use esker::{Builder, ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TornLog};
+use esker::{Builder, ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TableIo, TornLog};
 use esker_cluster::store::{DirectoryOptions, Offline, is_internal};
 use esker_migrate::{Engine, Source, SourceOptions};
 use esker_tools::size::parse_size;
@@ -165,9 +165,7 @@ fn refuse_replicated(db: &Db, name: &str) -> Result<(), Failure> {
 
 /// Opens a store for reading, even if it is in use. Nothing in its directory changes.
 pub(crate) fn open_for_reading(location: &Location) -> Result<Db, esker::Error> {
-    let db = location.keys.builder().open_reader(&location.db)?;
-    say_what_was_dropped(&db);
-    Ok(db)
+    location.keys.builder().open_reader(&location.db).inspect(say_what_was_dropped)
 }
 
 /// Like [`open_for_reading`], but also opens a directory or a file of LevelDB or RocksDB, and then returns it too.
@@ -230,11 +228,13 @@ impl From<EngineChoice> for Engine {
 
 /// Opens a store to copy it. Prints a note for each keyspace without a log, whose newest writes a running writer would have only in memory.
 pub(crate) fn open_for_copying(location: &Location) -> Result<Db, esker::Error> {
-    match location.keys.builder().read_only(true).open(&location.db) {
+    // A copy reads each table once. Through maps, the whole store would count as memory of this process.
+    let builder = location.keys.builder().table_io(TableIo::Pread);
+    match builder.clone().read_only(true).open(&location.db) {
         Err(esker::Error::Locked { .. }) => {}
         resting => return resting.inspect(say_what_was_dropped),
     }
-    let db = open_for_reading(location)?;
+    let db = builder.open_reader(&location.db).inspect(say_what_was_dropped)?;
     for name in db.keyspaces() {
         if !db.keyspace(&name)?.options().log {
             say(&format!(
