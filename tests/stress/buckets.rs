@@ -73,6 +73,19 @@ fn write_and_save(db: &Db, seed: u64, save: impl Fn() -> bool) -> u64 {
     counts.filter(|_| save()).max().unwrap_or(0)
 }
 
+/// Leaves the newest generation of each kind.
+fn prune(backups: &Backups) -> esker::Result<()> {
+    backups.keep_newest(1)?;
+    let mut continued = Vec::new();
+    for number in backups.numbers()? {
+        if backups.generation(number)?.is_continued {
+            continued.push(number);
+        }
+    }
+    continued.pop();
+    continued.into_iter().try_for_each(|number| backups.remove(number))
+}
+
 /// Checks all generations. Returns the count in the newest of each store.
 fn check(env: &SimEnv, bucket: &SimBucket) -> [u64; 2] {
     let backups = Backups::open_in(Arc::new(env.clone()), bucket.place()).unwrap();
@@ -110,7 +123,11 @@ fn run(seed: u64) -> Result<Tally, String> {
                 scope.spawn(|| write_and_save(&second, !seeds, || has_worked(second.backup(bucket.place())))),
             ];
             while savers.iter().any(|saver| !saver.is_finished()) {
-                has_worked(backups.keep_newest(1));
+                match prune(&backups) {
+                    // The continuous backup has pruned it first.
+                    Err(Error::Invalid { .. }) => {}
+                    pruned => _ = has_worked(pruned),
+                }
             }
             savers.map(|saver| saver.join().unwrap())
         });

@@ -303,6 +303,7 @@ impl Keyspace {
             } else {
                 ttl::change_ttl(core, &self.state, in_force.ttl_millis(), edit)?;
             }
+            core.option_changes.fetch_add(1, Ordering::SeqCst);
         } else if in_force.has_same_unrecorded(&current) {
             return Ok(());
         }

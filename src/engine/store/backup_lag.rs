@@ -7,13 +7,13 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackupStats {
-    /// The last write that a restore would get. `None` before the first generation is complete.
+    /// The last write that a restore would get. `None` while the backup has no generation.
     pub seqno: Option<u64>,
     /// No write that is older than this is missing. Zero if none is missing.
     pub lag: Duration,
     /// The bytes of log that were sent.
     pub shipped_bytes: u64,
-    /// Why the last attempt has failed. `None` once the backup has all writes again, and its last generation has succeeded.
+    /// Why the last attempt has failed. `None` once the backup has all writes again, and its last generation and its last pruning have succeeded.
     pub error: Option<String>,
 }
 

@@ -217,6 +217,7 @@ fn assemble(
         compaction_rate: RateLimit::default(),
         retention: Mutex::new(retention),
         backup_lag: Mutex::default(),
+        option_changes: AtomicU64::new(0),
         directory: Directory::new(lock),
         reader,
         settings,

@@ -81,7 +81,7 @@ struct Remove {
         conflicts_with = "keep"
     )]
     generation: Vec<u64>,
-    /// Remove all but the newest N generations of each store and cluster. Those without an identity stay.
+    /// Remove all but the newest N generations of each store and cluster. Those of a continuous backup, or without an identity, stay.
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
 }

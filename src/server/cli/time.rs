@@ -30,7 +30,8 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
         return Ok(SystemTime::now());
     }
     if let Some(span) = text.strip_suffix("AGO") {
-        return Ok(SystemTime::now() - parse_duration(span).map_err(|_| wrong("this is no span of time"))?);
+        let time = parse_duration(span).ok().and_then(|span| SystemTime::now().checked_sub(span));
+        return time.ok_or_else(|| wrong("this is no span of time"));
     }
     let (date, time) = text.split_once([' ', 'T']).ok_or_else(|| wrong("the time of day is missing"))?;
     let zone_at = time.find(['Z', 'U', 'G', '+', '-']).ok_or_else(|| wrong("the time zone is missing"))?;

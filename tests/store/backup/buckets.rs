@@ -5,8 +5,8 @@ use esker::testing::SimEnv;
 use esker::tools::Bucket;
 use esker::{Backups, Db, Env, Error};
 use esker_tests::bucket::{SimBucket, Weather};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 pub(super) fn opened(env: &SimEnv, bucket: &SimBucket) -> Backups {
@@ -118,6 +118,28 @@ fn an_interrupted_removal_and_an_interrupted_backup_block_no_backup() {
             return;
         }
     }
+}
+
+#[test]
+fn a_slow_backup_gives_way_to_a_later_one_that_has_finished() {
+    let (env, db, bucket) = filled(1);
+    let (once, store, place) = (Once::new(), db.clone(), bucket.place());
+    let slow = bucket.place().on_progress(move |_| {
+        once.call_once(|| drop(store.put("later", "v").and_then(|()| store.backup(place.clone())).unwrap()));
+    });
+    assert!(db.backup(slow).is_err_and(|error| error.to_string().contains("use its generation 1")));
+    assert!(from_bucket(&env, &bucket) == contents(&db));
+}
+
+#[test]
+fn a_url_is_never_taken_for_a_new_directory() {
+    let (env, db, _) = filled(1);
+    for url in ["s3://backups/shop", "S3:/backups", " gs://backups"] {
+        assert!(db.backup(url).is_err_and(|error| error.to_string().contains("looks like a URL")), "{url}");
+    }
+    // An earlier release may have made it.
+    env.create_dir_all("s3:/old".as_ref()).unwrap();
+    ["s3://old", "./s3:/new"].into_iter().for_each(|path| drop(db.backup(path).unwrap()));
 }
 
 #[test]

@@ -4,11 +4,13 @@ use super::buckets::opened;
 use super::crashes::fail_everywhere;
 use super::{Contents, backups, builder, contents, files, restored, write_day};
 use esker::testing::SimEnv;
-use esker::tools::{Backups, Bucket, ContinuousBackup, ContinuousOptions, Until};
-use esker::{Builder, Db, Durability, Env, Error, KeyspaceOptions, Writable, WriteOptions};
+use esker::tools::{BackupPlace, Backups, Bucket, BucketEntry, ContinuousBackup, ContinuousOptions, Until};
+use esker::{Background, Builder, Db, Durability, Env, Error, KeyspaceOptions, Writable, WriteOptions};
 use esker_tests::bucket::{SimBucket, Weather};
 use esker_tests::hooks::Carry;
-use std::sync::Arc;
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, Barrier, Once};
 use std::time::{Duration, SystemTime};
 
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -95,10 +97,12 @@ fn a_restore_to_a_time_has_no_later_write_and_an_idle_store_sends_nothing() {
 
     backed.env.advance(HOUR);
     backed.wait();
-    let traffic = backed.bucket.traffic();
+    let before = backed.bucket.traffic();
     backed.env.advance(100 * HOUR);
     backed.wait();
-    assert_eq!(backed.bucket.traffic(), traffic);
+    // The wait looks at the generation.
+    let after = backed.bucket.traffic();
+    assert_eq!((after.requests, after.bytes_in), (before.requests + 1, before.bytes_in));
 }
 
 #[test]
@@ -166,13 +170,136 @@ fn a_backlog_keeps_its_times() {
     assert!(moments.into_iter().map(|until| backed.at(until).unwrap().len()).eq(1..=5));
 }
 
+/// Takes a second for each stretch, in which the store gets a write.
+#[derive(Debug)]
+struct Slow(SimBucket, SimEnv, Db);
+
+impl Bucket for Slow {
+    fn url(&self) -> String {
+        self.0.url()
+    }
+
+    fn put(&self, name: &str, len: u64, content: &mut dyn io::Read) -> io::Result<()> {
+        self.0.put(name, len, content)?;
+        if name.starts_with("trails/") {
+            self.1.advance(Duration::from_secs(1));
+            self.2.put(self.1.now_millis().to_string(), "v").unwrap();
+        }
+        Ok(())
+    }
+
+    fn put_if_absent(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.0.put_if_absent(name, bytes)
+    }
+
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> io::Result<Vec<u8>> {
+        self.0.get(name, range)
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Vec<BucketEntry>> {
+        self.0.list(folder)
+    }
+
+    fn delete(&self, name: &str) -> io::Result<()> {
+        self.0.delete(name)
+    }
+}
+
 #[test]
-fn a_generation_that_somebody_removes_is_replaced() {
-    let backed = Backed::new(ContinuousOptions::new());
-    backed.backups().remove(1).unwrap();
-    backed.env.advance(Duration::from_secs(60));
-    backed.db.put("k", "v").map(|()| backed.wait()).unwrap();
-    assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
+fn the_writes_beside_a_backlog_get_their_own_times() {
+    let env = SimEnv::new();
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    let place = BackupPlace::bucket(Arc::new(Slow(bucket.clone(), env.clone(), db.clone())));
+    let backup = db.back_up_continuously(place, ContinuousOptions::new()).unwrap();
+    let backed = Backed { env, db, bucket, backup };
+    backed.wait();
+    backed.bucket.set_weather(Weather::Away);
+    for key in 0..40 {
+        backed.db.put([key], "v").unwrap();
+        assert!(backed.backup.wait(PATIENCE).is_err());
+    }
+    backed.bucket.set_weather(Weather::Calm);
+    let after_half = SystemTime::UNIX_EPOCH + Duration::from_millis(backed.env.now_millis() + 20_000);
+    (0..2).for_each(|_| backed.wait());
+    let beside = backed.at(Until::Time(after_half)).unwrap().len() - 40;
+    assert!((12..=20).contains(&beside), "{beside}");
+}
+
+#[test]
+fn no_wait_succeeds_on_a_generation_that_somebody_has_removed() {
+    for (is_idle, is_number_taken) in [(true, false), (false, false), (true, true), (false, true)] {
+        let backed = Backed::new(ContinuousOptions::new());
+        backed.db.put("before", "v").map(|()| backed.wait()).unwrap();
+        backed.backups().remove(1).unwrap();
+        if is_number_taken {
+            let other = builder(&backed.env).open("other").unwrap();
+            assert_eq!(other.backup(backed.bucket.place()).unwrap().generation.number, 1);
+        }
+        if !is_idle {
+            backed.db.put("after", "v").unwrap();
+        }
+        backed.wait();
+        assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
+    }
+}
+
+#[test]
+fn a_removed_generation_in_a_directory_is_replaced_too() {
+    let env = SimEnv::new();
+    // The path comes before the trail in the catalog.
+    let db = builder(&env).open("store/".repeat(300)).unwrap();
+    let backup = db.back_up_continuously("backups", ContinuousOptions::new()).unwrap();
+    (0..2).for_each(|key| db.put([key], "v").and_then(|()| backup.wait(PATIENCE)).unwrap());
+    backups(&env).remove(1).unwrap();
+    assert_eq!(backups(&env).numbers().unwrap(), [0; 0]);
+    backup.wait(PATIENCE).unwrap();
+    assert!(restored(&env, None) == contents(&db));
+}
+
+#[test]
+fn a_slow_generation_gives_up_before_its_old_tables_fill_the_disk() {
+    let env = SimEnv::new();
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    for day in 0..3 {
+        (0..20).for_each(|key| db.put([key], [day; 100]).unwrap());
+        db.flush().unwrap();
+    }
+    let (once, store, disk) = (Once::new(), db.clone(), env.clone());
+    let place = bucket.place().on_progress(move |_| {
+        once.call_once(|| {
+            store.compact(..).unwrap();
+            disk.advance(Duration::from_secs(1));
+            disk.set_capacity(Some(disk.used_space() + 100));
+        });
+    });
+    let backup = db.back_up_continuously(place, ContinuousOptions::new()).unwrap();
+    assert!(backup.wait(PATIENCE).is_err_and(|error| error.to_string().contains("would fill the disk")));
+    env.set_capacity(None);
+    backup.wait(PATIENCE).unwrap();
+    assert!(opened(&env, &bucket).verify(None).unwrap().is_intact());
+}
+
+#[test]
+fn a_backup_that_is_dropped_during_a_generation_completes_none() {
+    let env = SimEnv::new().with_background(Background::Threads);
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    write_day(&db, 1);
+    let (once, meeting) = (Once::new(), Arc::new(Barrier::new(2)));
+    let in_transfer = meeting.clone();
+    let place = bucket.place().on_progress(move |_| {
+        once.call_once(|| (0..2).for_each(|_| _ = in_transfer.wait()));
+    });
+    let backup = db.back_up_continuously(place, ContinuousOptions::new()).unwrap();
+    meeting.wait();
+    // Neither waits for the transfer.
+    write_day(&db, 2);
+    drop(backup);
+    meeting.wait();
+    db.back_up_continuously(bucket.place(), ContinuousOptions::new()).unwrap().finish(PATIENCE).unwrap();
+    let backups = opened(&env, &bucket);
+    assert_eq!(backups.numbers().unwrap(), [1]);
+    assert_eq!(backups.generation(1).unwrap().seqno, db.seqno());
+    assert!(bucket.objects("busy/").is_empty());
 }
 
 #[test]
@@ -216,10 +343,60 @@ fn old_moments_are_pruned_and_recent_ones_stay() {
     assert!(matches!(backed.at(moments[26].0), Err(Error::Invalid { .. })));
     assert_eq!((backed.backups().numbers().unwrap().len(), backed.bucket.objects("trails/").len()), (4, 12));
 
-    // A single backup neither hides the later writes nor pushes their generation out.
-    backed.db.backup(backed.bucket.place()).and_then(|_| backed.backups().keep_newest(1)).unwrap();
+    // A single backup neither hides the later writes nor pushes a continued generation out.
+    backed.db.backup(backed.bucket.place()).unwrap();
+    assert_eq!(backed.backups().keep_newest(1).unwrap(), [0; 0]);
     backed.db.put("later", "1").map(|()| backed.wait()).unwrap();
     assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
+}
+
+#[test]
+fn a_pruning_that_fails_is_shown_until_one_succeeds() {
+    let backed = Backed::new(ContinuousOptions::new());
+    backed.bucket.put("generations/000007", 3, &mut &b"bad"[..]).unwrap();
+    backed.env.advance(HOUR);
+    backed.db.put("k", "v").map(|()| backed.wait()).unwrap();
+    let error_after_wait = || {
+        backed.wait();
+        backed.db.stats().backup.unwrap().error
+    };
+    assert!(
+        error_after_wait().is_some_and(|error| error.contains("not removed") && error.contains("000007"))
+    );
+    backed.backups().remove(7).unwrap();
+    backed.env.advance(HOUR / 12);
+    backed.wait();
+    assert_eq!(error_after_wait(), None);
+}
+
+#[test]
+fn a_directory_that_is_full_is_pruned() {
+    let env = SimEnv::new();
+    let db = builder(&env).open("store").unwrap();
+    let backup = db.back_up_continuously("backups", ContinuousOptions::new().keep_for(2 * HOUR)).unwrap();
+    for day in 0..2 {
+        write_day(&db, day);
+        backup.wait(PATIENCE).unwrap();
+        env.advance(HOUR);
+    }
+    db.put("last", [1; 1000]).and_then(|()| db.sync()).unwrap();
+    env.advance(HOUR);
+    env.set_capacity(Some(env.used_space()));
+    assert!(backup.wait(PATIENCE).is_err_and(|error| error.is_out_of_space()));
+    assert_eq!(backups(&env).numbers().unwrap(), [2]);
+    backup.wait(PATIENCE).unwrap();
+}
+
+#[test]
+fn entries_that_a_brief_time_to_live_has_ended_do_not_come_back() {
+    let backed = Backed::new(ContinuousOptions::new());
+    let with_ttl = |ttl| backed.db.keyspace_or_create("cache", KeyspaceOptions::new().ttl(ttl)).unwrap();
+    with_ttl(HOUR).put("old", "v").map(|()| backed.wait()).unwrap();
+    backed.env.advance(Duration::from_secs(1));
+    with_ttl(Duration::from_millis(1));
+    backed.env.advance(Duration::from_millis(5));
+    with_ttl(HOUR).put("new", "v").map(|()| backed.wait()).unwrap();
+    assert_eq!(backed.at(Until::End).unwrap(), [("cache".to_owned(), b"new".to_vec(), b"v".to_vec())]);
 }
 
 #[test]

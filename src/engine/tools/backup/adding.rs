@@ -228,6 +228,7 @@ impl NewGeneration {
                 return Err(taken_by_removal(storage, &file.full_name()));
             }
             catalog.pieces().try_for_each(|file| pool.check_len(&listing, file))?;
+            self.check_not_overtaken(&catalog.generation, &taken)?;
             catalog.generation.number = next_number(&taken, &condemned)?;
             let (name, text) = (catalog::full_name(catalog.generation.number), catalog.encode());
             match notice.send(|bucket| bucket.put_if_absent(&name, text.as_bytes())) {
@@ -242,6 +243,26 @@ impl NewGeneration {
         }
         let what = "other backups keep taking the next number; try again";
         Err(storage.failed(GENERATIONS, "write")(io::Error::new(io::ErrorKind::WouldBlock, what)))
+    }
+
+    /// Restores and removals take a higher number for a later state. So a backup gives way to a later one of its store that has finished
+    /// first. That does not apply to a continued generation, which a restore finds anyway, and which could overtake every slow backup.
+    fn check_not_overtaken(&self, own: &Generation, taken: &[u64]) -> Result<()> {
+        let storage = &self.backups.storage;
+        for &number in taken.iter().filter(|&&number| number >= self.number && own.identity.is_some()) {
+            let Some(Catalog { generation: other, .. }) = Catalog::read(storage, number)? else { continue };
+            let is_later = (other.seqno, other.created_millis) > (own.seqno, own.created_millis);
+            if other.identity == own.identity && is_later && !other.is_continued {
+                let what = format!(
+                    "a later backup of the same data has finished first; use its generation {number}"
+                );
+                return Err(storage.failed(GENERATIONS, "write")(io::Error::new(
+                    io::ErrorKind::WouldBlock,
+                    what,
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Removes what earlier attempts have left in a directory, so that failures do not add up. If this backup has failed, it keeps the

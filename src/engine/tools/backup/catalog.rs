@@ -18,6 +18,9 @@ const FORMAT: TextFormat = TextFormat {
     advice: "this generation cannot be restored: remove it, and use another",
 };
 
+/// The lines of a catalog up to its trail have fewer bytes than this, besides the path of the store.
+const HEAD_WITHOUT_PATH: usize = 512;
+
 /// A complete backup of a store at one moment, or of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -107,6 +110,18 @@ pub(super) fn list(storage: &Storage) -> Result<Vec<u64>> {
     Ok(numbers)
 }
 
+/// Whether the catalog of `generation` still exists. Another backup may have taken its number since, but not its `trail`. Reads only the
+/// first lines, because a large store has megabytes of them.
+pub(super) fn is_on_trail(storage: &Storage, generation: &Generation, trail: u128) -> Result<bool> {
+    let len = generation.store.as_os_str().len() + HEAD_WITHOUT_PATH;
+    let head = storage.read_start(&full_name(generation.number), Some(len as u64))?.unwrap_or_default();
+    Ok(head.split(|byte| *byte == b'\n').any(|line| line == trail_line(trail).as_bytes()))
+}
+
+fn trail_line(trail: u128) -> String {
+    format!("trail {trail:032x}")
+}
+
 impl Catalog {
     pub(super) fn new(head: Head, stores: BTreeMap<String, Files>) -> Catalog {
         let Head { number, created_millis, seqno, store, identity, is_partial, state, trail } = head;
@@ -169,7 +184,7 @@ impl Catalog {
         let Generation { number, created_millis, seqno, store, is_partial, state, .. } = &self.generation;
         let mut lines = vec![format!("generation {number} {created_millis} {seqno} {}", store.display())];
         lines.extend(self.identity.map(|identity| format!("identity {}", identity.encode())));
-        lines.extend(self.trail.map(|trail| format!("trail {trail:032x}")));
+        lines.extend(self.trail.map(trail_line));
         if !self.stores.contains_key(NO_NODE) {
             lines.push(format!("cluster {} {state}", u8::from(*is_partial)));
         }

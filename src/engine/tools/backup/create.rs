@@ -33,7 +33,7 @@ use esker_table::ByteSource;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 /// So many segments of the log are opened before they are copied. The store can then remove them, however slow the copy is.
 const OPEN_SEGMENTS: usize = 64;
@@ -146,7 +146,8 @@ pub(super) fn backup(
     let identity = Identity::next(env, origin, remembers, |id| new.backups.last_count(id));
     let (known, found) = (Checksums::read(env, origin), Checksums::default());
     let scratch = MemoryEnv::within(core.store.env.clone());
-    let mut run = Run { core, env, new: &new, continued, scratch, known, found, files: Files::new() };
+    let (files, room_checked_in) = Default::default();
+    let mut run = Run { core, env, new: &new, continued, scratch, known, found, files, room_checked_in };
     let Captured { seqno, millis: created_millis, .. } = run.copy_store()?;
     let store = absolute(env, origin)?.to_string_lossy().into_owned();
     let head = Head { number: new.number, created_millis, seqno, store, identity, trail, ..Head::default() };
@@ -185,6 +186,8 @@ struct Run<'a> {
     found: Checksums,
     /// The files of this generation.
     files: Files,
+    /// The second of the monotonic clock in which the free space was last checked.
+    room_checked_in: AtomicU64,
 }
 
 impl Run<'_> {
@@ -242,7 +245,12 @@ impl Run<'_> {
     /// more of the disk than is left. Its next attempt reuses what has arrived.
     fn check_room(&self, state: &StoreState) -> Result<()> {
         let store = &self.core.store;
-        let Some(free) = self.continued.and_then(|_| self.env.free_space(&store.dir)) else { return Ok(()) };
+        // A look goes through all tables under a lock that flushes need. So there is at most one in a second.
+        let second = self.env.monotonic().as_secs();
+        if self.continued.is_none() || self.room_checked_in.swap(second, SeqCst) == second {
+            return Ok(());
+        }
+        let Some(free) = self.env.free_space(&store.dir) else { return Ok(()) };
         let replaced: u64 = store.versions.with_state(|now| {
             state.files().filter(|file| !now.is_live(file.number())).map(|file| file.len()).sum()
         });

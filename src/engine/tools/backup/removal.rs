@@ -30,8 +30,8 @@ impl Backups {
     /// Removes all but the newest `count` generations of each store and cluster. Returns the numbers of the removed ones.
     ///
     /// The [identity](Generation::identity) tells whose a generation is, and not the path. A generation without one stays. A
-    /// [partial](Generation::is_partial) generation never takes the place of a whole one. The newest
-    /// [continued](Generation::is_continued) generation of a store stays too.
+    /// [partial](Generation::is_partial) generation never takes the place of a whole one.
+    /// [Continued](Generation::is_continued) generations stay and do not count: their continuous backup removes them by age.
     ///
     /// # Errors
     /// `Invalid` if `count` is 0. `Corruption` if a catalog is damaged, or if a file of a generation that would stay is missing or
@@ -44,14 +44,13 @@ impl Backups {
             ));
         }
         // For each identity, how many newer generations there are, and how many of them are whole.
-        let (mut newer, mut continued) = (BTreeMap::<u128, (usize, usize)>::new(), BTreeSet::new());
+        let mut newer = BTreeMap::<u128, (usize, usize)>::new();
         self.remove_if(|&Generation { identity, is_partial, is_continued, .. }| {
-            let Some(identity) = identity else { return false };
+            let Some(identity) = identity.filter(|_| !is_continued) else { return false };
             let (all, whole) = newer.entry(identity).or_default();
             let replacing = if is_partial { *all } else { *whole };
             (*all, *whole) = (*all + 1, *whole + usize::from(!is_partial));
-            let may_be_in_use = is_continued && continued.insert(identity);
-            replacing >= count && !may_be_in_use
+            replacing >= count
         })
     }
 

@@ -8,7 +8,7 @@ use crate::sync::std_lock;
 use crate::workers::side_by_side;
 use esker_table::{ByteSource, Slice, TableError};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 /// How many requests go to a bucket at once.
@@ -31,6 +31,14 @@ pub(super) struct Storage {
 impl Storage {
     pub(super) fn new(env: Arc<dyn Env>, mut place: BackupPlace) -> Result<Storage> {
         if let Some(path) = place.directory() {
+            // A backup that stays on this machine by mistake is found out too late.
+            if begins_like_url(path) && env.read_dir(path).is_err() {
+                let what = format!(
+                    "{place} looks like a URL, but would be a directory of this machine; write s3://BUCKET/PREFIX, which a program \
+                     passes through `esker_s3::place`, or begin the path with ./"
+                );
+                return Err(Error::invalid("backups", what));
+            }
             let path = env.absolute(path).map_err(|error| Error::io(path, "find", error))?;
             place.path = path.components().collect();
         }
@@ -80,12 +88,17 @@ impl Storage {
 
     /// Reads a small file. `None` if it is missing.
     pub(super) fn read(&self, name: &str) -> Result<Option<Slice>> {
+        self.read_start(name, None)
+    }
+
+    /// Like [`read`](Storage::read), for at most `len` bytes.
+    pub(super) fn read_start(&self, name: &str, len: Option<u64>) -> Result<Option<Slice>> {
         const MOST_BYTES: u64 = u32::MAX as u64;
         let read = match self.bucket() {
-            Some(bucket) => bucket.get(name, None).map(Slice::from),
+            Some(bucket) => bucket.get(name, len.map(|len| 0..len)).map(Slice::from),
             None => {
                 let file = self.env.open(&self.path(name));
-                file.and_then(|file| file.read(0, file.len().min(MOST_BYTES) as usize))
+                file.and_then(|file| file.read(0, file.len().min(len.unwrap_or(MOST_BYTES)) as usize))
             }
         };
         match read {
@@ -127,6 +140,12 @@ impl Storage {
         done.sort_by_key(|(at, _)| *at);
         Ok(done.into_iter().map(|(_, result)| result).collect())
     }
+}
+
+/// Whether `path` begins with a scheme such as `s3:/`. One letter is a drive of Windows.
+fn begins_like_url(path: &Path) -> bool {
+    let is_scheme = |word: &str| word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    path.to_string_lossy().trim_start().split_once(":/").is_some_and(|(first, _)| is_scheme(first))
 }
 
 /// An object that should have `len` bytes. Each read is a request.

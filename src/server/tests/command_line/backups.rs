@@ -77,6 +77,33 @@ fn a_store_that_a_server_has_open_is_copied_directly_or_through_the_server() {
 }
 
 #[test]
+#[cfg(unix)]
+fn a_node_backs_up_continuously_and_a_mistaken_delete_is_undone() {
+    let scratch = Scratch::with_pairs(b"a\t1\n");
+    let (db, backups) = (&scratch.db(), &scratch.path("backups"));
+    let restore = |name: &str, until: &[&str]| {
+        esker(&[&["restore", "--json", "--db", &scratch.path(name), backups], until].concat())
+    };
+    let get = |name: &str, key: &str| esker(&["get", "--db", &scratch.path(name), key]);
+    let has_all = |status: &serde_json::Value| status["store"]["backup"]["lag_seconds"] == 0.0;
+    let node = Node::start(db, &["--backup-to", backups]);
+    node.until(has_all);
+    assert_eq!(node.ask(&["SET", "order", "paid"]), "+OK");
+    node.until(has_all);
+    let before = restore("first", &[]).json(0)["restored_seqno"].to_string();
+    assert_eq!(node.ask(&["DEL", "order"]), ":1");
+    // A node that stops sends its last writes.
+    node.stop();
+
+    restore("now", &["--until", "now"]).json(0);
+    assert_eq!((get("now", "a").text(0), get("now", "order").text(1)), ("1\n", ""));
+    restore("before", &["--until-seqno", &before]).json(0);
+    assert_eq!(get("before", "order").text(0), "paid\n");
+    assert!(restore("early", &["--until", "2001-01-01 00:00 UTC"]).sentence(2).contains("that old"));
+    assert!(restore("early", &["--until", "2031-01-01 00:00"]).sentence(2).contains("time zone"));
+}
+
+#[test]
 fn commands_keep_the_changes_of_a_subscription_until_it_is_released() {
     let scratch = Scratch::new();
     let db = &scratch.db();

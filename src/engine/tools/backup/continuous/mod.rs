@@ -43,13 +43,13 @@ impl Db {
     /// [`restore_until`](crate::Backups::restore_until) for an example.
     ///
     /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new generation. That comes at once,
-    /// but no more often than every ten seconds unless somebody [waits](ContinuousBackup::wait).
+    /// but after the first moments no more often than every ten seconds, unless somebody [waits](ContinuousBackup::wait).
     ///
     /// The call does not reach out to `to`. Failures never stop writes. They show in [`Stats::backup`](crate::Stats::backup), as events,
     /// and to those who wait. The backup tries again by itself.
     ///
     /// # Errors
-    /// `Invalid` if one is running, or if an option is zero. `ReadOnly`, `Closed`. `Io` if no thread can be started.
+    /// `Invalid` if one is running, if an option is zero, or if `to` is a URL as a text. `ReadOnly`, `Closed`. `Io` if no thread can be started.
     pub fn back_up_continuously(
         &self,
         to: impl Into<BackupPlace>,

@@ -7,9 +7,10 @@ use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::store::{BackupLag, Core};
 use crate::sync::std_lock;
-use crate::tools::backup::catalog::{Catalog, Generation};
+use crate::tools::backup::catalog::{self, Generation};
 use crate::tools::backup::create::{Continued, backup};
 use crate::tools::backup::generations::Backups;
+use crate::tools::backup::identity::Identity;
 use crate::tools::backup::storage::Storage;
 use esker_table::SeqNo;
 use std::panic::resume_unwind;
@@ -21,11 +22,8 @@ use std::time::{Duration, Instant};
 /// The least time between two attempts at a generation, unless somebody waits. Each pauses the writers and costs a dozen requests.
 const GENERATION_PAUSE: Duration = Duration::from_secs(10);
 
-/// The same while the trail is whole, so that no write depends on the generation.
+/// The same while the trail is whole, so that no write depends on the generation. Also between attempts at pruning.
 const LONG_PAUSE: Duration = Duration::from_secs(300);
-
-/// How often a backup that sends checks that nobody has removed its generation.
-const CHECK_EVERY: Duration = Duration::from_secs(60);
 
 /// The work of a continuous backup. Times are those of the monotonic clock.
 pub(super) struct Shipper {
@@ -34,22 +32,23 @@ pub(super) struct Shipper {
     options: ContinuousOptions,
     signals: Arc<Signals>,
     lag: Weak<Mutex<BackupLag>>,
+    started_at: Duration,
     tail: Option<Tail>,
     /// The last generation on the tail's trail. Without one, the trail cannot be restored.
     base: Option<Base>,
     /// When the last attempt at a generation ended, and why it has failed.
     attempted_at: Option<Duration>,
     attempt_error: Option<String>,
+    /// When the last pruning began, and why it has failed.
     pruned_at: Option<Duration>,
+    prune_error: Option<String>,
 }
 
-#[derive(Clone, Copy)]
 struct Base {
-    number: u64,
-    seqno: SeqNo,
+    generation: Generation,
     began_at: Duration,
-    /// When it was last seen, and the last write of the store then.
-    seen: (Duration, SeqNo),
+    /// The last write that the trail had when the generation was last seen.
+    seen_with: SeqNo,
 }
 
 /// A moment before a look at the store. It answers the tickets so far.
@@ -67,8 +66,20 @@ impl Shipper {
         signals: Arc<Signals>,
         lag: Weak<Mutex<BackupLag>>,
     ) -> Shipper {
-        let (tail, base, attempted_at, attempt_error, pruned_at) = Default::default();
-        Shipper { core, storage, options, signals, lag, tail, base, attempted_at, attempt_error, pruned_at }
+        Shipper {
+            started_at: core.store.env.monotonic(),
+            core,
+            storage,
+            options,
+            signals,
+            lag,
+            tail: None,
+            base: None,
+            attempted_at: None,
+            attempt_error: None,
+            pruned_at: None,
+            prune_error: None,
+        }
     }
 
     /// Works until the backup is stopped or the store is closed.
@@ -100,20 +111,24 @@ impl Shipper {
 
     /// Sends all writes so far, by a generation if one is needed and due.
     pub(super) fn step(&mut self) {
-        let stepped = self.check_base().and(self.ship()).and_then(|_| {
+        let has_added = self.ship().and_then(|_| {
             if !self.is_generation_due() {
-                return Ok(());
+                return Ok(false);
             }
             let made = self.add_generation();
             (self.attempted_at, self.attempt_error) =
                 (Some(self.now()), made.as_ref().err().map(Error::to_string));
-            made.map(|generation| self.prune(&generation))
+            made.map(|()| true)
         });
         if self.base.is_none() || self.whole_trail().is_none() {
             (self.tail, self.base) = (None, None);
         }
-        if let Err(error) = stepped {
+        let is_pruning_due = self.is_pruning_due(&has_added);
+        if let Err(error) = has_added {
             self.note_failure(error);
+        }
+        if is_pruning_due {
+            self.prune();
         }
     }
 
@@ -121,48 +136,46 @@ impl Shipper {
         self.tail.as_ref().filter(|tail| !tail.is_broken).map(|tail| tail.trail)
     }
 
-    /// Gives up the trail if its generation is gone or damaged.
-    fn check_base(&mut self) -> Result<()> {
-        let (Some(base), last) = (self.base, self.core.seqno()) else { return Ok(()) };
-        if last == base.seen.1 || !self.has_passed(CHECK_EVERY, Some(base.seen.0)) {
-            return Ok(());
-        }
-        self.base = Some(Base { seen: (self.now(), last), ..base });
-        match Catalog::read(&self.storage, base.number) {
-            Ok(Some(catalog)) if catalog.trail == self.whole_trail() => {}
-            Err(error) if !error.is_corruption() => return Err(error),
-            _ => (self.tail, self.base) = (None, None),
-        }
-        Ok(())
-    }
-
     /// Returns the round and the last write that the trail has reached, unless it is broken.
     fn ship(&mut self) -> Result<Option<(Round, SeqNo)>> {
         let (round, lag) = (self.round(), self.lag.clone());
         let Some(tail) = &mut self.tail else { return Ok(None) };
-        let count =
-            |bytes| lag.upgrade().iter().for_each(|lag| std_lock(lag).stats.shipped_bytes += bytes as u64);
-        let reached = tail.ship(&self.storage, count)?.map(|last| (round, last));
-        if let Some((round, last)) = reached.filter(|_| self.base.is_some()) {
-            self.note_success(round, last);
+        let count = |bytes| {
+            // Nobody shows the lag any more once the backup is dropped.
+            std_lock(&*lag.upgrade().ok_or(Error::Closed)?).stats.shipped_bytes += bytes as u64;
+            Ok(())
+        };
+        let Some(last) = tail.ship(&self.storage, count)? else { return Ok(None) };
+        let Some(base) = &mut self.base else { return Ok(Some((round, last))) };
+        // Anybody may remove a generation, and the trail is worthless without one. So each new promise needs a look at it.
+        let is_new = last > base.seen_with || self.signals.is_awaited();
+        if is_new && !catalog::is_on_trail(&self.storage, &base.generation, tail.trail)? {
+            self.note_removal();
+            return Ok(None);
         }
-        Ok(reached)
+        base.seen_with = last;
+        self.note_success(round, last);
+        Ok(Some((round, last)))
     }
 
     fn is_generation_due(&self) -> bool {
         let interval = self.options.generation_interval;
         let has_paused = |pause: Duration| self.has_passed(pause.min(interval), self.attempted_at);
-        match self.base.filter(|_| self.whole_trail().is_some()) {
+        match self.base.as_ref().filter(|_| self.whole_trail().is_some()) {
             Some(base) => {
                 has_paused(LONG_PAUSE)
                     && self.has_passed(interval, Some(base.began_at))
-                    && self.core.seqno() > base.seqno
+                    && self.core.seqno() > base.generation.seqno
             }
-            None => has_paused(GENERATION_PAUSE) || self.signals.is_awaited(),
+            None => {
+                // A program often makes its keyspaces just after the start. So the first pauses are shorter.
+                let age = self.attempted_at.unwrap_or_default().saturating_sub(self.started_at);
+                has_paused(GENERATION_PAUSE.min(age)) || self.signals.is_awaited()
+            }
         }
     }
 
-    fn add_generation(&mut self) -> Result<Generation> {
+    fn add_generation(&mut self) -> Result<()> {
         let trail = self.whole_trail().unwrap_or_else(|| {
             (self.tail, self.base) = (None, None);
             self.tail.insert(Tail::begin(&self.core, self.options.max_kept_bytes)).trail
@@ -174,13 +187,13 @@ impl Shipper {
         let make = || backup(&core, place.clone(), &core.store.dir, true, Some(&continued));
         let (made, reached) = self.ship_beside(&make, &continued.is_ready);
         let generation = made?.generation;
-        let Generation { number, seqno, .. } = generation;
-        self.base = Some(Base { number, seqno, began_at: round.at, seen: (self.now(), seqno) });
+        let seqno = generation.seqno;
+        self.base = Some(Base { generation, began_at: round.at, seen_with: seqno });
         self.attempt_error = None;
         for (round, last) in [(round, seqno)].into_iter().chain(reached) {
             self.note_success(round, last);
         }
-        Ok(generation)
+        Ok(())
     }
 
     /// Goes on sending the log, once the place `is_ready`, while another thread calls `work`, which may take hours. Also returns how
@@ -224,26 +237,51 @@ impl Shipper {
         })
     }
 
-    /// Removes what is too old, once in each interval between generations. A failure only costs space.
-    fn prune(&mut self, newest: &Generation) {
-        let is_due = self.has_passed(self.options.generation_interval, self.pruned_at);
-        let Some(identity) = newest.identity.filter(|_| is_due) else { return };
+    /// Pruning follows a new generation, so an idle store needs none. A place that is full cannot wait for that.
+    fn is_pruning_due(&self, has_added: &Result<bool>) -> bool {
+        if has_added.as_ref().is_err_and(Error::is_out_of_space) || self.prune_error.is_some() {
+            return self.has_passed(LONG_PAUSE, self.pruned_at);
+        }
+        matches!(has_added, Ok(true)) && self.has_passed(self.options.generation_interval, self.pruned_at)
+    }
+
+    /// Removes what is too old. A failure loses nothing, but lets the place grow without bound.
+    fn prune(&mut self) {
         self.pruned_at = Some(self.now());
+        let (store, place) = (self.core.store.clone(), self.storage.place.clone());
         let kept_millis = self.options.keep_for.as_millis().try_into().unwrap_or(u64::MAX);
-        let backups = Backups { storage: self.storage.clone() };
-        let prune = || backups.forget_before(identity, newest.created_millis.saturating_sub(kept_millis));
-        if let Err(error) = self.ship_beside(&prune, &AtomicBool::new(true)).0 {
-            self.core.store.events.report(&format_args!("old backups were not removed: {error}"));
+        let prune = || {
+            let backups = Backups::open_in(store.env.clone(), place.clone())?;
+            let identity = Identity::next(&*store.env, &store.dir, false, |id| backups.last_count(id));
+            let oldest = store.env.now_millis().saturating_sub(kept_millis);
+            identity.map_or(Ok(()), |identity| backups.forget_before(identity.id, oldest).map(drop))
+        };
+        let (pruned, _) = self.ship_beside(&prune, &AtomicBool::new(true));
+        self.prune_error = pruned.err().map(|error| format!("old backups were not removed: {error}"));
+        if let Some(text) = &self.prune_error {
+            store.events.report(text);
         }
     }
 
     fn note_success(&self, round: Round, last: SeqNo) {
         if let Some(lag) = self.lag.upgrade() {
             let BackupLag { stats, complete_at } = &mut *std_lock(&lag);
-            (stats.seqno, stats.error) = (stats.seqno.max(Some(last)), self.attempt_error.clone());
+            stats.seqno = stats.seqno.max(Some(last));
+            stats.error = self.attempt_error.as_ref().or(self.prune_error.as_ref()).cloned();
             *complete_at = round.at.max(*complete_at);
         }
         self.signals.answer(round.ticket);
+    }
+
+    fn note_removal(&mut self) {
+        (self.tail, self.base) = (None, None);
+        if let Some(lag) = self.lag.upgrade() {
+            std_lock(&lag).stats.seqno = None;
+        }
+        self.core
+            .store
+            .events
+            .report(&"the generation of the continuous backup was removed; a new one follows");
     }
 
     fn note_failure(&self, error: Error) {

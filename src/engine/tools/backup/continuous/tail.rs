@@ -16,9 +16,14 @@ use esker_table::codec::checksum::crc32c;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 /// A stretch ends with the commit that brings it to this length.
 const STRETCH_BYTES: usize = 4 << 20;
+
+/// While a backlog is sent, the log is looked at after so many stretches. So the writes of that time get their own times too, and the
+/// backlog still shrinks.
+const STRETCHES_PER_LOOK: u64 = 8;
 
 /// The writer of one trail. The store keeps the log that it has not read, up to a limit.
 pub(super) struct Tail {
@@ -32,6 +37,7 @@ pub(super) struct Tail {
     /// The keys and the keyspaces when the trail began.
     keys: Keys,
     keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
+    option_changes: u64,
     /// Whether they have changed since. The trail breaks after the looks before that.
     has_changed: bool,
     /// The ends of the log that are not sent yet. So a backlog keeps its times.
@@ -58,6 +64,7 @@ fn keyspaces(core: &Core) -> BTreeMap<KeyspaceId, KeyspaceRecord> {
 impl Tail {
     /// Begins a trail after the last write. Its first generation must be made after this call.
     pub(super) fn begin(core: &Arc<Core>, max_kept_bytes: u64) -> Tail {
+        let option_changes = core.option_changes.load(SeqCst);
         let (keys, keyspaces) = (core.store.keys().frozen(), keyspaces(core));
         let mut retention = std_lock(&core.retention);
         let anchor = retention.now(&core.committer);
@@ -74,6 +81,7 @@ impl Tail {
             next,
             keys,
             keyspaces,
+            option_changes,
             has_changed: false,
             looks: VecDeque::new(),
             unsent: None,
@@ -81,12 +89,17 @@ impl Tail {
         }
     }
 
-    /// Sends all writes so far. Calls `sent` with the length of each stretch. Returns the last write, unless the trail is broken.
-    pub(super) fn ship(&mut self, storage: &Storage, sent: impl Fn(usize)) -> Result<Option<SeqNo>> {
-        let last = self.look()?;
+    /// Sends all writes so far. Calls `sent` with the length of each stretch, and ends with its error. Returns the last write, unless the
+    /// trail is broken.
+    pub(super) fn ship(
+        &mut self,
+        storage: &Storage,
+        sent: impl Fn(usize) -> Result<()>,
+    ) -> Result<Option<SeqNo>> {
+        let (goal, mut stretches) = (self.look()?, 0);
         self.send(storage, &sent)?;
         while !self.is_broken
-            && let Some(&Look { end, last, millis }) = self.looks.front()
+            && let Some(&Look { end, last, millis }) = self.looks.front().filter(|look| look.last <= goal)
         {
             if self.next > last {
                 self.looks.pop_front();
@@ -97,9 +110,13 @@ impl Tail {
             self.is_broken = self.unsent.is_none();
             self.move_hold();
             self.send(storage, &sent)?;
+            stretches += 1;
+            if stretches % STRETCHES_PER_LOOK == 0 {
+                self.look()?;
+            }
         }
-        self.is_broken |= self.has_changed;
-        Ok((!self.is_broken).then_some(last))
+        self.is_broken |= self.has_changed && self.looks.is_empty();
+        Ok((!self.is_broken).then_some(goal))
     }
 
     /// Notes and syncs the end of the log, also while nothing can be sent. Returns the last write.
@@ -116,7 +133,7 @@ impl Tail {
         Ok(last)
     }
 
-    fn send(&mut self, storage: &Storage, sent: &impl Fn(usize)) -> Result<()> {
+    fn send(&mut self, storage: &Storage, sent: &impl Fn(usize) -> Result<()>) -> Result<()> {
         if let Some((stretch, bytes)) = &self.unsent {
             if let Err(error) = stretch.write(storage, bytes) {
                 let is_removed =
@@ -124,8 +141,9 @@ impl Tail {
                 self.is_broken |= is_removed || self.is_overrun();
                 return Err(error);
             }
-            sent(bytes.len());
+            let len = bytes.len();
             self.unsent = None;
+            sent(len)?;
         }
         Ok(())
     }
@@ -135,7 +153,9 @@ impl Tail {
         let wrapped = |keys: &Keys| keys.keyring().map(|keyring| keyring.wrapped.clone());
         let has_other_keyspaces =
             keyspaces(&self.core).iter().any(|(id, now)| self.keyspaces.get(id) != Some(now));
-        has_other_keyspaces || wrapped(&self.keys) != wrapped(self.core.store.keys())
+        // A time to live that was shorter for a moment has ended entries for good.
+        let had_other_options = self.core.option_changes.load(SeqCst) != self.option_changes;
+        has_other_keyspaces || had_other_options || wrapped(&self.keys) != wrapped(self.core.store.keys())
     }
 
     /// Reads the next commits before `end`. `None` if the log lacks the next write.
