@@ -14,6 +14,10 @@ const BLOCK: usize = 1 << 20;
 /// The most bytes that are read at a time.
 const READ_AT_ONCE: usize = 4 * BLOCK;
 
+/// The same for an object of a bucket. This is the size of the parts that `esker-s3` sends, and a server may read a whole part for any
+/// range of it.
+const GET_AT_ONCE: usize = 8 * BLOCK;
+
 /// A file that is being copied is synced at this interval in bytes. One long sync at the end could delay the store's own syncs.
 const SYNC_EVERY: u64 = 64 << 20;
 
@@ -72,6 +76,7 @@ pub trait BackupSource {
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
     Open(&'a dyn ByteSource),
+    Object(&'a dyn ByteSource),
     /// The file with this name in a node's checkpoint.
     Node(&'a dyn BackupSource, &'a str),
 }
@@ -106,17 +111,23 @@ impl<'a> Content<'a> {
     /// Whether the file has `bytes` at `offset`.
     pub(super) fn has(self, offset: u64, bytes: &[u8]) -> Result<bool> {
         let found = match self.source {
-            Source::Open(file) => file.read(offset, bytes.len()).map(|found| *found == *bytes),
+            Source::Open(file) | Source::Object(file) => {
+                file.read(offset, bytes.len()).map(|found| *found == *bytes)
+            }
             Source::Node(node, name) => node.has(name, offset, bytes),
         };
         found.map_err(|error| Error::io(self.path, "read", error))
     }
 
-    /// Reads at most [`READ_AT_ONCE`] of the next `most` bytes from `offset` on.
+    fn at_once(self) -> usize {
+        if matches!(self.source, Source::Object(_)) { GET_AT_ONCE } else { READ_AT_ONCE }
+    }
+
+    /// Reads at most the next `most` bytes from `offset` on.
     pub(super) fn part(self, offset: u64, most: usize) -> Result<Slice> {
-        let len = (self.end - offset).min(most.min(READ_AT_ONCE) as u64) as usize;
+        let len = (self.end - offset).min(most.min(self.at_once()) as u64) as usize;
         let bytes = match self.source {
-            Source::Open(file) => file.read(offset, len),
+            Source::Open(file) | Source::Object(file) => file.read(offset, len),
             Source::Node(node, name) => node.read(name, offset, len).map(Slice::from),
         };
         let bytes = bytes.and_then(|bytes| {
@@ -128,8 +139,8 @@ impl<'a> Content<'a> {
     /// Passes the bytes to `each`, part by part with their offsets, and returns their digest. Stops at the first error.
     pub(super) fn read(self, mut each: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<Digest> {
         let mut digest = Digest::default();
-        for offset in (self.start..self.end).step_by(READ_AT_ONCE) {
-            let bytes = self.part(offset, READ_AT_ONCE)?;
+        for offset in (self.start..self.end).step_by(self.at_once()) {
+            let bytes = self.part(offset, usize::MAX)?;
             bytes.chunks(BLOCK).for_each(|block| digest.add(block));
             each(offset, &bytes)?;
         }

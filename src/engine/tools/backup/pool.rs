@@ -1,7 +1,7 @@
 //! [`Pool`]: the files of all generations, named by their content.
 
 use super::bucket::Bucket;
-use super::digest::{Content, Digest, Output};
+use super::digest::{Content, Digest, Output, Source};
 use super::storage::{ADVICE, MISSING, Storage};
 use crate::error::{Error, Result};
 use crate::fs::filename::{CHANGES, FileName, KEY_FILES};
@@ -168,8 +168,10 @@ impl Pool {
     /// # Errors
     /// `Corruption` if it is missing or damaged. `Io`. Those of `each`.
     pub(super) fn read(&self, file: &Stored, mut each: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<()> {
-        let (source, path) = (self.open(file)?, self.path(file));
-        let digest = Content::of(&*source, &path, file.len).read(|offset, bytes| {
+        let (open, path) = (self.open(file)?, self.path(file));
+        let source =
+            if self.storage.bucket().is_some() { Source::Object(&*open) } else { Source::Open(&*open) };
+        let digest = Content { source, path: &path, start: 0, end: file.len }.read(|offset, bytes| {
             self.storage.note_progress(bytes.len());
             each(offset, bytes)
         })?;
