@@ -24,6 +24,8 @@ pub(crate) struct BackupLag {
     pub(crate) stats: BackupStats,
     /// The backup has all that was written before this time of the monotonic clock.
     pub(crate) complete_at: Duration,
+    /// Apart from the other errors, because no write is missing through it.
+    pub(crate) pruning_error: Option<String>,
 }
 
 impl BackupLag {
@@ -31,6 +33,7 @@ impl BackupLag {
     pub(crate) fn stats(&self, last: SeqNo, now: Duration) -> BackupStats {
         let has_all = self.stats.error.is_none() && self.stats.seqno.is_some_and(|seqno| seqno >= last);
         let lag = if has_all { Duration::ZERO } else { now.saturating_sub(self.complete_at) };
-        BackupStats { lag, ..self.stats.clone() }
+        let error = self.stats.error.as_ref().or(self.pruning_error.as_ref()).cloned();
+        BackupStats { lag, error, ..self.stats.clone() }
     }
 }

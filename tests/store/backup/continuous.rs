@@ -11,7 +11,7 @@ use esker_tests::hooks::Carry;
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Barrier, Once};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 const PATIENCE: Duration = Duration::from_secs(600);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -250,10 +250,56 @@ fn a_removed_generation_in_a_directory_is_replaced_too() {
     let db = builder(&env).open("store/".repeat(300)).unwrap();
     let backup = db.back_up_continuously("backups", ContinuousOptions::new()).unwrap();
     (0..2).for_each(|key| db.put([key], "v").and_then(|()| backup.wait(PATIENCE)).unwrap());
-    backups(&env).remove(1).unwrap();
-    assert_eq!(backups(&env).numbers().unwrap(), [0; 0]);
-    backup.wait(PATIENCE).unwrap();
-    assert!(restored(&env, None) == contents(&db));
+    for is_idle in [true, false] {
+        backups(&env).remove(1).unwrap();
+        assert_eq!(backups(&env).numbers().unwrap(), [0; 0]);
+        if !is_idle {
+            db.put("after", "v").unwrap();
+        }
+        backup.wait(PATIENCE).unwrap();
+        assert!(restored(&env, None) == contents(&db));
+    }
+}
+
+#[test]
+fn without_a_wait_the_thread_rests_while_idle_and_replaces_a_removed_generation_at_a_write() {
+    let env = SimEnv::new().with_background(Background::Threads);
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    let options = ContinuousOptions::new().interval(Duration::from_millis(1));
+    let _backup = db.back_up_continuously(bucket.place(), options).unwrap();
+    let soon = |is_over: &dyn Fn() -> bool| {
+        let deadline = Instant::now() + PATIENCE;
+        while !is_over() {
+            assert!(Instant::now() < deadline);
+            std::thread::yield_now();
+        }
+    };
+    let has_all = || db.stats().backup.unwrap().seqno == Some(db.seqno());
+    soon(&has_all);
+    soon(&|| {
+        let before = bucket.traffic();
+        std::thread::sleep(Duration::from_millis(100));
+        bucket.traffic() == before
+    });
+    bucket.delete("generations/000001").unwrap();
+    // The clock stands still, so only the short pause of a young backup lets the generation come.
+    db.put("k", "v").map(|()| soon(&has_all)).unwrap();
+    assert_eq!(opened(&env, &bucket).generation(1).unwrap().seqno, db.seqno());
+}
+
+#[test]
+fn a_slow_single_backup_hides_no_continued_generation() {
+    let Backed { env, db, bucket, backup } = Backed::new(ContinuousOptions::new());
+    let (once, store) = (Once::new(), db.clone());
+    let slow = bucket.place().on_progress(move |_| {
+        once.call_once(|| {
+            store.ingest(|writer| writer.put("later", "v")).unwrap();
+            backup.wait(PATIENCE).unwrap();
+        });
+    });
+    db.ingest(|writer| writer.put("k", "v")).and_then(|_| db.backup(slow)).unwrap();
+    assert!(bucket.objects("trails/").is_empty());
+    assert_eq!(opened(&env, &bucket).restore(None, "restored").unwrap().seqno, db.seqno());
 }
 
 #[test]

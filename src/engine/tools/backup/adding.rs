@@ -218,6 +218,7 @@ impl NewGeneration {
         else {
             return Err(storage.failed(GENERATIONS, "write")(lapsed()));
         };
+        let mut first_unseen = self.number;
         for _ in 0..MOST_NUMBERS {
             // In this order, whatever a removal has taken or may take is missing from a listing, or is condemned.
             let (taken, condemned, listing) =
@@ -228,8 +229,10 @@ impl NewGeneration {
                 return Err(taken_by_removal(storage, &file.full_name()));
             }
             catalog.pieces().try_for_each(|file| pool.check_len(&listing, file))?;
-            self.check_not_overtaken(&catalog.generation, &taken)?;
-            catalog.generation.number = next_number(&taken, &condemned)?;
+            let mut unseen = taken.iter().filter(|&&number| number >= first_unseen);
+            unseen.try_for_each(|&number| self.check_not_overtaken(&catalog.generation, number))?;
+            first_unseen = next_number(&taken, &condemned)?;
+            catalog.generation.number = first_unseen;
             let (name, text) = (catalog::full_name(catalog.generation.number), catalog.encode());
             match notice.send(|bucket| bucket.put_if_absent(&name, text.as_bytes())) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -246,21 +249,20 @@ impl NewGeneration {
     }
 
     /// Restores and removals take a higher number for a later state. So a backup gives way to a later one of its store that has finished
-    /// first. That does not apply to a continued generation, which a restore finds anyway, and which could overtake every slow backup.
-    fn check_not_overtaken(&self, own: &Generation, taken: &[u64]) -> Result<()> {
+    /// first. But not to a continued generation, which a restore finds anyway, and which could overtake every slow backup.
+    fn check_not_overtaken(&self, own: &Generation, number: u64) -> Result<()> {
         let storage = &self.backups.storage;
-        for &number in taken.iter().filter(|&&number| number >= self.number && own.identity.is_some()) {
-            let Some(Catalog { generation: other, .. }) = Catalog::read(storage, number)? else { continue };
-            let is_later = (other.seqno, other.created_millis) > (own.seqno, own.created_millis);
-            if other.identity == own.identity && is_later && !other.is_continued {
-                let what = format!(
-                    "a later backup of the same data has finished first; use its generation {number}"
-                );
-                return Err(storage.failed(GENERATIONS, "write")(io::Error::new(
-                    io::ErrorKind::WouldBlock,
-                    what,
-                )));
-            }
+        let Some(Catalog { generation: other, .. }) = Catalog::read(storage, number)? else { return Ok(()) };
+        let is_of_same = own.identity.is_some() && other.identity == own.identity;
+        let is_later = (other.seqno, other.created_millis) > (own.seqno, own.created_millis);
+        let can_replace = !other.is_continued && (own.is_partial || !other.is_partial);
+        if is_of_same && is_later && can_replace {
+            let what =
+                format!("a later backup of the same data has finished first; use its generation {number}");
+            return Err(storage.failed(GENERATIONS, "write")(io::Error::new(
+                io::ErrorKind::WouldBlock,
+                what,
+            )));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ pub enum Until {
     /// No write after this sequence number. A commit comes whole or not at all.
     Seqno(u64),
     /// No write after this time, by the clock of the store. The writes of the last [interval](super::ContinuousOptions::interval) before
-    /// it may be missing too, or those during a request that hung.
+    /// it may be missing too, or those during a request that hung, or during eight requests of a backlog.
     Time(SystemTime),
 }
 
@@ -69,8 +69,10 @@ struct Route {
 }
 
 impl Route {
-    fn end(&self, limit: Limit) -> u64 {
-        self.stretches.last().map_or(self.catalog.generation.seqno, |stretch| stretch.last.min(limit.seqno))
+    /// Higher for a later state. A change of keyspaces has no sequence number, so the time counts too.
+    fn rank(&self, limit: Limit) -> (u64, u64) {
+        let Generation { seqno, created_millis, .. } = self.catalog.generation;
+        (self.stretches.last().map_or(seqno, |stretch| stretch.last.min(limit.seqno)), created_millis)
     }
 }
 
@@ -163,12 +165,13 @@ impl Backups {
         let (identity, mut route) = (newest.generation.identity, self.route_from(newest, limit)?);
         // A single backup may have come beside a continuous one, which has got further since.
         let may_be_overtaken = generation.is_none() && identity.is_some() && route.catalog.trail.is_none();
-        if may_be_overtaken && !trail::list(&self.storage)?.is_empty() {
+        // A bucket shows no folder for a trail without stretches.
+        if may_be_overtaken && (self.storage.bucket().is_some() || !trail::list(&self.storage)?.is_empty()) {
             let is_continued =
                 |other: &Catalog| other.trail.is_some() && other.generation.identity == identity;
             if let Some(other) = self.find_catalog(|other| limit.allows(other) && is_continued(other))? {
                 let other = self.route_from(other, limit)?;
-                if other.end(limit) > route.end(limit) {
+                if other.rank(limit) > route.rank(limit) {
                     route = other;
                 }
             }

@@ -89,8 +89,7 @@ fn a_node_backs_up_continuously_and_a_mistaken_delete_is_undone() {
     let node = Node::start(db, &["--backup-to", backups]);
     node.until(has_all);
     assert_eq!(node.ask(&["SET", "order", "paid"]), "+OK");
-    node.until(has_all);
-    let before = restore("first", &[]).json(0)["restored_seqno"].to_string();
+    let before = node.until(has_all)["store"]["backup"]["seqno"].to_string();
     assert_eq!(node.ask(&["DEL", "order"]), ":1");
     // A node that stops sends its last writes.
     node.stop();

@@ -58,7 +58,8 @@ impl Db {
         let (core, env) = (self.core(), &self.core().store.env);
         core.store.health.check_writable().and_then(|()| options.check())?;
         let storage = Storage::new(env.clone(), to.into())?;
-        let lag = BackupLag { stats: BackupStats::default(), complete_at: env.monotonic() };
+        let lag =
+            BackupLag { stats: BackupStats::default(), complete_at: env.monotonic(), pruning_error: None };
         let (lag, signals) = (Arc::new(Mutex::new(lag)), Arc::new(Signals::default()));
         let mut shown = std_lock(&core.backup_lag);
         if Weak::strong_count(&shown) > 0 {

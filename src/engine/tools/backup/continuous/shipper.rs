@@ -39,9 +39,9 @@ pub(super) struct Shipper {
     /// When the last attempt at a generation ended, and why it has failed.
     attempted_at: Option<Duration>,
     attempt_error: Option<String>,
-    /// When the last pruning began, and why it has failed.
+    /// When the last pruning began.
     pruned_at: Option<Duration>,
-    prune_error: Option<String>,
+    has_pruning_failed: bool,
 }
 
 struct Base {
@@ -78,7 +78,7 @@ impl Shipper {
             attempted_at: None,
             attempt_error: None,
             pruned_at: None,
-            prune_error: None,
+            has_pruning_failed: false,
         }
     }
 
@@ -111,15 +111,13 @@ impl Shipper {
 
     /// Sends all writes so far, by a generation if one is needed and due.
     pub(super) fn step(&mut self) {
-        let has_added = self.ship().and_then(|_| {
-            if !self.is_generation_due() {
-                return Ok(false);
-            }
-            let made = self.add_generation();
-            (self.attempted_at, self.attempt_error) =
-                (Some(self.now()), made.as_ref().err().map(Error::to_string));
-            made.map(|()| true)
-        });
+        let mut has_added = self.ship().map(|_| false);
+        // Also after a failure, whose cause may lie in the old generation.
+        if self.is_generation_due() {
+            has_added = self.add_generation().map(|()| true);
+            self.attempted_at = Some(self.now());
+            self.attempt_error = has_added.as_ref().err().map(Error::to_string);
+        }
         if self.base.is_none() || self.whole_trail().is_none() {
             (self.tail, self.base) = (None, None);
         }
@@ -239,7 +237,7 @@ impl Shipper {
 
     /// Pruning follows a new generation, so an idle store needs none. A place that is full cannot wait for that.
     fn is_pruning_due(&self, has_added: &Result<bool>) -> bool {
-        if has_added.as_ref().is_err_and(Error::is_out_of_space) || self.prune_error.is_some() {
+        if has_added.as_ref().is_err_and(Error::is_out_of_space) || self.has_pruning_failed {
             return self.has_passed(LONG_PAUSE, self.pruned_at);
         }
         matches!(has_added, Ok(true)) && self.has_passed(self.options.generation_interval, self.pruned_at)
@@ -257,17 +255,19 @@ impl Shipper {
             identity.map_or(Ok(()), |identity| backups.forget_before(identity.id, oldest).map(drop))
         };
         let (pruned, _) = self.ship_beside(&prune, &AtomicBool::new(true));
-        self.prune_error = pruned.err().map(|error| format!("old backups were not removed: {error}"));
-        if let Some(text) = &self.prune_error {
-            store.events.report(text);
+        let failure = pruned.err().map(|error| format!("old backups were not removed: {error}"));
+        failure.iter().for_each(|text| store.events.report(text));
+        self.has_pruning_failed = failure.is_some();
+        if let Some(lag) = self.lag.upgrade() {
+            std_lock(&lag).pruning_error = failure;
         }
     }
 
     fn note_success(&self, round: Round, last: SeqNo) {
         if let Some(lag) = self.lag.upgrade() {
-            let BackupLag { stats, complete_at } = &mut *std_lock(&lag);
+            let BackupLag { stats, complete_at, .. } = &mut *std_lock(&lag);
             stats.seqno = stats.seqno.max(Some(last));
-            stats.error = self.attempt_error.as_ref().or(self.prune_error.as_ref()).cloned();
+            stats.error.clone_from(&self.attempt_error);
             *complete_at = round.at.max(*complete_at);
         }
         self.signals.answer(round.ticket);
