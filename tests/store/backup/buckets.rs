@@ -132,6 +132,20 @@ fn a_slow_backup_gives_way_to_a_later_one_that_has_finished() {
 }
 
 #[test]
+fn a_generation_that_is_removed_during_a_check_is_no_damage() {
+    let (env, db, bucket) = filled(2);
+    for _ in 0..3 {
+        db.backup(bucket.place()).unwrap();
+        write_day(&db, 7);
+        db.compact(..).unwrap();
+    }
+    let (once, other) = (Once::new(), opened(&env, &bucket));
+    let place = bucket.place().on_progress(move |_| once.call_once(|| drop(other.keep_newest(1).unwrap())));
+    let check = Backups::open_in(Arc::new(env), place).unwrap().verify(None).unwrap();
+    assert!(check.intact == [3] && check.is_intact() && check.problems.is_empty(), "{check:?}");
+}
+
+#[test]
 fn a_url_is_never_taken_for_a_new_directory() {
     let (env, db, _) = filled(1);
     for url in ["s3://backups/shop", "S3:/backups", " gs://backups"] {

@@ -78,6 +78,11 @@ impl Backups {
         old.reverse();
         let pool = self.pool();
         let listing = pool.list()?;
+        if needed.iter().any(|file| !listing.contains_key(file)) {
+            // In a bucket, another removal may have taken a generation meanwhile.
+            let still_needed = self.needs()?.files;
+            needed.retain(|file| still_needed.contains(file));
+        }
         needed.iter().try_for_each(|file| pool.check_len(&listing, file))?;
         self.remove_all(&old, &trails).map(|()| old)
     }

@@ -45,7 +45,7 @@ impl BackupCheck {
 
 impl Backups {
     /// Reads all files of a generation, or of all generations if `generation` is `None`, and compares their checksums. A
-    /// [continued](crate::Generation::is_continued) generation also needs the writes after it.
+    /// [continued](crate::Generation::is_continued) generation also needs the writes after it. One that is removed meanwhile is no damage.
     ///
     /// # Errors
     /// `Invalid` if there is no such generation, or none at all. `Unsupported`, `Io`. Damage is not an error here: the result
@@ -56,8 +56,10 @@ impl Backups {
         let (mut check, mut checked) = (BackupCheck::default(), BTreeMap::new());
         let mut trails = BTreeMap::new();
         for number in generation.map_or_else(|| self.numbers(), |number| Ok(vec![number]))? {
-            let is_intact = match self.catalog(number) {
-                Ok(catalog) => {
+            let earlier_problems = check.problems.len();
+            let is_intact = match Catalog::read(&self.storage, number) {
+                Ok(None) => false,
+                Ok(Some(catalog)) => {
                     let has_files = self.verify_files(&catalog, &mut checked, &mut check)?;
                     self.verify_trail(&catalog, &mut trails, &mut check)? && has_files
                 }
@@ -67,7 +69,18 @@ impl Backups {
                 }
                 Err(error) => return Err(error),
             };
-            if is_intact { &mut check.intact } else { &mut check.damaged }.push(number);
+            if is_intact {
+                check.intact.push(number);
+            } else if self.numbers()?.contains(&number) {
+                check.damaged.push(number);
+            } else if generation.is_some() {
+                return Err(self.no_generation(number));
+            } else {
+                // A bucket has no lock, and a removal has taken the generation meanwhile. What it lacked is no damage.
+                check.problems.truncate(earlier_problems);
+                checked.retain(|_, is_intact| *is_intact);
+                trails.retain(|_, last_lost| *last_lost == 0);
+            }
         }
         Ok(check)
     }
