@@ -244,6 +244,16 @@ fn no_wait_succeeds_on_a_generation_that_somebody_has_removed() {
 }
 
 #[test]
+fn a_generation_whose_catalog_has_lost_its_end_is_replaced() {
+    let backed = Backed::new(ContinuousOptions::new());
+    let (name, bytes) = backed.bucket.objects("generations/").pop_first().unwrap();
+    backed.bucket.put(&name, bytes.len() as u64 - 1, &mut &bytes[..]).unwrap();
+    backed.env.advance(Duration::from_secs(60));
+    backed.db.put("k", "v").map(|()| backed.wait()).unwrap();
+    assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
+}
+
+#[test]
 fn a_removed_generation_in_a_directory_is_replaced_too() {
     let env = SimEnv::new();
     // The path comes before the trail in the catalog.

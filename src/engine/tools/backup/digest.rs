@@ -76,6 +76,7 @@ pub trait BackupSource {
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
     Open(&'a dyn ByteSource),
+    /// An object of a bucket. Each read is a request.
     Object(&'a dyn ByteSource),
     /// The file with this name in a node's checkpoint.
     Node(&'a dyn BackupSource, &'a str),

@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::store::{BackupLag, Core};
 use crate::sync::std_lock;
-use crate::tools::backup::catalog::{self, Generation};
+use crate::tools::backup::catalog::{self, Catalog, Generation};
 use crate::tools::backup::create::{Continued, backup};
 use crate::tools::backup::generations::Backups;
 use crate::tools::backup::identity::Identity;
@@ -24,6 +24,9 @@ const GENERATION_PAUSE: Duration = Duration::from_secs(10);
 
 /// The same while the trail is whole, so that no write depends on the generation. Also between attempts at pruning.
 const LONG_PAUSE: Duration = Duration::from_secs(300);
+
+/// How often a look at the generation reads its whole catalog, which finds damage too.
+const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
 
 /// The work of a continuous backup. Times are those of the monotonic clock.
 pub(super) struct Shipper {
@@ -49,6 +52,22 @@ struct Base {
     began_at: Duration,
     /// The last write that the trail had when the generation was last seen.
     seen_with: SeqNo,
+    read_whole_at: Duration,
+}
+
+impl Base {
+    /// Whether its catalog is neither removed nor found damaged.
+    fn is_there(&mut self, storage: &Storage, trail: u128) -> Result<bool> {
+        let now = storage.env.monotonic();
+        if now.saturating_sub(self.read_whole_at) < WHOLE_READ_EVERY {
+            return catalog::is_on_trail(storage, &self.generation, trail);
+        }
+        self.read_whole_at = now;
+        match Catalog::read(storage, self.generation.number) {
+            Err(error) if error.is_corruption() => Ok(false),
+            read => Ok(read?.is_some_and(|catalog| catalog.trail == Some(trail))),
+        }
+    }
 }
 
 /// A moment before a look at the store. It answers the tickets so far.
@@ -147,7 +166,7 @@ impl Shipper {
         let Some(base) = &mut self.base else { return Ok(Some((round, last))) };
         // Anybody may remove a generation, and the trail is worthless without one. So each new promise needs a look at it.
         let is_new = last > base.seen_with || self.signals.is_awaited();
-        if is_new && !catalog::is_on_trail(&self.storage, &base.generation, tail.trail)? {
+        if is_new && !base.is_there(&self.storage, tail.trail)? {
             self.note_removal();
             return Ok(None);
         }
@@ -186,7 +205,8 @@ impl Shipper {
         let (made, reached) = self.ship_beside(&make, &continued.is_ready);
         let generation = made?.generation;
         let seqno = generation.seqno;
-        self.base = Some(Base { generation, began_at: round.at, seen_with: seqno });
+        self.base =
+            Some(Base { generation, began_at: round.at, seen_with: seqno, read_whole_at: self.now() });
         self.attempt_error = None;
         for (round, last) in [(round, seqno)].into_iter().chain(reached) {
             self.note_success(round, last);
@@ -281,7 +301,7 @@ impl Shipper {
         self.core
             .store
             .events
-            .report(&"the generation of the continuous backup was removed; a new one follows");
+            .report(&"the generation of the continuous backup is removed or damaged; a new one follows");
     }
 
     fn note_failure(&self, error: Error) {
