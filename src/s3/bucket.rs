@@ -3,13 +3,12 @@
 use crate::failure::{explain, without};
 use crate::settings::Settings;
 use esker::tools::{Bucket, BucketEntry};
-use object_store::aws::{AmazonS3, AmazonS3ConfigKey, S3ConditionalPut};
+use object_store::aws::{AmazonS3, AmazonS3Builder, S3ConditionalPut};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
-use object_store::{
-    ClientConfigKey, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig,
-};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use std::ops::Range;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -34,6 +33,8 @@ pub(crate) struct S3Bucket {
     prefix: Path,
     secrets: Vec<String>,
     retrying: AmazonS3,
+    /// Also names the type of the bytes. Without one, a server may guess it: SeaweedFS then packs and unpacks a table with text in it.
+    uploading: AmazonS3,
     /// For the requests that must be sent only once.
     once: AmazonS3,
     /// `None` only during the drop.
@@ -41,27 +42,30 @@ pub(crate) struct S3Bucket {
 }
 
 impl S3Bucket {
-    pub(crate) fn new(Settings { url, prefix, builder, secrets }: Settings) -> io::Result<S3Bucket> {
+    pub(crate) fn new(Settings { url, prefix, builder, http, secrets }: Settings) -> io::Result<S3Bucket> {
         // It fails if the program has chosen already.
         #[allow(deprecated, reason = "deprecated only because it has no post-quantum key exchange")]
         let _ = rustls::crypto::ring::default_provider().install_default();
-        // Each call has its own limit of time. Not every server has the request that deletes several objects.
-        let builder = builder
-            .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), "1day")
-            .with_conditional_put(S3ConditionalPut::ETagMatch)
-            .with_disable_bulk_delete(true);
-        let build = |max_retries| {
-            let built =
-                builder.clone().with_retry(RetryConfig { max_retries, ..RetryConfig::default() }).build();
-            built.map_err(|error| {
+        // Not every server has the request that deletes several objects.
+        let builder =
+            builder.with_conditional_put(S3ConditionalPut::ETagMatch).with_disable_bulk_delete(true);
+        let build = |builder: &AmazonS3Builder, headers, max_retries| {
+            // Each call has its own limit of time.
+            let http = http.clone().with_timeout_disabled().with_default_headers(headers);
+            let retry = RetryConfig { max_retries, ..RetryConfig::default() };
+            builder.clone().with_client_options(http).with_retry(retry).build().map_err(|error| {
                 let what = format!("the AWS_ variables cannot be used: {error}");
                 io::Error::new(io::ErrorKind::InvalidInput, without(&secrets, &what))
             })
         };
-        let (retrying, once) = (build(RETRIES)?, build(0)?);
+        let retrying = build(&builder, HeaderMap::new(), RETRIES)?;
+        let builder = builder.with_credentials(retrying.credentials().clone());
+        let binary =
+            HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))]);
+        let (uploading, once) = (build(&builder, binary, RETRIES)?, build(&builder, HeaderMap::new(), 0)?);
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(THREADS).thread_name("esker-s3").enable_all().build()?;
-        Ok(S3Bucket { url, prefix, secrets, retrying, once, runtime: Some(runtime) })
+        Ok(S3Bucket { url, prefix, secrets, retrying, uploading, once, runtime: Some(runtime) })
     }
 
     fn path(&self, name: &str) -> io::Result<Path> {
@@ -96,24 +100,24 @@ impl S3Bucket {
     fn put_in_parts(&self, path: &Path, len: u64, content: &mut dyn io::Read) -> io::Result<()> {
         let (store, at) = (self.retrying.clone(), path.clone());
         let id = self.call(0, async move { store.create_multipart(&at).await })?;
-        let parts_of = || (self.retrying.clone(), path.clone(), id.clone());
+        let parts_by = |store: &AmazonS3| (store.clone(), path.clone(), id.clone());
         let mut send =
             || {
                 let (part_len, mut parts) = (PART_BYTES.max(len.div_ceil(MOST_PARTS)), Vec::new());
                 for number in 0..len.div_ceil(part_len) {
                     let ((store, at, id), bytes) =
-                        (parts_of(), read(content, part_len.min(len - number * part_len))?);
+                        (parts_by(&self.uploading), read(content, part_len.min(len - number * part_len))?);
                     parts.push(self.call(part_len, async move {
                         store.put_part(&at, &id, number as usize, bytes).await
                     })?);
                 }
-                let (store, at, id) = parts_of();
+                let (store, at, id) = parts_by(&self.retrying);
                 // Joining the parts may take minutes.
                 self.call(PART_BYTES, async move { store.complete_multipart(&at, &id, parts).await })
             };
         send().map(drop).inspect_err(|_| {
             // The parts would be billed for ever.
-            let (store, at, id) = parts_of();
+            let (store, at, id) = parts_by(&self.retrying);
             let _ = self.call(0, async move { store.abort_multipart(&at, &id).await });
         })
     }
@@ -130,7 +134,7 @@ impl Bucket for S3Bucket {
     }
 
     fn put(&self, name: &str, len: u64, content: &mut dyn io::Read) -> io::Result<()> {
-        let (store, path) = (self.retrying.clone(), self.path(name)?);
+        let (store, path) = (self.uploading.clone(), self.path(name)?);
         if len > PART_BYTES {
             return self.put_in_parts(&path, len, content);
         }

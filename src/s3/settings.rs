@@ -1,6 +1,7 @@
 //! [`Settings`]: the URL of a place and the `AWS_` variables, checked before any of them reaches a request.
 
-use object_store::aws::AmazonS3Builder;
+use object_store::ClientOptions;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
 use std::collections::BTreeMap;
 use std::io;
@@ -24,6 +25,7 @@ pub(crate) struct Settings {
     pub(crate) url: String,
     pub(crate) prefix: Path,
     pub(crate) builder: AmazonS3Builder,
+    pub(crate) http: ClientOptions,
     pub(crate) secrets: Vec<String>,
 }
 
@@ -48,7 +50,7 @@ impl Settings {
             trimmed.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()),
         );
         check_credentials(&variables)?;
-        let mut builder = AmazonS3Builder::new();
+        let (mut builder, mut http) = (AmazonS3Builder::new(), ClientOptions::new());
         for (name, value) in &variables {
             let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
             let is_right = match name.as_str() {
@@ -60,15 +62,20 @@ impl Settings {
                     "{name} has a space or another character that it cannot have; set it again"
                 )));
             }
-            builder = builder.with_config(key, value);
+            match key {
+                AmazonS3ConfigKey::Client(key) => http = http.with_config(key, value),
+                key => builder = builder.with_config(key, value),
+            }
         }
         if let Some((name, endpoint)) = ENDPOINTS.iter().find_map(|name| variables.get_key_value(*name)) {
-            builder = builder.with_allow_http(is_plain_http(name, endpoint)?).with_endpoint(endpoint);
+            http = http.with_allow_http(is_plain_http(name, endpoint)?);
+            builder = builder.with_endpoint(endpoint);
         }
         Ok(Settings {
             url: format!("{SCHEME}{bucket}/{prefix}").trim_end_matches('/').to_owned(),
             prefix,
             builder: builder.with_bucket_name(bucket),
+            http,
             secrets: SECRETS.iter().filter_map(|name| variables.get(*name).cloned()).collect(),
         })
     }
