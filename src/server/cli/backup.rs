@@ -3,7 +3,7 @@
 use super::borrowed::Server;
 use super::failure::{Failure, Outcome, RunResult};
 use super::generations::{
-    Kept, described, listed, open, open_showing, place_showing, plain, sentence_on_others,
+    self, Kept, described, listed, open, open_showing, place_showing, plain, sentence_on_others,
 };
 use super::output::{finish_with, say};
 use super::progress;
@@ -128,8 +128,8 @@ impl Backup {
 
     fn list(&self, backups: &Backups) -> RunResult {
         let (mut generations, mut outcome) = (Vec::new(), Outcome::Done);
-        for number in backups.numbers()? {
-            match backups.generation(number) {
+        for generation in generations::all(backups)? {
+            match generation {
                 Ok(generation) => generations.push(generation),
                 Err(error) => {
                     say(&error.to_string());

@@ -38,8 +38,8 @@ impl Kept {
     pub(super) fn newest(backups: &Backups, keep: NonZeroUsize) -> esker::Result<Kept> {
         let (removed, mut others, mut newest) =
             (backups.keep_newest(keep.get())?, Vec::new(), HashMap::new());
-        for number in backups.numbers()?.into_iter().rev() {
-            let Generation { store, identity, .. } = backups.generation(number)?;
+        for generation in all(backups)?.rev() {
+            let Generation { number, store, identity, .. } = generation?;
             if *newest.entry(store).or_insert(identity) != identity || identity.is_none() {
                 others.push(number);
             }
@@ -64,6 +64,14 @@ pub(super) fn sentence_on_others(others: &[u64]) -> String {
         [] => String::new(),
         _ => format!("; kept, because they may be of another store or cluster: {}", listed(others)),
     }
+}
+
+/// Reads the generations, from the oldest on. Skips those that are removed meanwhile, as by the pruning of a continuous backup.
+pub(super) fn all(
+    backups: &Backups,
+) -> esker::Result<impl DoubleEndedIterator<Item = esker::Result<Generation>>> {
+    let read = backups.numbers()?.into_iter().map(|number| backups.generation(number));
+    Ok(read.filter(|generation| !matches!(generation, Err(Error::Invalid { .. }))))
 }
 
 /// The place that an argument names. `bar` counts the bytes of its transfers.
@@ -106,4 +114,20 @@ pub(super) fn described(generation: &Generation) -> Value {
 pub(super) fn listed(numbers: &[u64]) -> String {
     let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
     if numbers.is_empty() { "none".to_owned() } else { numbers.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_generation_that_is_removed_during_a_listing_is_skipped() {
+        let dir = tempfile::tempdir().unwrap();
+        let (db, place) = (esker::Db::open(dir.path().join("store")).unwrap(), dir.path().join("backups"));
+        (0..3).for_each(|_| drop(db.backup(&place).unwrap()));
+        let backups = Backups::open(&place).unwrap();
+        let listing = all(&backups).unwrap();
+        backups.remove(2).unwrap();
+        assert_eq!(Vec::from_iter(listing.map(|generation| generation.unwrap().number)), [1, 3]);
+    }
 }

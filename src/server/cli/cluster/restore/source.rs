@@ -109,7 +109,7 @@ fn reader(builder: Builder) -> Builder {
 
 /// The newest generation of a cluster. If that may lack acknowledged writes and there are others, the operator must choose.
 fn newest(backups: &Backups, path: &Path) -> Result<Generation, Failure> {
-    let generations = backups.numbers()?.into_iter().rev().map(|number| backups.generation(number));
+    let generations = generations::all(backups)?.rev();
     let mut of_clusters =
         generations.filter(|read| !read.as_ref().is_ok_and(|generation| generation.nodes.is_empty()));
     let Some(newest) = of_clusters.next().transpose().map_err(plain)? else {
