@@ -5,9 +5,9 @@ use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{BackupPlace, Bucket, BucketEntry};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
 
 /// A delayed request arrives within this time, as [`Bucket`] promises.
 const LONGEST_DELAY_MILLIS: u64 = 15 * 60_000;
@@ -71,6 +71,17 @@ struct State {
 pub struct SimBucket {
     clock: SimEnv,
     state: Arc<Mutex<State>>,
+    interlude: Option<Interlude>,
+}
+
+/// See [`SimBucket::place_with`].
+#[derive(Clone)]
+struct Interlude(Arc<dyn Fn(&str) + Send + Sync>);
+
+impl fmt::Debug for Interlude {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Interlude")
+    }
 }
 
 impl SimBucket {
@@ -78,7 +89,7 @@ impl SimBucket {
     pub fn new(clock: &SimEnv, seed: u64) -> SimBucket {
         let (objects, delayed, weather, traffic) = Default::default();
         let state = State { objects, delayed, weather, random: Random::new(seed), traffic, incomplete: None };
-        SimBucket { clock: clock.clone(), state: Arc::new(Mutex::new(state)) }
+        SimBucket { clock: clock.clone(), state: Arc::new(Mutex::new(state)), interlude: None }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -88,6 +99,24 @@ impl SimBucket {
     /// This bucket as a place of backups.
     pub fn place(&self) -> BackupPlace {
         BackupPlace::bucket(Arc::new(self.clone()))
+    }
+
+    /// Like [`place`](SimBucket::place), and calls `interlude` before each plain put and each listing, with its name or folder.
+    pub fn place_with(&self, interlude: impl Fn(&str) + Send + Sync + 'static) -> BackupPlace {
+        SimBucket { interlude: Some(Interlude(Arc::new(interlude))), ..self.clone() }.place()
+    }
+
+    fn pause_before(&self, name: &str) {
+        if let Some(Interlude(interlude)) = &self.interlude {
+            interlude(name);
+        }
+    }
+
+    /// Another bucket, with the objects that this one has now.
+    pub fn copy(&self) -> SimBucket {
+        let copy = SimBucket::new(&self.clock, 0);
+        copy.state().objects = self.state().objects.clone();
+        copy
     }
 
     /// Changes its behaviour.
@@ -217,6 +246,7 @@ impl Bucket for SimBucket {
     }
 
     fn put(&self, name: &str, len: u64, content: &mut dyn io::Read) -> io::Result<()> {
+        self.pause_before(name);
         let mut bytes = vec![0; len as usize];
         content.read_exact(&mut bytes)?;
         self.change(Change::Put(name.to_owned(), bytes))
@@ -238,6 +268,7 @@ impl Bucket for SimBucket {
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<BucketEntry>> {
+        self.pause_before(folder);
         let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
         self.look(|state| {
             let (mut entries, mut folders) = (Vec::new(), BTreeSet::new());

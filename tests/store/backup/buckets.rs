@@ -3,8 +3,9 @@
 use super::{Contents, builder, contents, restored, write_day};
 use esker::testing::SimEnv;
 use esker::tools::Bucket;
-use esker::{Backups, Db, Env, Error};
+use esker::{BackupSource, Backups, ClusterBackup, Db, Env, Error};
 use esker_tests::bucket::{SimBucket, Weather};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -35,7 +36,7 @@ fn a_bucket_and_a_directory_can_be_copied_to_each_other() {
     let (env, db, bucket) = filled(2);
     db.backup(bucket.place()).unwrap();
     for (name, bytes) in bucket.objects("") {
-        let path = std::path::Path::new("backups").join(name);
+        let path = Path::new("backups").join(name);
         env.create_dir_all(path.parent().unwrap()).and_then(|()| env.write_file(&path, &bytes)).unwrap();
     }
     assert!(restored(&env, None) == contents(&db));
@@ -143,6 +144,70 @@ fn a_generation_that_is_removed_during_a_check_is_no_damage() {
     let place = bucket.place().on_progress(move |_| once.call_once(|| drop(other.keep_newest(1).unwrap())));
     let check = Backups::open_in(Arc::new(env), place).unwrap().verify(None).unwrap();
     assert!(check.intact == [3] && check.is_intact() && check.problems.is_empty(), "{check:?}");
+}
+
+#[test]
+fn a_generation_that_is_removed_during_another_removal_is_no_damage() {
+    let (env, db, bucket) = filled(2);
+    for _ in 0..3 {
+        db.backup(bucket.place()).unwrap();
+        write_day(&db, 7);
+        db.compact(..).unwrap();
+    }
+    let (once, other) = (Once::new(), opened(&env, &bucket));
+    let place = bucket.place_with(move |folder| {
+        if folder == "files" {
+            once.call_once(|| other.remove(2).unwrap());
+        }
+    });
+    assert_eq!(Backups::open_in(Arc::new(env.clone()), place).unwrap().keep_newest(2).unwrap(), [1]);
+    assert_eq!(opened(&env, &bucket).verify(None).unwrap().intact, [3]);
+}
+
+#[test]
+fn a_damaged_catalog_stops_no_restore_of_a_newer_generation() {
+    let (env, db, bucket) = filled(1);
+    (0..2).for_each(|_| drop(db.backup(bucket.place()).unwrap()));
+    bucket.put("generations/000001", 3, &mut &b"bad"[..]).unwrap();
+    assert!(from_bucket(&env, &bucket) == contents(&db));
+}
+
+/// The checkpoint of a node in a directory.
+struct Node<'a>(&'a Path);
+
+impl BackupSource for Node<'_> {
+    fn files(&self) -> Vec<(String, u64)> {
+        let entries = std::fs::read_dir(self.0).unwrap().map(Result::unwrap);
+        let files =
+            entries.map(|file| (file.file_name().into_string().unwrap(), file.metadata().unwrap().len()));
+        files.filter(|(name, _)| name != "LOCK").collect()
+    }
+
+    fn read(&self, name: &str, offset: u64, len: usize) -> std::io::Result<Vec<u8>> {
+        Ok(std::fs::read(self.0.join(name))?[offset as usize..][..len].to_vec())
+    }
+}
+
+#[test]
+fn a_whole_backup_of_a_cluster_gives_way_to_no_partial_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, checkpoint) = (Db::open(dir.path().join("store")).unwrap(), dir.path().join("checkpoint"));
+    db.put("k", "v").unwrap();
+    db.checkpoint(&checkpoint).unwrap();
+    for (is_slow_partial, is_later_partial, gives_way) in
+        [(false, false, true), (false, true, false), (true, false, true), (true, true, true)]
+    {
+        let bucket = SimBucket::new(&SimEnv::new(), 0);
+        let [slow, later] = [(); 2].map(|()| {
+            let backup = ClusterBackup::begin(bucket.place()).unwrap();
+            backup.add_node("a", &Node(&checkpoint)).map(|()| backup).unwrap()
+        });
+        later.complete(7, 2000, is_later_partial, "").unwrap();
+        match slow.complete(7, 1000, is_slow_partial, "") {
+            Ok(report) => assert!(!gives_way && report.generation.number == 2),
+            Err(error) => assert!(gives_way && error.to_string().contains("use its generation 1"), "{error}"),
+        }
+    }
 }
 
 #[test]

@@ -4,12 +4,11 @@ use super::buckets::opened;
 use super::crashes::fail_everywhere;
 use super::{Contents, backups, builder, contents, files, restored, write_day};
 use esker::testing::SimEnv;
-use esker::tools::{BackupPlace, Backups, Bucket, BucketEntry, ContinuousBackup, ContinuousOptions, Until};
+use esker::tools::{Backups, Bucket, ContinuousBackup, ContinuousOptions, Until};
 use esker::{Background, Builder, Db, Durability, Env, Error, KeyspaceOptions, Writable, WriteOptions};
 use esker_tests::bucket::{SimBucket, Weather};
 use esker_tests::hooks::Carry;
-use std::io;
-use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Barrier, Once};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -170,46 +169,18 @@ fn a_backlog_keeps_its_times() {
     assert!(moments.into_iter().map(|until| backed.at(until).unwrap().len()).eq(1..=5));
 }
 
-/// Takes a second for each stretch, in which the store gets a write.
-#[derive(Debug)]
-struct Slow(SimBucket, SimEnv, Db);
-
-impl Bucket for Slow {
-    fn url(&self) -> String {
-        self.0.url()
-    }
-
-    fn put(&self, name: &str, len: u64, content: &mut dyn io::Read) -> io::Result<()> {
-        self.0.put(name, len, content)?;
-        if name.starts_with("trails/") {
-            self.1.advance(Duration::from_secs(1));
-            self.2.put(self.1.now_millis().to_string(), "v").unwrap();
-        }
-        Ok(())
-    }
-
-    fn put_if_absent(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        self.0.put_if_absent(name, bytes)
-    }
-
-    fn get(&self, name: &str, range: Option<Range<u64>>) -> io::Result<Vec<u8>> {
-        self.0.get(name, range)
-    }
-
-    fn list(&self, folder: &str) -> io::Result<Vec<BucketEntry>> {
-        self.0.list(folder)
-    }
-
-    fn delete(&self, name: &str) -> io::Result<()> {
-        self.0.delete(name)
-    }
-}
-
 #[test]
 fn the_writes_beside_a_backlog_get_their_own_times() {
     let env = SimEnv::new();
     let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
-    let place = BackupPlace::bucket(Arc::new(Slow(bucket.clone(), env.clone(), db.clone())));
+    let (clock, store, plain) = (env.clone(), db.clone(), bucket.clone());
+    // Each stretch that arrives takes a second, in which the store gets a write.
+    let place = bucket.place_with(move |name| {
+        if name.starts_with("trails/") && plain.list("busy").is_ok() {
+            clock.advance(Duration::from_secs(1));
+            store.put(clock.now_millis().to_string(), "v").unwrap();
+        }
+    });
     let backup = db.back_up_continuously(place, ContinuousOptions::new()).unwrap();
     let backed = Backed { env, db, bucket, backup };
     backed.wait();
@@ -249,6 +220,10 @@ fn a_generation_whose_catalog_has_lost_its_end_is_replaced() {
     let (name, bytes) = backed.bucket.objects("generations/").pop_first().unwrap();
     backed.bucket.put(&name, bytes.len() as u64 - 1, &mut &bytes[..]).unwrap();
     backed.env.advance(Duration::from_secs(60));
+    // A look that fails does not count.
+    backed.bucket.set_weather(Weather::Away);
+    assert!(backed.backup.wait(PATIENCE).is_err());
+    backed.bucket.set_weather(Weather::Calm);
     backed.db.put("k", "v").map(|()| backed.wait()).unwrap();
     assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
 }
@@ -313,6 +288,24 @@ fn a_slow_single_backup_hides_no_continued_generation() {
 }
 
 #[test]
+fn a_single_backup_keeps_the_identity_of_its_store_if_a_generation_comes_during_its_start() {
+    let Backed { env, db, bucket, backup } = Backed::new(ContinuousOptions::new());
+    let (backup, listings) = (Arc::new(backup), AtomicUsize::new(0));
+    let (store, continuous) = (db.clone(), backup.clone());
+    let slow = bucket.place_with(move |folder| {
+        // The first listing gives its number, and the second the count of the store's last backup.
+        if folder == "generations" && listings.fetch_add(1, Relaxed) == 1 {
+            store.ingest(|writer| writer.put("ingested", "v")).unwrap();
+            continuous.wait(PATIENCE).unwrap();
+        }
+    });
+    assert_eq!(db.backup(slow).unwrap().generation.number, 3);
+    db.put("last", "v").and_then(|()| backup.wait(PATIENCE)).unwrap();
+    let restored = opened(&env, &bucket).restore_until(None, Until::End, builder(&env), "restored");
+    assert_eq!(restored.unwrap().seqno, db.seqno());
+}
+
+#[test]
 fn a_slow_generation_gives_up_before_its_old_tables_fill_the_disk() {
     let env = SimEnv::new();
     let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
@@ -369,6 +362,15 @@ fn a_generation_that_keeps_failing_stays_in_the_statistics() {
         assert!(backed.db.stats().backup.unwrap().error.is_some_and(|error| error.contains("is damaged")));
     }
     assert_eq!(backed.at(Until::End).unwrap().len(), 27);
+}
+
+#[test]
+fn a_damaged_catalog_is_not_passed_over_if_writes_may_follow_it() {
+    let backed = Backed::new(ContinuousOptions::new());
+    backed.db.backup(backed.bucket.place()).unwrap();
+    backed.db.put("k", "v").map(|()| backed.wait()).unwrap();
+    backed.bucket.put("generations/000001", 3, &mut &b"bad"[..]).unwrap();
+    assert!(backed.at(Until::End).unwrap_err().is_corruption());
 }
 
 #[test]

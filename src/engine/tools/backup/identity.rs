@@ -37,7 +37,12 @@ impl Identity {
         let fingerprint = env.fingerprint(&dir.join(LOCK));
         let place = fingerprint.unwrap_or_else(|| xxh3(dir.as_os_str().as_encoded_bytes()));
         let first = fingerprint.map(|fingerprint| Identity { id: u128::from(fingerprint) << 64, count: 0 });
-        let own = Identity::read(env, dir, place).or(first).filter(|own| own.count >= last_count(own.id));
+        let saved = || Identity::read(env, dir, place).or(first);
+        let own = saved().and_then(|Identity { id, .. }| {
+            let last = last_count(id);
+            // A bucket has no lock, so another backup of this store may have raised the count meanwhile.
+            saved().filter(|own| own.id == id && own.count >= last)
+        });
         let Identity { id, count } = own.unwrap_or_else(|| Identity { id: random(), count: 0 });
         let next = Identity { id, count: count.saturating_add(1) };
         let line = format!("store {place} {}", next.encode());

@@ -62,11 +62,12 @@ impl Base {
         if now.saturating_sub(self.read_whole_at) < WHOLE_READ_EVERY {
             return catalog::is_on_trail(storage, &self.generation, trail);
         }
+        let catalog = match Catalog::read(storage, self.generation.number) {
+            Err(error) if error.is_corruption() => None,
+            read => read?,
+        };
         self.read_whole_at = now;
-        match Catalog::read(storage, self.generation.number) {
-            Err(error) if error.is_corruption() => Ok(false),
-            read => Ok(read?.is_some_and(|catalog| catalog.trail == Some(trail))),
-        }
+        Ok(catalog.is_some_and(|catalog| catalog.trail == Some(trail)))
     }
 }
 
