@@ -1,6 +1,6 @@
-//! Several threads on one store: writers, readers, and one that flushes, compacts and copies. Even seeds use a real directory. Odd
-//! ones simulate a machine without memory for tables, so that pairs are cached. Every third seed encrypts, and one more
-//! thread changes and retires the data keys.
+//! Several threads on one store: writers, readers, one that flushes, compacts and copies, and one that restores a continuous backup.
+//! Even seeds use a real directory. Odd ones simulate a machine without memory for tables, so that pairs are cached. Every third seed
+//! encrypts, and one more thread changes and retires the data keys.
 //!
 //! The seed and a count determine each batch of a writer, and the batch also writes the count. So the counts that a reader
 //! finds determine everything else that it must find. This shows partial batches, lost writes, and differences between two
@@ -8,10 +8,12 @@
 
 use esker::random::Random;
 use esker::testing::SimEnv;
+use esker::tools::{Backups, ContinuousOptions, Until};
 use esker::{
     Background, Builder, CompactionStrategy, Db, Durability, Env, Error, Keyspace, KeyspaceOptions, LocalEnv,
     Snapshot, TableIo, WriteBatch, WriteOptions,
 };
+use esker_tests::bucket::SimBucket;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -323,6 +325,33 @@ impl Shared {
         println!("{rounds} rounds of maintenance");
     }
 
+    /// A restore must be a state of the store, and have all that was acknowledged before the wait.
+    fn ship_and_restore(&self, dir: &Path) {
+        let options = ContinuousOptions::new()
+            .interval(Duration::from_millis(10))
+            .generation_interval(Duration::from_millis(500))
+            .keep_for(Duration::ZERO);
+        let (bucket, mut model) = (SimBucket::new(&SimEnv::new(), self.seed), Model::default());
+        let backup = self.db.back_up_continuously(bucket.place(), options).expect("a continuous backup");
+        while self.is_written() {
+            let acknowledged = self.acknowledged();
+            backup.wait(Duration::MAX).expect("wait");
+            // A pruning may take the generation from under a restore.
+            let backups = Backups::open_in(self.env.clone(), bucket.copy().place()).expect("the backups");
+            let builder = builder_for(self.seed).env(self.env.clone());
+            backups.restore_until(None, Until::End, builder.clone(), dir).expect("restore");
+            let copy = builder.read_only(true).open(dir).expect("a restored store opens");
+            let counts = counts_in(&collect(copy.range(..)));
+            self.at_least(acknowledged, counts, "a restored store");
+            model.advance(self.seed, counts);
+            check_all(&copy, &model, "a restored store");
+            drop(copy);
+            self.env.remove_dir_all(dir).expect("the copy is ours");
+        }
+        backup.finish(Duration::MAX).expect("finish");
+        assert_eq!(bucket.incomplete(), None);
+    }
+
     fn change_keys(&self) {
         let mut random = Random::new(self.seed ^ 6);
         while self.is_written() {
@@ -393,6 +422,8 @@ fn run(seed: u64) {
         (1..=2).for_each(|reader| drop(scope.spawn(move || shared.read(reader))));
         let copy = dir.path().join("copy");
         scope.spawn(move || shared.maintain(&copy));
+        let restored = dir.path().join("restored");
+        scope.spawn(move || shared.ship_and_restore(&restored));
         if is_encrypted(seed) {
             scope.spawn(move || shared.change_keys());
         }

@@ -39,7 +39,7 @@ impl World {
 
     /// Waits for the backup, which begins now unless it runs. Restores this moment or an earlier one.
     pub(super) fn ship(&mut self, variant: Variant) -> Check {
-        // Its thread would outlive the store by a moment. `buckets` has threads.
+        // Its thread would outlive the store by a moment. `buckets` and `threads` have threads.
         if self.store.workers != Workers::Stepped {
             return Ok(());
         }
