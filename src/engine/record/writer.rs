@@ -32,7 +32,6 @@ impl Framing {
     ///
     /// # Panics
     /// If the payload is longer than [`MAX_PAYLOAD_LEN`].
-    #[inline(always)]
     pub(crate) fn append(self, out: &mut Vec<u8>, offset: u64, synced: u64, payload_parts: &[&[u8]]) {
         let len: usize = payload_parts.iter().map(|part| part.len()).sum();
         assert!(len <= MAX_PAYLOAD_LEN, "a record of {len} bytes is longer than a log can hold");
