@@ -165,11 +165,14 @@ fn a_generation_that_is_removed_during_another_removal_is_no_damage() {
 }
 
 #[test]
-fn a_damaged_catalog_stops_no_restore_of_a_newer_generation() {
+fn a_damaged_catalog_that_may_hide_a_later_state_is_not_passed_over() {
     let (env, db, bucket) = filled(1);
     (0..2).for_each(|_| drop(db.backup(bucket.place()).unwrap()));
     bucket.put("generations/000001", 3, &mut &b"bad"[..]).unwrap();
-    assert!(from_bucket(&env, &bucket) == contents(&db));
+    let backups = opened(&env, &bucket);
+    assert!(backups.restore(None, "restored").unwrap_err().is_corruption());
+    backups.restore(Some(2), "restored").unwrap();
+    assert!(contents(&builder(&env).open("restored").unwrap()) == contents(&db));
 }
 
 /// The checkpoint of a node in a directory.

@@ -162,32 +162,21 @@ impl Backups {
             None => self.find_catalog(|catalog| limit.allows(catalog))?,
         };
         let Some(newest) = newest else { return Err(self.no_route(generation)) };
-        let (identity, route) = (newest.generation.identity, self.route_from(newest, limit)?);
+        let (identity, mut route) = (newest.generation.identity, self.route_from(newest, limit)?);
         // A single backup may have come beside a continuous one, which has got further since.
-        if let Some(identity) = identity.filter(|_| generation.is_none() && route.catalog.trail.is_none())
-            && let Some(other) = self.newest_continued(identity, limit)?
-        {
-            let other = self.route_from(other, limit)?;
-            if other.rank(limit) > route.rank(limit) {
-                return Ok(other);
+        let may_be_overtaken = generation.is_none() && identity.is_some() && route.catalog.trail.is_none();
+        // A bucket shows no folder for a trail without stretches.
+        if may_be_overtaken && (self.storage.bucket().is_some() || !trail::list(&self.storage)?.is_empty()) {
+            let is_continued =
+                |other: &Catalog| other.trail.is_some() && other.generation.identity == identity;
+            if let Some(other) = self.find_catalog(|other| limit.allows(other) && is_continued(other))? {
+                let other = self.route_from(other, limit)?;
+                if other.rank(limit) > route.rank(limit) {
+                    route = other;
+                }
             }
         }
         Ok(route)
-    }
-
-    fn newest_continued(&self, identity: u128, limit: Limit) -> Result<Option<Catalog>> {
-        let has_trails = !trail::list(&self.storage)?.is_empty();
-        // A bucket shows no folder for a trail without stretches.
-        if !has_trails && self.storage.bucket().is_none() {
-            return Ok(None);
-        }
-        let is_continued =
-            |catalog: &Catalog| catalog.trail.is_some() && catalog.generation.identity == Some(identity);
-        match self.find_catalog(|catalog| limit.allows(catalog) && is_continued(catalog)) {
-            // No writes follow the damaged generation, so it is no reason to refuse a newer one.
-            Err(error) if error.is_corruption() && !has_trails => Ok(None),
-            found => found,
-        }
     }
 
     fn route_from(&self, catalog: Catalog, limit: Limit) -> Result<Route> {
