@@ -3,6 +3,7 @@
 
 mod block;
 mod block_builder;
+mod block_starts;
 mod cursor;
 mod data_block;
 mod dict;

@@ -3,12 +3,12 @@
 //! A stored block does not contain its own length. The index has the lengths, but the index may be lost. However,
 //! every block ends with its checksum. So the search extends a running checksum byte by byte, until the next four
 //! bytes match it. The next block starts directly after that, or after a gap of zeros. After a damaged block, the
-//! search tries every byte as the start of the next block.
+//! search goes on at the next byte where a block [may start](crate::block_starts).
 
+use crate::block_starts::{BlockStarts, SEARCH_LIMIT, crc_with, is_tag};
 use crate::data_block::DataBlock;
 use crate::dict::has_rows;
 use crate::handle::Handle;
-use esker_table::codec::compression::{TAG_LZ4, TAG_NONE, TAG_ZSTD};
 use esker_table::layout::gap;
 use esker_table::layout::stored::{self, FRAME};
 use esker_table::{BlockSource, EachEntry, Kind, Result, Slice, Trailer};
@@ -18,28 +18,8 @@ use std::ops::Range;
 /// bytes. No data block is longer.
 const EXPECTED_LIMIT: usize = 80 << 20;
 
-/// While resynchronising after damage, the search looks for the end of a block within this many bytes.
-const SEARCH_LIMIT: usize = 64 << 10;
-
 /// Limits the work of a search. It gives up after checksumming `BUDGET.0 × file length + BUDGET.1` bytes.
 const BUDGET: (u64, u64) = (64, 1 << 30);
-
-/// The table for computing CRC32C one byte at a time. The polynomial has its bits reversed.
-const CRC: [u32; 256] = {
-    let mut table = [0; 256];
-    let mut i = 0;
-    while i < 256 {
-        let mut crc = i as u32;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 == 1 { crc >> 1 ^ 0x82f6_3b78 } else { crc >> 1 };
-            bit += 1;
-        }
-        table[i] = crc;
-        i += 1;
-    }
-    table
-};
 
 /// Calls `each` for every entry of every intact data block.
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
@@ -49,6 +29,7 @@ pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
     let file = source.read(0, whole)?;
     let mut budget = len.saturating_mul(BUDGET.0).saturating_add(BUDGET.1);
     let (mut at, mut limit) = (0, EXPECTED_LIMIT);
+    let mut starts = BlockStarts::new(&file);
     while at + FRAME < file.len() && budget > 0 {
         match stored_len(&file[at..], limit, &mut budget) {
             Some(len) if entries(&file, at..at + len, each) => {
@@ -56,7 +37,7 @@ pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
                 limit = EXPECTED_LIMIT;
             }
             _ => {
-                at += 1;
+                at = starts.after(at);
                 limit = SEARCH_LIMIT;
             }
         }
@@ -76,8 +57,8 @@ fn gap_len(bytes: &[u8], at: usize) -> usize {
 fn stored_len(bytes: &[u8], limit: usize, budget: &mut u64) -> Option<usize> {
     let mut crc = !0u32;
     for (i, &byte) in bytes.iter().enumerate().take(limit) {
-        crc = CRC[usize::from(crc as u8 ^ byte)] ^ crc >> 8;
-        if matches!(byte, TAG_NONE | TAG_LZ4 | TAG_ZSTD) {
+        crc = crc_with(crc, byte);
+        if is_tag(byte) {
             let stored = bytes[i + 1..].first_chunk().map(|end| u32::from_le_bytes(*end));
             if stored.is_none_or(|stored| stored == !crc) {
                 *budget = budget.saturating_sub(i as u64 + 1);
@@ -132,8 +113,10 @@ fn is_index(found: &[(Vec<u8>, Trailer, Vec<u8>)], file: &Slice) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::SEARCH_LIMIT;
     use crate::BlockFormat;
     use esker_table::codec::Compression;
+    use esker_table::codec::checksum::crc32c;
     use esker_table::{BlockSource, Kind, TableFormat, Trailer, WriteOptions};
 
     const KINDS: [(Compression, bool); 4] = [
@@ -184,6 +167,18 @@ mod tests {
             for cut in (0..bytes.len()).step_by(997) {
                 let found = salvage(&bytes[..cut]);
                 assert_eq!(found, entries[..found.len()], "cut at {cut}");
+            }
+        }
+    }
+
+    /// Trying each of these bytes as the start of a block would use up the budget.
+    #[test]
+    fn the_blocks_behind_much_damage_are_found() {
+        let (bytes, entries) = table(Compression::Lz4, false);
+        for len in [1, SEARCH_LIMIT - 1, SEARCH_LIMIT, SEARCH_LIMIT + 1, 5 * SEARCH_LIMIT + 7] {
+            let noise = Vec::from_iter((0..len).map(|at| crc32c(&at.to_le_bytes()) as u8));
+            for damage in [noise, vec![0; len]] {
+                assert!(salvage(&[&damage[..], &bytes].concat()) == entries, "after {len} bytes");
             }
         }
     }
