@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 const FLOORS: &[(&str, &str)] = &[
     (
         "formats/block",
-        "block handle packing sections < block_builder filter < dict index < data_block layout_choice < loader writer < \
+        "block block_starts handle packing sections < block_builder filter < dict index < data_block layout_choice < loader writer < \
          reader salvage < index_walk < cursor verify < table_reader",
     ),
     ("formats/block/dict", "values < rows < builder"),
@@ -85,7 +85,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (
         "src/engine/keyspaces",
-        "activity claims droppable least_end old_tables pace unreadable_tables < backlog < state < map",
+        "activity claims droppable final_sizes least_end old_tables pace unreadable_tables < backlog < state < map",
     ),
     (
         "src/engine/manifest",

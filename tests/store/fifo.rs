@@ -4,6 +4,7 @@ use super::{key, noise, ordered_key};
 use esker::testing::SimEnv;
 use esker::{ByLevel, CompactionStrategy, Compression, Db, KeyspaceOptions};
 use std::sync::Arc;
+use std::time::Duration;
 
 const LIMIT: u64 = 400_000;
 
@@ -94,6 +95,40 @@ fn long_values_count_with_the_size_that_they_have_in_the_end() {
         db.set_options(limited().compression(ByLevel::all(Compression::Lz4))).unwrap();
         db.resume_compaction().unwrap();
         check(&db, (1..=100).map(key));
+    }
+}
+
+#[test]
+fn a_full_disk_neither_stops_the_limit_nor_lets_it_take_more() {
+    // Once they are compressed, 60 values fit the limit and 200 do not.
+    for (count, per_table) in [(60, 10), (200, 10), (200, 100)] {
+        let env = SimEnv::new();
+        let options = KeyspaceOptions::new().compression(ByLevel::all(Compression::None));
+        let db = Db::builder().env(Arc::new(env.clone())).keyspace_defaults(options).open("/db").unwrap();
+        db.pause_compaction().unwrap();
+        for i in 1..=count {
+            db.put(key(i), [noise(i, 6000), vec![0; 14_000]].concat()).unwrap();
+            if i % per_table == 0 {
+                db.flush().unwrap();
+            }
+        }
+        while db.step_background().unwrap() {}
+        db.set_options(limited().compression(ByLevel::all(Compression::Lz4))).unwrap();
+        db.resume_compaction().unwrap();
+
+        env.set_capacity(Some(env.used_space() + 20_000));
+        assert!(db.step_background().unwrap_err().is_out_of_space());
+        for _ in 0..100 {
+            env.advance(Duration::from_secs(60));
+            assert!(db.step_background().err().is_none_or(|error| error.is_out_of_space()));
+        }
+        let left = db.range(..).count();
+        assert!((50..=66).contains(&left), "{left} of {count} values are left");
+
+        env.set_capacity(None);
+        env.advance(Duration::from_secs(60));
+        db.put(key(count + 1), "").unwrap();
+        check(&db, (1..=count + 1).map(key));
     }
 }
 

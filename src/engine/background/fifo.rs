@@ -5,12 +5,15 @@
 //!
 //! A copy may also be much smaller than its table because of a new format or compression. So a table that is going to be copied gets
 //! the chance to shrink before older entries go for it.
+//!
+//! So do the values in the value tables of an earlier strategy. If the disk has no room to copy them, they are only
+//! [measured](Trim::measure).
 
 use super::new_tables::{discard, job_context, replace_tables};
 use super::run::{serve_writers, tell_compacted};
 use crate::compaction::picker::by_age;
 use crate::compaction::picker::fifo::{counted_bytes, least_bytes};
-use crate::compaction::{JobContext, Pick, Reason, Report, Trim};
+use crate::compaction::{JobContext, Measured, Pick, Reason, Report, Trim};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::keyspaces::KeyspaceState;
@@ -30,9 +33,31 @@ pub(super) fn excess(keyspace: &KeyspaceState) -> Option<u64> {
     (excess > 0 && excess != keyspace.kept_excess.load(Ordering::Relaxed)).then_some(excess)
 }
 
+/// Finds the final size of each table with pointers, if the keyspace has an [`excess`]. The caller must have claimed all of it.
+pub(super) fn measure(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
+    let version = keyspace.version();
+    if version.values.is_empty() || excess(keyspace).is_none() {
+        return Ok(());
+    }
+    // No flush runs in between, because it would fail on a full disk.
+    let context = job_context(core, keyspace, None);
+    let sizes = &keyspace.final_sizes;
+    for table in all_tables(&version).filter(|table| sizes.get(&table.meta, &context.options).is_none()) {
+        let present = table.meta.size_with_values();
+        let bytes = match Trim::default().measure(&context, &table) {
+            // What cannot be read keeps its size.
+            Err(Error::Corruption { .. } | Error::Unsupported { .. }) => present,
+            measured => measured?.bytes.min(present),
+        };
+        sizes.note(&table.meta, &context.options, bytes);
+    }
+    Ok(())
+}
+
 /// Removes the oldest entries of a keyspace that has an [`excess`]. The caller must have claimed all of it.
 pub(super) fn trim(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     let Some(before) = excess(keyspace) else { return Ok(()) };
+    measure(core, keyspace)?;
     let has_changed = with_trimmer(core, keyspace, |trimmer| trimmer.run())?;
     keyspace.kept_excess.store(if has_changed { 0 } else { before }, Ordering::Relaxed);
     Ok(())
@@ -50,10 +75,14 @@ pub(super) fn shrink_before(core: &Core, keyspace: &KeyspaceState, pick: &Pick) 
 
 fn oldest_beside(version: &Version, pick: &Pick) -> Option<AddedFile> {
     let going: BTreeSet<u64> = pick.choice.tables().map(|table| table.number).collect();
-    let all = by_age(version).flat_map(|(level, run)| {
+    let staying = all_tables(version).filter(|table| !going.contains(&table.meta.number));
+    staying.min_by_key(|table| table.meta.min_seqno)
+}
+
+fn all_tables(version: &Version) -> impl Iterator<Item = AddedFile> {
+    by_age(version).flat_map(|(level, run)| {
         run.tables.iter().map(move |meta| AddedFile { level, run: run.id, meta: meta.clone() })
-    });
-    all.filter(|table| !going.contains(&table.meta.number)).min_by_key(|table| table.meta.min_seqno)
+    })
 }
 
 /// Runs `work` if the keyspace is above its limit. Returns whether that has changed a table.
@@ -66,11 +95,15 @@ fn with_trimmer(
     let context = job_context(core, keyspace, Some(&between));
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return Ok(false) };
     // Tables that are flushed meanwhile do not count: they only add to what stays.
-    let size = counted_bytes(&keyspace.version());
+    let version = keyspace.version();
+    let size = counted_bytes(&version);
+    let final_size =
+        version.tables().filter_map(|table| keyspace.final_sizes.get(table, &context.options)).sum();
+    drop(version);
     if size <= max_bytes {
         return Ok(false);
     }
-    let mut trimmer = Trimmer { core, keyspace, context, max_bytes, size, has_changed: false };
+    let mut trimmer = Trimmer { core, keyspace, context, max_bytes, size, final_size, has_changed: false };
     match work(&mut trimmer) {
         // The table goes whole once enough newer data has come.
         Err(error @ (Error::Corruption { .. } | Error::Unsupported { .. })) => {
@@ -92,13 +125,25 @@ struct Trimmer<'a> {
     max_bytes: u64,
     /// The bytes that count against the limit.
     size: u64,
+    /// The least that they will be once no value is left in a value table.
+    final_size: u64,
     has_changed: bool,
 }
 
 impl Trimmer<'_> {
+    fn final_size_of(&self, table: &AddedFile) -> u64 {
+        self.keyspace.final_sizes.get(&table.meta, &self.context.options).unwrap_or(0)
+    }
+
     /// Tries ever smaller trims until one leaves enough, or until the oldest entry alone is too much.
     fn run(&mut self) -> Result<()> {
-        let all = self.size.saturating_sub(self.max_bytes - self.max_bytes / HEADROOM);
+        let final_size = self.final_size;
+        if final_size <= self.max_bytes {
+            return Ok(());
+        }
+        let too_much = final_size - (self.max_bytes - self.max_bytes / HEADROOM);
+        // A trim counts the bytes that entries have now.
+        let all = (u128::from(too_much) * u128::from(self.size) / u128::from(final_size)) as u64;
         let mut bytes = all;
         loop {
             let trim = Trim::find(&self.context, &self.keyspace.version(), bytes)?;
@@ -142,21 +187,31 @@ impl Trimmer<'_> {
     /// If a trim would leave too little, returns how many entries it would remove.
     fn too_many(&self, mut trim: Trim, tables: &[AddedFile]) -> Result<Option<u64>> {
         let least = least_bytes(self.max_bytes);
-        let (mut left, mut removed) = (self.size.saturating_sub(size_of_all(tables)), 0);
+        let affected = tables.iter().map(|table| self.final_size_of(table)).sum();
+        let mut left = self.final_size.saturating_sub(affected);
+        let mut removed = 0;
         for table in tables {
             if left >= least {
                 break;
             }
             if !trim.reaches(&table.meta) {
-                left += table.meta.size_with_values();
+                left += self.final_size_of(table);
                 continue;
             }
-            let trimmed = trim.apply(&self.context, table)?;
-            discard(self.core, trimmed.added.iter());
-            left += size_of_all(&trimmed.added);
-            removed += trimmed.removed;
+            let measured = self.trial(&mut trim, table)?;
+            left += measured.bytes;
+            removed += measured.removed;
         }
         Ok((left < least).then_some(removed))
+    }
+
+    fn trial(&self, trim: &mut Trim, table: &AddedFile) -> Result<Measured> {
+        if !table.meta.pointers.is_empty() {
+            return trim.measure(&self.context, table);
+        }
+        let trimmed = trim.apply(&self.context, table)?;
+        discard(self.core, trimmed.added.iter());
+        Ok(Measured { bytes: size_of_all(&trimmed.added), removed: trimmed.removed })
     }
 
     fn apply(&mut self, mut trim: Trim, tables: Vec<AddedFile>) -> Result<()> {

@@ -39,6 +39,7 @@ pub(super) fn with_pick_context<T>(
         overwrites: keyspace.backlog.overwrites(),
         hidden_values: &|meta| keyspace.droppable.hidden_values(meta),
         hidden_bytes: &|meta| keyspace.droppable.hidden_bytes(meta),
+        final_size: &|meta| keyspace.final_sizes.get(meta, &options).unwrap_or(0),
         is_disk_full: core.store.health.table_space.is_short(),
         free_bytes: &|| core.space().map_or(u64::MAX, |space| space.unpromised),
         is_filling: keyspace.activity.is_filling(core.store.env.monotonic()),

@@ -9,6 +9,7 @@
 //! | 1 | writes that also delete do the same. Writes that only delete wait for it from time to time, but never fail |
 //! | 0 | unlimited writes wait, or fail |
 
+use super::fifo;
 use super::flush::flush_keyspace;
 use super::pick_context::with_pick_context;
 use super::scheduler::{keep_limit, tolerate};
@@ -236,6 +237,7 @@ fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort)
         return Ok(false);
     }
     count_droppable_in(core, keyspace);
+    fifo::measure(core, keyspace)?;
     let pick = with_pick_context(core, keyspace, |version, context| {
         let context = PickContext { is_disk_full: true, is_idle: true, is_filling: false, ..context.clone() };
         match compaction::pick(version, &context) {

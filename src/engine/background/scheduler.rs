@@ -176,6 +176,9 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
         return Ok(false);
     }
+    if core.store.health.table_space.is_short() {
+        fifo::measure(core, keyspace)?;
+    }
     let next = || with_pick_context(core, keyspace, compaction::picker::fifo::towards_limit);
     if let Some(pick) = next() {
         fifo::shrink_before(core, keyspace, &pick)?;

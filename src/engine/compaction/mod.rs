@@ -64,7 +64,7 @@ pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, Region, p
 pub(crate) use rate::RateLimit;
 pub(crate) use spill::{Spill, merge_spills};
 pub(crate) use split::{Cuts, Splitter};
-pub(crate) use trim::Trim;
+pub(crate) use trim::{Measured, Trim};
 
 use crate::Result;
 use crate::fs::Env;
@@ -119,6 +119,13 @@ impl JobContext<'_> {
     /// The files of a new job.
     fn new_files(&self) -> NewFiles<'_> {
         NewFiles::new(self.env, self.dir, self.set, self.now_millis, self.tables.origin())
+    }
+
+    fn write_options(&self, level: usize) -> esker_table::WriteOptions {
+        esker_table::WriteOptions::default()
+            .with_compression(*self.options.compression.at(level))
+            .with_filter_bits(*self.options.filter_bits.at(level))
+            .with_block_size(self.options.block_bytes)
     }
 
     /// The writer of the job's value tables, if the keyspace keeps values apart.

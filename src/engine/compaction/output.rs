@@ -95,10 +95,7 @@ impl<'a> Outputs<'a> {
         tombstones: Fragments,
     ) -> Result<Outputs<'a>> {
         let format = context.registry.by_name(context.options.format.at(level))?.clone();
-        let options = WriteOptions::default()
-            .with_compression(*context.options.compression.at(level))
-            .with_filter_bits(*context.options.filter_bits.at(level))
-            .with_block_size(context.options.block_bytes);
+        let options = context.write_options(level);
         Ok(Outputs {
             context,
             level,

@@ -10,10 +10,11 @@ use super::output::Outputs;
 use super::part::check_in;
 use super::picker::by_age;
 use super::split::Splitter;
-use crate::Result;
-use crate::entry::place_of;
+use crate::entry::{Entry, ValuePlace, is_delete, place_of};
 use crate::manifest::{AddedFile, FileMeta, Version};
-use esker_table::{Fragments, RangeTombstone, SeqNo, Trailer, Verify};
+use crate::value_tables::ValueTables;
+use crate::{Error, Result};
+use esker_table::{Fragments, RangeTombstone, ReadOptions, SeqNo, Slice, Trailer, Verify};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -39,6 +40,13 @@ pub(crate) struct Trimmed {
     /// Synced, and under temporary names.
     pub(crate) added: Vec<AddedFile>,
     /// How many entries and range tombstones were removed.
+    pub(crate) removed: u64,
+}
+
+/// What would be left of a table.
+pub(crate) struct Measured {
+    pub(crate) bytes: u64,
+    /// How many entries and range tombstones would be removed.
     pub(crate) removed: u64,
 }
 
@@ -151,6 +159,58 @@ impl Trim {
             Ok(())
         })?;
         Ok(Trimmed { added: outputs.finish()?.0, removed })
+    }
+
+    /// Returns the least size that the entries which stay will have, before or after their values leave the value tables. Reads all of
+    /// these values, and writes nothing to the disk.
+    pub(crate) fn measure(&mut self, context: &JobContext<'_>, table: &AddedFile) -> Result<Measured> {
+        let version = context.set.version(context.keyspace)?;
+        let values = ValueTables::only(&table.meta.pointers.tables().collect(), &version, context.tables);
+        let options = ReadOptions::default().with_fill_cache(false);
+        let mut apart = 0;
+        let before = self.clone().measure_with(context, table, |_, _, place| {
+            apart += u64::from(place.bytes);
+            Ok(Slice::default())
+        })?;
+        let after =
+            self.measure_with(context, table, |key, seqno, place| values.get(key, seqno, place, &options))?;
+        Ok(Measured { bytes: after.bytes.min(before.bytes + apart), ..after })
+    }
+
+    /// Measures a copy in which `value_of` replaces each pointer. It lacks deletes and older versions, which a rewrite may drop.
+    fn measure_with(
+        &mut self,
+        context: &JobContext<'_>,
+        AddedFile { level, meta, .. }: &AddedFile,
+        mut value_of: impl FnMut(&[u8], SeqNo, ValuePlace) -> Result<Slice>,
+    ) -> Result<Measured> {
+        let failed = |error| Error::table(&context.tables.path(meta.number), error);
+        let format = context.registry.by_name(context.options.format.at(*level))?;
+        let mut writer =
+            format.writer(Box::new(std::io::sink()), &context.write_options(*level)).map_err(failed)?;
+        let scale = self.scales.get(&meta.number).copied().unwrap_or(1.0);
+        let mut removed = 0;
+        for tombstone in tombstones(context, meta)?.iter() {
+            removed += u64::from(self.takes(Item::tombstone(&tombstone), scale));
+        }
+        let mut last_key = None;
+        each_entry(context, meta, |key, trailer, stored| {
+            if self.takes(Item::entry(key, trailer, stored), scale) {
+                removed += 1;
+                return Ok(());
+            }
+            let previous = last_key.replace(key.to_vec());
+            if previous.as_deref() == Some(key) || is_delete(trailer) {
+                return Ok(());
+            }
+            let value =
+                place_of(trailer, stored).map(|place| value_of(key, trailer.seqno(), place)).transpose()?;
+            let (kind, stored) = Entry::lasting(value.as_deref().unwrap_or(stored)).encode();
+            writer.add(key, Trailer::new(trailer.seqno(), kind), &stored).map_err(failed)
+        })?;
+        let summary = writer.finish(Vec::new()).map_err(failed)?;
+        let bytes = if summary.properties.is_empty() { 0 } else { summary.file_size };
+        Ok(Measured { bytes, removed })
     }
 }
 

@@ -6,6 +6,7 @@ mod activity;
 mod backlog;
 mod claims;
 mod droppable;
+mod final_sizes;
 mod least_end;
 mod map;
 mod old_tables;

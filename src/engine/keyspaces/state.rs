@@ -4,6 +4,7 @@ use super::activity::Activity;
 use super::backlog::Backlog;
 use super::claims::Claims;
 use super::droppable::DroppableEntries;
+use super::final_sizes::FinalSizes;
 use super::least_end::LeastEnd;
 use super::old_tables::OldTables;
 use super::unreadable_tables::UnreadableTables;
@@ -119,6 +120,7 @@ pub(crate) struct KeyspaceState {
     pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
     /// The bytes above its FIFO limit that the last trim has had to leave.
     pub(crate) kept_excess: AtomicU64,
+    pub(crate) final_sizes: FinalSizes,
     pub(crate) least_end: LeastEnd,
     pub(crate) backlog: Backlog,
     pub(crate) droppable: DroppableEntries,
@@ -198,6 +200,7 @@ impl KeyspaceState {
             next_expiry: AtomicU64::new(u64::MAX),
             purge_at: std::sync::Mutex::default(),
             kept_excess: AtomicU64::new(0),
+            final_sizes: FinalSizes::default(),
             least_end: LeastEnd::default(),
             read: Pinned::new(read),
             gaps,

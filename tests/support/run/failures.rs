@@ -43,15 +43,6 @@ impl World {
         if trouble.is_none() {
             return work(self);
         }
-        if let Some(
-            Trouble::Room(_)
-            | Trouble::Tight(..)
-            | Trouble::At(_, Fault::NoSpace)
-            | Trouble::From(_, Fault::NoSpace),
-        ) = trouble
-        {
-            self.open.iter_mut().flatten().for_each(|open| open.shrinks |= open.may_inline);
-        }
         self.trouble = trouble;
         self.arm();
         let calls = self.env.calls();

@@ -15,9 +15,6 @@ use std::sync::atomic::Ordering;
 /// The names with which the keyspaces are created.
 const NAMES: [&str; KEYSPACES] = ["default", "a", "b", "größe 3"];
 
-/// Values of this length go to value tables.
-const LONG_VALUE: u64 = 8 << 10;
-
 /// An existing keyspace.
 #[derive(Clone)]
 pub(super) struct Open {
@@ -34,9 +31,6 @@ pub(super) struct Open {
     pub(super) shrinks: bool,
     /// Whether its format, blocks or compression have ever changed. Then a table may shrink when it is written anew.
     pub(super) is_recoded: bool,
-    /// Whether it got a FIFO limit when it may have had value tables. Values may shrink when they leave these, and on a full disk the
-    /// limit does not wait for that.
-    pub(super) may_inline: bool,
     /// Whether it ever had an entry with an expiry of its own.
     pub(super) had_expiries: bool,
     /// Whether it ever had a FIFO limit. Then values are missing that a fold would have carried.
@@ -82,8 +76,6 @@ impl Open {
         };
         let coding = |choice: &KeyspaceChoice| (choice.format, choice.block, choice.compression);
         self.is_recoded |= coding(&choice) != coding(&self.choice);
-        let gets_limit = choice.most_bytes().is_some() && self.choice.most_bytes().is_none();
-        self.may_inline |= gets_limit && self.largest_entry >= LONG_VALUE;
         self.was_bare |= choice.is_bare();
         self.least_ttl = self.least_ttl.min(choice.live_seconds().unwrap_or(u64::MAX));
         self.had_limit |= self.liberties.evicts;
@@ -123,7 +115,6 @@ impl World {
             least_limit: None,
             shrinks: false,
             is_recoded: false,
-            may_inline: false,
             had_expiries: false,
             had_limit: false,
             was_bare: false,

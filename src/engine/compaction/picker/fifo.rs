@@ -32,7 +32,7 @@ pub(crate) fn towards_limit(version: &Version, context: &PickContext<'_>) -> Opt
 }
 
 /// Picks a rewrite that takes values out of the value tables of an earlier strategy. Their size may shrink on the way, so the limit
-/// removes nothing before they are all out. A full disk cannot wait for that.
+/// removes nothing before they are all out. A full disk cannot wait for that, so there each table counts with its final size.
 fn inline_values(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if version.values.is_empty() || context.is_disk_full {
         return None;
@@ -54,8 +54,12 @@ pub(crate) fn least_bytes(max_bytes: u64) -> u64 {
 /// Picks the oldest tables, as far as they exceed the limit.
 fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
-    let total = counted_bytes(version);
-    if total <= max_bytes || inline_values(version, context).is_some() {
+    if counted_bytes(version) <= max_bytes || inline_values(version, context).is_some() {
+        return None;
+    }
+    let size_of = if context.is_disk_full { context.final_size } else { &FileMeta::size_with_values };
+    let total: u64 = version.tables().map(|table| size_of(table)).sum();
+    if total <= max_bytes {
         return None;
     }
     // The sort is stable, so among tables of one age the older run comes first.
@@ -63,7 +67,7 @@ fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     tables.sort_by_key(|table| table.min_seqno);
     let (mut left, mut newest, mut count) = (total, 0, 0);
     for (index, table) in tables.iter().enumerate() {
-        left -= table.size_with_values();
+        left = left.saturating_sub(size_of(table));
         newest = newest.max(table.max_seqno);
         if left < least_bytes(max_bytes) {
             break;

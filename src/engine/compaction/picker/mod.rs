@@ -96,6 +96,8 @@ pub(crate) struct PickContext<'a> {
     pub(crate) hidden_values: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many bytes of older tables a table is known to hide, if that is far more than its own size. Otherwise 0.
     pub(crate) hidden_bytes: &'a dyn Fn(&FileMeta) -> u64,
+    /// Returns how many bytes a table is known to take at least, before and after its values leave their value tables.
+    pub(crate) final_size: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many seeks have read a table although a deeper one also covers their key.
     pub(crate) seeks: &'a dyn Fn(&Arc<FileMeta>) -> u64,
     /// Whether a table must not be merged, or a value table not be read, because of damage.

@@ -123,6 +123,7 @@ impl Sketch {
             is_filling: self.is_filling,
             is_idle: self.is_idle,
             is_disk_full: false,
+            final_size: &|table| table.size_with_values(),
             free_bytes: &|| u64::MAX,
             expired: Expired::at(0, self.horizon),
             snapshots: &self.snapshots,

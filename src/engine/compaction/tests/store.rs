@@ -276,6 +276,7 @@ impl Store {
             is_filling: self.is_filling,
             is_idle: false,
             is_disk_full: false,
+            final_size: &|table| table.size_with_values(),
             free_bytes: &|| u64::MAX,
             shadowed: &|_| 0,
             ended: &|_| 0,
