@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod atomic;
+mod availability;
 mod budget;
 mod checkers;
 mod collections;

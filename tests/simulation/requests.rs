@@ -38,6 +38,11 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
+    /// Whether every operation was answered or given up.
+    pub(crate) fn are_all_over(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// Whether this operation was answered or given up.
     pub(crate) fn is_over(&self, op: OpId) -> bool {
         !self.waiting.contains_key(&op)

@@ -57,7 +57,7 @@ pub(crate) fn run(plan: Plan, keep: TraceMode) -> ScheduleResult {
 
 impl World {
     /// Forms the cluster. Messages may be lost already.
-    fn form(&mut self) -> bool {
+    pub(crate) fn form(&mut self) -> bool {
         self.start(0);
         let count = self.plan.machines.len() - self.plan.late;
         for machine in 1..count {

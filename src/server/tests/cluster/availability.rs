@@ -1,8 +1,8 @@
 //! Measures what clients notice when a node dies or stops under a constant load.
 //!
 //! Each request has a scheduled time, which does not depend on the requests before it. Latencies are measured from that time, so
-//! they include the time that a client waits before it can send. Latencies are only printed. A busy machine lets requests time out,
-//! so only the long version limits the share of failures.
+//! they include the time that a client waits before it can send. Every run limits the failed requests. Only the long version, which
+//! needs an idle machine, limits times; the simulator's `availability` always does.
 
 use super::cluster::Cluster;
 use super::connection::{Answer, Connection};
@@ -172,7 +172,9 @@ fn one_of_five_nodes_killed() {
     seen.failures.iter().take(5).for_each(|failure| println!("  failed: {failure}"));
     if is_full() {
         assert!(ratio >= 0.9999, "{ratio}");
+        assert!(seen.longest_gap().0 <= Duration::from_millis(500));
     }
+    assert!(ratio > 0.9, "{:?}", seen.failures.first());
     assert_all_serve(&mut cluster.nodes, false);
 }
 
@@ -198,7 +200,8 @@ fn reads_beside_a_stopped_node() {
         beside.quantile(999),
         beside.failures.len()
     );
+    assert!(beside.failures.len() * 100 < beside.successes.len(), "{:?}", beside.failures.first());
     if is_full() {
-        assert!(beside.failures.len() * 100 < beside.successes.len(), "{:?}", beside.failures.first());
+        assert!(ratio <= 2.0, "{ratio}");
     }
 }

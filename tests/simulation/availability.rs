@@ -1,0 +1,177 @@
+//! Bounds what clients notice when a node dies or stops under a steady load, in counts and in simulated time.
+//!
+//! Requests go to the other nodes at fixed times, whatever has become of earlier ones, and none is repeated. So a failure or a wait
+//! cannot hide. The suite `cluster` runs the same load on real processes.
+
+use crate::history::{Loss, MachineId};
+use crate::plan::{Focus, MachinePlan, NetworkPlan, Plan};
+use crate::trace::TraceMode;
+use crate::workload::KEYSPACE;
+use crate::world::World;
+use esker::Durability;
+use esker_cluster::causality::ConflictMode;
+use esker_cluster::request::{Level, Operation, Request};
+use esker_cluster::store::Change;
+use esker_test_depth::by_depth;
+use std::time::Duration;
+
+const KEYS: usize = 200;
+
+/// The time between two requests.
+const INTERVAL: Duration = Duration::from_millis(5);
+
+/// The server's default.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the load runs before the fault, and after it. The others count the node as down well within that.
+const BEFORE: Duration = Duration::from_secs(2);
+const AFTER: Duration = Duration::from_secs(10);
+
+/// The longest time without a success, and the longest that a successful request may take.
+const MAX_GAP: Duration = Duration::from_millis(500);
+
+/// A write that was forwarded to a node just before its death has an unknown outcome. It cannot be sent again, or it might happen
+/// twice. The load has at most this many writes under way.
+const MAX_FAILURES: usize = 1;
+
+/// A cluster without other faults, of which one machine is going to fail.
+struct Trial {
+    world: World,
+    victim: MachineId,
+}
+
+/// What became of the requests from some time on.
+struct Seen {
+    /// When each successful request was sent and answered.
+    successes: Vec<(Duration, Duration)>,
+    failures: Vec<String>,
+}
+
+impl Trial {
+    fn new(seed: u64, machines: usize) -> Trial {
+        let machine =
+            MachinePlan { dc: "dc1".into(), zone: "z0".into(), weight: 1, skew_millis: 0, slowness: 1 };
+        let network = NetworkPlan {
+            fastest: Duration::from_micros(100),
+            slowest: Duration::from_millis(1),
+            late: 0,
+            lost: 0,
+            twice: 0,
+            damaged: 0,
+        };
+        let plan = Plan {
+            machines: vec![machine; machines],
+            replicas: 3,
+            mode: [ConflictMode::Causal, ConflictMode::LastWriteWins][seed as usize % 2],
+            network,
+            hot_keys: KEYS,
+            cold_keys: 0,
+            ..Plan::with(seed, Focus::Everything, None)
+        };
+        let mut trial =
+            Trial { world: World::new(plan, TraceMode::Nothing), victim: seed as usize % machines };
+        assert!(trial.world.form(), "seed {seed}: no cluster forms");
+        trial.load(BEFORE, true);
+        trial
+    }
+
+    /// Sends requests for so long. Returns when it began.
+    fn load(&mut self, lasting: Duration, has_writes: bool) -> Duration {
+        let world = &mut self.world;
+        let began = world.now;
+        let others = Vec::from_iter((0..world.machines.len()).filter(|machine| *machine != self.victim));
+        while world.now < began + lasting {
+            world.run_until(world.now + INTERVAL, |_| false);
+            let op = world.clients.extra_op();
+            let index = world.random.index(KEYS);
+            let key = world.clients.keys()[index].clone();
+            let operation = if has_writes && op.is_multiple_of(2) {
+                let change = Change::Put { value: op.to_le_bytes().to_vec().into(), expires_at: None };
+                Operation::Write { key, change, context: None }
+            } else {
+                Operation::Get { key, context: None }
+            };
+            let request = Request {
+                keyspace: KEYSPACE,
+                operation,
+                level: Level::Quorum,
+                sloppy: false,
+                durability: Durability::Synced,
+                timeout: TIMEOUT,
+            };
+            let machine = others[world.random.index(others.len())];
+            world.ask(None, op, index, machine, request);
+        }
+        began
+    }
+
+    /// Waits for all answers.
+    fn seen_since(&mut self, since: Duration) -> Seen {
+        self.world.run_until(self.world.now + 2 * TIMEOUT, |world| world.requests.are_all_over());
+        let history = &self.world.history;
+        assert_eq!(history.seen, []);
+        let mut seen = Seen { successes: Vec::new(), failures: Vec::new() };
+        for write in history.writes.values().filter(|write| write.call > since) {
+            match write.acknowledged().and(write.ret) {
+                Some(ret) => seen.successes.push((write.call, ret)),
+                None => seen.failures.push(format!("{write:?}")),
+            }
+        }
+        for read in history.reads.iter().filter(|read| read.call > since) {
+            match read.found().and(read.ret) {
+                Some(ret) => seen.successes.push((read.call, ret)),
+                None => seen.failures.push(format!("{read:?}")),
+            }
+        }
+        seen
+    }
+}
+
+impl Seen {
+    fn latency(&self, percentile: usize) -> Duration {
+        let mut latencies = Vec::from_iter(self.successes.iter().map(|&(call, ret)| ret - call));
+        latencies.sort_unstable();
+        latencies[(latencies.len() - 1) * percentile / 100]
+    }
+
+    #[track_caller]
+    fn check(&self, seed: u64, max_failures: usize) {
+        let failed = self.failures.len();
+        assert!(failed <= max_failures, "seed {seed}: {failed} requests failed, first {}", self.failures[0]);
+        let mut answers = Vec::from_iter(self.successes.iter().map(|&(_, ret)| ret));
+        answers.sort_unstable();
+        let gap = answers.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+        let slowest = self.latency(100);
+        println!(
+            "seed {seed}: {} succeeded, {failed} failed; longest gap {gap:?}, slowest {slowest:?}",
+            answers.len()
+        );
+        assert!(gap <= MAX_GAP && slowest <= MAX_GAP, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_killed_node_fails_only_the_writes_that_it_had() {
+    for seed in 0..by_depth(2, 10) {
+        let mut trial = Trial::new(seed, 5);
+        let began = trial.load(BEFORE, true);
+        trial.world.crash(trial.victim, Loss::Process);
+        trial.load(AFTER, true);
+        trial.seen_since(began).check(seed, MAX_FAILURES);
+    }
+}
+
+#[test]
+fn a_stopped_node_fails_no_read_and_delays_few() {
+    for seed in 0..by_depth(1, 6) {
+        let mut trial = Trial::new(seed, 3);
+        let began = trial.load(BEFORE, false);
+        let healthy = trial.seen_since(began).latency(99);
+        trial.world.machines[trial.victim].paused_until = Duration::MAX;
+        let stopped = trial.load(AFTER, false);
+        trial.seen_since(began).check(seed, 0);
+        let beside = trial.seen_since(stopped).latency(99);
+        println!("seed {seed}: p99 {healthy:?} before, {beside:?} after");
+        assert!(beside <= 2 * healthy, "seed {seed}");
+    }
+}
