@@ -5,18 +5,24 @@
 use super::cluster::{Cluster, esker, esker_cluster, http, info};
 use super::collections::{add, contents, has_patches, scatter};
 use super::growing::{drain, joins, members, own_id, wait_until_grown};
-use super::process::{Process, Settings};
+use super::process::{PATIENCE, Process, Settings};
 use super::repair::{own_keys, repair};
+use std::path::PathBuf;
 
 /// How many keys the test writes at each step.
 const KEYS: usize = 500;
 
-/// Starts three nodes of the binary that an environment variable names.
-fn start_old(variable: &str, flags: &[&str]) -> Cluster {
-    let old = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} must name the old binary"));
+/// The path of the binary of a release.
+fn binary_of(version: &str) -> PathBuf {
+    let folder = std::env::var_os("RELEASED_BINARIES").expect("run this test by tests/upgrade/run");
+    PathBuf::from(folder).join(format!("esker-{version}"))
+}
+
+/// Starts three nodes of a release.
+fn start_old(version: &str, flags: &[&str]) -> Cluster {
     Cluster::start_at(3, |scratch, number| Settings {
         flags: flags.iter().map(|flag| flag.to_string()).collect(),
-        binary: Some(old.clone().into()),
+        binary: Some(binary_of(version)),
         ..Settings::new(scratch.join(format!("node{number}")))
     })
 }
@@ -24,8 +30,18 @@ fn start_old(variable: &str, flags: &[&str]) -> Cluster {
 #[test]
 #[ignore = "needs a binary of 0.1.2, which tests/upgrade/run builds"]
 fn a_cluster_of_0_1_2_is_upgraded_while_its_collections_grow() {
-    let (mut cluster, model) =
-        (start_old("ESKER_THIRD_RELEASE", &["--conflicts=linearizable"]), Cluster::start(1));
+    upgrade_while_collections_grow("0.1.2");
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.3, which tests/upgrade/run builds"]
+fn a_cluster_of_0_1_3_is_upgraded_while_its_collections_grow() {
+    upgrade_while_collections_grow("0.1.3");
+}
+
+fn upgrade_while_collections_grow(version: &str) {
+    let mut cluster = start_old(version, &["--conflicts=linearizable"]);
+    let model = Cluster::start(1);
     let mut added = 0;
     let mut use_collections = |nodes: &mut [Process]| {
         for node in nodes {
@@ -65,8 +81,7 @@ fn with_patches() -> Cluster {
 #[test]
 #[ignore = "needs a binary of 0.1.2, which tests/upgrade/run builds"]
 fn no_patches_are_restored_or_adopted_beside_a_node_of_0_1_2() {
-    let (source, mut cluster) =
-        (with_patches(), start_old("ESKER_THIRD_RELEASE", &["--databases=default,old"]));
+    let (source, mut cluster) = (with_patches(), start_old("0.1.2", &["--databases=default,old"]));
     let path = |name: &str| source.scratch.path().join(name).to_str().unwrap().to_owned();
     assert!(
         esker_cluster(source.nodes[0].settings.addresses.http, &["backup", &path("backup")]).status.success()
@@ -107,7 +122,7 @@ fn no_patches_are_restored_or_adopted_beside_a_node_of_0_1_2() {
 #[ignore = "needs a binary of 0.1.2, which tests/upgrade/run builds"]
 fn a_later_node_of_0_1_2_is_reported() {
     let mut cluster = with_patches();
-    let binary = std::env::var_os("ESKER_THIRD_RELEASE").map(Into::into);
+    let binary = Some(binary_of("0.1.2"));
     cluster.nodes.push(Process::start(Settings { binary, ..joins(&cluster, "old") }));
     wait_until_grown(&mut cluster, 2);
     cluster.nodes[0].until("warn", |node| http(node, "/status").1.contains("older_release"));
@@ -117,7 +132,7 @@ fn a_later_node_of_0_1_2_is_reported() {
 #[test]
 #[ignore = "needs a binary of 0.1.1, which tests/upgrade/run builds"]
 fn nodes_of_0_1_1_share_a_long_list_with_upgraded_ones() {
-    let mut cluster = start_old("ESKER_SECOND_RELEASE", &["--conflicts=linearizable"]);
+    let mut cluster = start_old("0.1.1", &["--conflicts=linearizable"]);
     let (mut pushed, mut popped) = (0, 0);
     let mut use_list = |nodes: &[Process]| {
         for node in nodes {
@@ -147,7 +162,17 @@ fn nodes_of_0_1_1_share_a_long_list_with_upgraded_ones() {
 #[test]
 #[ignore = "needs a binary of 0.1.0, which tests/upgrade/run builds"]
 fn a_cluster_of_0_1_0_is_upgraded_node_by_node() {
-    let mut cluster = start_old("ESKER_FIRST_RELEASE", &[]);
+    upgrade_node_by_node("0.1.0");
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.3, which tests/upgrade/run builds"]
+fn a_cluster_of_0_1_3_is_upgraded_node_by_node() {
+    upgrade_node_by_node("0.1.3");
+}
+
+fn upgrade_node_by_node(version: &str) {
+    let mut cluster = start_old(version, &[]);
     let mut written = 0;
     let mut write = |nodes: &[Process], through: &[usize]| {
         for n in written..written + KEYS {
@@ -259,15 +284,34 @@ fn repairs_of_0_1_2_and_earlier_leave_an_encrypted_store_alone() {
             .filter(|path| path.to_str().unwrap().contains(lost))
             .for_each(|path| std::fs::remove_file(path).unwrap());
         let before = files();
-        for variable in ["ESKER_FIRST_RELEASE", "ESKER_SECOND_RELEASE", "ESKER_THIRD_RELEASE"] {
+        for version in ["0.1.0", "0.1.1", "0.1.2"] {
             for command in [&["repair"][..], &["put", "k", "v"]] {
-                let mut old = std::process::Command::new(std::env::var_os(variable).unwrap());
+                let mut old = std::process::Command::new(binary_of(version));
                 let output = old.args(command).arg("--db").arg(&dir).output().unwrap();
                 assert!(
                     output.status.code() == Some(2) && files() == before,
-                    "without {lost}: {variable} {output:?}"
+                    "without {lost}: {version} {output:?}"
                 );
             }
         }
+    }
+}
+
+#[test]
+#[ignore = "needs the binaries of all releases, which tests/upgrade/run builds"]
+fn restores_of_0_1_2_and_earlier_refuse_a_continuous_backup() {
+    let scratch = tempfile::tempdir().unwrap();
+    let backups = scratch.path().join("backups");
+    let db = esker::Db::open(scratch.path().join("store")).unwrap();
+    let backup = db.back_up_continuously(&backups, esker::tools::ContinuousOptions::new()).unwrap();
+    backup.wait(PATIENCE).unwrap();
+    db.put("only in the trail", "").unwrap();
+    backup.finish(PATIENCE).unwrap();
+    for version in ["0.1.1", "0.1.2"] {
+        let restored = scratch.path().join(version);
+        let mut old = std::process::Command::new(binary_of(version));
+        let output = old.args(["restore", "--db"]).args([&restored, &backups]).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("version"), "{version}: {output:?}");
+        assert!(!output.status.success() && !restored.join("CURRENT").exists(), "{version}: {output:?}");
     }
 }

@@ -2,6 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+/// Kinds of entries. The content of a long name is the name of the next entry.
+const DIRECTORY: u8 = b'5';
+const LONG_NAME: u8 = b'L';
+
 /// Unpacks the stores of 0.1.0, and what `scan` printed when they were written. Returns the paths of the files.
 pub(crate) fn unpack(to: &Path) -> Vec<PathBuf> {
     unpack_archive("esker-v1.tar.zst", to)
@@ -15,10 +19,13 @@ pub(crate) fn unpack_archive(name: &str, to: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     // Each file of a tar archive has a header of 512 bytes, and is padded to a multiple of that.
     let mut rest = &bytes[..];
+    let mut long_name = None;
     while let Some((header, after)) = rest.split_at_checked(512).filter(|(header, _)| header[0] != 0) {
         let len = usize::from_str_radix(text(&header[124..136]).trim(), 8).unwrap();
-        let path = to.join(text(&header[..100]));
-        if header[156] == b'5' {
+        let path = to.join(long_name.take().unwrap_or_else(|| text(&header[..100])));
+        if header[156] == LONG_NAME {
+            long_name = Some(text(&after[..len]));
+        } else if header[156] == DIRECTORY {
             std::fs::create_dir_all(path).unwrap();
         } else {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();

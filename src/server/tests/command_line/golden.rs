@@ -3,9 +3,11 @@
 use crate::archive::{unpack, unpack_archive};
 use crate::node::Node;
 use crate::process::{Scratch, esker};
+use esker::tools::{Backups, Until};
 use esker_cluster::store::Offline;
 use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 #[test]
@@ -198,8 +200,12 @@ fn pairs_of(db: &esker::Db, keyspace: &str) -> Vec<(String, String)> {
 
 /// Checks a store as it was written, and again after it was compacted and reopened.
 fn check_twice(path: &str, check: impl Fn(&esker::Db)) {
+    check_twice_with(&esker::Db::builder(), path, check);
+}
+
+fn check_twice_with(builder: &esker::Builder, path: &str, check: impl Fn(&esker::Db)) {
     for _ in 0..2 {
-        let db = esker::Db::open(path).unwrap();
+        let db = builder.clone().open(path).unwrap();
         assert!(db.verify().unwrap().is_intact());
         check(&db);
         db.keyspaces().iter().for_each(|name| db.keyspace(name).unwrap().compact(..).unwrap());
@@ -264,18 +270,59 @@ fn the_attached_tables_of_the_third_release_open_whole() {
     }
 }
 
-/// Checks that a node holds what Redis holds after the third release's `commands.txt`, and `more_keys` others.
-fn has_collections(node: &Node, more_keys: usize) {
+/// The hash and the sorted set that the `commands.txt` of an archive makes.
+#[derive(Default)]
+struct Replayed {
+    fields: BTreeMap<String, String>,
+    scores: BTreeMap<String, u64>,
+}
+
+impl Replayed {
+    fn of(scratch: &Scratch) -> Replayed {
+        let mut replayed = Replayed::default();
+        for line in std::fs::read_to_string(scratch.path("commands.txt")).unwrap().lines() {
+            replayed.apply(&Vec::from_iter(line.split_whitespace()));
+        }
+        replayed
+    }
+
+    fn apply(&mut self, command: &[&str]) {
+        let number = |word: &str| word.parse::<u64>().unwrap();
+        match *command {
+            ["HSET", "{q}h", ref pairs @ ..] => {
+                self.fields.extend(pairs.chunks(2).map(|pair| (pair[0].into(), pair[1].into())));
+            }
+            ["HDEL", "{q}h", field] => drop(self.fields.remove(field)),
+            ["ZADD", "{q}z", ref pairs @ ..] => {
+                self.scores.extend(pairs.chunks(2).map(|pair| (pair[1].into(), number(pair[0]))));
+            }
+            ["ZINCRBY", "{q}z", by, member] => *self.scores.entry(member.into()).or_default() += number(by),
+            ["ZPOPMIN", "{q}z", count] => {
+                for (_, member) in &self.ranked()[..number(count) as usize] {
+                    self.scores.remove(member);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn ranked(&self) -> Vec<(u64, String)> {
+        let mut ranked = Vec::from_iter(self.scores.iter().map(|(member, score)| (*score, member.clone())));
+        ranked.sort_unstable();
+        ranked
+    }
+}
+
+/// Checks that a node holds what Redis holds after the `commands.txt` in `scratch`, and `more_keys` others.
+fn has_collections(node: &Node, scratch: &Scratch, more_keys: usize) {
     node.until(|status| status["ready"] == true);
     let ask = |line: &str| node.ask(&Vec::from_iter(line.split(' ')));
     let each = |first: usize, text: fn(usize) -> String| Vec::from_iter((first..=1500).map(text));
-    let (mut fields, mut members) = (each(1, |i| format!("f{i} value-{i}")), each(1, |i| format!("m{i}")));
-    fields.retain(|field| field != "f7 value-7");
-    fields.sort_unstable();
+    let replayed = Replayed::of(scratch);
+    let fields = Vec::from_iter(replayed.fields.iter().map(|(field, value)| format!("{field} {value}")));
+    let mut members = each(1, |i| format!("m{i}"));
     members.sort_unstable();
-    let mut scored = Vec::from_iter((1..=1500).map(|i| (i % 97, format!("m{i}"))));
-    scored.sort_unstable();
-    let scored = &scored[3..];
+    let scored = replayed.ranked();
     let ranked = Vec::from_iter(scored.iter().map(|(_, member)| member.as_str())).join(" ");
     for (command, expected) in [
         ("HGETALL {q}h", fields),
@@ -309,16 +356,20 @@ fn sorted_commands(db: &str) -> Vec<String> {
 fn the_nodes_and_the_cluster_backup_of_the_third_release_open_whole() {
     let scratch = Scratch::new();
     unpack_archive("esker-v3.tar.zst", scratch.dir.path());
-    has_collections(&Node::start(&scratch.path("node"), &[]), 0);
+    has_collections(&Node::start(&scratch.path("node"), &[]), &scratch, 0);
     let plain = Node::start(&scratch.path("node-plain"), &[]);
-    has_collections(&plain, 1);
+    has_collections(&plain, &scratch, 1);
     assert_eq!(plain.ask(&["GET", "first"]), "1");
+    cluster_has_collections(&scratch);
+}
 
+/// Checks the members of the cluster in `scratch`, and its backup.
+fn cluster_has_collections(scratch: &Scratch) {
     let restored = Node::start(&scratch.db(), &[]);
     esker(&["cluster", "restore", &scratch.path("cluster-backup"), "--at", &restored.http]).text(0);
     restored.stop();
     let commands = sorted_commands(&scratch.db());
-    has_collections(&Node::start(&scratch.db(), &[]), 0);
+    has_collections(&Node::start(&scratch.db(), &[]), scratch, 0);
     // These nodes are not started, because they would call each other's old ports.
     for member in ["cluster/n1", "cluster/n2", "cluster/n3"].map(|name| scratch.path(name)) {
         for command in ["verify", "compact"] {
@@ -330,6 +381,60 @@ fn the_nodes_and_the_cluster_backup_of_the_third_release_open_whole() {
             assert_eq!(set.newest().unwrap().expires_at, Some(4_000_000_000_000));
         }
     }
+}
+
+/// The master key of all that the fourth release has encrypted.
+const KEY: [u8; 32] = [2; 32];
+
+fn long_value(i: usize) -> String {
+    let pattern = format!("{i};");
+    pattern.repeat(20_000 / pattern.len() + 1)[..20_000].to_owned()
+}
+
+/// Checks a store that has the first `rounds` rounds of the fourth release's `library`.
+fn has_renamed_rows(db: &esker::Db, rounds: usize) {
+    let rows =
+        |i| (0..rounds).map(move |round| (format!("{i:04}/{round}"), format!("row {i} of round {round}")));
+    assert_eq!(db.keyspaces(), ["default", "rows"]);
+    assert!(pairs_of(db, "rows").into_iter().eq((0..4000).flat_map(rows)), "{rounds} rounds");
+    assert!(
+        pairs_of(db, "default").into_iter().eq((0..100).map(|i| (format!("long/{i:02}"), long_value(i))))
+    );
+}
+
+#[test]
+fn the_stores_and_the_continuous_backups_of_the_fourth_release_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v4.tar.zst", scratch.dir.path());
+    for (name, builder) in
+        [("library", esker::Db::builder()), ("encrypted", esker::Db::builder().encryption_key(KEY))]
+    {
+        check_twice_with(&builder, &scratch.path(name), |db| has_renamed_rows(db, 10));
+        let backups = Backups::open(scratch.path(&format!("{name}-backup"))).unwrap();
+        assert!(backups.verify(None).unwrap().is_intact());
+        let first = backups.generation(1).unwrap().seqno;
+        let noted = std::fs::read_to_string(scratch.path(&format!("{name}-seqno"))).unwrap().parse().unwrap();
+        for (until, rounds) in [(Until::Seqno(first), 8), (Until::Seqno(noted), 9), (Until::End, 10)] {
+            let restored = scratch.path(&format!("{name}-{rounds}"));
+            backups.restore_until(None, until, builder.clone(), &restored).unwrap();
+            check_twice_with(&builder, &restored, |db| has_renamed_rows(db, rounds));
+        }
+    }
+    check_twice(&scratch.path("segments"), |db| {
+        assert!(
+            pairs_of(db, "default").into_iter().eq((0..4000).map(|i| (format!("{i:04}"), long_value(i))))
+        );
+    });
+}
+
+#[test]
+fn the_nodes_and_the_cluster_backup_of_the_fourth_release_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v4.tar.zst", scratch.dir.path());
+    let key_file = &scratch.path("key");
+    std::fs::write(key_file, KEY.map(|byte| format!("{byte:02x}")).concat()).unwrap();
+    has_collections(&Node::start(&scratch.path("node-encrypted"), &["--key-file", key_file]), &scratch, 0);
+    cluster_has_collections(&scratch);
 }
 
 #[test]
