@@ -39,9 +39,11 @@ pub(super) fn replay(
         let commits = storage.for_each(some, |stretch| stretch.read(storage, &store.keys))?;
         for (stretch, commits) in some.iter().zip(commits) {
             for (seqnos, payload) in commits {
-                if *seqnos.start() != reached.map_or(after, |(last, _)| last) + 1 || *seqnos.end() > until {
+                let last = reached.map_or(after, |(last, _)| last);
+                if *seqnos.end() <= last || *seqnos.end() > until {
                     continue;
                 }
+                stretch.check_commit_follows(storage, last, *seqnos.start())?;
                 if stage.segment.bytes_so_far() >= settings.memory_budget / STAGES_IN_BUDGET {
                     let state = store.write(stage)?;
                     can_flush = can_flush && store.flush(&state)?;

@@ -120,6 +120,15 @@ impl Stretch {
         storage.sync(&folder)
     }
 
+    /// Checks that its commit which begins with the write `first` comes right after the write `reached`.
+    pub(super) fn check_commit_follows(&self, storage: &Storage, reached: SeqNo, first: SeqNo) -> Result<()> {
+        if reached.checked_add(1) == Some(first) {
+            return Ok(());
+        }
+        let what = format!("none of its commits begins after the write {reached}; {ADVICE}");
+        Err(Error::corruption(&storage.path(&self.full_name()), 0, what))
+    }
+
     /// Reads it and compares its checksum. Returns its length.
     pub(super) fn verify(&self, storage: &Storage) -> Result<u64> {
         self.fetch(storage).map(|bytes| bytes.len() as u64)
