@@ -8,6 +8,10 @@ use crate::settings::{AMPLE_TABLES, Workers};
 use crate::tally::count;
 use esker::Keyspace;
 use esker::stats::KeyspaceStats;
+use std::time::{Duration, Instant};
+
+/// A pool that holds a closed store for this long never lets go.
+const POOL_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The most bytes that a table needs beside its entries.
 pub(super) const TABLE_OVERHEAD: u64 = 2048;
@@ -91,14 +95,15 @@ impl World {
     /// A store that has ended holds nothing.
     pub(super) fn check_released(&self) -> Check {
         ensure!(self.env.threads() == 0, "threads outlive their store");
-        // A thread of a pool may be the last to let go.
-        let is_shared =
-            self.reader.is_some() || !matches!(self.store.workers, Workers::Stepped | Workers::Threads(_));
-        ensure!(
-            is_shared || self.env.descriptors() == 0,
-            "{} descriptors outlive their store",
-            self.env.descriptors()
-        );
+        if self.reader.is_some() {
+            return Ok(());
+        }
+        // A thread of a pool may be the last to let go, also of an earlier opening.
+        let began = Instant::now();
+        while self.had_pool && self.env.descriptors() > 0 && began.elapsed() < POOL_PATIENCE {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        ensure!(self.env.descriptors() == 0, "{} descriptors outlive their store", self.env.descriptors());
         Ok(())
     }
 

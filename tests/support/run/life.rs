@@ -156,6 +156,7 @@ impl World {
     }
 
     pub(super) fn open_again(&mut self) -> Check {
+        self.had_pool |= !matches!(self.store.workers, Workers::Stepped | Workers::Threads(_));
         if self.left == Left::NoManifest {
             self.rebuild()?;
         }

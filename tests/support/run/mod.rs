@@ -84,6 +84,8 @@ struct World {
     store: StoreChoice,
     /// Whether the store was created without a key.
     began_plain: bool,
+    /// Whether the store was ever opened in a pool.
+    had_pool: bool,
     open: [Option<Open>; KEYSPACES],
     held: Holders,
     reader: Option<reader::Reader>,
@@ -136,6 +138,7 @@ impl World {
             db: None,
             store: case.store,
             began_plain: case.store.encryption != Encryption::Now,
+            had_pool: false,
             open: Default::default(),
             held: Holders::default(),
             reader: None,
