@@ -1,5 +1,5 @@
-//! Decodes a causal context: see `esker_tests::fuzz_server::context`.
+//! Decodes a causal context: see `esker_fuzz_server::context`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| esker_tests::fuzz_server::context(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| esker_fuzz_server::context(data));

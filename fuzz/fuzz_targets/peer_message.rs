@@ -1,5 +1,5 @@
-//! Decodes a message between nodes: see `esker_tests::fuzz_server::peer_message`.
+//! Decodes a message between nodes: see `esker_fuzz_server::peer_message`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| esker_tests::fuzz_server::peer_message(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| esker_fuzz_server::peer_message(data));

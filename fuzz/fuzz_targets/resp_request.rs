@@ -1,5 +1,5 @@
-//! Parses RESP requests: see `esker_tests::fuzz_server::resp_request`.
+//! Parses RESP requests: see `esker_fuzz_server::resp_request`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| esker_tests::fuzz_server::resp_request(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| esker_fuzz_server::resp_request(data));

@@ -10,7 +10,9 @@ pub use crate::fs::simulated::{Call, CrashMode, Fault, HeldSyncs, Op, PowerLoss,
 #[doc(hidden)]
 pub use crate::metrics::steps;
 #[doc(hidden)]
-pub use doors::{BatchOp, Header, WalRead, decode_batch, frame, load_manifest, payloads, replay_wal};
+pub use doors::{
+    BatchOp, Header, WalRead, decode_batch, frame, load_manifest, payloads, replay_wal, segment_format,
+};
 
 #[doc(hidden)]
 mod doors {
@@ -19,8 +21,9 @@ mod doors {
     use crate::fs::Env;
     use crate::manifest::VersionSet;
     use crate::record::{Expect, HEADER_LEN, LogHeader, LogKind, LogReader, append_record, encode_header};
+    use crate::tables::SegmentFormat;
     use crate::{Recovery, Result, wal};
-    use esker_table::ByteSource;
+    use esker_table::{ByteSource, TableFormat};
     use std::path::Path;
     use std::sync::Arc;
 
@@ -107,6 +110,11 @@ mod doors {
     pub fn load_manifest(env: Arc<dyn Env>, dir: &Path, recovery: Recovery) -> Result<String> {
         let (set, report) = VersionSet::load(env, dir, &Keys::NONE, recovery, true)?;
         Ok(format!("{:?} {:?}", set.state(), report.end))
+    }
+
+    /// The format of the tables that were segments of the log.
+    pub fn segment_format() -> &'static dyn TableFormat {
+        &SegmentFormat
     }
 
     /// An operation in a batch.

@@ -5,17 +5,22 @@
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 
+mod message_memory;
 mod seeds;
 
 use esker::random::Random;
-use esker_tests::{fuzz, fuzz_server};
+use esker_tests::fuzz;
 use std::path::PathBuf;
+use std::sync::Mutex;
+
+/// Lets one test run at a time, because the allocator counts the bytes of the whole process.
+static ALONE: Mutex<()> = Mutex::new(());
 
 /// The number of changed copies that are tried for each seed. For `db_operations`, a sixth of it.
 const CHANGES: u64 = 60;
 
 fn dir(target: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds").join(target)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/seeds").join(target)
 }
 
 /// The seeds of a target, by file name.
@@ -52,6 +57,7 @@ fn changed(seed: &[u8], random: &mut Random) -> Vec<u8> {
 
 #[test]
 fn no_target_fails_on_its_seeds_or_near_them() {
+    let _alone = ALONE.lock();
     if std::env::var_os("ESKER_REWRITE").is_some() {
         for (target, seeds) in seeds::all() {
             let dir = dir(target);
@@ -62,7 +68,8 @@ fn no_target_fails_on_its_seeds_or_near_them() {
             }
         }
     }
-    for (target, body) in fuzz::TARGETS.into_iter().chain(fuzz_server::TARGETS) {
+    check_seed_of_catalogs();
+    for (target, body) in fuzz::TARGETS.into_iter().chain(esker_fuzz_server::TARGETS) {
         let seeds = read(target);
         assert!(!seeds.is_empty(), "{target} has no seeds; write them with ESKER_REWRITE=1");
         for (name, seed) in &seeds {
@@ -76,4 +83,14 @@ fn no_target_fails_on_its_seeds_or_near_them() {
             }
         }
     }
+}
+
+/// A catalog names its files by their digests. With other files, every restore of its target would end at the first one.
+fn check_seed_of_catalogs() {
+    let files = |catalog: &[u8]| String::from_utf8_lossy(catalog).split_once("\nfile ").unwrap().1.to_owned();
+    assert_eq!(
+        files(&read("backup_catalog")[0].1),
+        files(&fuzz::sample_catalog()),
+        "run with ESKER_REWRITE=1"
+    );
 }

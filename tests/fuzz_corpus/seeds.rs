@@ -9,10 +9,10 @@ use esker_cluster::message::encoding::encode;
 use esker_cluster::message::encoding::testing::{KINDS, envelope};
 use esker_format_block::{BlockFormat, DictFormat};
 use esker_format_plain::PlainFormat;
+use esker_fuzz_server::{CONTEXT_KEY, CONTEXT_KEYSPACE};
 use esker_table::codec::Compression;
 use esker_table::{BlockSource, Kind, RawBlock, ReadOptions, Run, TableFormat, Trailer, WriteOptions};
-use esker_tests::fuzz::join;
-use esker_tests::fuzz_server::{CONTEXT_KEY, CONTEXT_KEYSPACE};
+use esker_tests::fuzz::{join, sample_catalog, sample_commits};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,6 +126,41 @@ fn small_table(format: &dyn TableFormat, options: &WriteOptions) -> Vec<u8> {
     out
 }
 
+/// Two kinds of damage, an index with one handle, and a footer.
+fn segment_tables() -> Vec<Vec<u8>> {
+    let damage = Random::new(3000).bytes(12);
+    let handle = [&100u64.to_le_bytes()[..], &1000u32.to_le_bytes(), &[0; 4]].concat();
+    vec![after(&[0, 2], &damage), after(&[1, 2], &damage), after(&[2], &join(&[handle])), vec![3, 0, 2]]
+}
+
+/// The catalog of a store, and one of a cluster with the same files.
+fn catalogs() -> Vec<Vec<u8>> {
+    let of_store = String::from_utf8(sample_catalog()).unwrap();
+    let of_cluster = of_store.replacen("\nfile ", "\ncluster 0 {}\nnode a1\nfile ", 1);
+    vec![of_store.into(), of_cluster.into()]
+}
+
+/// The intact file, and its commits for a restore to the end and to the middle of a batch.
+fn archived_logs() -> Vec<Vec<u8>> {
+    let commits = join(sample_commits());
+    vec![
+        after(&[254], &[0; 256]),
+        after(&[255], &commits),
+        after(&[5], &commits),
+        after(&[255], &join(&straddling())),
+    ]
+}
+
+/// Commits of another store, one of which begins within the sample's generation and ends after it.
+fn straddling() -> Vec<Vec<u8>> {
+    let env = SimEnv::new();
+    let db = Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
+    let mut batch = WriteBatch::new();
+    batch.put("a", "").put("b", "").put("c", "");
+    db.write(batch, Durability::Synced).unwrap();
+    log_payloads(&env, ".wal", true)
+}
+
 /// The seeds of every target.
 pub(crate) fn all() -> Vec<(&'static str, Seeds)> {
     let env = store();
@@ -180,6 +215,9 @@ pub(crate) fn all() -> Vec<(&'static str, Seeds)> {
         ("db_operations", named(db_operations)),
         ("peer_message", named((0..KINDS).flat_map(|kind| [message(kind, 1), message(kind, 2)]).collect())),
         ("encrypted_store", named((0..4).map(|i| random(2000 + i, 40)).collect())),
+        ("segment_table", named(segment_tables())),
+        ("backup_catalog", named(catalogs())),
+        ("archived_log", named(archived_logs())),
         ("context", named(contexts)),
         ("resp_request", named(REQUESTS.iter().map(|request| request.to_vec()).collect())),
     ]

@@ -9,8 +9,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-WORK = Path(os.environ.get("CARGO_TARGET_DIR") or CACHE / "esker-ci").resolve() / "rocksdb"
+WORK = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve() / "rocksdb"
 
 
 def fresh(path):

@@ -13,6 +13,7 @@ mod controls;
 mod drops;
 mod durability;
 mod estimates;
+mod expiry;
 mod features;
 mod fifo;
 #[cfg(unix)]

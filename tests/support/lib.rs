@@ -8,8 +8,6 @@ pub mod counting;
 pub mod data;
 mod draw;
 pub mod fuzz;
-#[cfg(feature = "server")]
-pub mod fuzz_server;
 pub mod held;
 mod history;
 pub mod hooks;

@@ -2,8 +2,6 @@
 //! finds every changed byte, blocks end at the right places, and the memory of a reader does not grow with
 //! the data.
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
 use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::codec::Compression;
 use esker_table::key::{Kind, MAX_SEQNO};

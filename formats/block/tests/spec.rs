@@ -2,8 +2,6 @@
 //! find the entries that were written. If this file and the crate disagree, one of them contradicts the
 //! specification.
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
 use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::codec::Compression;
 use esker_table::codec::compression::decompress;

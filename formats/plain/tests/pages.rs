@@ -1,8 +1,6 @@
 //! Tests of entries near the ends of pages in a file that is not mapped. Cursors must find all of them in
 //! both directions, whichever piece of the file is in memory.
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
 use esker_format_plain::PlainFormat;
 use esker_table::key::Kind;
 use esker_table::{

@@ -2,8 +2,6 @@
 //! must find the entries that were written: in the data, by the hash index and by the ordered index. If this
 //! file and the crate disagree, one of them contradicts the specification.
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
 use esker_format_plain::PlainFormat;
 use esker_table::key::Kind;
 use esker_table::{RangeTombstone, TableFormat, Trailer, WriteOptions};

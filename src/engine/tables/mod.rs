@@ -25,6 +25,8 @@ pub(crate) use level_view::LevelView;
 pub(crate) use new_files::{NewFiles, NewTable, UnsyncedTable};
 pub(crate) use pair_cache::Asker;
 pub(crate) use registry::FormatRegistry;
+#[cfg(feature = "testing")]
+pub(crate) use segment::SegmentFormat;
 pub(crate) use segment::SegmentIndex;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{TableCache, TableSlot};

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 /// The format `segment`. No keyspace can choose it.
 #[derive(Debug)]
-pub(super) struct SegmentFormat;
+pub(crate) struct SegmentFormat;
 
 impl TableFormat for SegmentFormat {
     fn id(&self) -> FormatId {

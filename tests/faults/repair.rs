@@ -1,7 +1,5 @@
 //! Repair of stores with a long random history, after one file was lost or damaged.
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
 use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{

@@ -1,7 +1,5 @@
 //! Time to live on the simulated clock: flushes, compactions, restarts and power losses under each strategy.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 mod both;
 mod instants;
 mod single;

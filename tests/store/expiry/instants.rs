@@ -109,7 +109,7 @@ impl World {
         let operator: Arc<dyn MergeOperator> = if seed % 4 < 2 { Arc::new(Append) } else { Arc::new(Apart) };
         let db = open(&env, &operator, "/store", false);
         let options =
-            KeyspaceOptions::new().compaction(crate::strategies()[random.index(3)]).block_bytes(256);
+            KeyspaceOptions::new().compaction(crate::expiry::strategies()[random.index(3)]).block_bytes(256);
         NAMES.iter().for_each(|name| drop(db.create_keyspace(name, options.clone()).unwrap()));
         let (models, snapshots, cursors) = Default::default();
         let mut world = World { random, env, operator, db, models, snapshots, cursors };
@@ -221,7 +221,7 @@ impl World {
             30..=49 => self.env.advance(Duration::from_millis(self.random.index(4) as u64 * TICK)),
             50..=59 => self.check_readers(which),
             60..=68 => self.keyspace(which).flush().unwrap(),
-            69..=78 => crate::settle(&self.db),
+            69..=78 => crate::expiry::settle(&self.db),
             79..=82 => self.keyspace(which).compact(..).unwrap(),
             83..=87 => {
                 let now = self.now();

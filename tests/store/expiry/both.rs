@@ -1,6 +1,6 @@
 //! A keyspace's time to live together with the calls that show or set the expiry of one entry.
 
-use crate::{STORE, TTL, open};
+use crate::expiry::{STORE, TTL, open};
 use esker::operator::Counter;
 use esker::testing::SimEnv;
 use esker::{Atomic, CompactionStrategy, Db, Env, Error, KeyspaceOptions, Readable, scope::Seek};

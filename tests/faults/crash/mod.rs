@@ -1,7 +1,5 @@
 //! Crashes and failures at moments that need a special arrangement. The suite `stress` has the random ones, and those at every call.
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
 mod closing;
 mod flushing;
 mod full_disk;

@@ -1,6 +1,12 @@
 //! The fuzz targets as plain functions of arbitrary bytes. They panic if they find an error. `fuzz/fuzz_targets` calls them, and
 //! so does a test with the seed corpus in `fuzz/seeds`.
 
+mod backups;
+mod segments;
+
+pub use backups::{archived_log, backup_catalog, sample_catalog, sample_commits};
+pub use segments::segment_table;
+
 use crate::bytes::Bytes;
 use crate::op::Case;
 use crate::tampering;
@@ -25,7 +31,7 @@ use std::sync::{Arc, Mutex};
 pub type Target = (&'static str, fn(&[u8]));
 
 /// The targets of the engine and its formats.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 14] = [
     ("table_open", table_open),
     ("block_decode", block_decode),
     ("wal_replay", wal_replay),
@@ -37,6 +43,9 @@ pub const TARGETS: [Target; 11] = [
     ("foreign_log", foreign_log),
     ("foreign_manifest", foreign_manifest),
     ("encrypted_store", encrypted_store),
+    ("segment_table", segment_table),
+    ("backup_catalog", backup_catalog),
+    ("archived_log", archived_log),
 ];
 
 /// Invalid bytes in memory must give `Corruption` or `Unsupported`.

@@ -4,8 +4,6 @@
 //! `ESKER_CORRUPTION_FULL=1` tries every byte of every file. Without it, the tests try every byte of short files and some bytes
 //! of longer ones.
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
 mod live;
 #[cfg(target_os = "linux")]
 mod surroundings;

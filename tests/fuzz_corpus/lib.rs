@@ -1,9 +1,10 @@
-//! The fuzz targets for what a server reads from the network. Only these need the feature `server`.
+//! The fuzz targets for what a server reads from the network. They have a package of their own, so that the
+//! engine's suites and targets build no server.
 
-use crate::fuzz::Target;
 use esker_cluster::causality::{Context, ContextKey};
 use esker_cluster::message::encoding::testing::fuzz_message;
 use esker_table::codec::checksum::crc32c;
+use esker_tests::fuzz::Target;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The targets of the server.
