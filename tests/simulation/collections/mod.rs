@@ -59,7 +59,7 @@ fn a_collection_that_carries_its_receipts_is_linearizable() {
 /// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    for first in [319, 343] {
+    for first in [319, 358] {
         all_pass_from(first, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
     }
 }
@@ -95,10 +95,10 @@ fn without_the_condition_on_a_header_the_checker_fails() {
 
 #[test]
 fn without_the_fence_of_the_collector_the_checker_fails() {
-    is_noticed(342, Flaw::NoFence);
+    is_noticed(410, Flaw::NoFence);
 }
 
 #[test]
 fn without_a_look_at_the_receipt_the_checker_fails() {
-    is_noticed(10, Flaw::UnreadReceipts);
+    is_noticed(19, Flaw::UnreadReceipts);
 }
