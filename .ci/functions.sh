@@ -7,6 +7,23 @@ fail() {
     exit 1
 }
 
+# Builds within this checkout, whatever the environment or Cargo's configuration say. Cargo compares only the times of files, so in a
+# shared directory it can take another checkout's output for this one's.
+own_target_directory() {
+    export CARGO_TARGET_DIR=$PWD/target
+    mkdir -p "$CARGO_TARGET_DIR"
+    # Intermediate files have a setting of their own. Overriding it always would make builds in subdirectories wait for each other.
+    local metadata
+    metadata=$(cargo metadata --no-deps --format-version 1)
+    if [[ $metadata != *"\"build_directory\":\"$CARGO_TARGET_DIR\""* ]]; then
+        export CARGO_BUILD_BUILD_DIR=$CARGO_TARGET_DIR
+    fi
+}
+
+lint_workspace() {
+    cargo clippy --workspace --all-targets --features esker/tracing,esker-server/s3 --quiet -- -D warnings
+}
+
 # from_debian COMMAND PACKAGE...: installs the packages if the command, or a file of that path, is missing.
 from_debian() {
     if ! command -v "$1" >/dev/null && [ ! -e "$1" ]; then

@@ -79,7 +79,7 @@ impl World {
         let is_settled =
             self.history.is_safe() && !self.has_failed() && self.store.workers == Workers::Stepped;
         self.shut(how)?;
-        // A repair takes a failed read for a bad sector, and gives up what it held. The suite `repair` tests that.
+        // A repair takes a failed read for a bad sector, and gives up what it held. The suite `faults` tests that.
         if matches!(self.trouble, Some(Trouble::At(_, Fault::Io) | Trouble::From(_, Fault::Io))) {
             return self.open_again();
         }
