@@ -4,7 +4,7 @@
 //! data says where the next entry begins, so the search continues at the next group of the ordered index.
 //!
 //! If the end of the file is lost, so is the section table that locates the checksums. Salvage then searches for
-//! them: they begin at a multiple of 64 bytes, and must match the first pages of data. The data ends before the
+//! them: they begin at a multiple of 64 bytes, and must match some pages of data. The data ends before the
 //! checksums. The leaves of the ordered index come after the checksums, and can be recognised by their content.
 
 use crate::data::{LINE_SUMS, PAGE};
@@ -16,6 +16,9 @@ use esker_table::layout::lines::{LINE, PAGE as LINES_PAGE, PAGE_LINES, paged_len
 use esker_table::layout::tail::Tail;
 use esker_table::{BlockSource, EachEntry, Kind, Result, TableError};
 use std::ops::Range;
+
+/// The search for the checksums tries pages from about this many places, because the first ones may be damaged too.
+const SAMPLES: usize = 16;
 
 /// Calls `each` for every entry in intact pages. After a damaged page, skips entries up to the start of the next group.
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
@@ -82,15 +85,9 @@ impl Layout {
 
     /// Reconstructs the layout of a file whose footer or section table is lost, by searching for the page checksums.
     fn searched(file: &[u8]) -> Option<Layout> {
-        let first: Vec<u32> = file.chunks_exact(PAGE).take(LINE_SUMS).map(crc32c).collect();
-        let sums = (LINE..file.len()).step_by(LINE).find(|&at| {
-            // At least half of the first pages must match. A single match may be chance, and some of the pages may be damaged.
-            let whole = first.len().min(at / PAGE);
-            let right = (0..whole).filter(|&page| sum_in(file, at, page) == Some(first[page])).count();
-            // In a small table, a match of the last, partial page is enough. That page may be the only one.
-            let is_short = at <= LINE_SUMS * PAGE;
-            (right > 0 && 2 * right >= whole) || (is_short && end_of_data(file, at, LINE).is_some())
-        })?;
+        let pages = file.len().div_ceil(PAGE);
+        let sums =
+            (0..pages).step_by(LINE_SUMS.max(pages / SAMPLES)).find_map(|first| find_sums(file, first))?;
         // If the last page is damaged, its length is unknown and does not matter.
         let data_len = end_of_data(file, sums, LINES_PAGE).unwrap_or(sums / PAGE * PAGE);
         let lines = sums.div_ceil(PAGE).div_ceil(LINE_SUMS);
@@ -105,6 +102,19 @@ impl Layout {
         let intact = pages.map(|(page, bytes)| sum_in(file, sums, page) == Some(crc32c(bytes))).collect();
         Layout { data_len, intact, groups: groups_in(file.get(index).unwrap_or(&[])) }
     }
+}
+
+/// Returns the offset of the checksums, if the pages from `first` on are intact enough to tell it.
+fn find_sums(file: &[u8], first: usize) -> Option<usize> {
+    let sample: Vec<u32> = file.chunks_exact(PAGE).skip(first).take(LINE_SUMS).map(crc32c).collect();
+    (first * PAGE + LINE..file.len()).step_by(LINE).find(|&at| {
+        // At least half of the pages must match. A single match may be chance, and some of the pages may be damaged.
+        let whole = sample.len().min(at / PAGE - first);
+        let right = (0..whole).filter(|&page| sum_in(file, at, first + page) == Some(sample[page])).count();
+        // In a small table, a match of the last, partial page is enough. That page may be the only one.
+        let is_short = at <= LINE_SUMS * PAGE;
+        (right > 0 && 2 * right >= whole) || (is_short && end_of_data(file, at, LINE).is_some())
+    })
 }
 
 /// Reads the stored checksum of data page `page`, from the checksum section at offset `sums`. The section itself need
@@ -301,6 +311,16 @@ mod tests {
                 assert!(salvaged(&bad) == left, "page at {start} of {}", bad.len());
             }
         }
+    }
+
+    #[test]
+    fn a_table_without_its_footer_and_its_first_half_keeps_the_second() {
+        let table = write(entries(5000), 10);
+        let damaged = 0..(table.data_len() / 2).next_multiple_of(PAGE);
+        assert!(damaged.end > LINE_SUMS * PAGE);
+        let mut bad = table.file[..table.file.len() - 1].to_vec();
+        bad[damaged.clone()].fill(0);
+        assert!(salvaged(&bad) == table.left_without(&damaged));
     }
 
     #[test]
