@@ -163,7 +163,8 @@ fn a_killed_node_fails_only_the_writes_that_it_had() {
 
 #[test]
 fn a_stopped_node_fails_no_read_and_delays_few() {
-    for seed in 0..by_depth(1, 6) {
+    // Each of the three nodes stops once, because the others may not be reading from it.
+    for seed in 0..by_depth(3, 6) {
         let mut trial = Trial::new(seed, 3);
         let began = trial.load(BEFORE, false);
         let healthy = trial.seen_since(began).latency(99);
