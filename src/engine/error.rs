@@ -11,6 +11,9 @@ use std::{fmt, io};
 /// The `action` of an [`Error::Io`] when the error comes from a table format.
 const READ_TABLE: &str = "read or write";
 
+/// What an open store says first if it lacks space. `ReadOnly` cannot get a field for that, because programs match on it.
+pub(crate) const DISK_FULL: &str = "the disk is full";
+
 /// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for the holder, so
 /// `Display` looks it up here.
 static LOCKED_BY: Mutex<Option<(PathBuf, String)>> = Mutex::new(None);
@@ -283,10 +286,14 @@ impl Error {
         }
     }
 
-    /// Whether the disk is full or the user's quota is used up.
+    /// Whether the disk is full or the user's quota is used up. The message of a write then says what holds the space.
     pub fn is_out_of_space(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
-        matches!(self, Error::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
+        match self {
+            Error::Io { source, .. } => matches!(source.kind(), StorageFull | QuotaExceeded),
+            Error::ReadOnly { reason } => reason.starts_with(DISK_FULL),
+            _ => false,
+        }
     }
 
     /// Whether a removal may have failed only because a reader in another process has the file mapped. Windows refuses it then.

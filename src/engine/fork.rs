@@ -4,10 +4,16 @@
 //! store are still the parent's. So an inherited store takes no lock and touches no file: calls fail, and drops leave things alone.
 //! Calls that cannot fail need a few locks all the same. Whoever holds one of these [holds off](hold_off) forks.
 //!
-//! This file uses `unsafe` to register handlers with pthread_atfork(3). That is sound because they only use atomics and yield.
+//! This file uses `unsafe` to register handlers with pthread_atfork(3). That is sound because they only use atomics, yield, and close
+//! descriptors whose owners know of that.
 
 #![allow(unsafe_code)]
 
+use std::fs::File;
+use std::io;
+use std::mem::ManuallyDrop;
+#[cfg(unix)]
+use std::os::fd::AsRawFd;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -39,7 +45,7 @@ impl Origin {
 /// Forks wait while this exists.
 pub(crate) struct HeldOff(());
 
-/// Makes forks wait, for a moment in which this thread does no I/O and runs no code of the program.
+/// Makes forks wait, for a moment in which this thread waits for nobody and runs no code of the program.
 pub(crate) fn hold_off() -> HeldOff {
     register_handlers();
     let add = |count| (count != FORKING).then(|| count + 1);
@@ -52,6 +58,54 @@ pub(crate) fn hold_off() -> HeldOff {
 impl Drop for HeldOff {
     fn drop(&mut self) {
         GUARDS.fetch_sub(1, Ordering::Release);
+    }
+}
+
+/// The descriptors of all [`Uninherited`] files. Locked while forks are held off.
+#[cfg(unix)]
+static UNINHERITED: std::sync::Mutex<Vec<std::os::fd::RawFd>> = std::sync::Mutex::new(Vec::new());
+
+/// An open file that a forked child closes at once. A lock on a file lasts as long as any copy of its descriptor.
+#[derive(Debug)]
+pub(crate) struct Uninherited {
+    file: ManuallyDrop<File>,
+    pub(crate) origin: Origin,
+}
+
+impl Uninherited {
+    /// Forks wait for `open`, which must make only that one call.
+    pub(crate) fn open(open: impl FnOnce() -> io::Result<File>) -> io::Result<Uninherited> {
+        let _forks = hold_off();
+        let file = open()?;
+        #[cfg(unix)]
+        if let Ok(mut all) = UNINHERITED.lock() {
+            all.push(file.as_raw_fd());
+        }
+        Ok(Uninherited { file: ManuallyDrop::new(file), origin: Origin::default() })
+    }
+}
+
+impl std::ops::Deref for Uninherited {
+    type Target = File;
+
+    fn deref(&self) -> &File {
+        assert!(!self.origin.is_inherited(), "a forked child has closed this file");
+        &self.file
+    }
+}
+
+impl Drop for Uninherited {
+    fn drop(&mut self) {
+        if self.origin.is_inherited() {
+            return;
+        }
+        let _forks = hold_off();
+        #[cfg(unix)]
+        if let Ok(mut all) = UNINHERITED.lock() {
+            all.retain(|&descriptor| descriptor != self.file.as_raw_fd());
+        }
+        // SAFETY: nothing uses the file after this.
+        unsafe { ManuallyDrop::drop(&mut self.file) };
     }
 }
 
@@ -76,6 +130,11 @@ fn register_handlers() {
     }
     extern "C" fn in_child() {
         GENERATION.fetch_add(1, Ordering::Relaxed);
+        // Nobody holds this lock during a fork.
+        for descriptor in UNINHERITED.try_lock().iter_mut().flat_map(|all| all.drain(..)) {
+            // SAFETY: it belongs to an `Uninherited`, which a child neither uses nor closes.
+            unsafe { libc::close(descriptor) };
+        }
         GUARDS.store(0, Ordering::Release);
     }
     // Not a `Once`, which a child could inherit in the middle of its run.

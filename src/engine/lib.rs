@@ -105,9 +105,10 @@ pub mod hooks {
     pub use crate::hook::*;
 }
 
-/// Limits of memory: for a store in memory, and for many stores together.
+/// Limits: of a store in memory, and of the memory, threads and compactions of many stores together.
 pub mod memory {
     pub use crate::background::Pool;
+    pub use crate::compaction::RateLimit;
     pub use crate::in_memory::{Eviction, MemoryUsage};
 }
 

@@ -100,7 +100,8 @@ pub enum CompactionStrategy {
         /// Applies only if there are at least `runs` runs. Default 200.
         max_space_amp_percent: u64,
     },
-    /// Tables are never merged. The oldest are dropped when the total size is too large, or when all entries of
+    /// Tables are not merged, unless 32 tiny ones follow each other.
+    /// The oldest are dropped when the total size is too large, or when all entries of
     /// a table are older than the keyspace's [time to live](KeyspaceOptions::ttl). A table of which much has
     /// [expired](crate::Keyspace::put_expiring) is rewritten by itself first. For caches and time series.
     Fifo {

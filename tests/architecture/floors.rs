@@ -54,29 +54,29 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/background",
-        "new_tables simulation < flush space < bypass pick_context run < fifo outdated replace_damaged slices \
-         < scheduler < manual old_keys reclaim < purge < steps < threads < pool",
+        "interrupts keepers simulation < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
+         replace_damaged slices < scheduler < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (
         "src/engine/compaction",
-        "cutoff input layout older panics rate split < collapse hidden_bytes hidden_values picker < borders output < \
+        "cutoff input layout older panics rate split < dead_space < collapse picker < borders output < \
          flush_job part spill < job trim",
     ),
     (
         "src/engine/compaction/picker",
-        "region sizes stack < cuts delete_only drop_range entry_expiry sketch small_tables tiered ttl_drop \
+        "region sizes stack < cuts delete_only drop_range entry_expiry invariants sketch small_tables tiered ttl_drop \
          < leveled < l0 pack < idle level_scores seek_triggered value_gc < fifo full_disk manual",
     ),
     (
         "src/engine/conflicts",
         "locks range_map recent < read_set < expiry_conflicts outside_writes reservations searches",
     ),
-    ("src/engine/context", "table_space < health < store_context"),
+    ("src/engine/context", "full_disk < health < store_context"),
     ("src/engine/encryption", "cipher+nonces < hex pages < master < keyring < keys < table"),
     (
         "src/engine/fs",
-        "cgroup eviction filename lock_owner polling system < lazy_file quota < held_file simulated \
+        "cgroup eviction filename lock_owner polling system < lazy_file quota reserve_file < held_file lending simulated \
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
@@ -85,12 +85,12 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (
         "src/engine/keyspaces",
-        "activity claims droppable final_sizes least_end old_tables pace unreadable_tables < backlog < state < map",
+        "activity claims estimates final_sizes least_end old_tables old_versions pace unreadable_tables < backlog < state < map",
     ),
     (
         "src/engine/manifest",
         "ages pointers < file_meta < data_file edit run_tables value_table < encoding version < stamp state < \
-         bypassed inventory replayed < log < set",
+         inventory replayed < log < bypassed < set",
     ),
     ("src/engine/memtable", "block gaps < arena < bloom range_delete_index < range_deletes tree < cursor"),
     ("src/engine/operator", "built_in operands"),
@@ -107,7 +107,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     (
         "src/engine/store",
-        "backup_lag directory marks reserve settings surveys < recorded < recovery < reader < core < ttl < catch_up < open",
+        "backup_lag directory marks reserve settings surveys < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
     ),
     (
         "src/engine/tables",
@@ -127,7 +127,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/value_tables", "adoption repair < reader writer < moves"),
     ("src/engine/wal", "follow replay segment < value_segment"),
     ("src/engine/watches", "queue < prefixes"),
-    ("src/engine/workers", "load side_by_side"),
+    ("src/engine/workers", "load side_by_side stand_in"),
     (
         "src/engine/write",
         "limits log options publish_queue < backpressure commit_state < committer < failures group_commit \

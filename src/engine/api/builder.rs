@@ -2,6 +2,7 @@
 
 use super::Db;
 use crate::background::Pool;
+use crate::compaction::RateLimit;
 use crate::error::Result;
 use crate::event::EventListener;
 use crate::fs::Env;
@@ -128,7 +129,13 @@ impl Builder {
         self
     }
 
-    /// Whether the store keeps a [reserve](crate#a-full-disk) of free space. Turn it off if the file system has more room than it reports, as
+    /// Lets the store's compactions share a limit with those of other stores. By default it has [its own](Db::set_compaction_rate).
+    pub fn compaction_rate(mut self, limit: &RateLimit) -> Self {
+        self.settings.compaction_rate = Some(limit.clone());
+        self
+    }
+
+    /// Whether the store holds a [reserve](crate#a-full-disk) of disk space. Turn it off if the file system has more room than it reports, as
     /// ext4 has for root. The store then writes until the disk refuses, and may have no room left to compact. Default `true`.
     pub fn reserve_space(mut self, yes: bool) -> Self {
         self.settings.reserve_space = yes;

@@ -7,9 +7,6 @@ use crate::read::KeyRange;
 use crate::sync::std_lock;
 use std::time::{Duration, Instant};
 
-/// The lowest [rate of compactions](Db::set_compaction_rate), in bytes a second. A lower one is probably in the wrong unit.
-const LEAST_RATE: u64 = 64 << 10;
-
 impl Keyspace {
     /// The bytes of the tables that the next compaction takes, if one is due or running. More may be due after it.
     pub fn compaction_due(&self) -> Option<u64> {
@@ -41,7 +38,8 @@ impl Keyspace {
     }
 
     /// Stops the background compactions of this keyspace, until [`resume_compaction`](Keyspace::resume_compaction) or the close of the
-    /// store. Waits for those that are running. Flushes go on, and so does [`compact`](Keyspace::compact). Writers do not wait for
+    /// store. Interrupts those that are running, unless they end within a tenth of a second.
+    /// Flushes go on, and so does [`compact`](Keyspace::compact). Writers do not wait for
     /// compactions meanwhile, so each flush adds a run that reads must search. This suits a bulk load. A
     /// [FIFO limit](crate::CompactionStrategy::Fifo) still holds.
     ///
@@ -58,7 +56,7 @@ impl Keyspace {
     /// ```
     pub fn pause_compaction(&self) -> Result<()> {
         self.set_compaction_paused(true)?;
-        self.state.claims.wait_for_running();
+        drop(self.state.claims.interrupt_and_claim_all());
         Ok(())
     }
 
@@ -122,6 +120,9 @@ impl Db {
     /// Limits the bytes a second that all merges of the store write together, until it is closed. That leaves the device to readers.
     /// Flushes do not count, and [`compact`](Keyspace::compact) does. Writers are slowed if merges fall behind. `None`, the default, is no limit.
     ///
+    /// The limit is lifted while the store frees space on a full disk. If the store [shares its limit](crate::Builder::compaction_rate),
+    /// this changes it for all.
+    ///
     /// # Errors
     /// `Invalid` below 64 KiB. `Closed`.
     ///
@@ -132,14 +133,7 @@ impl Db {
     /// ```
     pub fn set_compaction_rate(&self, bytes_per_second: Option<u64>) -> Result<()> {
         self.core().store.health.check_open()?;
-        if bytes_per_second.is_some_and(|rate| rate < LEAST_RATE) {
-            return Err(Error::invalid(
-                "set_compaction_rate",
-                format!("give at least {LEAST_RATE} bytes a second, or `None`"),
-            ));
-        }
-        self.core().compaction_rate.set(bytes_per_second);
-        Ok(())
+        self.core().compaction_rate.set(bytes_per_second)
     }
 
     /// [Pauses](Keyspace::pause_compaction) the compactions of all keyspaces that exist now.

@@ -1,6 +1,6 @@
 //! [`Handle`]: owns an open store, its threads and its size limit, from the opening to the close.
 
-use crate::background::{self, Effect, Pool, Threads};
+use crate::background::{self, Pool, Threads};
 use crate::batch::Ops;
 use crate::conflicts::{OutsideWrites, ReadSet};
 use crate::error::{Error, Result};
@@ -42,6 +42,7 @@ impl Handle {
         open: impl FnOnce(Settings) -> Result<(Core, usize)>,
     ) -> Result<Arc<Handle>> {
         pool.iter().try_for_each(Pool::check_origin)?;
+        settings.compaction_rate.iter().try_for_each(|limit| limit.check_origin())?;
         settings.shared = pool.as_ref().map(|pool| pool.shared().clone());
         if let Some(shared) = settings.shared_memory() {
             settings.memory_budget = shared.budget.min(settings.pool_share);
@@ -122,7 +123,7 @@ impl Handle {
         }
         core.store.health.origin.check()?;
         if !core.reserve.allows(&core.committer, ops.byte_len() as u64) {
-            self.make_room(ops, options)?;
+            background::admit(core, ops, options.unlimited, options.no_stall)?;
         }
         if let Err(busy) = core.committer.reservations.wait(ops, true) {
             self.wait_for_turn(ops, options, busy)?;
@@ -130,7 +131,7 @@ impl Handle {
         if let Some(pool) = &self.pool {
             pool.admit(core, ops, options.no_stall)?;
         }
-        let committed = write()?;
+        let committed = write().map_err(|error| core.explain(error))?;
         if is_in_closure {
             OutsideWrites::note(core.id, ops, committed.last_seqno);
         }
@@ -147,13 +148,6 @@ impl Handle {
         self.core.committer.reservations.wait(ops, false)
     }
 
-    #[cold]
-    fn make_room(&self, ops: &Ops<'_>, options: WriteOptions) -> Result<()> {
-        let effect =
-            ops.iter().fold(Effect { is_unlimited: options.unlimited, ..Effect::default() }, Effect::with);
-        background::make_room(&self.core, ops.byte_len() as u64, effect, options.no_stall)
-    }
-
     /// Tells the limit, if there is one, that a key is looked up.
     #[inline]
     pub(crate) fn note_lookup(&self, keyspace: &KeyspaceState, key: &[u8]) {
@@ -167,10 +161,12 @@ impl Handle {
         let core = &*self.core;
         let (committer, health) = (&core.committer, &core.store.health);
         if core.is_inherited() {
-            core.directory.close_inherited();
             return Ok(());
         }
         // If the disk was full, it may have space again.
+        if health.is_out_of_space() {
+            core.remove_obsolete();
+        }
         let mut result = match committer.resume() {
             // Most unlogged entries are flushed now, before writers have to wait.
             Ok(()) => background::flush_unlogged(core),
@@ -179,6 +175,9 @@ impl Handle {
             // The disk is still full, or an earlier write or sync failed. Data that is only in memory is lost.
             Err(error) => Err(error),
         };
+        if result.is_ok() && health.check_writable().is_ok() {
+            background::catch_up_before_close(core);
+        }
         if !committer.workers.are_shared {
             committer.workers.stop();
         }
@@ -201,6 +200,7 @@ impl Handle {
             result = result.and(health.check_writable().and_then(|()| close_log(core)));
             if health.check_writable().is_ok() {
                 core.remove_obsolete();
+                core.rest_reserve();
             }
         }
         {
@@ -214,6 +214,7 @@ impl Handle {
             if !core.read_only {
                 core.store.versions.close();
             }
+            core.reserve.file.close();
             health.close();
         }
         committer.publish.wake();
@@ -265,7 +266,7 @@ fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
         keyspace.backlog.l0_runs.load(Ordering::Relaxed) < keyspace.backlog.limits().l0_runs.0 / 2
     };
     let has_space =
-        core.space().is_none_or(|space| space.spare > 0) && !core.store.health.table_space.is_short();
+        core.space().is_none_or(|space| space.spare > 0) && !core.store.health.full_disk.is_full();
     (is_worth && has_space && keyspaces.iter().all(has_room)).then_some(keyspaces)
 }
 

@@ -1,6 +1,5 @@
 //! [`Stats`]: numbers about the contents and the work of a store.
 
-use crate::background;
 use crate::encryption::PLAIN;
 use crate::keyspaces::KeyspaceState;
 use crate::store::{BackupStats, Core};
@@ -320,7 +319,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         wal_segments: core.committer.log.closed_segments().len() as u64 + u64::from(!core.read_only),
         unreadable_tables: all.iter().map(|keyspace| keyspace.unreadable.count() as u64).sum(),
         read_only: core.store.health.reason(),
-        is_disk_full: background::is_disk_full(core),
+        is_disk_full: core.is_disk_full(),
         encryption: EncryptionStats::of(core),
         backup: backup_stats(core),
     }

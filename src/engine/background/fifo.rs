@@ -10,7 +10,7 @@
 //! [measured](Trim::measure).
 
 use super::new_tables::{discard, job_context, replace_tables};
-use super::run::{serve_writers, tell_compacted};
+use super::run::{serve_others, tell_compacted};
 use crate::compaction::picker::by_age;
 use crate::compaction::picker::fifo::{counted_bytes, least_bytes};
 use crate::compaction::{JobContext, Measured, Pick, Reason, Report, Trim};
@@ -91,7 +91,7 @@ fn with_trimmer(
     keyspace: &KeyspaceState,
     work: impl FnOnce(&mut Trimmer<'_>) -> Result<()>,
 ) -> Result<bool> {
-    let between = || serve_writers(core);
+    let between = || serve_others(core, keyspace);
     let context = job_context(core, keyspace, Some(&between));
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return Ok(false) };
     // Tables that are flushed meanwhile do not count: they only add to what stays.
@@ -166,7 +166,7 @@ impl Trimmer<'_> {
 
     /// Copies those of the tables that would get another format or compression. A full disk cannot wait for that.
     fn shrink(&mut self, mut tables: Vec<AddedFile>) -> Result<()> {
-        if self.core.store.health.table_space.is_short() {
+        if self.core.store.health.full_disk.is_full() {
             return Ok(());
         }
         let spare = self.core.space().map_or(u64::MAX, |space| space.spare);

@@ -66,7 +66,7 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     if waiting.is_empty() {
         return Ok(false);
     }
-    if core.store.health.table_space.is_short() {
+    if core.store.health.full_disk.is_full() {
         // Seal the active memtables too, so that the flush leaves out entries that were deleted in the meantime.
         waiting.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
     } else if seal_small(core) {
@@ -208,7 +208,8 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
         let lsn = last.map(|sealed| sealed.lsn).max().unwrap_or(0);
         core.note_failure(core.committer.sync_under_locks(lsn))?;
     }
-    core.note_failure(core.committer.leave_idle_segment())?;
+    let is_space_scarce = core.space().is_some_and(|space| !space.is_enough_for(0));
+    core.note_failure(core.committer.leave_idle_segment(is_space_scarce))?;
     let flushed: BTreeMap<KeyspaceId, usize> =
         flushes.iter().map(|flush| (flush.keyspace.id, flush.sealed.len())).collect();
     // The MANIFEST may only name segments that exist. The segment that records are appended to may have no file yet.
@@ -225,6 +226,16 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
 
 /// Records the tables in the MANIFEST, shows them to readers, and releases the memtables.
 fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Result<()> {
+    debug_assert!(
+        flushes
+            .iter()
+            .all(|flush| flush.added.iter().all(|file| file.level == 0 || file.meta.is_value_table())),
+        "a flush passes older tables"
+    );
+    debug_assert!(
+        flushes.iter().all(|flush| flush.seqno() <= core.committer.visible()),
+        "a writer is not done"
+    );
     let keyspaces = flushes.iter().map(|flush| KeyspaceEdit {
         id: flush.keyspace.id,
         flushed_seqno: Some(flush.seqno()),
@@ -242,13 +253,14 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     };
     let flushed: Vec<_> = flushes.iter().map(|flush| (&**flush.keyspace, flush.sealed.len())).collect();
     install(core, edit, &flushed)?;
-    core.store.health.table_space.recover();
+    core.store.health.full_disk.note_fit();
     core.note_tables();
     let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();
     // One sync for each table, one for their directory and one for the MANIFEST.
     core.store.metrics.write.fsyncs.add(tables + u64::from(tables > 0) + 1);
     core.committer.backpressure.remove_sealed_bytes(flushes.iter().map(KeyspaceFlush::memory).sum());
     core.remove_old_segments();
+    core.replenish(0);
     core.committer.backpressure.progress.signal();
     core.committer.workers.wake_for(Duty::Compaction);
     Ok(())

@@ -1,12 +1,13 @@
 //! The compactions that a program asks for. They run on its thread.
 
 use super::bypass::Bypass;
-use super::fifo;
 use super::new_tables::forget_removed_tables;
 use super::outdated::is_outdated;
 use super::pick_context::with_pick_context;
 use super::scheduler::keep_limit;
 use super::slices::run_within_space;
+use super::space::is_fifo;
+use super::{fifo, interrupts};
 use crate::compaction::{self, ManualPlan, Pick, PickContext, Region};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
@@ -15,24 +16,28 @@ use crate::read::Bounds;
 use crate::retention::Marked;
 use crate::store::Core;
 use crate::sync::{std_lock, std_try_lock};
-use crate::workers::{Duty, Lane};
+use crate::workers::{Duty, Lane, stand_in};
 use std::sync::Arc;
 
 /// Drops the tables that lie within a range.
 pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
-    // A running compaction may take long, and other keyspaces need `ddl` meanwhile. So the claim comes first, against the order of
+    let within = || {
+        let has_operands = keyspace.record_and_options().0.merge_operator.is_some();
+        compaction::picker::tables_within(&keyspace.version(), has_operands, |key| bounds.contains(key))
+    };
+    if within().is_empty() {
+        return core.store.health.check_writable();
+    }
+    // A running compaction may take a moment, and other keyspaces need `ddl` meanwhile. So the claim comes first, against the order of
     // locks, and is given up if `ddl` is not free.
-    let claim = keyspace.claims.claim_all();
+    let claim = keyspace.claims.interrupt_and_claim_all();
     let _locks = if let Some(ddl) = std_try_lock(&core.locks.ddl) {
         (ddl, claim)
     } else {
         drop(claim);
-        (std_lock(&core.locks.ddl), keyspace.claims.claim_all())
+        (std_lock(&core.locks.ddl), keyspace.claims.interrupt_and_claim_all())
     };
     core.store.health.check_writable()?;
-    let has_operands = keyspace.record_and_options().0.merge_operator.is_some();
-    let within =
-        || compaction::picker::tables_within(&keyspace.version(), has_operands, |key| bounds.contains(key));
     if within().is_empty() {
         return Ok(());
     }
@@ -45,6 +50,7 @@ pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &B
     }
     drop(bypass);
     forget_removed_tables(keyspace);
+    keyspace.estimates.note_drop();
     core.committer.backpressure.progress.signal();
     core.remove_replaced();
     Ok(())
@@ -57,6 +63,10 @@ pub(crate) fn compact_range(
     bounds: &Bounds,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<()> {
+    // A purge runs on a thread of the pool, and may wait for a merge that sleeps.
+    if core.is_limited_in_pool() {
+        stand_in::call();
+    }
     // The plan trusts all newer tables. But a merge that has begun may have older options, and snapshots that are released since.
     keyspace.claims.wait_for_running();
     let mut plan = ManualPlan::new(
@@ -75,7 +85,7 @@ pub(crate) fn compact_range(
     let mut done = 0;
     loop {
         progress(done, all);
-        let has_worked = step(core, keyspace, &mut plan);
+        let has_worked = interrupts::go_on(step(core, keyspace, &mut plan));
         // Background work may have waited for the claim or for the threads.
         core.committer.workers.wake_for(Duty::Compaction);
         if !has_worked? {
@@ -107,7 +117,7 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
     {
         let is_filling = keyspace.activity.is_filling(core.store.env.monotonic());
         // One step follows the other at once. So the merges that writers need would never find a free thread.
-        let wanted = if is_filling { 1 } else { pick.choice.most_threads() };
+        let wanted = if is_filling || core.is_limited_in_pool() { 1 } else { pick.choice.most_threads() };
         let taken = core.committer.workers.take(Lane::Manual, wanted, is_filling);
         run_within_space(core, keyspace, pick, taken.threads)?;
     }
@@ -116,7 +126,10 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
 
 fn next(core: &Core, keyspace: &KeyspaceState, plan: &mut ManualPlan) -> Option<Pick> {
     with_pick_context(core, keyspace, |version, context| {
-        plan.next(version, context, &|table| is_done(core, keyspace, context, table))
+        // Tables that are deleted whole need no room, and the merges may need theirs.
+        let may_drop = !is_fifo(keyspace) && core.space().is_some_and(|space| !space.is_enough_for(0));
+        let drop = if may_drop { compaction::picker::only_drops(version, context) } else { None };
+        drop.or_else(|| plan.next(version, context, &|table| is_done(core, keyspace, context, table)))
     })
 }
 

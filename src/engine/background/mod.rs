@@ -2,9 +2,14 @@
 //!
 //! [`steps`] says in which order the work is done, and [`threads`] who does it.
 
+mod admission;
+mod brief_runs;
 mod bypass;
+mod estimates;
 mod fifo;
 mod flush;
+mod interrupts;
+mod keepers;
 mod manual;
 mod new_tables;
 mod old_keys;
@@ -23,13 +28,14 @@ mod space;
 mod steps;
 mod threads;
 
+pub(crate) use admission::{Effect, admit, make_room};
+pub(crate) use brief_runs::catch_up_before_close;
 pub(crate) use bypass::{Bypass, flush_unlogged, flush_unlogged_writes};
 pub(crate) use flush::{flush_keyspace, flush_keyspaces};
 pub(crate) use manual::{compact_range, drop_tables};
 pub(crate) use new_tables::job_context;
 pub(crate) use old_keys::{change_key, retire_keys};
 pub use pool::Pool;
-pub(crate) use reclaim::{Effect, is_disk_full, make_room};
 pub(crate) use scheduler::{compact_once, compaction_due, is_compaction_due};
 pub(crate) use space::{deletes_much, is_fifo};
 pub(crate) use steps::step;

@@ -1,5 +1,6 @@
 //! What flushes, compactions and ingests share: the context in which they write tables, and the installation of these tables.
 
+use super::interrupts::is_urgent;
 use crate::compaction::{Between, JobContext, Panics};
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
@@ -44,7 +45,7 @@ pub(crate) fn job_context<'a>(
         between,
         threads: 1,
         is_thorough: false,
-        rate: Some(&core.compaction_rate),
+        rate: Some((&core.compaction_rate, Box::new(|| is_urgent(core, keyspace)))),
     }
 }
 

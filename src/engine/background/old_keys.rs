@@ -4,6 +4,7 @@
 //! file is durably gone. A file that is being written names no key yet, and holds a [use](crate::encryption::KeyUse) of it instead.
 
 use super::flush::flush_keyspaces;
+use super::interrupts;
 use super::slices::run_within_space;
 use crate::compaction::{Choice, Pick, Reason, Region};
 use crate::encryption::{KeyId, Keyring, Keys, MasterKey, PLAIN};
@@ -50,7 +51,7 @@ pub(crate) fn retire_keys(core: &Core) -> Result<()> {
     for keyspace in core.all_keyspaces() {
         // A merge that has begun may write with an old key.
         keyspace.claims.wait_for_running();
-        while rewrite_next(core, &keyspace, current)? {}
+        while interrupts::go_on(rewrite_next(core, &keyspace, current))? {}
         keyspace.claims.wait_for_running();
     }
     core.remove_replaced();

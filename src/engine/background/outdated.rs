@@ -84,7 +84,7 @@ pub(super) fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<Fil
 
 /// The size of the largest table that may be rewritten now. A rewrite is never urgent, so it must not risk filling the disk.
 fn room(core: &Core) -> u64 {
-    if core.store.health.table_space.is_short() {
+    if core.store.health.full_disk.is_full() {
         return 0;
     }
     core.store.env.free_space(&core.store.dir).map_or(u64::MAX, |free| free / ROOM)

@@ -1,11 +1,14 @@
 //! Tells the pickers what they must know of a keyspace besides its tables.
 
-use super::space::is_idle;
+use super::estimates::{estimate_ranges, is_idle};
+use super::keepers::Keepers;
 use crate::compaction::PickContext;
+use crate::compaction::picker::Merge;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{FileMeta, Version};
 use crate::store::{Core, ttl};
 use esker_table::Fragments;
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -30,6 +33,15 @@ pub(super) fn with_pick_context<T>(
         let has = |number| keyspace.unreadable.has(number);
         has(table.number) || (reads_values && table.pointers.tables().any(has))
     };
+    estimate_ranges(core, keyspace, &version);
+    let expired = ttl::expired(core, keyspace);
+    let (space, keepers) = (LazyCell::new(|| core.space()), Keepers::of(core, keyspace));
+    let has_room_for = |merge: &Merge| {
+        space.is_none_or(|space| {
+            merge.tables().all(|table| table.size <= space.usable + space.promised)
+                && keepers.leave_room_for(merge, &space, false)
+        })
+    };
     let context = PickContext {
         options: &options,
         memtable_bytes: core.committer.limits.memtable_bytes as u64,
@@ -37,18 +49,16 @@ pub(super) fn with_pick_context<T>(
         running: &[],
         has_spare_thread: true,
         overwrites: keyspace.backlog.overwrites(),
-        hidden_values: &|meta| keyspace.droppable.hidden_values(meta),
-        hidden_bytes: &|meta| keyspace.droppable.hidden_bytes(meta),
+        dead: &|meta| keyspace.estimates.dead(meta, &expired),
+        has_room_for: &has_room_for,
         final_size: &|meta| keyspace.final_sizes.get(meta, &options).unwrap_or(0),
-        is_disk_full: core.store.health.table_space.is_short(),
-        free_bytes: &|| core.space().map_or(u64::MAX, |space| space.unpromised),
+        is_disk_full: core.store.health.full_disk.is_full(),
+        free_bytes: &|| space.map_or(u64::MAX, |space| space.unpromised),
         is_filling: keyspace.activity.is_filling(core.store.env.monotonic()),
         is_idle: is_idle(core, keyspace),
-        expired: ttl::expired(core, keyspace),
+        expired: expired.clone(),
         snapshots: &snapshots,
         tombstones: &tombstones,
-        shadowed: &|meta| keyspace.droppable.shadowed(meta),
-        ended: &|meta| keyspace.droppable.ended(meta),
         seeks: &|meta| core.caches.tables.slot(meta).seeks.load(Ordering::Relaxed),
         is_unreadable: &is_unreadable,
     };

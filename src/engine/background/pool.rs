@@ -3,7 +3,7 @@
 //! Each store keeps the limits that it would have alone with the whole budget, so a single busy store can use all of it. The pool
 //! applies the same limits to the sums. It adds them up whenever a sixteenth of the limit of active memtables has been written.
 
-use super::threads::{lower_priority, serve, step_for};
+use super::threads::{lower_priority, niceness, serve, step_for};
 use crate::batch::Ops;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
@@ -11,7 +11,7 @@ use crate::fs::{Env, LocalEnv};
 use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
 use crate::tables::CachedBlocks;
-use crate::workers::{Duty, Workers};
+use crate::workers::{Duty, Workers, stand_in};
 use crate::write::commit_state::ENTRY_BYTES;
 use crate::write::limits::WriteLimits;
 use std::cell::Cell;
@@ -36,7 +36,8 @@ thread_local! {
 /// last handle and the last store are gone.
 ///
 /// The memtables of all stores share the budget, and the largest is flushed first. A quarter of the budget is a block cache for all.
-/// The threads serve the stores in turn, so a long compaction of one store delays those of the others.
+/// The threads serve the stores in turn, so a long compaction of one store delays those of the others. One under a
+/// [rate limit](crate::Db::set_compaction_rate) does not: it gets an extra thread. Each limit has at most as many of those as the pool has for compactions.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -71,6 +72,14 @@ impl Members {
         let mut stores: Vec<_> = std_lock(&self.0).iter().filter_map(Weak::upgrade).collect();
         stores.retain(|core| core.store.health.check_open().is_ok());
         stores
+    }
+
+    /// Lets another store come first. A thread that leaves does not finish its round.
+    fn rotate(&self) {
+        let mut members = std_lock(&self.0);
+        if !members.is_empty() {
+            members.rotate_left(1);
+        }
     }
 }
 
@@ -125,12 +134,7 @@ impl Pool {
             checking,
         };
         for &duty in &pool.shared.workers.duties {
-            let (workers, members) = (pool.shared.workers.clone(), pool.members.clone());
-            let work = move || {
-                lower_priority(&LocalEnv, duty, 0);
-                serve(&workers, duty, || members.all(), |core| guarded_step(core, duty));
-            };
-            let started = LocalEnv.spawn("esker-pool", Box::new(work));
+            let started = start_thread(pool.shared.workers.clone(), pool.members.clone(), duty, 0);
             started.map_err(|error| Error::io(Path::new("the pool"), "start a thread for", error))?;
         }
         Ok(Pool(Arc::new(pool)))
@@ -208,7 +212,7 @@ impl PoolState {
         // A store that cannot flush must not stop the others. Its own limits still hold.
         let mut stores = self.members.all();
         stores.retain(|core| {
-            core.store.health.check_writable().is_ok() && !core.store.health.table_space.is_short()
+            core.store.health.check_writable().is_ok() && !core.store.health.full_disk.is_full()
         });
         let mut active: Vec<_> = stores.iter().map(|core| (core.committer.active_bytes(), core)).collect();
         active.sort_unstable_by_key(|(bytes, _)| *bytes);
@@ -222,6 +226,26 @@ impl PoolState {
         stores.iter().map(|core| core.committer.backpressure.sealed_bytes()).sum::<usize>()
             < self.limits.sealed_bytes
     }
+}
+
+/// Starts a thread of a pool, from one with this niceness.
+fn start_thread(
+    workers: Arc<Workers>,
+    members: Arc<Members>,
+    duty: Duty,
+    inherited: u8,
+) -> std::io::Result<()> {
+    let work = move || {
+        lower_priority(&LocalEnv, duty, inherited);
+        let (its_workers, its_members) = (workers.clone(), members.clone());
+        stand_in::offer(move || {
+            its_members.rotate();
+            its_workers.wake_for(duty);
+            start_thread(its_workers.clone(), its_members.clone(), duty, niceness(duty)).is_ok()
+        });
+        serve(&workers, duty, || members.all(), |core| guarded_step(core, duty));
+    };
+    LocalEnv.spawn("esker-pool", Box::new(work)).map(drop)
 }
 
 /// A panic, most likely in a table format, makes only its own store read-only.

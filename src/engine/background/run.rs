@@ -1,15 +1,17 @@
 //! Runs one compaction, from the picked tables to the new version.
 
+use super::estimates::estimate;
 use super::flush::flush_pending;
+use super::interrupts::{self, INTERRUPTED};
 use super::new_tables::{job_context, replace_tables};
-use super::space::droppable_in;
-use crate::compaction::{self, Choice, JobContext, Pick, Reason, Report};
+use crate::compaction::{self, Choice, JobContext, Pick, Reason, Region, Report, picker};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::hook::CompactionInfo;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::Core;
+use crate::workers::stand_in;
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
@@ -23,6 +25,11 @@ pub(super) fn run_pick(
     pick: &Pick,
     threads: usize,
 ) -> Result<()> {
+    debug_assert_eq!(picker::check(&keyspace.version(), &pick.choice), Ok(()), "{pick:?}");
+    debug_assert!(
+        keyspace.claims.running().iter().any(|claimed| claimed.has_runs_of(&Region::of(&pick.choice))),
+        "{pick:?} has no claim"
+    );
     let began = core.store.env.monotonic();
     let name = keyspace.name();
     core.store.events.emit(&Event::CompactionBegin {
@@ -32,7 +39,7 @@ pub(super) fn run_pick(
         bytes: pick.choice.tables().map(|t| t.size).sum(),
         reason: pick.reason.words(),
     });
-    let between = || serve_writers(core);
+    let between = between_entries(core, keyspace, pick);
     let mut context = JobContext {
         threads,
         is_thorough: pick.reason == Reason::Manual,
@@ -50,7 +57,9 @@ pub(super) fn run_pick(
             context.threads = 1;
         }
     }
-    let ended = || pick.choice.tables().map(|table| keyspace.droppable.ended(table)).sum::<u64>();
+    let ended = || {
+        pick.choice.tables().map(|table| keyspace.estimates.dead(table, &context.expired).ended).sum::<u64>()
+    };
     let ended_before = ended();
     keyspace.work.compacting.fetch_add(1, Ordering::Relaxed);
     let done = compaction::run(&context, &pick.choice);
@@ -72,7 +81,10 @@ pub(super) fn run_pick(
         matches!(&pick.choice, Choice::Merge(merge) if merge.below(&keyspace.version()).is_empty());
     report.overwrites.into_iter().for_each(|share| keyspace.backlog.note_overwrites(share));
     replace_tables(core, keyspace, done.edit)?;
-    if let (Reason::Idle, Choice::Merge(merge)) = (pick.reason, &pick.choice)
+    if let Choice::Drop { .. } = pick.choice {
+        keyspace.estimates.note_drop();
+    }
+    if let (Reason::Idle | Reason::FullDisk, Choice::Merge(merge)) = (pick.reason, &pick.choice)
         && merge.cuts.borders.is_empty()
         && !context.snapshots.first().is_some_and(is_held_back)
     {
@@ -80,8 +92,8 @@ pub(super) fn run_pick(
         // needed them, so another merge would keep them too.
         let at_bottom = could_drop_ended && is_at_bottom;
         for table in added {
-            let droppable = droppable_in(core, keyspace, &table).after_merge(at_bottom);
-            keyspace.droppable.note(&table, droppable);
+            let found = estimate(core, keyspace, &keyspace.version(), &table);
+            keyspace.estimates.note(&table, found.after_merge(at_bottom));
         }
     }
     let took = core.store.env.monotonic().saturating_sub(began);
@@ -95,6 +107,25 @@ pub(super) fn run_pick(
     Ok(())
 }
 
+/// What a merge does between its entries. If it may sleep for a rate limit, its thread first leaves the pool.
+fn between_entries<'a>(
+    core: &'a Core,
+    keyspace: &'a KeyspaceState,
+    pick: &Pick,
+) -> impl Fn() -> Result<()> + 'a {
+    let was_limited = core.is_limited_in_pool();
+    if was_limited && matches!(pick.choice, Choice::Merge(_)) {
+        stand_in::call();
+    }
+    move || {
+        // It counts as one of the pool's, so it must begin anew.
+        if !was_limited && core.is_limited_in_pool() {
+            return Err(INTERRUPTED);
+        }
+        serve_others(core, keyspace)
+    }
+}
+
 /// Tells counters, writers and listeners that a compaction has installed `tables` tables.
 pub(super) fn tell_compacted(
     core: &Core,
@@ -104,11 +135,12 @@ pub(super) fn tell_compacted(
     report: &Report,
     began: Duration,
 ) {
-    core.store.health.table_space.recover();
+    core.store.health.full_disk.note_fit();
     core.note_tables();
     keyspace.work.compactions.fetch_add(1, Ordering::Relaxed);
     count(core, report, tables);
     core.remove_obsolete();
+    core.replenish(0);
     core.committer.backpressure.progress.signal();
     core.store.events.emit(&Event::CompactionEnd {
         keyspace: keyspace.name().to_owned(),
@@ -121,8 +153,9 @@ pub(super) fn tell_compacted(
     });
 }
 
-/// Does the work that writers may be waiting for, in the middle of a long merge.
-pub(super) fn serve_writers(core: &Core) -> Result<()> {
+/// Does the work that writers may be waiting for, in the middle of a long merge. Fails if it must give up.
+pub(super) fn serve_others(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
+    interrupts::check(keyspace)?;
     serve_log(core)?;
     if !core.committer.workers.flushes_are_apart() && core.committer.backpressure.sealed_bytes() > 0 {
         flush_pending(core)?;

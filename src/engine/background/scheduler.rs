@@ -3,8 +3,9 @@
 use super::pick_context::with_pick_context;
 use super::replace_damaged::replace_damaged;
 use super::slices::{is_crowded, run_within_space};
-use super::{fifo, outdated};
-use crate::compaction::{self, Pick, PickContext, Reason, Region};
+use super::{fifo, interrupts, outdated};
+use crate::compaction::{self, Choice, Pick, PickContext, Reason, Region};
+use crate::context::Retry;
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
@@ -80,6 +81,13 @@ impl Scheduler<'_> {
             // Wake the writers that wait for the blocked compaction, so that they return an error.
             self.core.committer.backpressure.progress.signal();
         }
+        if is_blocked_by_space(self.core, keyspace) {
+            let error = self.core.refusal("the compaction that writers wait for");
+            if self.core.store.health.full_disk.begin(&error, Some(Retry::default())) {
+                self.core.store.events.report(&error);
+            }
+            self.core.committer.backpressure.progress.signal();
+        }
         self.propose(keyspace, &keyspace.claims.running()).map(|work| work.score())
     }
 
@@ -92,7 +100,7 @@ impl Scheduler<'_> {
         let alone = |work| running.is_empty().then_some(work);
         // While the disk is full, compactions go first, because they may free space.
         if let Some(number) = given_up
-            && !self.core.store.health.table_space.is_short()
+            && !self.core.store.health.full_disk.is_full()
         {
             return alone(Work::ReplaceDamaged(number));
         }
@@ -127,10 +135,20 @@ impl Scheduler<'_> {
                 Work::Compact(pick) => (pick.choice.lane(), pick.choice.most_threads()),
                 _ => (Lane::Deeper, 1),
             };
-            Some((work.region(), (work, workers.take(lane, wanted, self.is_filling))))
+            // Work that may sleep does not count as that of a pool. Its limit bounds the merges instead.
+            let (mut taken, mut turn) = (None, None);
+            if !core.is_limited_in_pool() {
+                taken = Some(workers.take(lane, wanted, self.is_filling));
+            } else if matches!(work, Work::Compact(Pick { choice: Choice::Merge(_), .. }))
+                && self.duty == Duty::Compaction
+            {
+                turn = Some(core.compaction_rate.take_turn(workers.load().merging_threads())?);
+            }
+            Some((work.region(), (work, taken, turn)))
         });
         drop(survey);
-        let Some((_claim, (work, taken))) = claimed else { return Ok(0) };
+        let Some((_claim, (work, taken, _turn))) = claimed else { return Ok(0) };
+        let threads = taken.as_ref().map_or(1, |taken| taken.threads);
         // Another thread may find other work.
         workers.wake_for(Duty::Compaction);
         let mut bytes = 1;
@@ -142,7 +160,7 @@ impl Scheduler<'_> {
             }
             Work::Compact(pick) => {
                 bytes += pick.choice.tables().map(|table| table.size).sum::<u64>();
-                run_within_space(core, keyspace, pick, taken.threads).map(|()| true)
+                run_within_space(core, keyspace, pick, threads).map(|()| true)
             }
         })?;
         Ok(if has_worked { bytes } else { 0 })
@@ -156,6 +174,16 @@ fn is_blocked_by_damage(core: &Core, keyspace: &KeyspaceState) -> bool {
             let without_damage = PickContext { is_unreadable: &|_| false, ..context.clone() };
             compaction::pick(version, context).is_none()
                 && compaction::pick(version, &without_damage).is_some()
+        })
+}
+
+/// Whether writers wait for a compaction of the keyspace, but the disk has room for none.
+fn is_blocked_by_space(core: &Core, keyspace: &KeyspaceState) -> bool {
+    keyspace.backlog.slows_writers()
+        && keyspace.claims.running().is_empty()
+        && with_pick_context(core, keyspace, |version, context| {
+            let with_room = PickContext { has_room_for: &|_| true, ..context.clone() };
+            compaction::pick(version, context).is_none() && compaction::pick(version, &with_room).is_some()
         })
 }
 
@@ -176,7 +204,7 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
         return Ok(false);
     }
-    if core.store.health.table_space.is_short() {
+    if core.store.health.full_disk.is_full() {
         fifo::measure(core, keyspace)?;
     }
     let next = || with_pick_context(core, keyspace, compaction::picker::fifo::towards_limit);
@@ -194,7 +222,7 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
 /// Runs a compaction of `keyspace`, which returns whether there was any work. Hides the errors after which background work goes on.
 pub(super) fn tolerate(keyspace: &KeyspaceState, compact: impl FnOnce() -> Result<bool>) -> Result<bool> {
     let damaged = keyspace.unreadable.count();
-    match compact() {
+    match interrupts::go_on(compact()) {
         // A damaged table was found. The next pick avoids it.
         Err(_) if keyspace.unreadable.count() > damaged => Ok(true),
         // The store is closing, or the keyspace was dropped.

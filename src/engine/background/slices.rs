@@ -10,20 +10,26 @@
 //!   L6   [a──f][g────n][o─────z]        [a──f][g─j] [k─n][o────z]
 //! ```
 
+use super::interrupts;
+use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
 use super::run::run_pick;
 use crate::compaction::picker::{InputRun, Merge, largest_merge};
-use crate::compaction::{Choice, Cuts, Pick, slice_borders};
+use crate::compaction::{Choice, Cuts, Pick, Reason, slice_borders};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
-use crate::sync::std_lock;
+use crate::sync::{std_lock, std_try_lock};
+use crate::workers::stand_in;
 use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
 
 /// All merges together may take 1/`SHARE` of the free space. Writers go on with the rest.
 const SHARE: u64 = 3;
 /// Smaller slices would save less than the overhead of their tables takes.
 const LEAST_SLICE: u64 = 128 << 10;
+/// How often a merge that waits for the reserve looks whether it must give up.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// Runs a compaction, and removes the tables that it has replaced. The caller must have claimed its region, and hold no version.
 pub(super) fn run_within_space(
@@ -35,10 +41,14 @@ pub(super) fn run_within_space(
     let Pick { choice, reason, score } = pick;
     let run = |choice| run_pick(core, keyspace, &Pick { choice, reason, score }, threads);
     let done = match choice {
-        Choice::Merge(merge) => run_merge(core, keyspace, merge, &run),
+        Choice::Merge(merge) => run_merge(core, keyspace, merge, reason, &run),
         choice => run(choice),
     };
-    done.map(|()| core.remove_obsolete())
+    if done.is_ok() {
+        core.remove_obsolete();
+    }
+    core.replenish(0);
+    done
 }
 
 /// Whether the running merges have taken half of their share of the disk. Another one should then wait, rather than run in slices.
@@ -50,7 +60,7 @@ pub(super) fn is_crowded(core: &Core) -> bool {
 fn room(core: &Core) -> u64 {
     match core.space() {
         // After a failure the free space proves nothing, because a quota does not show in it.
-        _ if core.store.health.table_space.is_short() => 0,
+        _ if core.store.health.full_disk.is_full() => 0,
         Some(space) => ((space.unpromised + space.promised) / SHARE).saturating_sub(space.promised),
         None => u64::MAX,
     }
@@ -60,14 +70,19 @@ fn run_merge(
     core: &Core,
     keyspace: &KeyspaceState,
     merge: Merge,
+    reason: Reason,
     run: &dyn Fn(Choice) -> Result<()>,
 ) -> Result<()> {
+    if core.is_limited_in_pool() {
+        stand_in::call();
+    }
+    check_keepers(core, keyspace, &merge, reason)?;
     let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
     let most = with_pick_context(core, keyspace, largest_merge);
-    let room = Room::take(core, merge.bytes().min(most.max(largest)) + merge.moved_bytes());
+    let room = Room::take(core, keyspace, merge.bytes().min(most.max(largest)) + merge.moved_bytes())?;
     let slice = room.bytes.min(most).max(largest).max(LEAST_SLICE);
     // Without room to split a table, the only hope is that the merge drops most of its input.
-    if merge.bytes() <= slice || core.space().is_some_and(|space| space.free < largest) {
+    if merge.bytes() <= slice || core.space().is_some_and(|space| space.usable < largest) {
         return room.spend(merge.bytes().min(slice) + merge.moved_bytes(), || run(Choice::Merge(merge)));
     }
     // Other merges get their turn between the steps. The whole may take hours.
@@ -75,9 +90,24 @@ fn run_merge(
     let borders = slice_borders(&core.caches.tables, &merge, slice);
     run_halves(keyspace, merge, slice, &borders, &|choice| {
         core.store.health.check_writable()?;
-        let bytes = if let Choice::Merge(step) = &choice { step.bytes() + step.moved_bytes() } else { 0 };
-        Room::take(core, bytes).spend(bytes, || run(choice).map(|()| core.remove_replaced()))
+        let Choice::Merge(step) = &choice else { return run(choice) };
+        check_keepers(core, keyspace, step, reason)?;
+        let bytes = step.bytes() + step.moved_bytes();
+        Room::take(core, keyspace, bytes)?.spend(bytes, || run(choice).map(|()| core.remove_replaced()))
     })
+}
+
+/// Refuses a merge that would take the reserve for good, because its inputs stay.
+fn check_keepers(core: &Core, keyspace: &KeyspaceState, merge: &Merge, reason: Reason) -> Result<()> {
+    if core.space().is_none_or(|space| space.is_enough_for(merge.bytes() + merge.moved_bytes())) {
+        return Ok(());
+    }
+    let Some(space) = collect_freed(core, 0) else { return Ok(()) };
+    if Keepers::of(core, keyspace).leave_room_for(merge, &space, reason == Reason::FullDisk) {
+        Ok(())
+    } else {
+        Err(core.refusal("a compaction whose inputs would stay on the disk"))
+    }
 }
 
 /// The free space as one merge finds it. No other merge looks until it is spent or dropped.
@@ -91,14 +121,19 @@ struct Room<'a> {
 
 impl<'a> Room<'a> {
     /// If there is no room for `wanted` bytes, waits until no other merge uses the reserve.
-    fn take(core: &'a Core, wanted: u64) -> Room<'a> {
+    fn take(core: &'a Core, keyspace: &KeyspaceState, wanted: u64) -> Result<Room<'a>> {
         let (mut promising, mut reserve) = (std_lock(&core.reserve.promising), None);
         if wanted > room(core) {
             drop(promising);
-            reserve = Some(std_lock(&core.reserve.in_use));
+            reserve = std_try_lock(&core.reserve.in_use);
+            while reserve.is_none() {
+                interrupts::check(keyspace)?;
+                std::thread::sleep(LOOK_EVERY);
+                reserve = std_try_lock(&core.reserve.in_use);
+            }
             promising = std_lock(&core.reserve.promising);
         }
-        Room { core, bytes: room(core), promising, _reserve: reserve }
+        Ok(Room { core, bytes: room(core), promising, _reserve: reserve })
     }
 
     /// Keeps others from `bytes` while `work` runs.

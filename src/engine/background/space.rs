@@ -7,25 +7,17 @@
 //! ```text
 //!   seal_for_space    seals a memtable whose deletes are worth a flush    then compaction drops the deleted entries
 //!                     seals logged memtables if the log is worth a flush  then the log is removed
-//!   count_droppable   reads once for each table what a merge could drop    then compaction drops it
 //! ```
 //!
 //! None of these steps repeats its work without new writes, so a store without writes becomes idle.
 
-use super::new_tables::panics;
-use crate::compaction::{hidden_by_memtable, hidden_by_table, shrunk_by_memtable, shrunk_by_table};
-use crate::keyspaces::{Droppable, KeyspaceState};
-use crate::manifest::{FileMeta, Version};
-use crate::memtable::Memtable;
+use super::estimates::{dead_by_memtable, is_idle};
+use crate::compaction::dead_space::Below;
+use crate::keyspaces::KeyspaceState;
 use crate::options::CompactionStrategy;
 use crate::store::{Core, ttl};
-use crate::sync::std_try_lock;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// A keyspace is idle if nothing was written to it for this long.
-const IDLE: Duration = Duration::from_secs(5);
 
 /// If nothing was written to any keyspace for this long, memtables are flushed so that log segments can be removed.
 const LOG_IDLE: Duration = Duration::from_secs(30);
@@ -53,19 +45,8 @@ const CHEAPER: u64 = 4;
 /// when they are idle.
 const HURRY: u64 = 16;
 
-/// How many tables are checked before a thread looks for more important work.
-const TABLES_AT_ONCE: usize = 256;
-
-/// It also looks after this time, because a table above long values is read whole, and a merge in slices waits meanwhile.
-const TIME_AT_ONCE: Duration = Duration::from_millis(100);
-
-/// How many range deletes are examined to estimate how much they delete.
+/// How many range deletes are examined then.
 const LOOKED_AT: usize = 256;
-
-/// Whether nobody has written to the keyspace for a while.
-pub(super) fn is_idle(core: &Core, keyspace: &KeyspaceState) -> bool {
-    keyspace.activity.idle_for(core.store.env.monotonic()) >= IDLE
-}
 
 /// Seals memtables whose deletes are worth a flush. Seals all logged ones if removing the log is worth a flush.
 pub(super) fn seal_for_space(core: &Core) {
@@ -74,7 +55,7 @@ pub(super) fn seal_for_space(core: &Core) {
     for keyspace in &keyspaces {
         keyspace.note_writes(now);
         let is_idle = is_idle(core, keyspace);
-        if deletes_much(keyspace, is_idle) || (is_idle && hides_many_values(core, keyspace)) {
+        if deletes_much(core, keyspace, is_idle) {
             core.committer.seal(keyspace.id);
         }
     }
@@ -105,122 +86,26 @@ pub(super) fn seal_expired(core: &Core) {
     }
 }
 
-/// Counts the entries that a merge could drop, for some uncounted tables of idle keyspaces. Returns whether it found any such table.
-pub(super) fn count_droppable(core: &Core) -> bool {
-    let Some(_one) = std_try_lock(&core.locks.counting) else { return false };
-    let (_survey, began) = (core.survey(), core.store.env.monotonic());
-    let mut looked_at = 0;
-    for keyspace in core.all_keyspaces().iter().filter(|keyspace| is_idle(core, keyspace)) {
-        for meta in uncounted(keyspace, TABLES_AT_ONCE) {
-            keyspace.droppable.note(&meta, droppable_in(core, keyspace, &meta));
-            looked_at += 1;
-            if looked_at == TABLES_AT_ONCE || core.store.env.monotonic().saturating_sub(began) > TIME_AT_ONCE
-            {
-                return true;
-            }
-        }
-    }
-    looked_at > 0
-}
-
-/// Does the same for all tables of one keyspace.
-pub(super) fn count_droppable_in(core: &Core, keyspace: &KeyspaceState) {
-    for meta in uncounted(keyspace, usize::MAX) {
-        keyspace.droppable.note(&meta, droppable_in(core, keyspace, &meta));
-    }
-}
-
-/// Up to `most` tables that are still to be counted.
-fn uncounted(keyspace: &KeyspaceState, most: usize) -> Vec<Arc<FileMeta>> {
-    let is_up_to_fold = keyspace.options.fold.is_some() && keyspace.options.collector.is_none();
-    if is_up_to_fold || is_fifo(keyspace) {
-        return Vec::new();
-    }
-    keyspace.droppable.uncounted(&keyspace.version(), most)
-}
-
-/// Returns the counts of the entries that a merge could drop from the table `meta`.
-pub(super) fn droppable_in(core: &Core, keyspace: &KeyspaceState, meta: &Arc<FileMeta>) -> Droppable {
-    // If a table cannot be read, the reads that need its entries report it.
-    let slot = core.caches.tables.slot(meta);
-    let Ok(table) = slot.table() else { return Droppable::default() };
-    if keyspace.options.fold.is_some() {
-        let (collector, panics) = (keyspace.options.collector.as_ref(), panics(core, keyspace));
-        let droppable = || collector.and_then(|by| by.droppable(table.collected(by.name())?));
-        let Some(Some(count)) = panics.call("the collector", None, droppable) else {
-            return Droppable::default();
-        };
-        let count = move || {
-            if panics.any() { 0 } else { panics.call("the collector", None, &count).unwrap_or(0) }
-        };
-        return Droppable::ended(Some(Box::new(count)));
-    }
-    let properties = table.properties();
-    // `user_keys` is 0 if the table format does not count keys.
-    let has_keys = properties.user_keys > 0;
-    let mut droppable = Droppable::shadowed(if has_keys {
-        properties.entries.saturating_sub(properties.user_keys)
-    } else {
-        0
-    });
-    let (version, tables) = (keyspace.version(), &core.caches.tables);
-    droppable.hidden_values = hidden_by_table(meta, &version, tables).unwrap_or(0);
-    droppable.hidden_bytes = shrunk_by_table(meta, &version, tables).unwrap_or(0);
-    droppable
-}
-
 /// Whether the strategy only drops whole tables.
 pub(crate) fn is_fifo(keyspace: &KeyspaceState) -> bool {
     matches!(keyspace.options().compaction, CompactionStrategy::Fifo { .. })
 }
 
 /// Whether a keyspace's memtable deletes so much of its tables that it should be flushed for this reason alone.
-pub(crate) fn deletes_much(keyspace: &KeyspaceState, is_idle: bool) -> bool {
-    let memtable = keyspace.memtable();
-    let (deletes, ranges) = (memtable.deletes(), memtable.range_delete_count());
-    if deletes + ranges == 0 {
-        return false;
-    }
-    let version = keyspace.version();
-    let (bytes, entries) = (version.bytes(), version.totals().entries);
-    let (whole, parts) = if ranges > 0 { deleted_by_ranges(&memtable, &version) } else { (0, 0) };
-    if !is_idle || is_fifo(keyspace) {
-        return whole >= (memtable.bytes_used() as u64).max(LEAST_LOG).saturating_mul(HURRY);
-    }
-    let by_keys = (bytes as f64 / entries.max(1) as f64 * deletes as f64) as u64;
-    let deleted = whole.saturating_add(parts).saturating_add(by_keys).min(bytes);
-    deleted >= LEAST && deleted.saturating_mul(WORTH) >= bytes
-}
-
-/// Whether the memtable hides so many long values, or so much longer ones than its own, that it should be flushed. Looks only once after each write.
-fn hides_many_values(core: &Core, keyspace: &KeyspaceState) -> bool {
+pub(crate) fn deletes_much(core: &Core, keyspace: &KeyspaceState, is_idle: bool) -> bool {
     let (memtable, version) = (keyspace.memtable(), keyspace.version());
-    let newest = memtable.max_seqno();
-    if is_fifo(keyspace)
-        || keyspace.options.fold.is_some()
-        || keyspace.droppable.counted_seqno.swap(newest, Ordering::Relaxed) == newest
-    {
+    if memtable.is_empty() {
         return false;
     }
-    let hidden = hidden_by_memtable(&memtable, &version, &core.caches.tables).unwrap_or(0)
-        + shrunk_by_memtable(&memtable, &version, &core.caches.tables).unwrap_or(0);
-    hidden >= LEAST.max(version.bytes() / WORTH)
-}
-
-/// Estimates how many table bytes the range deletes in `memtable` delete. Returns two sums: one for fully covered tables, and
-/// one for partly covered tables. Overlapping range deletes are counted more than once.
-fn deleted_by_ranges(memtable: &Memtable, version: &Version) -> (u64, u64) {
-    let (mut whole, mut parts) = (0, 0);
-    for (start, end, _) in memtable.range_deletes().take(LOOKED_AT) {
-        for run in version.levels.iter().flat_map(|level| &level.runs) {
-            for table in run.overlapping(Some(start), Some(end)) {
-                if start <= &table.smallest[..] && table.ends_before(end) {
-                    whole += table.size_with_values();
-                } else {
-                    parts += table.size_with_values() / 2;
-                }
-            }
-        }
+    let own = memtable.bytes_used() as u64;
+    if !is_idle || is_fifo(keyspace) {
+        let below = Below::memtable(&version, &core.caches.tables);
+        let ranges = memtable.range_deletes().take(LOOKED_AT);
+        let whole: u64 = ranges.map(|(start, end, _)| below.covered_whole(start, end)).sum();
+        return whole >= own.max(LEAST_LOG).saturating_mul(HURRY);
     }
-    (whole, parts)
+    let dead = dead_by_memtable(core, keyspace);
+    // Plain overwrites are left to the rule for the log.
+    let hidden = if memtable.deletes() > 0 || dead.hidden > own { dead.hidden } else { 0 };
+    hidden + dead.hidden_values + dead.covered >= LEAST.max(version.bytes() / WORTH)
 }

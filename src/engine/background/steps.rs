@@ -1,17 +1,19 @@
 //! The order of background work. Threads and waiting writers do it one step at a time.
 
+use super::estimates::{estimate_idle, is_idle};
 use super::flush::flush_pending;
 use super::purge::purge_due;
 use super::reclaim::reclaim_wanted;
 use super::run::serve_log;
 use super::scheduler::compact_once;
-use super::space::{count_droppable, seal_expired, seal_for_space};
+use super::space::{seal_expired, seal_for_space};
 use crate::error::Result;
 use crate::store::Core;
 use crate::workers::Duty;
 
 /// Does one piece of background work. Returns whether there was any.
 pub(crate) fn step(core: &Core) -> Result<bool> {
+    free_for_log(core);
     // Requests to sync the log are served even after a failure, so that everybody who waits learns of the failure.
     if core.committer.workers.stepped && core.committer.serve_requests()? {
         return Ok(true);
@@ -22,11 +24,12 @@ pub(crate) fn step(core: &Core) -> Result<bool> {
 /// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and flushes
 /// memtables. Returns whether there was a flush.
 pub(super) fn flush_step(core: &Core) -> Result<bool> {
+    free_for_log(core);
     core.directory.watch(&core.committer, core.settings.stop_if_removed);
     core.store.health.check_writable()?;
     core.share_memory(false);
     core.committer.rotate_early()?;
-    if core.store.health.table_space.is_paused(core.store.env.monotonic()) {
+    if core.store.health.full_disk.is_paused(core.store.env.monotonic()) {
         return Ok(false);
     }
     if flush_pending(core)? {
@@ -38,23 +41,36 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
     flush_pending(core)
 }
 
-/// Purges expired keys, and runs the compactions that are needed most. If there are none, counts the entries that merges could
-/// drop. Returns whether there was any work.
+/// Purges expired keys, and runs the compactions that are needed most. If there are none, estimates dead space.
+/// Returns whether there was any work.
 pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     core.store.health.check_writable()?;
     // The thread that flushes may be busy.
     serve_log(core)?;
     core.committer.trim_closed_segments();
     reclaim_wanted(core)?;
-    let is_paused = core.store.health.table_space.is_paused(core.store.env.monotonic());
+    let is_paused = core.store.health.full_disk.is_paused(core.store.env.monotonic());
     if !is_paused {
         // Some purge may always be due, so a compaction follows in the same step.
         let has_purged = purge_due(core);
-        if compact_once(core, duty)? || count_droppable(core) || has_purged {
+        if compact_once(core, duty)? || estimate_idle(core) || has_purged {
             return Ok(true);
         }
     }
     core.share_memory(true);
     core.remove_obsolete();
+    if core.all_keyspaces().iter().all(|keyspace| is_idle(core, keyspace)) {
+        core.rest_reserve();
+    } else {
+        core.replenish(0);
+    }
     Ok(false)
+}
+
+/// A store that is read-only for lack of space still removes what nobody needs. Only durable edits have made it so.
+fn free_for_log(core: &Core) {
+    if core.store.health.is_out_of_space() {
+        core.remove_obsolete();
+        core.remove_old_segments();
+    }
 }

@@ -7,7 +7,7 @@ use crate::fs::Env;
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::workers::{Duty, Workers};
+use crate::workers::{Duty, Workers, stand_in};
 use crate::write::committer::Committer;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, Once};
@@ -110,7 +110,7 @@ fn supervise(committer: &Committer, body: impl FnOnce()) {
     committer.notify_done();
 }
 
-fn niceness(duty: Duty) -> u8 {
+pub(super) fn niceness(duty: Duty) -> u8 {
     match duty {
         // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its merges.
         Duty::All | Duty::Sync => 0,
@@ -165,8 +165,18 @@ pub(super) fn serve(
     while let Some(was_woken) = workers.wait_for_work(duty, look) {
         let must_look = was_woken || stores().iter().any(|core| is_timed(core, duty));
         look = if must_look { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) };
-        while !workers.are_stopped() && stores().iter().filter(|core| step(core)).count() > 0 {
-            look = LOOK_EVERY;
+        let mut has_worked = true;
+        while has_worked && !workers.are_stopped() {
+            has_worked = false;
+            for core in stores() {
+                has_worked |= step(&core);
+                if workers.are_shared && stand_in::was_called() {
+                    return workers.wake_for(duty);
+                }
+            }
+            if has_worked {
+                look = LOOK_EVERY;
+            }
         }
     }
 }
@@ -176,5 +186,8 @@ pub(super) fn serve(
 fn is_timed(core: &Core, duty: Duty) -> bool {
     let expires =
         |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || (duty != Duty::Flush && is_purged(one));
-    duty == Duty::Sync || core.all_keyspaces().iter().any(expires)
+    duty == Duty::Sync
+        || core.store.health.is_out_of_space()
+        || core.store.health.full_disk.is_full()
+        || core.all_keyspaces().iter().any(expires)
 }

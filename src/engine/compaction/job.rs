@@ -3,7 +3,7 @@
 
 use super::borders::part_borders;
 use super::collapse::Stripes;
-use super::older::newest_entry;
+use super::dead_space::share_found;
 use super::part::{Merged, Part};
 use super::picker::{Choice, Merge};
 use super::{Done, JobContext, Report};
@@ -75,10 +75,7 @@ fn overwrites(context: &JobContext<'_>, merge: &Merge, samples: &[Vec<u8>]) -> O
     if merge.inputs.first()?.level > 0 || merge.output_level == 0 || below.is_empty() || samples.is_empty() {
         return None;
     }
-    // A table that cannot be read is reported by those who need its entries.
-    let is_new =
-        |key: &[u8]| matches!(newest_entry(below.iter().map(|(run, _)| *run), context.tables, key), Ok(None));
-    Some(samples.iter().filter(|key| !is_new(key)).count() as f64 / samples.len() as f64)
+    Some(share_found(samples, &Vec::from_iter(below.iter().map(|(run, _)| *run)), context.tables))
 }
 
 /// Lets the collector's factory compare the collected bytes of the input and output tables. Skipped if an input table

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`picker`] | pure functions that choose what to merge, move or drop next |
 //! | [`collapse`] | decides which versions survive, and calls the hooks |
+//! | [`dead_space`] | estimates what a compaction would free |
 //! | [`trim`] | removes the oldest entries from tables, for a FIFO limit |
 //! | [`split`] | decides where one output table ends and the next begins |
 //!
@@ -29,9 +30,8 @@
 mod borders;
 pub(crate) mod collapse;
 mod cutoff;
+pub(crate) mod dead_space;
 mod flush_job;
-mod hidden_bytes;
-mod hidden_values;
 mod input;
 mod job;
 mod layout;
@@ -53,15 +53,14 @@ mod tests;
 pub(crate) use borders::slice_borders;
 pub(crate) use collapse::{Fate, Lookup, Sink};
 pub(crate) use cutoff::Expired;
+pub(crate) use dead_space::Dead;
 pub(crate) use flush_job::flush;
-pub(crate) use hidden_bytes::{shrunk_by_memtable, shrunk_by_table};
-pub(crate) use hidden_values::{hidden_by_memtable, hidden_by_table};
 pub(crate) use job::run;
 pub(crate) use layout::has_last_layout;
 pub(crate) use output::Outputs;
 pub(crate) use panics::Panics;
 pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, Region, pick};
-pub(crate) use rate::RateLimit;
+pub use rate::RateLimit;
 pub(crate) use spill::{Spill, merge_spills};
 pub(crate) use split::{Cuts, Splitter};
 pub(crate) use trim::{Measured, Trim};
@@ -107,10 +106,14 @@ pub(crate) struct JobContext<'a> {
     pub(crate) between: Option<&'a Between<'a>>,
     /// How many threads a merge may use.
     pub(crate) threads: usize,
-    pub(crate) rate: Option<&'a RateLimit>,
+    /// The limit of its rate, and a function that says whether it must ignore that for now.
+    pub(crate) rate: Option<(&'a RateLimit, Box<IsUrgent<'a>>)>,
     /// Whether to apply all operands that can be applied, whatever that costs.
     pub(crate) is_thorough: bool,
 }
+
+/// See [`JobContext::rate`].
+type IsUrgent<'a> = dyn Fn() -> bool + Send + Sync + 'a;
 
 /// See [`JobContext::between`].
 pub(crate) type Between<'a> = dyn Fn() -> Result<()> + Sync + 'a;

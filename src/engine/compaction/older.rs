@@ -97,11 +97,22 @@ pub(crate) fn newest_entry<'v>(
     cache: &TableCache,
     user_key: &[u8],
 ) -> Result<Option<Found>> {
+    Ok(newest_entry_with_table(runs, cache, user_key)?.map(|(found, _)| found))
+}
+
+/// The same, and the table that has it.
+pub(super) fn newest_entry_with_table<'v>(
+    runs: impl Iterator<Item = &'v SortedRun>,
+    cache: &TableCache,
+    user_key: &[u8],
+) -> Result<Option<(Found, &'v Arc<FileMeta>)>> {
     let tables = runs.filter_map(|run| run.tables.get(run.first_not_before(user_key)));
-    tables
-        .filter(|table| table.contains(user_key))
-        .find_map(|table| newest_in(&cache.slot(table), user_key).transpose())
-        .transpose()
+    for table in tables.filter(|table| table.contains(user_key)) {
+        if let Some(found) = newest_in(&cache.slot(table), user_key)? {
+            return Ok(Some((found, table)));
+        }
+    }
+    Ok(None)
 }
 
 fn newest_in(slot: &TableSlot, user_key: &[u8]) -> Result<Option<Found>> {

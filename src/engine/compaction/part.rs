@@ -124,9 +124,9 @@ impl<'a> Part<'a> {
 
     /// Waits until the rate limit allows the bytes that were written beyond `paid`.
     fn keep_rate(&self, outputs: &Outputs<'_>, paid: &mut u64) -> Result<()> {
-        let Some(rate) = self.context.rate else { return Ok(()) };
+        let Some((rate, is_urgent)) = &self.context.rate else { return Ok(()) };
         let written = outputs.bytes_written();
-        rate.wait_for(written - std::mem::replace(paid, written), || check_in(self.context, 0))
+        rate.wait_for(written - std::mem::replace(paid, written), is_urgent, || check_in(self.context, 0))
     }
 
     /// Opens the input runs.
@@ -176,13 +176,13 @@ fn copy_block(
     Ok(true)
 }
 
-/// Fails if the merge should stop. Every 1024 steps, also calls [`JobContext::between`]. A step is an entry or a block.
+/// Fails if the merge should stop. Every [`STEPS_A_CHECK`] steps, also calls [`JobContext::between`]. A step is an entry or a block.
 pub(super) fn check_in(context: &JobContext<'_>, steps: u32) -> Result<()> {
     if context.stop.load(Ordering::Acquire) {
         return Err(Error::Closed);
     }
     match context.between {
-        Some(between) if steps.is_multiple_of(1024) => between(),
+        Some(between) if steps.is_multiple_of(STEPS_A_CHECK) => between(),
         _ => Ok(()),
     }
 }

@@ -2,15 +2,15 @@
 //!
 //! - The log or the MANIFEST could not be written or synced: the store is read-only until it is opened again. Even if a
 //!   later write or sync succeeds, the data of the failed one may be lost.
-//! - The log or the MANIFEST did not fit on the disk: the store is read-only until there is space, and then
+//! - The log or the MANIFEST did not fit, and no reserve was left: the store is read-only until there is space, and then
 //!   resumes. The unwritten data is still in memory, and no write that depends on that data was
 //!   acknowledged.
-//! - A table did not fit on the disk: the store stays writable, and flushes and compactions pause. See [`TableSpace`].
+//! - A table did not fit on the disk: the store stays writable, and flushes and compactions pause. See [`FullDisk`].
 //! - Background work failed for another reason, for example because of a damaged table: the store is read-only until it is
 //!   opened again.
 
-use super::table_space::TableSpace;
-use crate::error::{Error, Result};
+use super::full_disk::FullDisk;
+use crate::error::{DISK_FULL, Error, Result};
 use crate::fork::Origin;
 use crate::sync::{AtomicU8, Mutex, Ordering, lock};
 
@@ -26,7 +26,7 @@ pub(crate) struct Health {
     state: AtomicU8,
     pub(crate) origin: Origin,
     reason: Mutex<String>,
-    pub(crate) table_space: TableSpace,
+    pub(crate) full_disk: FullDisk,
 }
 
 impl Health {
@@ -44,7 +44,7 @@ impl Health {
             state: AtomicU8::new(state),
             origin: Origin::default(),
             reason,
-            table_space: TableSpace::default(),
+            full_disk: FullDisk::default(),
         }
     }
 
@@ -103,7 +103,7 @@ impl Health {
         let is_new =
             self.state.compare_exchange(WRITABLE, OUT_OF_SPACE, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if is_new {
-            *reason = format!("{error}; writing goes on by itself once there is room");
+            *reason = format!("{DISK_FULL}: {error}; writing goes on by itself once there is room");
         }
         is_new
     }

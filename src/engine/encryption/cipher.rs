@@ -28,6 +28,12 @@ impl Nonce {
     }
 }
 
+/// Overwrites a key before its memory is freed. Copies that the compiler has made on the way stay.
+pub(super) fn wipe(bytes: &mut [u8]) {
+    bytes.fill(0);
+    std::hint::black_box(bytes);
+}
+
 pub(crate) use implementation::{Cipher, random};
 
 impl Cipher {
@@ -40,7 +46,10 @@ impl Cipher {
 
     /// Undoes [`encrypt_only`](Cipher::encrypt_only).
     pub(crate) fn decrypt_only(&self, encrypted: &[u8]) -> Option<Vec<u8>> {
-        self.decrypt(Nonce::default(), &[], &mut encrypted.to_vec()).map(<[u8]>::to_vec)
+        let mut bytes = encrypted.to_vec();
+        let len = self.decrypt(Nonce::default(), &[], &mut bytes)?.len();
+        bytes.truncate(len);
+        Some(bytes)
     }
 }
 
@@ -63,6 +72,16 @@ mod implementation {
     pub(crate) struct Cipher {
         key: Box<aead::LessSafeKey>,
         pub(crate) check: Check,
+    }
+
+    impl Drop for Cipher {
+        fn drop(&mut self) {
+            // `ring` wipes nothing, so a key of zeros takes the place of this one.
+            if let Ok(zeros) = aead::UnboundKey::new(&aead::AES_256_GCM, &[0; KEY_LEN]) {
+                *self.key = aead::LessSafeKey::new(zeros);
+                std::hint::black_box(&self.key);
+            }
+        }
     }
 
     /// Tells HKDF how many bytes to derive.
@@ -91,6 +110,7 @@ mod implementation {
             let key =
                 aead::UnboundKey::new(&aead::AES_256_GCM, &derived[..KEY_LEN]).expect("the key has 32 bytes");
             let check = std::array::from_fn(|at| derived[KEY_LEN + at]);
+            super::wipe(&mut derived);
             Cipher { key: Box::new(aead::LessSafeKey::new(key)), check }
         }
 

@@ -1,6 +1,6 @@
 //! [`Keyring`]: the data keys of a store at one moment, and the form in which its file holds them.
 
-use super::cipher::{Cipher, Secret, random};
+use super::cipher::{Cipher, Secret, random, wipe};
 use super::master::MasterKey;
 use std::collections::BTreeMap;
 use std::io;
@@ -31,6 +31,12 @@ pub(crate) struct Keyring {
     pub(crate) wrapped: WrappedKeys,
 }
 
+impl Drop for Keyring {
+    fn drop(&mut self) {
+        self.secrets.values_mut().for_each(|secret| wipe(secret));
+    }
+}
+
 impl Keyring {
     /// The first keyring of a store, which may already have files that are not encrypted.
     pub(crate) fn first(master: MasterKey, has_plain_files: bool) -> io::Result<Keyring> {
@@ -40,15 +46,15 @@ impl Keyring {
 
     fn wrap(master: MasterKey, secrets: BTreeMap<KeyId, Secret>) -> io::Result<Keyring> {
         let key = random()?;
-        let list = Vec::from_iter(
-            secrets.iter().flat_map(|(id, secret)| id.to_le_bytes().into_iter().chain(*secret)),
-        );
         let list_key = master.first.wrap_key(&key)?;
         // A wrapper that cannot undo its work would lose the whole store, and only at the next opening.
         if master.first.unwrap_key(&list_key)? != key {
             return Err(io::Error::other("the key wrapper does not give back what it has wrapped"));
         }
+        let mut list = Vec::with_capacity(secrets.len() * ENTRY_LEN);
+        list.extend(secrets.iter().flat_map(|(id, secret)| id.to_le_bytes().into_iter().chain(*secret)));
         let wrapped = WrappedKeys { list_key, list: Cipher::derive(&key, LIST_CONTEXT).encrypt_only(&list) };
+        wipe(&mut list);
         Ok(Keyring { master, secrets, wrapped })
     }
 
@@ -69,12 +75,13 @@ impl Keyring {
 
     fn unwrap_by_first(master: MasterKey, wrapped: WrappedKeys) -> io::Result<Keyring> {
         let key = master.first.unwrap_key(&wrapped.list_key)?;
-        let list = Cipher::derive(&key, LIST_CONTEXT).decrypt_only(&wrapped.list).unwrap_or_default();
+        let mut list = Cipher::derive(&key, LIST_CONTEXT).decrypt_only(&wrapped.list).unwrap_or_default();
         let entry = |bytes: &[u8]| {
             let (id, secret) = bytes.split_first_chunk()?;
             Some((KeyId::from_le_bytes(*id), Secret::try_from(secret).ok()?))
         };
         let secrets: Option<BTreeMap<_, _>> = list.chunks(ENTRY_LEN).map(entry).collect();
+        wipe(&mut list);
         match secrets.filter(|secrets| secrets.keys().any(|&id| id != PLAIN)) {
             Some(secrets) => Ok(Keyring { master, secrets, wrapped }),
             None => {

@@ -58,7 +58,7 @@ impl fmt::Debug for MasterKey {
 #[cfg(feature = "encryption")]
 mod making {
     use super::{KeyWrapper, MasterKey};
-    use crate::encryption::cipher::{Cipher, SALT_LEN, Secret, random};
+    use crate::encryption::cipher::{Cipher, SALT_LEN, Secret, random, wipe};
     use crate::error::{Error, Result};
     use std::io::{self, Read};
     use std::path::Path;
@@ -115,6 +115,12 @@ mod making {
 
     struct Raw(Secret);
 
+    impl Drop for Raw {
+        fn drop(&mut self) {
+            wipe(&mut self.0);
+        }
+    }
+
     impl Raw {
         fn cipher(&self, salt: &[u8; SALT_LEN]) -> Cipher {
             Cipher::derive(&self.0, &[b"ESKERKEY", &salt[..]].concat())
@@ -132,7 +138,7 @@ mod making {
                 .split_first_chunk()
                 .and_then(|(salt, encrypted)| self.cipher(salt).decrypt_only(encrypted));
             opened
-                .and_then(|key| key.try_into().ok())
+                .and_then(|mut bytes| Secret::try_from(&bytes[..]).inspect(|_| wipe(&mut bytes)).ok())
                 .ok_or_else(|| io::Error::other("it was encrypted with another one"))
         }
     }

@@ -16,6 +16,7 @@
 //!   BYPASSED          where changes have bypassed the log, for a repair without the MANIFEST
 //!   kept-log/         segments that only readers of changes need
 //!   CHECKSUMS         the checksums of tables that a backup has read
+//!   ESKER-RESERVE     allocated space without data, for the way out of a full disk
 //!   STORE-ID          the identity under which the store is backed up
 //! ```
 //!
@@ -40,10 +41,12 @@ pub(crate) const KEPT_LOG: &str = "kept-log";
 pub(crate) const CHECKSUMS: &str = "CHECKSUMS";
 /// The file with the identity under which the store is backed up.
 pub(crate) const STORE_ID: &str = "STORE-ID";
+/// The file that holds the reserve. Its content is not checked, so it has a name that no file of a user has.
+pub(crate) const RESERVE: &str = "ESKER-RESERVE";
 
 /// Returns whether `name` is one of the store's auxiliary files or directories, which the MANIFEST does not list.
 pub(crate) fn is_side_file(name: &str) -> bool {
-    [LOST, KEPT_LOG].contains(&name)
+    [LOST, KEPT_LOG, RESERVE].contains(&name)
         || is_key_file(name)
         || [BYPASSED, CHANGES, CHECKSUMS, STORE_ID].contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }

@@ -4,6 +4,7 @@ use super::positioned::{read_at, write_at};
 use super::{WritableFile, lock, system};
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -24,13 +25,69 @@ pub(super) fn truncate(file: &File, len: u64) -> io::Result<()> {
 
 /// See [`super::Env::write_again`].
 pub(super) fn write_again(file: &File, from: u64, end: u64) -> io::Result<()> {
-    let mut piece = Vec::new();
-    for at in (from..end).step_by(WRITTEN_AT_ONCE) {
-        piece.resize((end - at).min(WRITTEN_AT_ONCE as u64) as usize, 0);
-        read_at(file, &mut piece, at)?;
-        write_at(file, &piece, at)?;
+    match for_each_piece(file, from..end, |piece, at| write_at(file, piece, at)) {
+        // A file system that copies on write needs space even for that.
+        #[cfg(target_os = "linux")]
+        Err(error) if super::lacks_space(&error) && is_on_device(file, from..end)? => {}
+        written => written?,
     }
     truncate(file, end)
+}
+
+fn for_each_piece(
+    file: &File,
+    range: Range<u64>,
+    mut take: impl FnMut(&[u8], u64) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut piece = Vec::new();
+    for at in range.clone().step_by(WRITTEN_AT_ONCE) {
+        piece.resize((range.end - at).min(WRITTEN_AT_ONCE as u64) as usize, 0);
+        read_at(file, &mut piece, at)?;
+        take(&piece, at)?;
+    }
+    Ok(())
+}
+
+/// Syncs a file, and returns whether the device then has what the page cache had. After a failed sync it may not.
+#[cfg(target_os = "linux")]
+fn is_on_device(file: &File, range: Range<u64>) -> io::Result<bool> {
+    let checksums = || {
+        let mut sums = Vec::new();
+        let read = for_each_piece(file, range.clone(), |piece, _| {
+            sums.push(esker_table::codec::checksum::crc32c(piece));
+            Ok(())
+        });
+        read.map(|()| sums)
+    };
+    let cached = checksums()?;
+    file.sync_all()?;
+    rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+    Ok(checksums()? == cached)
+}
+
+/// See [`super::Env::allocate`].
+#[cfg(unix)]
+pub(super) fn allocate(file: &File, len: u64) -> io::Result<()> {
+    use std::os::unix::fs::MetadataExt;
+    const STAT_BLOCK: u64 = 512;
+    let found = file.metadata()?;
+    if len < found.len() {
+        return file.set_len(len);
+    }
+    if len > found.len() {
+        return match system::allocate(file, found.len(), len) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => write_zeros(file, found.len(), len),
+            allocated => allocated,
+        };
+    }
+    // A program that copies the file may leave a hole.
+    if found.blocks() * STAT_BLOCK < len { Err(io::ErrorKind::InvalidData.into()) } else { Ok(()) }
+}
+
+/// See [`super::Env::allocate`]. Windows leaves holes only in files that are marked as sparse.
+#[cfg(not(unix))]
+pub(super) fn allocate(file: &File, len: u64) -> io::Result<()> {
+    file.set_len(len)
 }
 
 /// How many bytes [`write_again`] copies at a time.

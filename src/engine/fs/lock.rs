@@ -6,9 +6,9 @@
 //! file while the store has it open.
 //!
 //! An advisory lock (flock(2)) belongs to an open file description, not to a process. So a second attempt to lock the store fails
-//! even within the same process, and the lock ends when its process dies. But a forked child inherits the open file and its lock,
-//! even if the parent closes the file. So the store unlocks explicitly, which also releases the lock for the child. Only the
-//! process that took the lock does so.
+//! even within the same process, and the lock ends when its process dies. A forked child would inherit the open file and
+//! its lock, so it [closes](Uninherited) its copy. A child that is about to run another program may have one for a moment all the
+//! same. So the store also unlocks explicitly.
 //!
 //! LevelDB, RocksDB and Pebble lock a file of the same name with record locks (fcntl(2)). Linux keeps these apart from flock(2), so
 //! there the file gets both kinds. On macOS and the BSDs, each kind excludes the other anyway. A process loses its record locks
@@ -17,6 +17,7 @@
 #[cfg(target_os = "linux")]
 use super::system::lock_records;
 use super::{DirLock, LockMode, LockState, lock_owner};
+use crate::fork::Uninherited;
 use crate::sync::std_lock;
 use std::fs::{File, Metadata, TryLockError};
 use std::io;
@@ -26,11 +27,11 @@ use std::sync::{Arc, Mutex};
 /// How many times to try if the file is replaced while it is being locked.
 const ATTEMPTS: usize = 100;
 
-/// The open files whose lock was refused, each with its mode and the process that opened it. Closing one would unlock a RocksDB that
+/// The open files whose lock was refused, each with its mode. Closing one would unlock a RocksDB that
 /// runs in this process. The next attempt uses the file again, so retries take no further descriptors.
 ///
 /// Nobody waits for the mutex, because a forked child may inherit it locked.
-static REFUSED: Mutex<Vec<(File, LockMode, u32)>> = Mutex::new(Vec::new());
+static REFUSED: Mutex<Vec<(Uninherited, LockMode)>> = Mutex::new(Vec::new());
 
 /// Identifies a file on this machine by its device and inode numbers. All zeros where the system has no such numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,8 +62,8 @@ pub(super) trait LockDir: Send + Sync + std::fmt::Debug {
     /// Returns the identity of the file that `path` currently resolves to.
     fn identity(&self, path: &Path) -> io::Result<Identity>;
 
-    /// Opens a new descriptor of the directory, for use by one lock. Returns `None` where the system cannot open directories.
-    fn directory(&self) -> io::Result<Option<File>>;
+    /// Opens a new descriptor of the directory, for use by one lock. `Unsupported` where the system cannot open directories.
+    fn directory(&self) -> io::Result<File>;
 
     /// Returns whether the directory's path now resolves to another directory, or no longer exists.
     fn is_moved(&self) -> bool;
@@ -70,7 +71,10 @@ pub(super) trait LockDir: Send + Sync + std::fmt::Debug {
 
 /// Locks the file at `path` and its directory.
 pub(super) fn take(parent: Arc<dyn LockDir>, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
-    let dir = parent.directory()?.map(|dir| lock(dir, mode)).transpose();
+    let dir = match Uninherited::open(|| parent.directory()) {
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(None),
+        opened => lock(opened?, mode).map(Some),
+    };
     let dir = match dir {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
         // This system cannot lock directories.
@@ -85,7 +89,9 @@ pub(super) fn take(parent: Arc<dyn LockDir>, path: &Path, mode: LockMode) -> io:
 /// it must also work in a directory that it cannot write to.
 fn lock_file(parent: &dyn LockDir, path: &Path, mode: LockMode) -> io::Result<Option<Locked>> {
     for _ in 0..ATTEMPTS {
-        let file = match refused_before(parent, path, mode).map_or_else(|| parent.open(path, mode), Ok) {
+        let file = match refused_before(parent, path, mode)
+            .map_or_else(|| Uninherited::open(|| parent.open(path, mode)), Ok)
+        {
             Err(error) if mode == LockMode::Shared && error.kind() == io::ErrorKind::NotFound => {
                 return Ok(None);
             }
@@ -103,34 +109,35 @@ fn lock_file(parent: &dyn LockDir, path: &Path, mode: LockMode) -> io::Result<Op
 }
 
 /// Takes the file at `path` out of [`REFUSED`].
-fn refused_before(parent: &dyn LockDir, path: &Path, mode: LockMode) -> Option<File> {
-    let wanted = (parent.identity(path).ok()?, mode, std::process::id());
+fn refused_before(parent: &dyn LockDir, path: &Path, mode: LockMode) -> Option<Uninherited> {
+    let wanted = (parent.identity(path).ok()?, mode);
     let mut refused = REFUSED.try_lock().ok()?;
-    let at = refused.iter().position(|(file, mode, process)| {
-        file.metadata().is_ok_and(|found| (Identity::of(&found), *mode, *process) == wanted)
+    let at = refused.iter().position(|(file, mode)| {
+        !file.origin.is_inherited()
+            && file.metadata().is_ok_and(|found| (Identity::of(&found), *mode) == wanted)
     })?;
     Some(refused.swap_remove(at).0)
 }
 
 /// Returns the error for a file that somebody else has locked, and keeps the file in [`REFUSED`].
-fn refuse_and_keep(file: File, mode: LockMode) -> io::Error {
+fn refuse_and_keep(file: Uninherited, mode: LockMode) -> io::Error {
     let error = refusal(&file);
     if cfg!(unix) {
         match REFUSED.try_lock() {
-            Ok(mut refused) => refused.push((file, mode, std::process::id())),
+            Ok(mut refused) => refused.push((file, mode)),
             Err(_) => std::mem::forget(file),
         }
     }
     error
 }
 
-fn lock_both_ways(file: File, mode: LockMode) -> io::Result<Locked> {
+fn lock_both_ways(file: Uninherited, mode: LockMode) -> io::Result<Locked> {
     // Other errors mean that there are no record locks here, so no other engine has one.
     if lock_records(&file, Some(mode)).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
         return Err(refuse_and_keep(file, mode));
     }
     if try_flock(&file, mode).is_ok() {
-        return Ok(Locked { file, owner: std::process::id() });
+        return Ok(Locked { file });
     }
     // A network file system may make a record lock of flock(2), and find our own in its way. Then one lock is enough.
     let _ = lock_records(&file, None);
@@ -142,9 +149,9 @@ fn lock_records(_file: &File, _mode: Option<LockMode>) -> io::Result<()> {
     Ok(())
 }
 
-fn lock(file: File, mode: LockMode) -> io::Result<Locked> {
+fn lock(file: Uninherited, mode: LockMode) -> io::Result<Locked> {
     match try_flock(&file, mode) {
-        Ok(()) => Ok(Locked { file, owner: std::process::id() }),
+        Ok(()) => Ok(Locked { file }),
         // On macOS and the BSDs, this may be another engine's record lock.
         Err(TryLockError::WouldBlock) if file.metadata().is_ok_and(|found| found.is_file()) => {
             Err(refuse_and_keep(file, mode))
@@ -169,21 +176,19 @@ fn refusal(file: &File) -> io::Error {
 /// A locked file or directory.
 #[derive(Debug)]
 struct Locked {
-    file: File,
-    /// The process that locked it.
-    owner: u32,
+    file: Uninherited,
 }
 
 impl Locked {
     fn is(&self, there: Identity) -> bool {
-        self.file.metadata().is_ok_and(|mine| Identity::of(&mine) == there)
+        !self.file.origin.is_inherited()
+            && self.file.metadata().is_ok_and(|mine| Identity::of(&mine) == there)
     }
 }
 
 impl Drop for Locked {
     fn drop(&mut self) {
-        // A forked child shares the parent's lock and must not release it.
-        if self.owner == std::process::id() {
+        if !self.file.origin.is_inherited() {
             let _ = lock_records(&self.file, None);
             let _ = self.file.unlock();
         }
@@ -257,13 +262,13 @@ impl LockDir for ByPath {
     }
 
     #[cfg(unix)]
-    fn directory(&self) -> io::Result<Option<File>> {
-        File::open(&self.0).map(Some)
+    fn directory(&self) -> io::Result<File> {
+        File::open(&self.0)
     }
 
     #[cfg(not(unix))]
-    fn directory(&self) -> io::Result<Option<File>> {
-        Ok(None)
+    fn directory(&self) -> io::Result<File> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     fn is_moved(&self) -> bool {
@@ -348,17 +353,12 @@ mod tests {
         let path = dir.path().join("LOCK");
         let parent = Arc::new(super::super::local::dir_handle::DirHandle::open(dir.path()).unwrap());
         let file = lock_file(&*parent, &path, LockMode::Exclusive).unwrap().unwrap();
-        let dir_lock = lock(parent.directory().unwrap().unwrap(), LockMode::Exclusive).unwrap();
-        // A forked child has copies of the open files for as long as it lives.
+        let dir_lock = lock(Uninherited::open(|| parent.directory()).unwrap(), LockMode::Exclusive).unwrap();
+        // A child that is spawned has copies of the open files until it runs its program.
         let inherited = [&file, &dir_lock].map(|locked| locked.file.try_clone().unwrap());
         drop((file, dir_lock));
         drop(take(dir.path(), LockMode::Exclusive).unwrap());
         drop(inherited);
-        // If a child ends, the parent keeps its lock.
-        let file = lock_file(&*parent, &path, LockMode::Exclusive).unwrap().unwrap();
-        let inherited = Locked { file: file.file.try_clone().unwrap(), owner: file.owner + 1 };
-        drop(inherited);
-        assert!(is_refused(dir.path(), LockMode::Exclusive));
     }
 
     #[test]

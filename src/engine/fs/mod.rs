@@ -11,6 +11,7 @@ pub(crate) mod filename;
 pub(crate) mod foreign;
 mod held_file;
 mod lazy_file;
+mod lending;
 mod local;
 mod local_file;
 mod lock;
@@ -23,6 +24,7 @@ mod mmap;
 mod polling;
 mod positioned;
 mod quota;
+mod reserve_file;
 #[cfg(any(test, feature = "testing"))]
 #[cfg_attr(
     not(feature = "testing"),
@@ -34,8 +36,10 @@ mod system;
 pub(crate) use eviction::{Evictable, Permit};
 pub(crate) use held_file::{HeldFile, Hold};
 pub(crate) use lazy_file::{LazyFile, Opened};
+pub(crate) use lending::LendingEnv;
 pub use local::LocalEnv;
 pub use quota::TableQuota;
+pub(crate) use reserve_file::{LEAST_FLOOR, ReserveFile};
 
 use crate::error::{Error, Result};
 use esker_table::ByteSource;
@@ -52,6 +56,21 @@ use std::time::Duration;
 pub(crate) fn refuses_links(kind: io::ErrorKind) -> bool {
     use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
     matches!(kind, CrossesDevices | PermissionDenied | TooManyLinks | Unsupported)
+}
+
+/// Passes methods of [`Env`] on to the field `env`.
+macro_rules! unchanged {
+    ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {$(
+        fn $name(&self, $($argument: $kind),*) -> $result {
+            self.env.$name($($argument),*)
+        }
+    )*};
+}
+pub(crate) use unchanged;
+
+/// Whether the disk is full, or the user's quota is used up.
+pub(crate) fn lacks_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Removes a file. Returns whether it existed.
@@ -371,6 +390,25 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// How many bytes the process may still write to the disk that holds `dir`. `None` if unknown.
     fn free_space(&self, _dir: &Path) -> Option<u64> {
         None
+    }
+
+    /// Makes [`free_space`](Env::free_space) count all writes and removals so far. Some file systems report them late. A store
+    /// calls this only when space is scarce.
+    fn update_free_space(&self, _dir: &Path) {}
+
+    /// Gives a file a length of `len` bytes, all of which take space on the disk. Creates it if it is missing. Nobody reads the
+    /// file, and the change need not be durable. A store holds its [reserve](crate#a-full-disk) this way.
+    ///
+    /// # Errors
+    /// `Unsupported` by default: the store then only leaves its reserve free. `InvalidData` if the file has this length
+    /// already, but has holes. See [`create`](Env::create).
+    fn allocate(&self, _path: &Path, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Whether a file is known to have another name too, so that its removal would free no space.
+    fn is_linked(&self, _path: &Path) -> bool {
+        false
     }
 
     /// How much memory the process may use, page cache included. `None` if unknown.

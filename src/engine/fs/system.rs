@@ -106,6 +106,32 @@ pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::rename(from, to)
 }
 
+/// Extends a file from `from` to `end` by allocated space. `Unsupported` if the file system cannot.
+#[cfg(target_os = "linux")]
+pub(super) fn allocate(file: &File, from: u64, end: u64) -> io::Result<()> {
+    use rustix::io::Errno;
+    let flags = rustix::fs::FallocateFlags::empty();
+    match rustix::io::retry_on_intr(|| rustix::fs::fallocate(file, flags, from, end - from)) {
+        Err(Errno::NOTSUP | Errno::NOSYS) => Err(io::ErrorKind::Unsupported.into()),
+        allocated => Ok(allocated?),
+    }
+}
+
+#[cfg(all(unix, not(target_os = "linux")))]
+pub(super) fn allocate(_file: &File, _from: u64, _end: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// See [`super::Env::update_free_space`]. Btrfs counts at its next commit, and XFS frees removed files in the background.
+/// Ext4 counts at once, and is spared the sync of everybody's files. An error stays for the sync of its own file.
+#[cfg(target_os = "linux")]
+pub(super) fn update_free_space(dir: &File) {
+    const EXT4: rustix::fs::FsWord = 0xef53;
+    if rustix::fs::fstatfs(dir).is_ok_and(|found| found.f_type != EXT4) {
+        let _ = rustix::fs::syncfs(dir);
+    }
+}
+
 /// How many bytes the process may still write to the disk that holds `dir`.
 #[cfg(unix)]
 pub(super) fn free_space(dir: &Path) -> Option<u64> {

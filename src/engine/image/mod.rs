@@ -123,15 +123,6 @@ fn is_changing(name: &str) -> bool {
         || matches!(FileName::parse(name), Some(FileName::Current | FileName::Manifest(_) | FileName::Wal(_)))
 }
 
-/// Passes methods on to the real environment.
-macro_rules! unchanged {
-    ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {$(
-        fn $name(&self, $($argument: $kind),*) -> $result {
-            self.env.$name($($argument),*)
-        }
-    )*};
-}
-
 impl Env for Image {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         self.opened(path, |env, path| env.open(path))
@@ -171,7 +162,7 @@ impl Env for Image {
         if is_linked { Ok(()) } else { Err(io::ErrorKind::Unsupported.into()) }
     }
 
-    unchanged! {
+    crate::fs::unchanged! {
         fn hold(dir: &Path) -> io::Result<Option<Arc<dyn Env>>>;
         fn absolute(path: &Path) -> io::Result<PathBuf>;
         fn create(path: &Path) -> io::Result<Box<dyn WritableFile>>;

@@ -260,7 +260,7 @@ impl Limit {
         if are_large() {
             // Evictions are small, so they hardly fill a memtable. But the evicted values take memory until that memtable is
             // flushed, so seal it now.
-            let deleting = keyspaces.iter().filter(|keyspace| deletes_much(keyspace, true));
+            let deleting = keyspaces.iter().filter(|keyspace| deletes_much(core, keyspace, true));
             deleting.for_each(|keyspace| core.committer.seal(keyspace.id));
         }
         // A store that is closing finishes no compaction.

@@ -90,6 +90,13 @@ impl Backlog {
         Limits { l0_runs: (limit(0), limit(1)), level_runs: (limit(2), limit(3)) }
     }
 
+    /// Whether there are so many runs that writers wait for compactions.
+    pub(crate) fn slows_writers(&self) -> bool {
+        let Limits { l0_runs, level_runs } = self.limits();
+        self.l0_runs.load(Ordering::Relaxed) >= l0_runs.0
+            || self.level_runs.load(Ordering::Relaxed) >= level_runs.0
+    }
+
     /// The pace of the keyspace's writers.
     #[inline]
     pub(crate) fn pace(&self, memtables: Memtables) -> Pace {

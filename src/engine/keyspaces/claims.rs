@@ -2,13 +2,20 @@
 
 use crate::compaction::Region;
 use crate::sync::std_lock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+/// A compaction gets this long to end by itself before it is interrupted.
+const MOMENT: Duration = Duration::from_millis(100);
 
 /// See the head of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     held: Mutex<Held>,
     released: Condvar,
+    /// How many callers have waited for more than a [`MOMENT`], and must not wait long.
+    impatient: AtomicUsize,
 }
 
 /// The claims in the order in which they were made, including those that still wait.
@@ -67,6 +74,22 @@ impl Claims {
         self.claim(&Region::ALL)
     }
 
+    /// Like [`claim_all`](Claims::claim_all), but asks the holders of earlier claims to give up.
+    pub(crate) fn interrupt_and_claim_all(&self) -> Claim<'_> {
+        let mut held = std_lock(&self.held);
+        let ticket = held.add(Region::ALL);
+        drop(self.released.wait_timeout_while(held, MOMENT, |held| held.blocks(ticket, &Region::ALL)));
+        self.impatient.fetch_add(1, Relaxed);
+        self.wait(ticket, &Region::ALL);
+        self.impatient.fetch_sub(1, Relaxed);
+        Claim { claims: self, ticket }
+    }
+
+    /// Whether the holders of claims are asked to give up.
+    pub(crate) fn are_wanted(&self) -> bool {
+        self.impatient.load(Relaxed) > 0
+    }
+
     /// Waits for the compactions that are running. Others may begin meanwhile.
     pub(crate) fn wait_for_running(&self) {
         let ticket = std_lock(&self.held).next_ticket;
@@ -89,7 +112,9 @@ impl Claims {
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
         let mut held = std_lock(&self.claims.held);
-        if let Ok(index) = held.tickets.binary_search(&self.ticket) {
+        let found = held.tickets.binary_search(&self.ticket);
+        debug_assert!(found.is_ok() && held.tickets.len() == held.regions.len(), "a claim is lost");
+        if let Ok(index) = found {
             held.tickets.remove(index);
             held.regions.remove(index);
         }

@@ -5,11 +5,12 @@
 mod activity;
 mod backlog;
 mod claims;
-mod droppable;
+mod estimates;
 mod final_sizes;
 mod least_end;
 mod map;
 mod old_tables;
+mod old_versions;
 mod pace;
 mod state;
 mod unreadable_tables;
@@ -17,7 +18,7 @@ mod unreadable_tables;
 #[cfg(all(test, not(loom)))]
 pub(crate) use backlog::Backlog;
 pub(crate) use backlog::Memtables;
-pub(crate) use droppable::Droppable;
+pub(crate) use estimates::Estimate;
 pub(crate) use least_end::len_after;
 pub(crate) use map::{KeyspaceMap, Keyspaces};
 pub(crate) use pace::Pace;

@@ -3,10 +3,11 @@
 use super::activity::Activity;
 use super::backlog::Backlog;
 use super::claims::Claims;
-use super::droppable::DroppableEntries;
+use super::estimates::Estimates;
 use super::final_sizes::FinalSizes;
 use super::least_end::LeastEnd;
 use super::old_tables::OldTables;
+use super::old_versions::OldVersions;
 use super::unreadable_tables::UnreadableTables;
 use crate::error::Error;
 use crate::fork;
@@ -123,7 +124,8 @@ pub(crate) struct KeyspaceState {
     pub(crate) final_sizes: FinalSizes,
     pub(crate) least_end: LeastEnd,
     pub(crate) backlog: Backlog,
-    pub(crate) droppable: DroppableEntries,
+    pub(crate) estimates: Estimates,
+    pub(crate) old_versions: OldVersions,
     pub(crate) old_tables: OldTables,
     pub(crate) unreadable: UnreadableTables,
     pub(crate) work: WorkCounters,
@@ -211,7 +213,8 @@ impl KeyspaceState {
             is_paused: AtomicBool::new(false),
             last_unlogged: AtomicU64::new(0),
             ttl_buckets,
-            droppable: DroppableEntries::default(),
+            estimates: Estimates::default(),
+            old_versions: OldVersions::default(),
             unreadable: UnreadableTables::default(),
             work: WorkCounters::default(),
             activity: Activity::default(),
@@ -440,6 +443,9 @@ impl KeyspaceState {
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
         self.kept_excess.store(0, Ordering::Relaxed);
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);
+        if !Arc::ptr_eq(&layers.version, &version) {
+            self.old_versions.add(&layers.version);
+        }
         layers.version = version.clone();
         self.backlog.note_version(&version);
         self.read.store(layers.read_state(views, &self.cache, &self.ttl_buckets));

@@ -5,12 +5,14 @@
 //! these facts. It is written after the edit, so it may lag behind but is never wrong.
 
 use super::edit::{KeyspaceId, VersionEdit};
+use super::log;
 use super::state::StoreState;
-use crate::Result;
 use crate::encryption::Keys;
-use crate::fs::filename::BYPASSED;
+use crate::fs::filename::{BYPASSED, FileName};
 use crate::fs::{self, Env};
+use crate::options::Recovery;
 use crate::record::text::{TextFormat, numbers};
+use crate::{Error, Result};
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -44,6 +46,24 @@ impl Bypassed {
         }
         bypassed.add_dropped(next..state.next_keyspace);
         bypassed
+    }
+
+    /// Writes the file for a copy of a store, if it needs one. Returns whether it does.
+    pub(crate) fn write_for(state: &StoreState, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<bool> {
+        let content = Bypassed::of(state);
+        if content == Bypassed::default() { Ok(false) } else { content.write(env, dir, keys).map(|()| true) }
+    }
+
+    /// The same for a copy that is not encrypted, from its MANIFEST. The opening reports one that cannot be used.
+    pub(crate) fn write_from_manifest(env: &dyn Env, dir: &Path, number: u64) -> Result<()> {
+        let path = FileName::Manifest(number).path(dir);
+        let source = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;
+        match log::replay(source, &path, &Keys::NONE, number, Recovery::TolerateTornTail, &Default::default())
+        {
+            Ok(loaded) => Bypassed::write_for(&loaded.state, env, dir, &Keys::NONE).map(drop),
+            Err(error @ Error::Io { .. }) => Err(error),
+            Err(_) => Ok(()),
+        }
     }
 
     /// Adds the facts of a durable edit. Returns whether it has any.
@@ -129,7 +149,7 @@ pub(super) struct BypassedFile {
 }
 
 impl BypassedFile {
-    /// The file may be missing, as in a checkpoint, or damaged, or behind after a crash. The first edit then writes it.
+    /// The file may be missing, damaged, or behind after a crash. The first edit then writes it.
     pub(super) fn open(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreState) -> BypassedFile {
         let content = Bypassed::of(state);
         let is_stale = !Bypassed::read(env, dir, keys).is_ok_and(|found| found == content);

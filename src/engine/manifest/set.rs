@@ -36,6 +36,7 @@ use crate::sync::std_lock;
 use crate::{Error, Result};
 use esker_table::SeqNo;
 use std::collections::BTreeSet;
+use std::io::ErrorKind::{PermissionDenied, Unsupported};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -514,8 +515,35 @@ impl VersionSet {
         std_lock(&self.state).obsolete.remove(&number);
     }
 
-    /// Removes the files that [`load`](VersionSet::load) found to be unneeded. All but unfinished tables must wait for
-    /// [`start_writing`](VersionSet::start_writing).
+    /// Like [`remove_debris`](VersionSet::remove_debris), but before anything that needs space is written. Returns the files
+    /// that must wait for [`start_writing`](VersionSet::start_writing).
+    ///
+    /// # Errors
+    /// `Io`.
+    pub(crate) fn remove_debris_early(&self, debris: Vec<FileName>) -> Result<Vec<FileName>> {
+        let Log::Loaded(number, _) = *std_lock(&self.log) else { return Ok(debris) };
+        if debris.is_empty() {
+            return Ok(debris);
+        }
+        // CURRENT must not fall back to a MANIFEST that names them.
+        self.env.sync_dir(&self.dir).map_err(|error| Error::io(&self.dir, "sync", error))?;
+        let (unfinished, replaced): (Vec<_>, Vec<_>) =
+            debris.into_iter().partition(|name| matches!(name, FileName::TableTmp(_) | FileName::Spill(_)));
+        self.remove_debris(&unfinished)?;
+        if replaced.is_empty() {
+            return Ok(replaced);
+        }
+        // The edit that has replaced them may be only in the page cache.
+        let path = FileName::Manifest(number).path(&self.dir);
+        match self.env.file_len(&path).and_then(|len| self.env.write_again(&path, 0, len)) {
+            Err(error) if matches!(error.kind(), Unsupported | PermissionDenied) => return Ok(replaced),
+            written => written.map_err(|error| Error::io(&path, "make durable", error))?,
+        }
+        self.finish_renames()?;
+        self.remove_debris(&replaced).map(|()| Vec::new())
+    }
+
+    /// Removes the files that [`load`](VersionSet::load) found to be unneeded. The loaded state must be durable.
     ///
     /// # Errors
     /// `Io`.

@@ -5,7 +5,7 @@ use super::directory::Directory;
 use super::marks::Marks;
 use super::reader::Reader;
 use super::recovery::{Recovered, RecoveryReport};
-use super::reserve::{Reserve, Space};
+use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::surveys::{Survey, Surveys};
 use crate::compaction::RateLimit;
@@ -27,6 +27,7 @@ use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
+use std::time::Duration;
 
 /// An open store. Shared by every handle and by the background threads.
 pub(crate) struct Core {
@@ -35,6 +36,8 @@ pub(crate) struct Core {
     pub(crate) read_only: bool,
     pub(crate) durability: Durability,
     pub(crate) recovery: RecoveryReport,
+    /// When it was opened, by the environment's monotonic clock, and its last sequence number then.
+    pub(crate) opened: (Duration, SeqNo),
     pub(crate) store: Arc<StoreContext>,
     pub(crate) committer: Arc<Committer>,
     pub(crate) keyspaces: Arc<Keyspaces>,
@@ -109,6 +112,11 @@ impl Core {
         self.store.health.origin.is_inherited()
     }
 
+    /// Whether its compactions may sleep, and other stores need their threads.
+    pub(crate) fn is_limited_in_pool(&self) -> bool {
+        self.committer.workers.are_shared && self.compaction_rate.get().is_some()
+    }
+
     pub(crate) fn all_keyspaces(&self) -> Vec<Arc<KeyspaceState>> {
         self.keyspaces.read().iter().cloned().collect()
     }
@@ -147,11 +155,6 @@ impl Core {
         }
     }
 
-    /// The space on the store's disk, if the environment knows it.
-    pub(crate) fn space(&self) -> Option<Space> {
-        if self.settings.reserve_space { self.reserve.measure(&self.committer) } else { None }
-    }
-
     /// Chooses how tables are read, and how much space they need. Called when the set of tables has changed.
     pub(crate) fn note_tables(&self) {
         let _survey = self.survey();
@@ -168,7 +171,15 @@ impl Core {
     /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack of disk space for
     /// a new table. Reopening the store recovers the logged writes.
     pub(crate) fn note_failure<T>(&self, result: Result<T>) -> Result<T> {
-        result.inspect_err(|error| self.committer.background_failed(error))
+        result.map_err(|error| {
+            if error.is_out_of_space() {
+                // What the work had borrowed is free again, for anybody.
+                self.replenish(0);
+            }
+            let error = self.explain(error);
+            self.committer.background_failed(&error);
+            error
+        })
     }
 
     /// Makes all writes so far durable, for a caller that holds locks or has paused the writers.
@@ -211,7 +222,8 @@ impl Core {
     }
 
     fn remove_unused_tables(&self) {
-        for number in self.store.versions.reclaim() {
+        let unused = self.store.versions.reclaim();
+        for &number in &unused {
             let path = FileName::Table(number).path(&self.store.dir);
             match fs::remove_if_there(&*self.store.env, &path) {
                 Ok(was_there) => {
@@ -226,6 +238,9 @@ impl Core {
                 // It stays listed as obsolete, and the next opening removes it.
                 Err(error) => self.store.events.report(&error),
             }
+        }
+        if !unused.is_empty() {
+            self.replenish(0);
         }
     }
 

@@ -8,7 +8,7 @@ use crate::fs::filename::{self, CURRENT, FileName};
 use crate::fs::{self, DirLock, Env, LockMode, LockState, foreign};
 use crate::key_file;
 use crate::read::SnapshotList;
-use crate::sync::{std_lock, std_try_lock};
+use crate::sync::std_lock;
 use crate::write::committer::Committer;
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -195,13 +195,6 @@ impl Directory {
     /// Releases the lock, so that others can open the store.
     pub(crate) fn unlock(&self) {
         std_lock(&self.lock).take();
-    }
-
-    /// Closes a forked child's copy of the lock. Otherwise the store would stay locked after its parent was killed.
-    pub(crate) fn close_inherited(&self) {
-        if let Some(mut lock) = std_try_lock(&self.lock) {
-            lock.take();
-        }
     }
 
     /// Checks the free disk space, the current log file and the directory lock, at most once per `LOOK_EVERY`. Called by

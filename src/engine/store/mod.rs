@@ -4,6 +4,7 @@ mod backup_lag;
 mod catch_up;
 mod core;
 pub(crate) mod directory;
+mod disk_space;
 mod marks;
 mod open;
 mod reader;

@@ -5,8 +5,8 @@
 //! 1. Open and lock the directory. From then on, all files are looked up relative to the open directory.
 //! 2. Unwrap the keys, if the store is encrypted. Read CURRENT and the MANIFEST that it names. Check that all tables and the oldest and newest log segments exist.
 //! 3. Replay the log into memtables, except for entries that tables already have.
-//! 4. Unless the store is opened read-only: cut the torn tail, write a new MANIFEST, begin a new log segment, and remove
-//!    files that are not needed.
+//! 4. Unless the store is opened read-only: remove the files that are not needed, because they may have filled the disk.
+//!    Then cut the torn tail, write a new MANIFEST, and begin a new log segment.
 //!
 //! A reader takes no lock. It does steps 2 and 3 on an [image](Image) of the directory.
 
@@ -19,13 +19,12 @@ use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
-use crate::compaction::RateLimit;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::FileName;
-use crate::fs::{DirLock, Env, LockMode, foreign};
+use crate::fs::{DirLock, Env, LEAST_FLOOR, LendingEnv, LockMode, ReserveFile, foreign};
 use crate::image::Image;
 use crate::key_file;
 use crate::keyspaces::Keyspaces;
@@ -74,7 +73,8 @@ pub(crate) fn open_in_state(
     let lock = lock.map_or_else(|| directory::lock(settings.env.as_ref(), dir, LockMode::Shared), Ok)?;
     let (set, registry) =
         (VersionSet::create(settings.env.clone(), dir, &Keys::NONE, state)?, settings.registry()?);
-    assemble(settings, dir, Arc::new(set), None, Arc::new(registry), Access::Locked(lock))
+    let reserve = ReserveFile::new(settings.env.clone(), dir);
+    assemble(settings, dir, Arc::new(set), None, Arc::new(registry), Access::Locked(lock), reserve)
 }
 
 /// What keeps other processes from changing the files under a store.
@@ -83,12 +83,16 @@ enum Access {
     Image(Arc<Image>),
 }
 
-fn load(settings: Settings, dir: &Path, exists: bool, access: Access) -> Result<(Core, usize)> {
+fn load(mut settings: Settings, dir: &Path, exists: bool, access: Access) -> Result<(Core, usize)> {
     if exists && settings.error_if_exists {
         let what = "there already is a store; open it, or choose another directory".to_owned();
         return Err(Error::NotEmpty { path: dir.to_owned(), what });
     }
     let registry = Arc::new(settings.registry()?);
+    let reserve = ReserveFile::new(settings.env.clone(), dir);
+    if settings.reserve_space && !settings.read_only && !settings.is_in_memory {
+        settings.env = LendingEnv::wrap(settings.env, reserve.clone());
+    }
     let (set, report) = if exists {
         let master = settings.master_key.as_ref();
         let keys = key_file::load(&*settings.env, dir, master, settings.encrypts_existing)?;
@@ -103,7 +107,7 @@ fn load(settings: Settings, dir: &Path, exists: bool, access: Access) -> Result<
     } else {
         (create(&settings, &registry, dir)?, None)
     };
-    assemble(settings, dir, Arc::new(set), report, registry, access)
+    assemble(settings, dir, Arc::new(set), report, registry, access, reserve)
 }
 
 /// Checks the directory. Creates it if it is missing and the builder allows creating a store. Returns whether there is a store.
@@ -161,6 +165,7 @@ fn assemble(
     loaded: Option<LoadReport>,
     registry: Arc<FormatRegistry>,
     access: Access,
+    reserve: Arc<ReserveFile>,
 ) -> Result<(Core, usize)> {
     let env = settings.env.as_ref();
     let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
@@ -175,19 +180,15 @@ fn assemble(
     let segment = if settings.read_only {
         None
     } else {
-        let debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
-        // Unfinished tables go first, because they may have filled the disk.
-        let (unfinished, mut debris): (Vec<_>, Vec<_>) =
-            debris.into_iter().partition(|name| matches!(name, FileName::TableTmp(_) | FileName::Spill(_)));
-        if !unfinished.is_empty() {
-            // CURRENT must not fall back to a MANIFEST that names them.
-            env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
-            set.remove_debris(&unfinished)?;
-        }
-        let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
+        let mut debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
         debris.retain(|name| !retention.needs(*name));
-        set.remove_debris(&debris)?;
-        report.removed_files = unfinished.len() + debris.len();
+        report.removed_files = debris.len();
+        refuse_unknown_features(dir, &replay)?;
+        reserve.open();
+        let left = set.remove_debris_early(debris)?;
+        hold_floor(&settings, &reserve);
+        let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
+        set.remove_debris(&left)?;
         Some(segment)
     };
     let keyspaces: Arc<Keyspaces> = Arc::default();
@@ -205,6 +206,7 @@ fn assemble(
         read_only: settings.read_only,
         durability: settings.durability,
         recovery: report,
+        opened: (settings.env.monotonic(), committer.visible()),
         store: committer.store.clone(),
         committer,
         keyspaces,
@@ -213,8 +215,8 @@ fn assemble(
         caches,
         marks: Marks::default(),
         locks: Locks::default(),
-        reserve: Reserve::default(),
-        compaction_rate: RateLimit::default(),
+        reserve: Reserve::new(reserve),
+        compaction_rate: settings.compaction_rate.clone().unwrap_or_default(),
         retention: Mutex::new(retention),
         backup_lag: Mutex::default(),
         option_changes: AtomicU64::new(0),
@@ -223,6 +225,7 @@ fn assemble(
         settings,
     };
     core.note_tables();
+    core.replenish(0);
     ttl::date_recovered(&core)?;
     if let Some(reader) = &core.reader {
         reader.show(&core.keyspaces, core.committer.visible());
@@ -292,6 +295,23 @@ fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> 
     Ok(older)
 }
 
+fn refuse_unknown_features(dir: &Path, replay: &wal::Replay) -> Result<()> {
+    if let Some(number) = replay.read_only {
+        let what = "it uses a feature that this version cannot write beside; open the store read-only, or with a newer Esker";
+        return Err(Error::Unsupported { path: FileName::Wal(number).path(dir), what: what.to_owned() });
+    }
+    Ok(())
+}
+
+/// Creates the reserve before the opening syncs the directory, so that it outlasts a power loss. Empties one that is not wanted.
+fn hold_floor(settings: &Settings, reserve: &ReserveFile) {
+    if !settings.reserve_space {
+        reserve.shrink(0);
+    } else if let Some((free, _)) = reserve.free_and_held() {
+        reserve.grow(LEAST_FLOOR, free);
+    }
+}
+
 /// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module documentation).
 fn make_writable(
     settings: &Settings,
@@ -302,10 +322,6 @@ fn make_writable(
     retention: &mut Retention,
 ) -> Result<wal::Segment> {
     let env = settings.env.as_ref();
-    if let Some(number) = replay.read_only {
-        let what = "it uses a feature that this version cannot write beside; open the store read-only, or with a newer Esker";
-        return Err(Error::Unsupported { path: FileName::Wal(number).path(dir), what: what.to_owned() });
-    }
     let keys = &set.keys;
     key_file::save(env, dir, keys)?;
     wal::settle(wal::LogFiles { env, dir, keys }, replay)?;

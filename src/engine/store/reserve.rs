@@ -1,16 +1,31 @@
-//! [`Reserve`]: the disk space that a store keeps free, because freeing space needs some.
+//! [`Reserve`]: the disk space that a store holds, because freeing space needs some.
+//!
+//! **The invariant:** whatever others do to the disk, a store has the space to open, to flush what it has accepted, and to take
+//! a range delete or a drop. Unless it is small and the disk was roomy, it also has the space for one compaction.
 //!
 //! ```text
-//!   free space  ├── to flush the memtables ──┼── for one merge ──┼───────── spare ─────────┤
+//!   ├── floor ──┼── to flush the memtables ──┼── for one compaction ──┼─────────── spare ───────────┤
+//!   ├───────────────────────── allocated, in the reserve's file ─────────────┤├──────── free ───────┤
 //! ```
 //!
-//! Writes may use only the *spare* part. Asking the system for each write would be slow, so writers get an allowance between two looks.
+//! Four rules keep it:
+//!
+//! 1. The space is [allocated](ReserveFile). So other stores and programs cannot take it, and no late report can feign it.
+//! 2. A write is accepted only if it fits into the *spare* part. `background/admission.rs` has the exceptions for deletes.
+//! 3. Flushes and compactions [borrow](crate::fs::LendingEnv) from the file, down to the floor. They pay back when their inputs
+//!    are removed. So a compaction whose inputs somebody keeps must fit into the spare part too.
+//! 4. The floor is lent only to the MANIFEST and to writes of a few blocks.
+//!
+//! Asking the system for each write would be slow, so writers get an *allowance* between two looks. The file covers it too.
 
-use crate::manifest::Version;
+use crate::fs::{LEAST_FLOOR, ReserveFile};
+use crate::manifest::{SortedRun, Version};
+use crate::sync::std_lock;
 use crate::write::committer::Committer;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// A new table takes at most 1/`TABLE_SHARE` of the space that the store can have, so that the reserve stays a small part of it.
 const TABLE_SHARE: u64 = 32;
@@ -19,44 +34,74 @@ const LEAST_TABLE_BYTES: u64 = 256 << 10;
 const MARGIN_SHARE: u64 = 64;
 const LEAST_MARGIN: u64 = 64 << 10;
 const MOST_MARGIN: u64 = 32 << 20;
-/// The largest allowance. Other programs may fill the disk too.
+/// With this many spare margins, the disk has enough room.
+const ENOUGH: u64 = 4;
+/// The allowance is a quarter of the memtables, within these bounds.
+const LEAST_ALLOWED: u64 = 32 << 10;
 const MOST_ALLOWED: u64 = 8 << 20;
+/// One huge table must not keep the store from using the disk. A compaction gets at most a quarter of it, or this many bytes.
+const HUGE: u64 = 64 << 20;
+/// A disk is *roomy* if it has this many times the room for a compaction free. Only 1/`TABLE_SHARE` of the store's size is
+/// then held for that, so a small store stays small.
+const ROOMY: u64 = 64;
+/// What the MANIFEST needs for a table, beside its keys.
+const RECORD_BYTES: u64 = 128;
+/// The floor has a block for each keyspace, whose flush may have to write one.
+const BLOCK: u64 = 4 << 10;
+/// What others have freed on a full disk shows after this time.
+const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
 /// What a store knows about its need of disk space.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Reserve {
+    pub(crate) file: Arc<ReserveFile>,
     /// The size of all tables.
     table_bytes: AtomicU64,
-    /// The least that a merge needs: room for the largest table and the largest value table.
+    /// The least that a compaction needs: room for the largest table and the largest value table.
     merge_bytes: AtomicU64,
-    /// What the running merges may write.
+    /// What the running compactions may write.
     promised: AtomicU64,
-    /// Writers need not look at the disk until the store has taken this many bytes.
-    allowed: AtomicU64,
-    /// The size of a write for which background work should free space, or 0.
-    pub(crate) wanted: AtomicU64,
-    /// Whether the last attempt to free space ended because nothing was left to free.
-    pub(crate) is_exhausted: AtomicBool,
-    /// The size of the write for which that attempt was made.
-    pub(crate) refused: AtomicU64,
-    /// Held during such an attempt. Locked before any claim.
-    pub(crate) reclaiming: Mutex<()>,
-    /// Held by a merge that may need the reserve, which has room for only one. Locked after its claim.
+    /// Whether the disk has just refused space that it reports as free, as under a quota.
+    is_overstated: AtomicBool,
+    /// When the disk's report was last made exact, and how many bytes the memtables had taken by then.
+    updated: Mutex<(Duration, u64)>,
+    pub(crate) attempts: Attempts,
+    /// Held by a compaction that may need the reserve, which has room for only one. Locked after its claim.
     pub(crate) in_use: Mutex<()>,
-    /// Held by a merge from its look at the disk to its promise, so that no two count on the same bytes. Locked after `in_use`.
+    /// Held by a compaction from its look at the disk to its promise, so that no two count on the same bytes. Locked after `in_use`.
     pub(crate) promising: Mutex<()>,
+}
+
+/// The attempts to free space.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    /// Held during one. Locked before any claim.
+    pub(crate) running: Mutex<()>,
+    /// The size of a write for which background work should make one, or 0.
+    pub(crate) wanted: AtomicU64,
+    /// Whether that write deletes.
+    pub(crate) is_for_delete: AtomicBool,
+    /// The size of the write for which the last one failed, or 0.
+    pub(crate) refused: AtomicU64,
+    /// The bytes that the memtables had taken at the last one, and whether it was for a delete.
+    pub(crate) seen: Mutex<Option<(u64, bool)>>,
 }
 
 /// The disk at one moment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Space {
-    /// The free bytes.
     pub(crate) free: u64,
-    /// Those that neither flushes nor running merges will take.
+    /// The size of the reserve's file.
+    pub(crate) held: u64,
+    /// What both have above the floor.
+    pub(crate) usable: u64,
+    /// Those of the usable bytes that neither flushes nor running compactions will take.
     pub(crate) unpromised: u64,
-    /// What the running merges may write, including what they have written so far.
+    /// What the running compactions may write, including what they have written so far.
     pub(crate) promised: u64,
-    /// Those that writes may take.
+    /// The room for one compaction.
+    pub(crate) for_merge: u64,
+    /// What writes may take.
     pub(crate) spare: u64,
     /// The unit in which `spare` is judged.
     pub(crate) margin: u64,
@@ -66,6 +111,22 @@ pub(crate) struct Space {
     pub(crate) unflushed: u64,
 }
 
+impl Space {
+    /// Whether so many margins would be spare after a write of `bytes` bytes, which is on the disk twice for a while.
+    pub(crate) fn leaves(&self, margins: u64, bytes: u64) -> bool {
+        self.spare > margins * self.margin + 2 * bytes
+    }
+
+    /// Whether nothing would have to be freed after such a write.
+    pub(crate) fn is_enough_for(&self, bytes: u64) -> bool {
+        self.leaves(ENOUGH, bytes)
+    }
+
+    fn allowance(&self) -> u64 {
+        (self.unflushed / 4).clamp(LEAST_ALLOWED, MOST_ALLOWED)
+    }
+}
+
 /// Counts bytes as taken until it is dropped.
 pub(crate) struct Promise<'a> {
     reserve: &'a Reserve,
@@ -73,56 +134,160 @@ pub(crate) struct Promise<'a> {
 }
 
 impl Reserve {
-    /// Takes the sizes of all tables of the store.
-    pub(crate) fn note_tables(&self, versions: &[Arc<Version>]) {
-        let tables =
-            versions.iter().flat_map(|version| version.runs()).map(|run| run.tables.extremes().max_size);
-        let value_tables = versions.iter().flat_map(|version| version.value_tables()).map(|table| table.size);
-        self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
-        self.merge_bytes.store(tables.max().unwrap_or(0) + value_tables.max().unwrap_or(0), Relaxed);
-        self.allowed.store(0, Relaxed);
+    pub(super) fn new(file: Arc<ReserveFile>) -> Reserve {
+        Reserve {
+            file,
+            table_bytes: AtomicU64::new(0),
+            merge_bytes: AtomicU64::new(0),
+            promised: AtomicU64::new(0),
+            is_overstated: AtomicBool::new(false),
+            updated: Mutex::default(),
+            attempts: Attempts::default(),
+            in_use: Mutex::default(),
+            promising: Mutex::default(),
+        }
     }
 
-    /// Looks at the disk. `None` if the environment does not know its free space.
-    pub(crate) fn measure(&self, committer: &Committer) -> Option<Space> {
-        let free = committer.store.env.free_space(&committer.store.dir)?;
-        let whole = free.saturating_add(self.table_bytes.load(Relaxed));
+    /// Takes the sizes of all tables of the store.
+    pub(super) fn note_tables(&self, versions: &[Arc<Version>]) {
+        let runs = || versions.iter().flat_map(|version| version.runs());
+        let value_tables = || versions.iter().flat_map(|version| version.value_tables());
+        let largest = runs().map(|run| run.tables.extremes().max_size).max().unwrap_or(0);
+        let largest_values = value_tables().map(|table| table.size).max().unwrap_or(0);
+        self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
+        self.merge_bytes.store(largest + largest_values, Relaxed);
+        let records = |run: &SortedRun| {
+            let keys = run.tables.first().map_or(0, |table| table.smallest.len() + table.largest.len());
+            run.tables.len() as u64 * (RECORD_BYTES + keys as u64)
+        };
+        let manifest = runs().map(records).sum::<u64>() + value_tables().count() as u64 * RECORD_BYTES;
+        self.file.floor.store(LEAST_FLOOR + 2 * manifest + versions.len() as u64 * BLOCK, Relaxed);
+        self.file.allowed.store(0, Relaxed);
+    }
+
+    pub(crate) fn table_bytes(&self) -> u64 {
+        self.table_bytes.load(Relaxed)
+    }
+
+    /// Asks the disk, and changes nothing. `None` if the environment does not know its free space.
+    pub(super) fn measure(&self, committer: &Committer) -> Option<Space> {
+        self.measure_with(committer, self.is_overstated.load(Relaxed))
+    }
+
+    fn measure_with(&self, committer: &Committer, is_overstated: bool) -> Option<Space> {
+        let (reported, held) = self.file.free_and_held()?;
+        let free = if is_overstated { 0 } else { reported };
+        let whole = free.saturating_add(held + self.table_bytes());
+        let usable = free.saturating_add(held).saturating_sub(self.file.floor.load(Relaxed));
         let unflushed = (committer.active_bytes() + committer.backpressure.sealed_bytes()) as u64;
         let promised = self.promised.load(Relaxed);
-        // A copy may be larger than its table. One huge table must not keep the store from using the disk.
-        let for_merge = (self.merge_bytes.load(Relaxed) / 4 * 5).min(whole / 4);
+        // A copy may be larger than its table.
+        let for_merge = (self.merge_bytes.load(Relaxed) / 4 * 5).min(HUGE.max(whole / 4));
         Some(Space {
             free,
+            held,
+            usable,
             promised,
-            unpromised: free.saturating_sub(unflushed + promised),
-            spare: free.saturating_sub(unflushed + promised.max(for_merge)),
+            for_merge,
+            unpromised: usable.saturating_sub(unflushed + promised),
+            spare: usable.saturating_sub(unflushed + promised.max(for_merge)),
             margin: (whole / MARGIN_SHARE).clamp(LEAST_MARGIN, MOST_MARGIN),
             table_bytes: (whole / TABLE_SHARE).max(LEAST_TABLE_BYTES),
             unflushed,
         })
     }
 
+    /// Gives the file the size that it needs before a write of `bytes` bytes, and measures the disk. What the file has too much
+    /// stays for the next memtable, unless space is scarce.
+    pub(super) fn replenish(&self, committer: &Committer, bytes: u64) -> Option<Space> {
+        let mut space = self.measure_with(committer, false)?;
+        if self.may_mislead(committer, &space, bytes) {
+            self.update_report(committer);
+            space = self.measure_with(committer, false)?;
+        }
+        let wanted = self.wanted(&space, bytes);
+        let mut is_overstated = false;
+        if space.held < wanted {
+            // What a running compaction has borrowed stays with it.
+            let lent = space.promised.min(space.for_merge).saturating_sub(space.spare);
+            is_overstated = !self.file.grow(wanted.saturating_sub(lent), space.free);
+        } else if space.free < space.held {
+            self.file.shrink(wanted);
+        }
+        self.is_overstated.store(is_overstated, Relaxed);
+        if is_overstated { self.measure(committer) } else { Some(space) }
+    }
+
+    /// Gives back what the file has too much.
+    pub(super) fn trim(&self, space: &Space) {
+        self.file.allowed.store(0, Relaxed);
+        self.file.shrink(self.wanted(space, 0));
+    }
+
+    fn wanted(&self, space: &Space, bytes: u64) -> u64 {
+        let stored = self.table_bytes() + space.unflushed;
+        let mut to_free = space.for_merge + space.margin.min(stored / TABLE_SHARE);
+        if space.usable / ROOMY > to_free {
+            to_free = to_free.min(stored / TABLE_SHARE);
+        }
+        let accepted = if space.leaves(0, bytes) { bytes } else { 0 };
+        let ahead = (2 * space.allowance().max(accepted)).min(space.spare / 4).max(2 * LEAST_ALLOWED);
+        self.file.floor.load(Relaxed) + space.unflushed + to_free + ahead
+    }
+
+    /// Whether a late report could change a decision. It may count the unsynced log as free, and removed files as taken.
+    fn may_mislead(&self, committer: &Committer, space: &Space, bytes: u64) -> bool {
+        let written = committer.backpressure.taken_bytes().saturating_sub(std_lock(&self.updated).1);
+        let is_much = |bytes: u64| bytes > (space.spare / 2).max(space.margin / 4);
+        (is_much(written) && is_much(committer.log_bytes()))
+            || (!space.is_enough_for(bytes) && self.file.has_freed.load(Relaxed))
+    }
+
+    fn update_report(&self, committer: &Committer) {
+        let store = &committer.store;
+        // Others wait here, so that they do not act on the old report.
+        let mut updated = std_lock(&self.updated);
+        self.file.has_freed.store(false, Relaxed);
+        let taken = committer.backpressure.taken_bytes();
+        store.env.update_free_space(&store.dir);
+        *updated = (store.env.monotonic(), taken);
+    }
+
+    /// Makes the report count what others have freed, unless that was just done.
+    pub(crate) fn look_for_freed(&self, committer: &Committer) {
+        let (at, _) = *std_lock(&self.updated);
+        if committer.store.env.monotonic() >= at + UPDATE_EVERY {
+            self.update_report(committer);
+        }
+    }
+
     /// Whether a write of this size is within the allowance.
     #[inline]
     pub(crate) fn allows(&self, committer: &Committer, bytes: u64) -> bool {
-        committer.backpressure.taken_bytes() + bytes < self.allowed.load(Relaxed)
+        committer.backpressure.taken_bytes() + bytes < self.file.allowed.load(Relaxed)
     }
 
-    /// Lets writers go on until they may have used half of `spare` bytes. Each byte goes to the log and to a table.
-    pub(crate) fn allow(&self, committer: &Committer, spare: u64) {
-        self.allowed.store(committer.backpressure.taken_bytes() + (spare / 4).min(MOST_ALLOWED), Relaxed);
+    /// Lets writers go on until they may have used half of what is spare beyond so many margins.
+    pub(crate) fn allow(&self, committer: &Committer, space: Option<&Space>, margins: u64) {
+        let bytes = space.map_or(MOST_ALLOWED, |space| {
+            debug_assert!(space.leaves(margins, 0), "an allowance out of the reserve: {space:?}");
+            ((space.spare - margins * space.margin) / 4).min(space.allowance())
+        });
+        self.file.allowed.store(committer.backpressure.taken_bytes() + bytes, Relaxed);
     }
 
-    /// Keeps writers and other merges from the `bytes` that a merge may write.
+    /// Keeps writers and other compactions from the `bytes` that a compaction may write.
     pub(crate) fn promise(&self, bytes: u64) -> Promise<'_> {
+        debug_assert!(self.promising.try_lock().is_err(), "two compactions may count on the same bytes");
         self.promised.fetch_add(bytes, Relaxed);
-        self.allowed.store(0, Relaxed);
+        self.file.allowed.store(0, Relaxed);
         Promise { reserve: self, bytes }
     }
 }
 
 impl Drop for Promise<'_> {
     fn drop(&mut self) {
-        self.reserve.promised.fetch_sub(self.bytes, Relaxed);
+        let before = self.reserve.promised.fetch_sub(self.bytes, Relaxed);
+        debug_assert!(before >= self.bytes, "more is given back than was promised");
     }
 }

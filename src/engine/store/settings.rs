@@ -1,6 +1,7 @@
 //! [`Settings`]: what a store is opened with, and how its memory budget is divided.
 
 use crate::batch::MAX_TIME_HEADER_LEN;
+use crate::compaction::RateLimit;
 use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
 use crate::event::EventListener;
@@ -42,6 +43,8 @@ pub(crate) struct Settings {
     /// Whether a store that is read-only takes no lock.
     pub(crate) is_reader: bool,
     pub(crate) reserve_space: bool,
+    /// `None` if the store has a limit of its own.
+    pub(crate) compaction_rate: Option<RateLimit>,
     pub(crate) strict_budget: bool,
     pub(crate) is_in_memory: bool,
     pub(crate) shared: Option<Shared>,
@@ -96,6 +99,7 @@ impl Default for Settings {
             read_only: false,
             is_reader: false,
             reserve_space: true,
+            compaction_rate: None,
             strict_budget: false,
             is_in_memory: false,
             shared: None,

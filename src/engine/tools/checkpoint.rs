@@ -129,6 +129,13 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     let env = core.store.env.as_ref();
     let _keep = KeepLog::new(core);
     let moment = Moment::of(core)?;
+    debug_assert!(moment.segments.is_sorted(), "the segments of a copy are out of order");
+    debug_assert!(
+        [moment.state.oldest_wal, moment.state.newest_wal]
+            .iter()
+            .all(|named| moment.segments.iter().any(|(number, _)| number == named)),
+        "a copy lacks a segment that its MANIFEST names"
+    );
     for file in moment.state.files() {
         link(env, &core.store.versions.path(file), &file.name().path(tmp), file.len())?;
     }
@@ -138,6 +145,7 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     }
     std_lock(&core.retention).for_a_copy().write(env, tmp, &moment.keys)?;
     key_file::save(env, tmp, &moment.keys)?;
+    manifest::Bypassed::write_for(&moment.state, env, tmp, &moment.keys)?;
     manifest::write_store(env, tmp, &moment.keys, &moment.state)
 }
 
@@ -150,6 +158,7 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     }
     std_lock(&core.retention).for_a_copy().write(env, tmp, &keys)?;
     key_file::save(env, tmp, &keys)?;
+    manifest::Bypassed::write_for(&state, env, tmp, &keys)?;
     let current = manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
     let segments = crate::wal::list(env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal);
     segments.map(FileName::Wal).chain([FileName::Manifest(current), FileName::Current]).try_for_each(|name| {

@@ -2,6 +2,7 @@
 
 mod load;
 mod side_by_side;
+pub(crate) mod stand_in;
 
 pub(crate) use load::{Lane, Load};
 pub(crate) use side_by_side::side_by_side;

@@ -15,6 +15,7 @@
 use super::limits::WriteLimits;
 use crate::batch::Ops;
 use crate::context::StoreContext;
+use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::keyspaces::{KeyspaceState, Keyspaces, Memtables, Pace};
@@ -158,13 +159,24 @@ impl Backpressure {
         let keyspace = keyspace.or(busiest.as_deref());
         match self.pace(keyspace) {
             Pace::Free => Ok(()),
+            _ if self.is_way_out(ops) => Ok(()),
             Pace::Slow { .. } if no_stall => Ok(()),
             Pace::Slow { nanos_per_byte, why } => {
                 self.delay(nanos_per_byte, ops.byte_len(), MAX_DELAY, why, step)
             }
             Pace::Stop { why } if no_stall => Err(Error::Busy { what: why }),
-            Pace::Stop { why } => self.wait_for_room(keyspace, why, step),
+            Pace::Stop { why } => match self.wait_for_room(keyspace, why, step) {
+                Err(error) if error.is_out_of_space() && self.is_way_out(ops) => Ok(()),
+                waited => waited,
+            },
         }
+    }
+
+    /// On a full disk, background work may need a delete to go on. So deletes do not wait for it. The disk bounds their size.
+    #[cold]
+    fn is_way_out(&self, ops: &Ops<'_>) -> bool {
+        self.store.health.full_disk.is_full()
+            && ops.iter().all(|op| matches!(op.entry(), Some(Entry::Delete | Entry::RangeDelete { .. })))
     }
 
     /// If writers are slowed, waits for the delay that a write of `bytes` bytes would get. Returns at once if writers are
@@ -299,7 +311,7 @@ impl Backpressure {
             if !matches!(self.pace(keyspace), Pace::Stop { .. }) {
                 break;
             }
-            self.store.health.table_space.check()?;
+            self.store.health.full_disk.check()?;
             self.check_readable(keyspace)?;
             if !self.workers.stepped {
                 self.workers.wake();

@@ -1,7 +1,7 @@
 //! How a failure changes the store's [health](crate::context::Health), and who is told.
 
 use super::committer::Committer;
-use crate::context::StoreContext;
+use crate::context::{Retry, StoreContext};
 use crate::error::Error;
 use crate::event::Event;
 
@@ -48,7 +48,10 @@ impl Committer {
             _ if error.is_out_of_space() && health.check_writable().is_err() => {}
             _ if error.is_out_of_space() && versions.is_out_of_space() => self.run_out_of_space(error),
             _ if error.is_out_of_space() && !versions.has_failed() => {
-                if health.table_space.run_short(error, env.monotonic(), env.free_space(dir)) {
+                if health
+                    .full_disk
+                    .begin(error, Some(Retry::after_pause(env.monotonic(), env.free_space(dir))))
+                {
                     events.report(&error);
                 }
                 // Writers that wait for this work get the error.
@@ -61,10 +64,10 @@ impl Committer {
     /// Ends a pause of flushes and compactions if the disk has more space now.
     pub(crate) fn look_for_space(&self) {
         let StoreContext { env, dir, health, .. } = &*self.store;
-        if health.table_space.is_short()
+        if health.full_disk.is_full()
             && let Some(free) = env.free_space(dir)
         {
-            health.table_space.note_free_space(free);
+            health.full_disk.note_free_space(free);
         }
     }
 }

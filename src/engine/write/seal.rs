@@ -19,6 +19,7 @@ use std::sync::Arc;
 /// A log segment with fewer bytes than this is not closed early. Removing it would free too little space to justify a new
 /// segment.
 const WORTH_REMOVING: u64 = 1 << 20;
+const WORTH_IF_SCARCE: u64 = 4 << 10;
 
 /// Seals close the segments of packed commits, so the last one is seldom long. It is closed early at this fraction of that length.
 const SHORTER_IF_PACKED: u64 = 8;
@@ -153,8 +154,9 @@ impl Committer {
 
     /// Continues in a new log segment if no active memtable has entries in the current one. The current segment can then
     /// be removed once the sealed memtables are flushed. Otherwise it would stay on disk until it is full.
-    pub(crate) fn leave_idle_segment(&self) -> Result<()> {
-        let usual = WORTH_REMOVING.min(self.limits.segment_bytes / 4);
+    pub(crate) fn leave_idle_segment(&self, is_space_scarce: bool) -> Result<()> {
+        let worth = if is_space_scarce { WORTH_IF_SCARCE } else { WORTH_REMOVING };
+        let usual = worth.min(self.limits.segment_bytes / 4);
         let is_idle = |state: &CommitState| {
             let least = if state.log.has_packed { usual / SHORTER_IF_PACKED } else { usual };
             state.log.offset > least && state.active.values().all(|active| active.first_segment.is_none())

@@ -1,4 +1,4 @@
-//! FIFO: tables are never merged, and the oldest are dropped when the total size is too large. Expired entries must not push out
+//! FIFO: only [tiny tables](super::small_tables) are merged, and the oldest are dropped when the total size is too large. Expired entries must not push out
 //! living ones, so tables of which much has expired are [rewritten](entry_expiry) first.
 //!
 //! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit needs a
@@ -52,7 +52,7 @@ pub(crate) fn least_bytes(max_bytes: u64) -> u64 {
 }
 
 /// Picks the oldest tables, as far as they exceed the limit.
-fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+pub(super) fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
     if counted_bytes(version) <= max_bytes || inline_values(version, context).is_some() {
         return None;

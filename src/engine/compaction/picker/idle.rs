@@ -23,6 +23,9 @@ const WORTH: u64 = 10;
 /// about as many bytes as it holds.
 const OVERWRITTEN: u64 = 4;
 
+/// The strategies take an entry to hide about its own size. From this many times that on, they need help.
+const MUCH_LONGER: u64 = 3;
+
 const SCORE: f64 = 0.25;
 
 /// See the head of this file.
@@ -58,7 +61,11 @@ pub(super) fn pick_tiered(version: &Version, context: &PickContext<'_>) -> Optio
     }
     let droppable: u64 = version.tables().map(|table| droppable(context, table, true)).sum();
     let hidden: u64 = version.tables().map(|table| hidden_bytes(context, table)).sum();
-    if !is_part(droppable, version.totals().entries) && !is_part(hidden, version.totals().bytes) {
+    let deleting =
+        version.tables().filter(|table| table.range_tombstones > 0).map(|table| (context.dead)(table));
+    let covered = deleting.map(|dead| dead.covered + dead.covered_own).sum();
+    let all = version.totals();
+    if !is_part(droppable, all.entries) && !is_part(hidden, all.bytes) && !is_part(covered, all.bytes) {
         return None;
     }
     Some(Pick { choice: tiered::everything(version, context)?, reason: Reason::Idle, score: SCORE })
@@ -70,19 +77,24 @@ fn is_part(part: u64, all: u64) -> bool {
 
 /// The bytes of much longer entries that `table` hides from every reader.
 fn hidden_bytes(context: &PickContext<'_>, table: &FileMeta) -> u64 {
-    if context.older_than_snapshots(table.max_seqno) { (context.hidden_bytes)(table) } else { 0 }
+    let hidden = (context.dead)(table).hidden;
+    if context.older_than_snapshots(table.max_seqno) && hidden / MUCH_LONGER >= table.size {
+        hidden
+    } else {
+        0
+    }
 }
 
 /// Returns the number of deletes and ended entries in `table`. Both hide older entries, and are dropped with them at the bottom.
 fn deletes(context: &PickContext<'_>, table: &FileMeta) -> u64 {
-    table.deletes + ended(context, table)
+    table.deletes + table.range_tombstones + ended(context, table)
 }
 
 /// Returns how many entries of `table` the fold would drop at the bottom. Some of them may be puts, and a merge drops a put only
 /// if no snapshot sees it. So the result is 0 if a snapshot sees any entry of the table.
 fn ended(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     let is_unseen = context.snapshots.last().is_none_or(|&newest| newest < table.min_seqno);
-    if is_unseen { (context.ended)(table) } else { 0 }
+    if is_unseen { (context.dead)(table).ended } else { 0 }
 }
 
 /// Returns a lower bound on the number of entries that rewriting `table` on its own would drop. `is_oldest` says that no
@@ -95,9 +107,9 @@ fn droppable(context: &PickContext<'_>, table: &FileMeta, is_oldest: bool) -> u6
         _ if !is_oldest => 0,
         // A fold may keep deletes.
         Some(_) => ended(context, table),
-        None => table.deletes,
+        None => table.deletes + table.range_tombstones,
     };
-    deletes.max((context.shadowed)(table))
+    deletes.max((context.dead)(table).shadowed)
 }
 
 /// Whether a stack deletes or replaces much of the data below it or in its own tables. Below L0, the strategy's own limits see to all
@@ -111,7 +123,7 @@ fn hides_much(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack) -> 
     }
     let is_large = (below.entries > 0 || stack.depth() > 1)
         && stack.totals.bytes.saturating_mul(OVERWRITTEN) >= below.bytes;
-    stack.level() == 0 && (is_large || stack.totals.range_tombstones > 0)
+    stack.level() == 0 && is_large
 }
 
 #[cfg(test)]

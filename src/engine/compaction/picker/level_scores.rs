@@ -64,7 +64,8 @@ impl Leveled<'_> {
         let overwrites = if self.context.is_idle { 1.0 } else { self.context.overwrites };
         let overwritten = overwrites * stack.totals.bytes as f64 / below.bytes as f64;
         let deleted = stack.totals.deletes as f64 / below.entries.max(1) as f64;
-        overwritten.max(deleted) * self.thrift()
+        let covered = self.context.covered(stack.tables()) as f64 / below.bytes_with_values() as f64;
+        overwritten.max(deleted).max(covered) * self.thrift()
     }
 
     /// The merge for a stack that is due, if one can run now.
@@ -79,7 +80,7 @@ impl Leveled<'_> {
             self.place(stack)?
         } else {
             let down = self.towards_last(stack)?;
-            if context.is_readable(&down) { down } else { self.join(stack.inputs.iter().cloned(), 2)? }
+            if context.is_possible(&down) { down } else { self.join(stack.inputs.iter().cloned(), 2)? }
         };
         context.can_run(&choice).then_some(choice)
     }
@@ -91,13 +92,12 @@ impl Leveled<'_> {
         })
     }
 
-    /// Takes many deletes down, and range tombstones too unless writes are heavy. In the last level, their table is rewritten once no
+    /// Takes many deletes down, and range deletes that cover much. In the last level, their table is rewritten once no
     /// snapshot needs them.
     fn pick_dense(&self) -> Option<Pick> {
         let (context, reason, score) = (self.context, Reason::Tombstones, 0.5);
         let above = l0::first_of_stacks(self, reason, score, |stack| {
-            let has_ranges = stack.totals.range_tombstones > 0 && stack.level() > 0 && !context.is_filling;
-            (has_ranges || self.deletes_much(stack)).then(|| self.push_down(stack))?
+            (self.covers_much(stack) || self.deletes_much(stack)).then(|| self.push_down(stack))?
         });
         // A fold may keep deletes, and the table would then be picked forever.
         if above.is_some() || context.options.fold.is_some() {
@@ -109,11 +109,22 @@ impl Leveled<'_> {
             return None;
         }
         let dense = run.tables.iter().filter(|table| {
-            (is_dense(table) || table.range_tombstones > 0) && context.older_than_snapshots(table.max_seqno)
+            let covers_much = || {
+                table.range_tombstones.saturating_mul(WORTH) >= table.entries
+                    || (context.dead)(table).covered_own.saturating_mul(WORTH) >= table.size
+            };
+            (is_dense(table) || (table.range_tombstones > 0 && covers_much()))
+                && context.older_than_snapshots(table.max_seqno)
         });
         dense
             .map(|table| Pick { choice: self.rewrite(LAST, run.id, table), reason, score })
             .find(|pick| context.can_start(pick))
+    }
+
+    /// Whether the range deletes of a stack free much for what its way to the last level rewrites.
+    fn covers_much(&self, stack: &Stack) -> bool {
+        let covered = self.context.covered(stack.tables());
+        covered > 0 && covered.saturating_mul(WORTH) >= stack.totals.bytes + stack.below(self.version).bytes
     }
 
     /// Whether the tables of a stack that consist mostly of deletes may delete much of the next level.

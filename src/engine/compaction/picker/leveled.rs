@@ -109,7 +109,7 @@ impl<'a> Leveled<'a> {
                 return Some(choice);
             }
             // Only L0 cannot wait for another merge.
-            if !is_l0 && context.is_readable(&choice) {
+            if !is_l0 && context.is_possible(&choice) {
                 return None;
             }
         }
@@ -324,6 +324,9 @@ mod tests {
 
         let mut sketch = alphabet(10_000);
         sketch.put(5, 0, table(27, "a", "z").with_tombstones(1));
+        sketch.covered.insert(27, 1000);
+        assert!(sketch.pick().is_none(), "a range delete weighs what it covers");
+        sketch.covered.insert(27, 100_000);
         let merge = merge_of(&sketch);
         assert_eq!((numbers(merge.tables()), merge.output_level), (vec![27], 5));
         assert!(merge.cuts.borders.len() >= 8, "{:?}", merge.cuts);

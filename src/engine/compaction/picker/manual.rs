@@ -4,13 +4,13 @@
 //! step from the current version. The FIFO strategy does only what is due anyway.
 //!
 //! ```text
-//!   L0 and the stacks, from the top down ──► old tables of the last level, in place ──► value tables
+//!   L0 and the stacks, from the top down ──► old tables of the last level, in place ──► small tables ──► value tables
 //! ```
 
 use super::leveled::{LAST, Leveled};
 use super::stack::Stack;
 use super::value_gc::ValueGc;
-use super::{Choice, InputRun, Merge, Pick, PickContext, Reason, l0, sizes, tiered};
+use super::{Choice, InputRun, Merge, Pick, PickContext, Reason, l0, sizes, small_tables, tiered};
 use crate::manifest::{FileMeta, SortedRun, ValueTable, Version};
 use crate::options::CompactionStrategy;
 use esker_table::SeqNo;
@@ -33,7 +33,8 @@ pub(crate) struct ManualPlan {
     start: Vec<u8>,
     /// Exclusive. `None` for no upper bound.
     end: Option<Vec<u8>>,
-    is_whole: bool,
+    /// Both as they were asked for.
+    range: (Option<Vec<u8>>, Option<Vec<u8>>),
     /// Newer entries were written after the plan began, and need not go down.
     seqno: SeqNo,
     /// Tables with this number or a higher one were written after the plan began and need not be rewritten.
@@ -57,7 +58,7 @@ impl ManualPlan {
         ManualPlan {
             start: start.unwrap_or_default().to_vec(),
             end: end.map(<[u8]>::to_vec),
-            is_whole: start.is_none() && end.is_none(),
+            range: (start.map(<[u8]>::to_vec), end.map(<[u8]>::to_vec)),
             seqno: newest_seqno(version),
             fresh: next_file,
             values: BTreeSet::new(),
@@ -84,6 +85,7 @@ impl ManualPlan {
         }
         let choice =
             (self.next_merge(version, context).or_else(|| self.next_rewrite(version, context, is_done)))
+                .or_else(|| self.next_join(version, context))
                 .or_else(|| self.next_values(version, context, is_done))?;
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
     }
@@ -152,6 +154,14 @@ impl ManualPlan {
         Some(Choice::Merge(Merge::new(vec![input], (LAST, run.id), table_bytes)))
     }
 
+    /// Joins small tables of the last level.
+    fn next_join(&self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
+        let (start, end) = (self.range.0.as_deref(), self.range.1.as_deref());
+        let wanted = |table: &FileMeta| table.min_seqno <= self.seqno && table.overlaps(start, end);
+        let mut runs = version.levels[LAST].runs.iter();
+        runs.find_map(|run| small_tables::join(version, context, (LAST, run), small_tables::AT_REST, wanted))
+    }
+
     /// Empties value tables. Only after the merges is it known which values are dead.
     fn next_values(
         &mut self,
@@ -169,8 +179,10 @@ impl ManualPlan {
         }
         let is_wanted = |values: &&ValueTable| {
             let number = values.meta.number;
-            let is_outdated =
-                || !context.options.keeps_values_apart() || (self.is_whole && !is_done(&values.meta));
+            let is_outdated = || {
+                !context.options.keeps_values_apart()
+                    || (self.range == (None, None) && !is_done(&values.meta))
+            };
             // A step may also have written a value, as the result of operands or of a filter, that a later step has dropped.
             (values.dead() > 0 && !self.spared.contains(&number))
                 || (number < self.fresh && self.values.contains(&number) && is_outdated())

@@ -4,7 +4,7 @@
 //! A picker keeps no state and changes nothing. The same version, options and [`PickContext`] give the same [`Pick`].
 //! Only [`PickContext::tombstones`], which returns the range tombstones of a table, may have to read a file.
 //!
-//! Every choice keeps these invariants:
+//! Every choice keeps these invariants, which debug builds [`check`]:
 //! - If a table overlaps a newer input, and lies above the output, it is an input too. So no entry passes an older one of its key.
 //! - All tables of the output run that overlap the range of the inputs are inputs themselves. So the output run
 //!   stays sorted.
@@ -17,6 +17,7 @@ mod entry_expiry;
 pub(crate) mod fifo;
 mod full_disk;
 mod idle;
+mod invariants;
 mod l0;
 mod level_scores;
 mod leveled;
@@ -34,7 +35,8 @@ mod ttl_drop;
 mod value_gc;
 
 pub(crate) use drop_range::tables_within;
-pub(crate) use full_disk::last_resort;
+pub(crate) use full_disk::ForSpace;
+pub(crate) use invariants::check;
 pub(crate) use leveled::full_depth;
 pub(crate) use manual::ManualPlan;
 pub(crate) use pack::SPARE_RUNS;
@@ -42,7 +44,7 @@ pub(crate) use region::Region;
 pub(crate) use sizes::largest_merge;
 
 use super::layout::same_layout;
-use super::{Cuts, Expired};
+use super::{Cuts, Dead, Expired};
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, Level, SortedRun, Totals, Version};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::value_tables::Moves;
@@ -87,15 +89,10 @@ pub(crate) struct PickContext<'a> {
     /// Returns the range tombstones of a table. Called only for tables that have some. Returns `None` if the table cannot be
     /// read.
     pub(crate) tombstones: &'a dyn Fn(&Arc<FileMeta>) -> Option<Arc<Fragments>>,
-    /// Returns how many entries of a table are known to be hidden by newer entries of the same table. They were kept because a
-    /// snapshot needed them when the table was written.
-    pub(crate) shadowed: &'a dyn Fn(&FileMeta) -> u64,
-    /// Returns how many entries of a table the fold is known to drop at the bottom; see `Fold::drop_at_bottom`.
-    pub(crate) ended: &'a dyn Fn(&FileMeta) -> u64,
-    /// Returns how many bytes of long values a table is known to hide.
-    pub(crate) hidden_values: &'a dyn Fn(&FileMeta) -> u64,
-    /// Returns how many bytes of older tables a table is known to hide, if that is far more than its own size. Otherwise 0.
-    pub(crate) hidden_bytes: &'a dyn Fn(&FileMeta) -> u64,
+    /// Returns what is known to be dead in and below a table.
+    pub(crate) dead: &'a dyn Fn(&FileMeta) -> Dead,
+    /// Whether the disk has room for a merge, given those who keep its inputs.
+    pub(crate) has_room_for: &'a dyn Fn(&Merge) -> bool,
     /// Returns how many bytes a table is known to take at least, before and after its values leave their value tables.
     pub(crate) final_size: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many seeks have read a table although a deeper one also covers their key.
@@ -115,10 +112,15 @@ impl PickContext<'_> {
         self.has_spare_thread || score >= OVERDUE
     }
 
-    /// Whether neither damage nor another compaction is in the way of `choice`.
+    /// Whether neither damage, the disk nor another compaction is in the way of `choice`.
     fn can_run(&self, choice: &Choice) -> bool {
+        self.is_clear(choice) && self.is_possible(choice)
+    }
+
+    /// Whether no other compaction is in the way.
+    fn is_clear(&self, choice: &Choice) -> bool {
         match choice {
-            Choice::Merge(_) => self.is_unclaimed(&Region::of(choice)) && self.is_readable(choice),
+            Choice::Merge(_) => self.is_unclaimed(&Region::of(choice)),
             Choice::Move { inputs, to_level, to_runs } => {
                 inputs.iter().zip(to_runs).all(|(input, &run)| self.can_move(input, *to_level, run))
             }
@@ -153,9 +155,17 @@ impl PickContext<'_> {
         !self.running.iter().any(|running| running.meets(region))
     }
 
-    /// Returns `false` if `choice` would merge a damaged table. Moves and drops do not read tables.
-    fn is_readable(&self, choice: &Choice) -> bool {
-        !matches!(choice, Choice::Merge(merge) if merge.tables().any(|table| (self.is_unreadable)(table)))
+    /// Returns `false` if `choice` would merge a damaged table, or lacks room. Moves and drops neither read nor write.
+    fn is_possible(&self, choice: &Choice) -> bool {
+        let Choice::Merge(merge) = choice else { return true };
+        !merge.tables().any(|table| (self.is_unreadable)(table)) && (self.has_room_for)(merge)
+    }
+
+    /// The bytes that the range deletes of these tables cover in older ones, for every reader.
+    fn covered<'t>(&self, tables: impl Iterator<Item = &'t Arc<FileMeta>>) -> u64 {
+        let deleting =
+            tables.filter(|table| table.range_tombstones > 0 && self.older_than_snapshots(table.max_seqno));
+        deleting.map(|table| (self.dead)(table).covered).sum()
     }
 
     /// Whether every snapshot sees everything up to `seqno`.
@@ -205,6 +215,8 @@ pub(crate) enum Reason {
     OldKey,
     /// Many small tables lie side by side.
     SmallTables,
+    /// The disk is nearly full.
+    FullDisk,
     /// A caller asked for the compaction.
     Manual,
 }
@@ -227,6 +239,7 @@ impl Reason {
             Reason::Outdated => "a table without current collected data",
             Reason::OldKey => "a table with an old key",
             Reason::SmallTables => "many small tables",
+            Reason::FullDisk => "dead space on a full disk",
             Reason::Manual => "asked for",
         }
     }
@@ -467,7 +480,16 @@ impl Pick {
 /// The next compaction of a keyspace, if it needs one.
 pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let pick = pick_for_levels(version, context);
-    if version.values.is_empty() { pick } else { ValueGc::of(version, context).pick(pick) }
+    let pick = if version.values.is_empty() { pick } else { ValueGc::of(version, context).pick(pick) }?;
+    debug_assert!(context.is_clear(&pick.choice), "{pick:?} meets {:?}", context.running);
+    debug_assert!(pick.score >= 0.0, "{pick:?} cannot be ranked");
+    Some(pick)
+}
+
+/// The tables that can go without anything being written.
+pub(crate) fn only_drops(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    (delete_only::pick(version, context).or_else(|| ttl_drop::pick(version, context)))
+        .or_else(|| fifo::oldest(version, context))
 }
 
 /// Like [`pick`], but leaves the values in value tables where they are.
@@ -482,7 +504,9 @@ fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick>
             .or_else(|| seek_triggered::pick(&leveled))
             .or_else(|| idle::pick_leveled(&leveled))
     } else if let CompactionStrategy::Fifo { .. } = context.options.compaction {
-        return fifo::pick(version, context).filter(can_start);
+        return fifo::pick(version, context)
+            .filter(can_start)
+            .or_else(|| small_tables::pick_fifo(version, context));
     } else {
         (tiered::pick(version, context).filter(can_start).or_else(expired_entries))
             .or_else(|| idle::pick_tiered(version, context).filter(can_start))

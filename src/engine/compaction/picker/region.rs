@@ -57,6 +57,11 @@ impl Region {
             && self.span.as_ref().zip(other.span.as_ref()).is_none_or(|(a, b)| a.meets(b))
     }
 
+    /// Whether it has all runs of `other`, and meets its keys.
+    pub(crate) fn has_runs_of(&self, other: &Region) -> bool {
+        self.meets(other) && self.newest <= other.newest && other.oldest <= self.oldest
+    }
+
     /// Whether the region has only runs that are older than this one.
     pub(super) fn lies_below(&self, run: Age) -> bool {
         run < self.newest

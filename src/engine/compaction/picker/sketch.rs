@@ -1,7 +1,7 @@
 //! For tests: hand-made versions (lists of tables), and choices applied to them.
 
 use super::{Choice, InputRun, Pick, PickContext, Region};
-use crate::compaction::Expired;
+use crate::compaction::{Dead, Expired};
 use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Version};
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
@@ -72,6 +72,8 @@ pub(crate) struct Sketch {
     pub(crate) ended: BTreeMap<u64, u64>,
     /// By table number.
     pub(crate) seeks: BTreeMap<u64, u64>,
+    /// By table number.
+    pub(crate) covered: BTreeMap<u64, u64>,
     pub(crate) horizon: SeqNo,
     pub(crate) snapshots: Vec<SeqNo>,
     pub(crate) tombstones: BTreeMap<u64, Vec<RangeTombstone>>,
@@ -117,8 +119,7 @@ impl Sketch {
             running: &self.running,
             has_spare_thread: !self.lacks_thread,
             overwrites: self.overwrites.unwrap_or(1.0),
-            hidden_values: &|_| 0,
-            hidden_bytes: &|_| 0,
+            has_room_for: &|_| true,
             merging_threads: self.merging_threads.max(1),
             is_filling: self.is_filling,
             is_idle: self.is_idle,
@@ -128,8 +129,15 @@ impl Sketch {
             expired: Expired::at(0, self.horizon),
             snapshots: &self.snapshots,
             tombstones: &|table| Some(Arc::new(Fragments::new(self.tombstones.get(&table.number)?.clone()))),
-            shadowed: &|table| self.shadowed.get(&table.number).copied().unwrap_or(0),
-            ended: &|table| self.ended.get(&table.number).copied().unwrap_or(0),
+            dead: &|table| {
+                let of = |counts: &BTreeMap<u64, u64>| counts.get(&table.number).copied().unwrap_or(0);
+                Dead {
+                    shadowed: of(&self.shadowed),
+                    ended: of(&self.ended),
+                    covered: of(&self.covered),
+                    ..Dead::default()
+                }
+            },
             seeks: &|table| self.seeks.get(&table.number).copied().unwrap_or(0),
             is_unreadable: &|table| self.damaged == Some(table.number),
         })

@@ -1,43 +1,106 @@
 //! Joins small tables that lie side by side. Frequent flushes of ascending keys leave such tables, because they are only ever moved.
+//!
+//! No table is joined with others that have less than its size together. So an entry is rewritten only when its table doubles.
 
 use super::{Choice, InputRun, Merge, Pick, PickContext, Reason, by_age, sizes};
-use crate::manifest::{FileMeta, Version};
+use crate::manifest::{FileMeta, SortedRun, Version};
+use crate::options::CompactionStrategy;
 use std::sync::Arc;
 
 /// A table is small if this many of its size would not fill one, and this many in a row are joined.
-const SMALL: usize = 8;
+pub(super) const AT_REST: usize = 8;
+
+/// The same while the keyspace is written to.
+const WHILE_WRITTEN: usize = 32;
 
 /// The most tables that one merge joins.
 const MOST: usize = 1024;
 
-/// The disk must have room for this many tables. A smaller one [keeps tables small](crate::compaction::JobContext::max_table_bytes).
+/// The disk must have room for this many joined tables. It would [divide](crate::compaction::JobContext::max_table_bytes) larger ones.
 const LEAST_ROOM: u64 = 64;
+
+/// A time to live and a FIFO limit drop whole tables. There, a joined one has at most 1/`DROPPED_SHARE` of the keyspace, or
+/// `LEAST_DROPPED` bytes.
+const DROPPED_SHARE: u64 = 16;
+const LEAST_DROPPED: u64 = 1 << 20;
+
+const SCORE: f64 = 0.2;
 
 /// See the head of this file.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    // A time to live drops whole tables, so it frees small ones sooner.
-    if !context.is_idle || context.is_disk_full || context.options.ttl_millis().is_some() {
+    if context.is_filling || context.is_disk_full {
         return None;
     }
-    let full = sizes::table_bytes(version.totals().bytes, version, context);
-    if (context.free_bytes)() / LEAST_ROOM < full {
+    let count = if context.is_idle { AT_REST } else { WHILE_WRITTEN };
+    // The upper tables of the leveled strategy are narrow on purpose.
+    let is_tiered = matches!(context.options.compaction, CompactionStrategy::Tiered { .. });
+    let runs = by_age(version).rev().take(if is_tiered { usize::MAX } else { 1 });
+    runs.filter_map(|run| join(version, context, run, count, |_| true))
+        .map(|choice| Pick { choice, reason: Reason::SmallTables, score: SCORE })
+        .find(|pick| context.can_start(pick))
+}
+
+/// Joins at least `count` small tables of a run that are `wanted`.
+pub(super) fn join(
+    version: &Version,
+    context: &PickContext<'_>,
+    (level, run): (usize, &SortedRun),
+    count: usize,
+    wanted: impl Fn(&FileMeta) -> bool,
+) -> Option<Choice> {
+    if run.tables.len() < count {
         return None;
     }
     // Very many range tombstones would divide the result again.
-    let is_small =
-        |table: &Arc<FileMeta>| table.size_with_values() < full / SMALL as u64 && table.range_tombstones == 0;
-    let (level, run) = by_age(version).next_back()?;
-    for row in run.tables.split(|table| !is_small(table)).filter(|row| row.len() >= SMALL) {
-        let mut bytes = 0;
-        let tables = row.iter().take(MOST).take_while(|table| {
-            bytes += table.size_with_values();
-            bytes <= full
-        });
-        let merge = Merge::new(vec![InputRun::part(level, run, tables)?], (level, run.id), u64::MAX);
-        let pick = Pick { choice: Choice::Merge(merge), reason: Reason::SmallTables, score: 0.2 };
-        if context.can_start(&pick) {
-            return Some(pick);
+    let size = |table: &Arc<FileMeta>| {
+        let can_join = table.range_tombstones == 0 && wanted(table) && !(context.is_unreadable)(table);
+        if can_join { table.size_with_values() } else { u64::MAX }
+    };
+    let row = first_row(&run.tables, size, joined_bytes(version, context), count)?;
+    Some(Choice::Merge(Merge::new(vec![InputRun::part(level, run, row.iter())?], (level, run.id), u64::MAX)))
+}
+
+/// Under FIFO each flush leaves a run. Joins the tiny ones that follow each other in time.
+pub(super) fn pick_fifo(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
+    let runs = &version.levels[0].runs;
+    if runs.len() < WHILE_WRITTEN || context.is_filling || context.is_disk_full {
+        return None;
+    }
+    let full = joined_bytes(version, context).min(max_bytes / DROPPED_SHARE);
+    let row = first_row(runs, |run| run.tables.totals().bytes_with_values(), full, WHILE_WRITTEN)?;
+    let inputs = row.iter().map(|run| InputRun::whole(0, run)).collect();
+    let choice = Choice::Merge(Merge::new(inputs, (0, row[0].id), u64::MAX));
+    Some(Pick { choice, reason: Reason::SmallTables, score: SCORE }).filter(|pick| context.can_start(pick))
+}
+
+/// The most bytes of a joined table.
+fn joined_bytes(version: &Version, context: &PickContext<'_>) -> u64 {
+    let full =
+        sizes::table_bytes(version.totals().bytes, version, context).min((context.free_bytes)() / LEAST_ROOM);
+    let is_fifo = matches!(context.options.compaction, CompactionStrategy::Fifo { .. });
+    if is_fifo || context.options.ttl_millis().is_some() {
+        full.min((version.totals().bytes_with_values() / DROPPED_SHARE).max(LEAST_DROPPED))
+    } else {
+        full
+    }
+}
+
+/// Finds at least `count` small neighbours that have at most `full` bytes, and of which none has most of them.
+fn first_row<T>(items: &[T], size: impl Fn(&T) -> u64, full: u64, count: usize) -> Option<&[T]> {
+    let rows = items.split(|item| size(item) >= full / count as u64);
+    let mut rows = Vec::from_iter(rows.filter(|row| row.len() >= count).rev());
+    while let Some(row) = rows.pop() {
+        let (mut len, mut bytes) = (0, 0);
+        while len < row.len().min(MOST) && bytes + size(&row[len]) <= full {
+            bytes += size(&row[len]);
+            len += 1;
         }
+        let Some(largest) = row[..len].iter().position(|item| size(item) > bytes / 2) else {
+            debug_assert!(len >= count, "{len} small tables fill a whole one");
+            return Some(&row[..len]);
+        };
+        rows.extend([&row[largest + 1..], &row[..largest]].into_iter().filter(|row| row.len() >= count));
     }
     None
 }

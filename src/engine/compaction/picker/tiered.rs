@@ -36,7 +36,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     let sizes: Vec<u64> = free.map(InputRun::bytes).collect();
     let (range, reason, score) = window(&sizes, sizes.len() == runs.len(), &context.options.compaction)
         .or_else(|| expired(&runs, context).map(|start| (start..runs.len(), Reason::Expired, 0.5)))
-        .or_else(|| deletes_much(version).then_some((0..runs.len(), Reason::Tombstones, 0.5)))?;
+        .or_else(|| deletes_much(version, context).then_some((0..runs.len(), Reason::Tombstones, 0.5)))?;
     let choice = combine(version, context, &runs, range)?;
     Some(Pick { choice, reason, score })
 }
@@ -56,11 +56,13 @@ fn inputs_by_age(version: &Version) -> Vec<InputRun> {
     by_age(version).map(|(level, r)| InputRun::whole(level, r)).collect()
 }
 
-/// Whether there is at least one delete for every two puts, so that a merge may drop about half of the data.
+/// Whether there is at least one delete for every two puts, or range deletes cover half of the data.
 /// Requires several runs, so that deletes needed by a snapshot are not rewritten again and again.
-fn deletes_much(version: &Version) -> bool {
-    let Totals { deletes, entries, .. } = version.totals();
-    version.runs().count() > 1 && deletes > 0 && deletes.saturating_mul(3) >= entries
+fn deletes_much(version: &Version, context: &PickContext<'_>) -> bool {
+    let Totals { deletes, entries, bytes, range_tombstones, .. } = version.totals();
+    let by_keys = deletes > 0 && deletes.saturating_mul(3) >= entries;
+    let by_ranges = range_tombstones > 0 && context.covered(version.tables()) > bytes / 2;
+    version.runs().count() > 1 && (by_keys || by_ranges)
 }
 
 /// Returns the index of the newest run that has a fully expired table. Such a table could not be dropped because it overlaps

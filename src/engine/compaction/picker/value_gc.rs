@@ -85,7 +85,8 @@ impl<'a> ValueGc<'a> {
             victims.is_empty() && moved <= self.movable()
         });
         let out_of = thin.map(|values| values.meta.number).chain(victims.iter().copied()).collect();
-        Some(Pick { choice: pick.choice.with_moves(Moves { out_of, ..Moves::default() }), ..pick })
+        let choice = pick.choice.clone().with_moves(Moves { out_of, ..Moves::default() });
+        Some(if self.context.is_possible(&choice) { Pick { choice, ..pick } } else { pick })
     }
 
     /// Returns the next rewrite that it takes to empty all value tables that are `wanted`.
@@ -166,8 +167,11 @@ impl<'a> ValueGc<'a> {
         let newer = &stack.inputs[..stack.depth() - usize::from(below.bytes == 0)];
         let older = sum(&stack.inputs[1..]) + below;
         let share = (sum(newer).entries as f64 / older.entries.max(1) as f64).min(1.0);
-        let known: u64 =
-            newer.iter().flat_map(|run| &run.tables).map(|table| (self.context.hidden_values)(table)).sum();
+        let known: u64 = newer
+            .iter()
+            .flat_map(|run| &run.tables)
+            .map(|table| (self.context.dead)(table).hidden_values)
+            .sum();
         let hidden = (older.pointed_bytes as f64 * share).max(known.min(older.pointed_bytes) as f64);
         hidden >= (stack.totals.bytes + below.bytes) as f64 * if self.context.is_idle { 0.125 } else { 4.0 }
     }

@@ -270,16 +270,18 @@ impl Store {
             running,
             has_spare_thread: true,
             overwrites: (self.seqno % 2) as f64,
-            hidden_values: &|_| 0,
-            hidden_bytes: &|_| 0,
+            has_room_for: &|_| true,
             merging_threads: 1,
             is_filling: self.is_filling,
             is_idle: false,
             is_disk_full: false,
             final_size: &|table| table.size_with_values(),
             free_bytes: &|| u64::MAX,
-            shadowed: &|_| 0,
-            ended: &|_| 0,
+            dead: &|table| {
+                let version = self.version();
+                let (.., meta) = version.find(table.number).unwrap();
+                crate::compaction::dead_space::of_table(meta, &version, &self.tables).unwrap_or_default().0
+            },
             seeks: &|_| 0,
             is_unreadable: &|_| false,
             expired: self.expired(),

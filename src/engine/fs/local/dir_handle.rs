@@ -109,9 +109,9 @@ impl LockDir for DirHandle {
         Ok(Identity { device: stat.st_dev as u64, inode: stat.st_ino as u64 })
     }
 
-    fn directory(&self) -> io::Result<Option<File>> {
+    fn directory(&self) -> io::Result<File> {
         // Open the directory again: a lock belongs to one open file description, and is released when that is closed.
-        self.path_at(&self.path).open(OFlags::RDONLY | OFlags::DIRECTORY).map(Some)
+        self.path_at(&self.path).open(OFlags::RDONLY | OFlags::DIRECTORY)
     }
 
     fn is_moved(&self) -> bool {
@@ -252,6 +252,21 @@ impl Env for DirHandleEnv {
 
     fn free_space(&self, dir: &Path) -> Option<u64> {
         system::free_space_of(&self.open_file(dir, OFlags::RDONLY | OFlags::DIRECTORY).ok()?)
+    }
+
+    fn update_free_space(&self, dir: &Path) {
+        if let Ok(dir) = self.open_file(dir, OFlags::RDONLY | OFlags::DIRECTORY) {
+            system::update_free_space(&dir);
+        }
+    }
+
+    fn allocate(&self, path: &Path, len: u64) -> io::Result<()> {
+        local_file::allocate(&self.open_file(path, OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW)?, len)
+    }
+
+    fn is_linked(&self, path: &Path) -> bool {
+        let PathAt(dir, name) = self.0.path_at(path);
+        rustix::fs::statat(dir, name, AtFlags::empty()).is_ok_and(|found| found.st_nlink > 1)
     }
 
     fn now_millis(&self) -> u64 {

@@ -6,7 +6,7 @@ pub(super) mod dir_handle;
 #[cfg_attr(target_os = "linux", allow(dead_code, reason = "tests hold it against the other one"))]
 mod resolved;
 
-use super::local_file::{LocalFile, fingerprint, truncate, write_again};
+use super::local_file::{LocalFile, allocate, fingerprint, truncate, write_again};
 #[cfg(target_os = "linux")]
 use super::mapped_log::MappedLog;
 use super::positioned::Positioned;
@@ -152,6 +152,22 @@ impl Env for LocalEnv {
 
     fn free_space(&self, dir: &Path) -> Option<u64> {
         system::free_space(or_here(dir))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn update_free_space(&self, dir: &Path) {
+        if let Ok(dir) = File::open(or_here(dir)) {
+            system::update_free_space(&dir);
+        }
+    }
+
+    fn allocate(&self, path: &Path, len: u64) -> io::Result<()> {
+        allocate(&OpenOptions::new().write(true).create(true).truncate(false).open(path)?, len)
+    }
+
+    #[cfg(unix)]
+    fn is_linked(&self, path: &Path) -> bool {
+        fs::metadata(path).is_ok_and(|found| std::os::unix::fs::MetadataExt::nlink(&found) > 1)
     }
 
     #[cfg(target_os = "linux")]

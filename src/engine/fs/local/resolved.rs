@@ -99,6 +99,12 @@ impl Env for ResolvedEnv {
     fn free_space(&self, dir: &Path) -> Option<u64> {
         LocalEnv.free_space(&self.at(dir))
     }
+    fn allocate(&self, path: &Path, len: u64) -> io::Result<()> {
+        LocalEnv.allocate(&self.at(path), len)
+    }
+    fn is_linked(&self, path: &Path) -> bool {
+        LocalEnv.is_linked(&self.at(path))
+    }
     fn memory_limit(&self) -> Option<u64> {
         LocalEnv.memory_limit()
     }

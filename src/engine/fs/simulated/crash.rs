@@ -54,6 +54,7 @@ pub(super) fn after_power_loss(disk: &Disk, mode: CrashMode) -> Disk {
         file.settle(content);
         file.forget_handles();
     }
+    disk.report_all();
     disk
 }
 

@@ -26,7 +26,7 @@ const BLOCK: u64 = 4096;
 
 pub(super) type Id = u64;
 
-const ROOT: Id = 0;
+pub(super) const ROOT: Id = 0;
 
 /// What a name refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +45,8 @@ pub(super) struct File {
     dirty_from: usize,
     /// The length up to which space is reserved. `live` may be shorter; see [`File::reserve`].
     reserved: u64,
+    /// The length that [`Env::allocate`](crate::Env::allocate) has given it. It outlasts crashes.
+    pub(super) allocated: u64,
     /// The number of open handles and maps.
     handles: usize,
 }
@@ -90,7 +92,7 @@ impl File {
 
     /// The space that the file takes.
     fn space(&self) -> u64 {
-        self.reserved.max(self.live.len() as u64).next_multiple_of(BLOCK)
+        self.reserved.max(self.allocated).max(self.live.len() as u64).next_multiple_of(BLOCK)
     }
 
     /// Whether anything was appended.
@@ -199,6 +201,8 @@ pub(super) struct Disk {
     pub(super) pending: Vec<NameChange>,
     /// The size in bytes. `None` means unlimited.
     pub(super) capacity: Option<u64>,
+    /// Set if free space is reported late: the space of each file at its last sync, including files that are gone since.
+    pub(super) reported: Option<HashMap<Id, u64>>,
     next: Id,
     /// The number of files after the last [`collect`](Disk::collect).
     kept: usize,
@@ -207,7 +211,15 @@ pub(super) struct Disk {
 impl Default for Disk {
     fn default() -> Disk {
         let dirs = HashMap::from([(ROOT, Dir::default())]);
-        Disk { files: HashMap::new(), dirs, pending: Vec::new(), capacity: None, next: ROOT + 1, kept: 0 }
+        Disk {
+            files: HashMap::new(),
+            dirs,
+            pending: Vec::new(),
+            capacity: None,
+            reported: None,
+            next: ROOT + 1,
+            kept: 0,
+        }
     }
 }
 
@@ -418,8 +430,12 @@ impl Disk {
         self.kept = self.files.len();
     }
 
-    /// The space of all files that have a name, or are open or mapped.
     pub(super) fn used(&self) -> u64 {
+        self.spaces().map(|(_, space)| space).sum()
+    }
+
+    /// The space of each file that has a name, or is open or mapped.
+    pub(super) fn spaces(&self) -> impl Iterator<Item = (Id, u64)> {
         let (mut named, mut open) = (BTreeSet::new(), vec![ROOT]);
         while let Some(dir) = open.pop() {
             for node in self.dirs.get(&dir).into_iter().flat_map(|dir| dir.live.values()) {
@@ -429,8 +445,29 @@ impl Disk {
                 }
             }
         }
-        let kept = self.files.iter().filter(|(id, file)| file.handles > 0 || named.contains(*id));
-        kept.map(|(_, file)| file.space()).sum()
+        let kept = self.files.iter().filter(move |(id, file)| file.handles > 0 || named.contains(*id));
+        kept.map(|(&id, file)| (id, file.space()))
+    }
+
+    /// Lets a late report count what a file has gained.
+    pub(super) fn report(&mut self, id: Id) {
+        let space = self.file(id).space();
+        if let Some(reported) = &mut self.reported {
+            let known = reported.entry(id).or_default();
+            *known = space.max(*known);
+        }
+    }
+
+    /// Lets a late report count everything.
+    pub(super) fn report_all(&mut self) {
+        if self.reported.is_some() {
+            self.reported = Some(self.spaces().collect());
+        }
+    }
+
+    pub(super) fn reported_free(&self) -> Option<u64> {
+        let Some(reported) = &self.reported else { return self.free() };
+        Some(self.capacity?.saturating_sub(reported.values().sum()))
     }
 
     /// The free space in whole blocks. `None` means unlimited.
@@ -451,6 +488,15 @@ impl Disk {
     pub(super) fn room(&mut self, id: Id, len: usize) -> usize {
         let end = self.file(id).end;
         self.reach(id, (end + len) as u64) as usize - end
+    }
+
+    /// How many live names a file has in and below the directory `dir`.
+    pub(super) fn names_of(&self, file: Id, dir: Id) -> usize {
+        let count = |node: &Inode| match *node {
+            Inode::File(id) => usize::from(id == file),
+            Inode::Dir(id) => self.names_of(file, id),
+        };
+        self.dirs.get(&dir).map_or(0, |dir| dir.live.values().map(count).sum())
     }
 
     /// Every file that a live name leads to, with its path.

@@ -28,6 +28,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+/// See [`SimEnv::report_space_late`].
+const LATEST_REPORT: Duration = Duration::from_secs(30);
+
 /// A file system in memory with a clock that tests set. Clones share everything.
 ///
 /// ```
@@ -161,6 +164,13 @@ impl SimEnv {
         self.state().disk.capacity = bytes;
     }
 
+    /// Makes [`Env::free_space`] lag as on btrfs, also after crashes. Written bytes count as free until their file is synced, and
+    /// freed ones as taken. The report is right again after [`Env::update_free_space`], and when the clock advances by 30 seconds at once.
+    pub fn report_space_late(&self) {
+        let disk = &mut self.state().disk;
+        disk.reported = Some(disk.spaces().collect());
+    }
+
     /// The bytes that files take, in blocks of 4 KiB. A removed file counts while it is open or mapped.
     pub fn used_space(&self) -> u64 {
         self.state().disk.used()
@@ -237,7 +247,11 @@ impl SimEnv {
 
     /// Advances the clock.
     pub fn advance(&self, by: Duration) {
-        self.state().clock += by;
+        let mut state = self.state();
+        state.clock += by;
+        if by >= LATEST_REPORT {
+            state.disk.report_all();
+        }
     }
 
     /// Makes every sync of a file wait until the returned guard is dropped. Other calls continue.
@@ -424,7 +438,9 @@ impl Env for SimEnv {
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
-        self.look(Op::FileLen, path, 0, |state| Ok(state.disk.file_at(path)?.live.len() as u64))
+        self.look(Op::FileLen, path, 0, |state| {
+            state.disk.file_at(path).map(|file| file.allocated.max(file.live.len() as u64))
+        })
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -493,7 +509,29 @@ impl Env for SimEnv {
     }
 
     fn free_space(&self, _dir: &Path) -> Option<u64> {
-        self.state().disk.free()
+        self.state().disk.reported_free()
+    }
+
+    fn update_free_space(&self, _dir: &Path) {
+        self.state().disk.report_all();
+    }
+
+    fn allocate(&self, path: &Path, len: u64) -> io::Result<()> {
+        let grows = !self.state().disk.file_at(path).is_ok_and(|file| file.allocated >= len);
+        self.change(if grows { Op::Reserve } else { Op::TakeBack }, path, len, |disk| {
+            let id = disk.create(path)?;
+            if disk.reach(id, len) < len {
+                return Err(Fault::NoSpace.error());
+            }
+            disk.file(id).allocated = len;
+            disk.report(id);
+            Ok(())
+        })
+    }
+
+    fn is_linked(&self, path: &Path) -> bool {
+        let disk = &self.state().disk;
+        disk.find_file(path).is_ok_and(|id| disk.names_of(id, disk::ROOT) > 1)
     }
 
     fn memory_limit(&self) -> Option<u64> {

@@ -94,6 +94,7 @@ impl WritableFile for SimFile {
             Some(Fault::Stop) => {}
             Some(_) => state.disk.file(self.id).lose(),
         }
+        state.disk.report(self.id);
         outcome(fault)
     }
 }

@@ -18,7 +18,7 @@ use super::trail;
 use crate::api::Db;
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, CURRENT, FileName, KEY_FILES};
+use crate::fs::filename::{BYPASSED, CHANGES, CURRENT, FileName, KEY_FILES};
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::fs::{Env, foreign};
 use crate::key_file;
@@ -196,7 +196,7 @@ impl Run<'_> {
         let core = self.core;
         let captured = if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
         let Captured { state, keys, .. } = &captured;
-        self.add_ledger_and_keys(keys)?;
+        self.add_side_files(state, keys)?;
         let files = Vec::from_iter(state.files());
         let added = self.new.backups.storage.for_each(&files, |&file| self.add_table(state, file))?;
         for (file @ DataFile::Table(table), pieces) in files.into_iter().zip(added) {
@@ -217,6 +217,10 @@ impl Run<'_> {
             let pieces = self.add_whole(env, dir, &name)?;
             self.files.insert(name, pieces);
         }
+        debug_assert!(
+            state.files().all(|file| self.files.contains_key(&file.name().to_string())),
+            "a generation lacks a table that its MANIFEST names"
+        );
         self.check_wanted().map(|()| captured)
     }
 
@@ -261,12 +265,16 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn add_ledger_and_keys(&mut self, keys: &Keys) -> Result<()> {
+    fn add_side_files(&mut self, state: &StoreState, keys: &Keys) -> Result<()> {
         let (ledger, dir) = (std_lock(&self.core.retention).for_a_copy(), Path::new(DIRECTORY));
         ledger.write(&self.scratch, dir, keys)?;
         key_file::save(&self.scratch, dir, keys)?;
         let key_files = KEY_FILES.into_iter().filter(|_| keys.is_encrypted());
-        for name in ledger.has_file().then_some(CHANGES).into_iter().chain(key_files) {
+        // A restore makes this file from the MANIFEST, unless it would need a key for that.
+        let has_bypassed =
+            keys.is_encrypted() && manifest::Bypassed::write_for(state, &self.scratch, dir, keys)?;
+        let others = [ledger.has_file().then_some(CHANGES), has_bypassed.then_some(BYPASSED)];
+        for name in others.into_iter().flatten().chain(key_files) {
             let pieces = self.add_whole(&self.scratch, dir, name)?;
             self.files.insert(name.to_owned(), pieces);
         }

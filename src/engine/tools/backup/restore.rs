@@ -10,8 +10,9 @@ use super::catalog::Files;
 use super::digest::Content;
 use super::pool::{Pool, Stored, is_file_name};
 use crate::error::{Error, Result};
-use crate::fs::filename::{CURRENT, FileName, LOCK};
+use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK};
 use crate::fs::{self, Env, LockMode, foreign};
+use crate::manifest::Bypassed;
 use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
 use std::io;
 use std::path::Path;
@@ -79,6 +80,12 @@ fn fill(pool: &Pool, files: &Files, dir: &Path, current: &str) -> Result<()> {
         }
         pool.copy_out(pieces, &path)
     })?;
+    let is_encrypted = files.contains_key(KEY_FILES[0]);
+    for name in files.keys() {
+        if !is_encrypted && let Some(FileName::Manifest(number)) = FileName::parse(name) {
+            Bypassed::write_from_manifest(env, dir, number)?;
+        }
+    }
     sync(env, dir)
 }
 
@@ -123,7 +130,9 @@ fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     let is_ours = is_half_restored(&names);
     foreign::refuse(env, dir, &names)?;
     names.retain(|name| name != LOCK && name != UNFINISHED_RESTORE);
-    let is_restored = |name: &str| FileName::parse(name).is_some() || is_file_name(name) || name == REPLAYING;
+    let is_restored = |name: &str| {
+        FileName::parse(name).is_some() || is_file_name(name.trim_end_matches(".tmp")) || name == REPLAYING
+    };
     match names.iter().find(|name| !is_ours || !is_restored(name)) {
         None => Ok(names),
         Some(name) => {

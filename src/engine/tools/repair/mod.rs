@@ -22,7 +22,7 @@ pub use report::{DamagedLog, RepairReport};
 use super::table_writer::Output;
 use crate::encryption::{Keys, MasterKey};
 use crate::fs::filename::{FileName, LOST};
-use crate::fs::{Env, LockMode, foreign, refuses_links};
+use crate::fs::{Env, LendingEnv, LockMode, ReserveFile, foreign, refuses_links};
 use crate::key_file;
 use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
 use crate::options::Recovery;
@@ -129,6 +129,9 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     let _lock = directory::lock(&*env, dir, LockMode::Exclusive)?;
     // A restore may have begun and failed since the first look.
     directory::refuse_half_restored(dir, &directory::names_in(&*env, dir)?)?;
+    let reserve = ReserveFile::new(env.clone(), dir);
+    reserve.open();
+    let env = LendingEnv::wrap(env, reserve);
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
     let keys = key_file::load(&*env, dir, options.encryption_key.as_ref(), false)?;
@@ -350,6 +353,12 @@ impl<'a> Repair<'a> {
             env.truncate(&path, file.len()).map_err(|e| Error::io(&path, "sync", e))?;
         }
         let set_aside = self.set_aside()?;
+        debug_assert!(
+            set_aside
+                .iter()
+                .all(|(name, _)| !matches!(name, FileName::Table(number) if state.is_live(*number))),
+            "a repair removes a table that it keeps"
+        );
         env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
         manifest::write_store(env, dir, self.output.keys, &state)?;
         for (name, kept) in set_aside {

@@ -1,0 +1,31 @@
+//! When a compaction gives up or hurries, so that nobody waits for its rate limit.
+//!
+//! One that gives up removes what it has written. Background work picks anew, and a manual compaction repeats its step.
+
+use crate::error::{Error, Result};
+use crate::keyspaces::KeyspaceState;
+use crate::store::Core;
+use crate::sync::std_try_lock;
+use std::sync::atomic::Ordering;
+
+pub(super) const INTERRUPTED: Error = Error::Busy { what: "the compaction was interrupted" };
+
+/// Fails if the compactions of a keyspace must give up.
+pub(super) fn check(keyspace: &KeyspaceState) -> Result<()> {
+    if keyspace.stop.load(Ordering::Acquire) {
+        return Err(Error::Closed);
+    }
+    // Otherwise a program that drops tables all the time would let no compaction end, and stop its own writers for good.
+    if keyspace.claims.are_wanted() && !keyspace.backlog.slows_writers() { Err(INTERRUPTED) } else { Ok(()) }
+}
+
+/// Whether somebody waits for a claim of the keyspace, or for space.
+pub(super) fn is_urgent(core: &Core, keyspace: &KeyspaceState) -> bool {
+    (keyspace.claims.are_wanted() && keyspace.backlog.slows_writers())
+        || std_try_lock(&core.reserve.attempts.running).is_none()
+}
+
+/// Takes the result of a step, which says whether more may follow. After an interrupt, more does.
+pub(super) fn go_on(step: Result<bool>) -> Result<bool> {
+    if matches!(step, Err(Error::Busy { .. })) { Ok(true) } else { step }
+}

@@ -1,0 +1,67 @@
+//! [`Keepers`]: the readers, copies and links that keep tables on the disk after a compaction has replaced them.
+//!
+//! A reader of the current version shows only after the next change. So one step of a compaction may be spent on finding it.
+
+use crate::compaction::picker::Merge;
+use crate::keyspaces::KeyspaceState;
+use crate::manifest::FileMeta;
+use crate::store::{Core, Space};
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+/// Those of one keyspace, at the time of the first question.
+pub(super) struct Keepers<'a> {
+    core: &'a Core,
+    keyspace: &'a KeyspaceState,
+    /// The tables that readers hold.
+    read: OnceCell<BTreeSet<u64>>,
+}
+
+impl<'a> Keepers<'a> {
+    pub(super) fn of(core: &'a Core, keyspace: &'a KeyspaceState) -> Keepers<'a> {
+        Keepers { core, keyspace, read: OnceCell::new() }
+    }
+
+    pub(super) fn keep(&self, table: &FileMeta) -> bool {
+        self.keep_file(table.number)
+    }
+
+    fn keep_file(&self, number: u64) -> bool {
+        let read = self.read.get_or_init(|| {
+            let versions = self.core.kept_versions(self.keyspace);
+            versions.iter().flat_map(|version| version.all_tables()).map(|table| table.number).collect()
+        });
+        self.core.locks.table_keepers.load(Ordering::SeqCst) > 0
+            || read.contains(&number)
+            || self.core.store.env.is_linked(&self.core.caches.tables.path(number))
+    }
+
+    /// Whether the disk can afford what a merge would not give back. One that frees more than that may use the last margins.
+    pub(super) fn leave_room_for(&self, merge: &Merge, space: &Space, frees_more: bool) -> bool {
+        // Unlike a write, the output is on the disk only once.
+        let fits =
+            |bytes: u64| if frees_more { bytes <= space.spare } else { space.is_enough_for(bytes / 2) };
+        if fits(merge.bytes() + merge.moved_bytes()) {
+            return true;
+        }
+        let mut kept: u64 = merge.tables().filter(|table| self.keep(table)).map(|table| table.size).sum();
+        if merge.moves.out_of.iter().any(|&number| self.keep_file(number)) {
+            kept += merge.moved_bytes();
+        }
+        kept == 0 || fits(kept)
+    }
+}
+
+/// Removes the replaced tables, and measures the disk. If it is nearly full, first waits for the readers that end soon.
+pub(super) fn collect_freed(core: &Core, bytes: u64) -> Option<Space> {
+    core.remove_replaced();
+    let space = core.replenish(bytes)?;
+    let has_replaced = core.store.versions.with_state(|state| !state.obsolete.is_empty());
+    if space.is_enough_for(bytes) || !has_replaced || core.committer.workers.stepped {
+        return Some(space);
+    }
+    core.all_keyspaces().iter().for_each(|keyspace| keyspace.old_versions.wait_for_brief());
+    core.remove_replaced();
+    core.replenish(bytes)
+}

@@ -1,0 +1,213 @@
+//! [`LendingEnv`]: lets the files of a store take space from its [`ReserveFile`] when the disk has none.
+//!
+//! Space is lent for one write at a time, and just before it. So other programs hardly ever see it free.
+
+use super::filename::{FileName, is_store_file};
+use super::reserve_file::ReserveFile;
+use super::{Background, DirLock, Env, LockMode, TableQuota, WritableFile, lacks_space};
+use esker_table::ByteSource;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// A table or an append to the log of at most this many bytes may take the floor. That is enough for a range delete.
+const SMALL: u64 = 16 << 10;
+
+/// The disk is nearly full with less free space than this, or than the reserve has.
+const LITTLE: u64 = 1 << 20;
+
+/// See the head of this file.
+#[derive(Debug)]
+pub(crate) struct LendingEnv {
+    env: Arc<dyn Env>,
+    reserve: Arc<ReserveFile>,
+}
+
+impl ReserveFile {
+    /// Repeats `write` while it lacks space, and lends it `bytes` more each time.
+    fn repeat<T>(&self, bytes: u64, kept: u64, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match write() {
+                Err(error) if lacks_space(&error) && self.lend(bytes, kept) => {}
+                written => return written,
+            }
+        }
+    }
+
+    /// What a write of user data must leave.
+    fn kept_from(&self, bytes: u64) -> u64 {
+        if bytes <= SMALL { 0 } else { self.floor.load(Relaxed) }
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        self.free_and_held().is_some_and(|(free, held)| free < held.max(LITTLE))
+    }
+}
+
+impl LendingEnv {
+    pub(crate) fn wrap(env: Arc<dyn Env>, reserve: Arc<ReserveFile>) -> Arc<dyn Env> {
+        Arc::new(LendingEnv { env, reserve })
+    }
+
+    /// The name of a file of the store. Checkpoints and backups get no loans.
+    fn own_name<'p>(&self, path: &'p Path) -> Option<&'p str> {
+        let first = path.strip_prefix(&self.reserve.dir).ok()?.iter().next()?;
+        first.to_str().filter(|name| is_store_file(name))
+    }
+
+    /// Runs a call that makes the name `path`.
+    fn name<T>(&self, path: &Path, make: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        if self.own_name(path).is_some() { self.reserve.repeat(SMALL, 0, make) } else { make() }
+    }
+
+    fn borrower(&self, path: &Path, file: Box<dyn WritableFile>) -> Box<dyn WritableFile> {
+        let Some(name) = self.own_name(path) else { return file };
+        let content = match FileName::parse(name) {
+            Some(FileName::Wal(_)) => Content::Log,
+            Some(FileName::Table(_) | FileName::TableTmp(_) | FileName::Spill(_)) => Content::Table,
+            _ => Content::State,
+        };
+        Box::new(Borrower { file, content, table_bytes: AtomicU64::new(0), reserve: self.reserve.clone() })
+    }
+}
+
+impl Env for LendingEnv {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
+        Ok(self.borrower(path, self.name(path, || self.env.create(path))?))
+    }
+
+    fn create_mapped(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
+        // A map takes space ahead. Where pages are copied on write, it raises a signal if there is none.
+        if self.reserve.is_nearly_full() {
+            return self.create(path);
+        }
+        Ok(self.borrower(path, self.name(path, || self.env.create_mapped(path))?))
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.name(path, || self.env.create_dir_all(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.name(to, || self.env.rename(from, to))
+    }
+
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.name(to, || self.env.hard_link(from, to))
+    }
+
+    // Cutting a file writes its last block, and btrfs needs a new one for that.
+    fn write_again(&self, path: &Path, from: u64, end: u64) -> io::Result<()> {
+        self.reserve.repeat(SMALL, 0, || self.env.write_again(path, from, end))
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.env.remove_file(path).inspect(|()| self.reserve.has_freed.store(true, Relaxed))
+    }
+
+    super::unchanged! {
+        fn hold(dir: &Path) -> io::Result<Option<Arc<dyn Env>>>;
+        fn absolute(path: &Path) -> io::Result<PathBuf>;
+        fn canonicalize(path: &Path) -> io::Result<PathBuf>;
+        fn open(path: &Path) -> io::Result<Arc<dyn ByteSource>>;
+        fn open_hurried(path: &Path) -> io::Result<Arc<dyn ByteSource>>;
+        fn map(path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>>;
+        fn truncate(path: &Path, len: u64) -> io::Result<()>;
+        fn sync_file(path: &Path) -> io::Result<()>;
+        fn file_len(path: &Path) -> io::Result<u64>;
+        fn fingerprint(path: &Path) -> Option<u64>;
+        fn read_dir(path: &Path) -> io::Result<Vec<String>>;
+        fn remove_dir(path: &Path) -> io::Result<()>;
+        fn remove_dir_all(path: &Path) -> io::Result<()>;
+        fn sync_dir(path: &Path) -> io::Result<()>;
+        fn lock(path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>>;
+        fn now_millis() -> u64;
+        fn monotonic() -> Duration;
+        fn free_space(dir: &Path) -> Option<u64>;
+        fn update_free_space(dir: &Path) -> ();
+        fn allocate(path: &Path, len: u64) -> io::Result<()>;
+        fn is_linked(path: &Path) -> bool;
+        fn memory_limit() -> Option<u64>;
+        fn file_limit() -> Option<u64>;
+        fn table_quota() -> Arc<TableQuota>;
+        fn background() -> Background;
+        fn lower_priority(niceness: u8) -> ();
+        fn spawn(name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>>;
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Content {
+    Log,
+    Table,
+    /// The MANIFEST, and whatever else an opening may have to write.
+    State,
+}
+
+/// A file that gets loans.
+#[derive(Debug)]
+struct Borrower {
+    file: Box<dyn WritableFile>,
+    content: Content,
+    table_bytes: AtomicU64,
+    reserve: Arc<ReserveFile>,
+}
+
+impl Borrower {
+    /// A table grows by long appends. So it can afford a look at the disk, and need not fill it to the last block.
+    #[cold]
+    fn borrow_ahead(&self, bytes: u64) {
+        self.table_bytes.fetch_add(bytes, Relaxed);
+        let lacking = self.reserve.free().map_or(0, |free| (bytes + SMALL).saturating_sub(free));
+        if lacking > 0 {
+            self.reserve.lend(lacking, self.reserve.floor.load(Relaxed));
+        }
+    }
+
+    #[cold]
+    fn append_again(&self, bytes: &[u8], error: io::Error) -> io::Result<()> {
+        let len = bytes.len() as u64;
+        let kept = match self.content {
+            Content::Log => self.reserve.kept_from(len),
+            Content::Table => self.reserve.kept_from(self.table_bytes.load(Relaxed)),
+            Content::State => 0,
+        };
+        if lacks_space(&error) && self.file.appends_again() && self.reserve.lend(len, kept) {
+            self.reserve.repeat(len, kept, || self.file.append(bytes))
+        } else {
+            Err(error)
+        }
+    }
+}
+
+impl WritableFile for Borrower {
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        if self.content == Content::Table {
+            self.borrow_ahead(bytes.len() as u64);
+        }
+        self.file.append(bytes).or_else(|error| self.append_again(bytes, error))
+    }
+
+    fn appends_again(&self) -> bool {
+        self.file.appends_again()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
+    fn start_writeback(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.file.start_writeback(offset, len)
+    }
+
+    fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
+        if self.reserve.is_nearly_full() { Ok(()) } else { self.file.reserve(from, end) }
+    }
+
+    fn take_back(&self, end: u64) -> io::Result<()> {
+        self.file.take_back(end)
+    }
+}

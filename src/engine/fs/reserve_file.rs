@@ -1,0 +1,134 @@
+//! [`ReserveFile`]: disk space that a store holds for itself, as a file without data.
+//!
+//! The file grows and shrinks by whole *pieces*, and each piece is allocated by a call of its own. Btrfs frees an extent only
+//! as a whole, so cutting a file that was allocated at once would free nothing there.
+
+use super::filename::RESERVE;
+use super::{Env, lacks_space};
+use crate::sync::std_lock;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+
+/// The floor of an empty store. It writes only a few blocks, but XFS creates no file with less than about 200 KiB free.
+pub(crate) const LEAST_FLOOR: u64 = 320 << 10;
+
+const LEAST_PIECE: u64 = 32 << 10;
+
+/// A longer file takes this many pieces to double its length.
+const PIECES_TO_DOUBLE: u64 = 64;
+
+/// The size of the piece that has the byte at `offset`. It begins at a multiple of that size.
+fn piece_at(offset: u64) -> u64 {
+    ((1 << offset.max(1).ilog2()) / PIECES_TO_DOUBLE).max(LEAST_PIECE)
+}
+
+fn round_down(len: u64) -> u64 {
+    len - len % piece_at(len)
+}
+
+fn round_up(len: u64) -> u64 {
+    len.next_multiple_of(piece_at(len))
+}
+
+/// See the head of this file.
+#[derive(Debug)]
+pub(crate) struct ReserveFile {
+    env: Arc<dyn Env>,
+    pub(super) dir: PathBuf,
+    /// The length of the file. `None` while this process must leave it alone.
+    len: Mutex<Option<u64>>,
+    /// The bytes at its start that only small writes may take.
+    pub(crate) floor: AtomicU64,
+    /// Writers need not look at the disk until the memtables have taken this many bytes. A loan ends that.
+    pub(crate) allowed: AtomicU64,
+    /// Whether the store has freed space that the disk may not report yet.
+    pub(crate) has_freed: AtomicBool,
+}
+
+impl ReserveFile {
+    /// It holds nothing until it is [opened](ReserveFile::open).
+    pub(crate) fn new(env: Arc<dyn Env>, dir: &Path) -> Arc<ReserveFile> {
+        Arc::new(ReserveFile {
+            env,
+            dir: dir.to_owned(),
+            len: Mutex::new(None),
+            floor: AtomicU64::new(LEAST_FLOOR),
+            allowed: AtomicU64::new(0),
+            has_freed: AtomicBool::new(true),
+        })
+    }
+
+    /// Takes over what the last opening has left. The caller must have locked the directory.
+    pub(crate) fn open(&self) {
+        let path = self.dir.join(RESERVE);
+        let mut len = if self.free().is_some() { self.env.file_len(&path).unwrap_or(0) } else { 0 };
+        // The copy of a directory may share the file, or have a hole for it.
+        let has_holes = || self.set_len(len).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
+        if len > 0 && (self.env.is_linked(&path) || has_holes()) {
+            let _ = self.env.remove_file(&path);
+            len = 0;
+        }
+        *std_lock(&self.len) = Some(len);
+    }
+
+    /// Leaves the file to the next opening.
+    pub(crate) fn close(&self) {
+        *std_lock(&self.len) = None;
+    }
+
+    pub(super) fn free(&self) -> Option<u64> {
+        self.env.free_space(&self.dir)
+    }
+
+    /// The free bytes of the disk and the bytes of the file, at one moment.
+    pub(crate) fn free_and_held(&self) -> Option<(u64, u64)> {
+        let len = std_lock(&self.len);
+        Some((self.free()?, len.unwrap_or(0)))
+    }
+
+    /// Grows towards `wanted` bytes, by at most `free` bytes. Returns `false` if the disk has less room than that.
+    pub(crate) fn grow(&self, wanted: u64, free: u64) -> bool {
+        let Some(len) = &mut *std_lock(&self.len) else { return true };
+        let end = round_up(wanted).min(round_down(len.saturating_add(free)));
+        while *len < end {
+            let next = round_up(*len + 1);
+            if let Err(error) = self.set_len(next) {
+                // A part of the piece may have been allocated.
+                let _ = self.set_len(*len);
+                return !lacks_space(&error);
+            }
+            *len = next;
+        }
+        true
+    }
+
+    /// Gives back the pieces beyond `wanted` bytes.
+    pub(crate) fn shrink(&self, wanted: u64) {
+        self.cut(|_| round_up(wanted));
+    }
+
+    /// Frees at least `bytes` for a write, but keeps `kept` bytes. Returns whether it has freed any.
+    pub(super) fn lend(&self, bytes: u64, kept: u64) -> bool {
+        self.allowed.store(0, Relaxed);
+        self.cut(|len| round_down(len.saturating_sub(bytes)).max(round_up(kept)))
+    }
+
+    fn cut(&self, to: impl FnOnce(u64) -> u64) -> bool {
+        let Some(len) = &mut *std_lock(&self.len) else { return false };
+        let shorter = to(*len);
+        debug_assert_eq!(shorter, round_down(shorter), "half a piece frees nothing");
+        if shorter >= *len || self.set_len(shorter).is_err() {
+            return false;
+        }
+        *len = shorter;
+        self.has_freed.store(true, Relaxed);
+        true
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.env.allocate(&self.dir.join(RESERVE), len)
+    }
+}

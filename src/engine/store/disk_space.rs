@@ -1,0 +1,130 @@
+//! What an open store knows about its disk: how much room there is, and what holds the rest.
+
+use super::core::Core;
+use super::reserve::Space;
+use crate::error::{DISK_FULL, Error};
+use crate::fs::filename::{FileName, KEPT_LOG};
+use crate::keyspaces::KeyspaceState;
+use crate::manifest::Version;
+use crate::options::CompactionStrategy;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A message looks for links to this many tables, so that it stays cheap.
+const LOOKED_AT: usize = 16;
+
+/// The words between the cause and the list of what holds the space.
+const HOLDERS: &str = "; tables take ";
+
+fn size(bytes: u64) -> String {
+    if bytes < 10 << 20 { format!("{} KiB", bytes >> 10) } else { format!("{} MiB", bytes >> 20) }
+}
+
+impl Core {
+    /// The space on the store's disk. `None` if the environment does not know it, or the store keeps no reserve.
+    pub(crate) fn space(&self) -> Option<Space> {
+        if self.settings.reserve_space { self.reserve.measure(&self.committer) } else { None }
+    }
+
+    /// Like [`space`](Core::space), but first replenishes the reserve for a write of `bytes` bytes.
+    pub(crate) fn replenish(&self, bytes: u64) -> Option<Space> {
+        let has_reserve = self.settings.reserve_space && !self.read_only;
+        let space = if has_reserve { self.reserve.replenish(&self.committer, bytes) } else { None };
+        if space.is_none_or(|space| !self.still_refuses(&space)) && self.store.health.full_disk.end() {
+            // A FIFO limit may have had to leave what a rewrite can now shrink.
+            self.all_keyspaces().iter().for_each(|keyspace| keyspace.kept_excess.store(0, Ordering::Relaxed));
+            self.committer.workers.wake();
+        }
+        space
+    }
+
+    /// Gives the reserve the size that it needs while nobody writes.
+    pub(crate) fn rest_reserve(&self) {
+        if let Some(space) = self.replenish(0) {
+            self.reserve.trim(&space);
+        }
+    }
+
+    /// Whether the write that has found the disk full would still be refused. One that is very large for the disk does not count.
+    pub(crate) fn still_refuses(&self, space: &Space) -> bool {
+        !space.is_enough_for(self.reserve.attempts.refused.load(Ordering::Relaxed).min(space.margin))
+    }
+
+    /// See [`Stats::is_disk_full`](crate::stats::Stats::is_disk_full).
+    pub(crate) fn is_disk_full(&self) -> bool {
+        let health = &self.store.health;
+        health.is_out_of_space()
+            || (health.full_disk.is_full() && self.space().is_some_and(|space| self.still_refuses(&space)))
+    }
+
+    /// The error for work that would take the reserve. `what` names that work.
+    pub(crate) fn refusal(&self, what: &str) -> Error {
+        let cause = io::Error::new(io::ErrorKind::StorageFull, format!("no room for {what}"));
+        self.explain(Error::io(&self.store.dir, "write to", cause))
+    }
+
+    /// Lets an error for lack of space say what holds the space. Other errors stay as they are.
+    #[cold]
+    pub(crate) fn explain(&self, error: Error) -> Error {
+        if !error.is_out_of_space() || error.to_string().contains(HOLDERS) {
+            return error;
+        }
+        match error {
+            Error::Io { path, action, source } => {
+                let what = format!("{DISK_FULL}: {source}{}", self.holders());
+                Error::io(&path, action, io::Error::new(source.kind(), what))
+            }
+            Error::ReadOnly { reason } => Error::ReadOnly { reason: reason + &self.holders() },
+            other => other,
+        }
+    }
+
+    fn holders(&self) -> String {
+        let _survey = self.survey();
+        let (env, dir) = (&self.store.env, &self.store.dir);
+        let (tables, log) = (size(self.reserve.table_bytes()), size(self.committer.log_bytes()));
+        let mut parts = vec![format!("{HOLDERS}{tables} and the log {log}")];
+        if let Some(Space { free, held, .. }) = self.space() {
+            parts.push(format!("the reserve has {}, and {} are free", size(held), size(free)));
+        }
+        let replaced = self.store.versions.with_state(|state| state.obsolete.len());
+        if replaced > 0 {
+            parts.push(format!("replaced tables that wait for a cursor, a copy or `keep_files`: {replaced}"));
+        }
+        let keyspaces = self.all_keyspaces();
+        if keyspaces.iter().any(|keyspace| !self.kept_versions(keyspace).is_empty()) {
+            parts.push("an open range or cursor keeps old tables".to_owned());
+        }
+        if self.snapshots.count() > 0 {
+            parts.push(format!("snapshots or transactions that keep old values: {}", self.snapshots.count()));
+        }
+        let versions = Vec::from_iter(keyspaces.iter().map(|keyspace| keyspace.version()));
+        let oldest = versions.iter().filter_map(|version| version.runs().last()?.tables.first());
+        if oldest.take(LOOKED_AT).any(|table| env.is_linked(&FileName::Table(table.number).path(dir))) {
+            parts.push("a checkpoint or another hard link keeps tables".to_owned());
+        }
+        if let Ok(segments @ 1..) = env.read_dir(&dir.join(KEPT_LOG)).map(|names| names.len()) {
+            parts.push(format!("segments that wait for a subscription, a feed or a backup: {segments}"));
+        }
+        if let Some(paused) = keyspaces.iter().find(|keyspace| keyspace.is_paused()) {
+            parts.push(format!("the compactions of `{}` are paused", paused.name()));
+        }
+        if let Some(fifo) =
+            keyspaces.iter().find(|one| matches!(one.options().compaction, CompactionStrategy::Fifo { .. }))
+        {
+            parts.push(format!("`{}` is FIFO, and frees only whole tables", fifo.name()));
+        }
+        parts.join("; ")
+    }
+
+    /// The earlier versions of a keyspace that readers hold for more than a moment.
+    pub(crate) fn kept_versions(&self, keyspace: &KeyspaceState) -> Vec<Arc<Version>> {
+        // Without threads, no reader ends while the store works.
+        if self.committer.workers.stepped {
+            keyspace.old_versions.all()
+        } else {
+            keyspace.old_versions.lasting()
+        }
+    }
+}
