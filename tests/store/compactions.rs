@@ -271,3 +271,34 @@ fn a_flush_ends_though_writers_go_on() {
     store.lock().unwrap().take();
     assert_eq!(db.seqno(), 2);
 }
+
+#[test]
+fn range_deletes_free_what_they_cover_while_writes_go_on() {
+    for options in [small_tables(), KeyspaceOptions::new().compaction(CompactionStrategy::tiered())] {
+        let db = simulated().memory_budget(64 << 20).keyspace_defaults(options).open("/db").unwrap();
+        (0..2000).for_each(|n| db.put(key(n), crate::noise(n, 1000)).unwrap());
+        db.compact(..).unwrap();
+        // No table is covered whole.
+        (0..2000).step_by(10).for_each(|n| db.delete_range(key(n)..key(n + 8)).unwrap());
+        db.flush().unwrap();
+        while db.step_background().unwrap() {}
+        assert_eq!(db.keyspace_stats().unwrap().entries, 400);
+    }
+}
+
+#[test]
+fn tiny_tables_are_joined_without_a_rest_under_every_strategy() {
+    let fifo = CompactionStrategy::Fifo { max_bytes: 1 << 30 };
+    for strategy in [CompactionStrategy::default(), CompactionStrategy::tiered(), fifo] {
+        let options = KeyspaceOptions::new().compaction(strategy).ttl(HOUR);
+        let db = simulated().keyspace_defaults(options).open("/db").unwrap();
+        for n in 0..400 {
+            db.put(key(n), "value").and_then(|()| db.flush()).unwrap();
+            while db.step_background().unwrap() {}
+        }
+        let tables: u64 = db.keyspace_stats().unwrap().levels.iter().map(|level| level.tables).sum();
+        let stats = db.stats();
+        assert!(tables < 80 && stats.compaction_bytes < stats.flush_bytes, "{strategy}: {stats}");
+        assert_eq!(db.range(..).count(), 400);
+    }
+}

@@ -138,3 +138,22 @@ fn a_child_from_within_an_ingest_leaves_the_files_to_its_parent_and_reads_beside
     db.close().unwrap();
     assert_eq!(Db::open(dir.path()).unwrap().len().unwrap(), 2);
 }
+
+#[test]
+fn a_child_does_not_keep_the_lock_of_its_dead_parent() {
+    use std::io::{Read, Write};
+    let dir = tempfile::tempdir().unwrap();
+    let (mut ours, mut childs) = std::os::unix::net::UnixStream::pair().unwrap();
+    let Some(status) = fork() else {
+        let db = Db::open(dir.path());
+        // SAFETY: see the head of this file.
+        if unsafe { libc::fork() } == 0 {
+            drop(ours);
+            let _ = childs.write_all(b"!").and_then(|()| childs.read(&mut [0]));
+        }
+        exit(db.is_ok())
+    };
+    ours.read_exact(&mut [0]).unwrap();
+    assert_eq!(status, 0);
+    Db::open(dir.path()).unwrap();
+}

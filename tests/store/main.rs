@@ -32,6 +32,7 @@ mod operators;
 mod own_formats;
 mod panics;
 mod queue;
+mod rate_limits;
 mod readers;
 mod renames;
 mod room;

@@ -4,6 +4,7 @@ use super::{key, noise};
 use esker::testing::SimEnv;
 use esker::{CompactionStrategy, Db, Error, KeyspaceOptions, Readable, Writable, WriteOptions};
 use std::sync::Arc;
+use std::time::Duration;
 
 const DISK: u64 = 12 << 20;
 
@@ -80,4 +81,121 @@ fn writes_that_must_not_wait_leave_the_work_to_the_background() {
     db.delete_range(..[0x80]).unwrap();
     settle();
     put(count).unwrap();
+}
+
+fn on(env: &SimEnv) -> esker::Builder {
+    Db::builder().env(Arc::new(env.clone())).memory_budget(2 << 20)
+}
+
+fn disk_of(bytes: u64) -> SimEnv {
+    let env = SimEnv::new();
+    env.set_capacity(Some(bytes));
+    env
+}
+
+/// Returns how many values of 2,000 bytes fit.
+fn fill(db: &Db) -> u64 {
+    (0..).find(|&i| db.put(key(i), noise(i, 2000)).is_err()).unwrap()
+}
+
+#[test]
+fn the_error_names_what_keeps_deleted_pairs_and_nothing_is_rewritten_for_it() {
+    for keeper in ["snapshots", "cursor", "checkpoint"] {
+        let env = disk_of(DISK);
+        let db = on(&env).open("/db").unwrap();
+        let count = fill(&db);
+        db.compact(..).unwrap();
+        let held: Box<dyn std::any::Any> = match keeper {
+            "snapshots" => Box::new(db.snapshot()),
+            "cursor" => Box::new(db.cursor().unwrap()),
+            _ => Box::new(db.checkpoint("/copy").map(|()| keeper).unwrap()),
+        };
+        let before = db.stats().compaction_bytes;
+        (0..count).step_by(3).for_each(|i| db.delete(key(i)).unwrap());
+        let error = db.put("more", noise(0, 500_000)).unwrap_err();
+        assert!(error.is_out_of_space() && error.to_string().contains(keeper), "{error}");
+        assert_eq!(db.stats().compaction_bytes, before, "{keeper}");
+        drop((held, esker::Env::remove_dir_all(&env, "/copy".as_ref())));
+        db.put("more", noise(0, 500_000)).unwrap();
+    }
+}
+
+#[test]
+fn expired_entries_make_room_before_half_of_a_table_has_expired() {
+    let env = disk_of(DISK);
+    let db = on(&env).open("/db").unwrap();
+    let life = |i: u64| Duration::from_secs(if i.is_multiple_of(4) { 100 } else { 100_000 });
+    let count = (0..).find(|&i| db.put_expiring(key(i), noise(i, 2000), life(i)).is_err()).unwrap();
+    env.advance(life(0));
+    (count..count + count / 8).for_each(|i| db.put(key(i), noise(i, 2000)).unwrap());
+}
+
+#[test]
+fn a_small_store_stays_small_and_opens_again_and_again_on_a_disk_that_others_fill() {
+    let mut env = disk_of(1 << 40);
+    let mut db = on(&env).open("/db").unwrap();
+    db.put("k", "v").unwrap();
+    assert!(env.used_space() < 512 << 10, "{}", env.used_space());
+    (0..100).for_each(|i| db.put(key(i), noise(i, 2000)).unwrap());
+    for _ in 0..200 {
+        env = env.kill();
+        env.set_capacity(Some(env.used_space()));
+        db = on(&env).open("/db").unwrap();
+    }
+    assert_eq!(db.len().unwrap(), 101);
+    db.delete_range(..).and_then(|()| db.compact(..)).unwrap();
+}
+
+/// That is how 0.1.3 got stuck.
+#[test]
+fn replaced_tables_free_a_store_that_has_no_reserve() {
+    let env = SimEnv::new();
+    let db = on(&env).reserve_space(false).open("/db").unwrap();
+    (0..2000).for_each(|i| db.put(key(i), noise(i, 2000)).unwrap());
+    let cursor = db.cursor().unwrap();
+    db.compact(..).unwrap();
+    env.set_capacity(Some(env.used_space()));
+    assert!((2000..).find_map(|i| db.delete(key(i)).err()).unwrap().is_out_of_space());
+    assert!(db.delete("k").unwrap_err().is_out_of_space() && db.stats().read_only.is_some());
+
+    let reopened = on(&env.kill()).open("/db").unwrap();
+    assert_eq!(reopened.len().unwrap(), 2000);
+    reopened
+        .delete_range(..)
+        .and_then(|()| reopened.compact(..))
+        .and_then(|()| reopened.put("k", "v"))
+        .unwrap();
+    drop(cursor);
+    db.step_background().and_then(|_| db.delete("k")).unwrap();
+}
+
+#[test]
+fn a_store_with_nothing_to_spare_needs_only_a_few_blocks() {
+    let env = disk_of(DISK);
+    let db = on(&env).reserve_space(false).open("/db").unwrap();
+    fill(&db);
+    let env = env.kill();
+    env.set_capacity(Some(0));
+    assert!(on(&env).open("/db").unwrap_err().to_string().contains("320 KiB"));
+    env.set_capacity(Some(env.used_space() + (32 << 10)));
+    let db = on(&env).open("/db").unwrap();
+    db.delete_range(..).and_then(|()| db.put("k", "v")).unwrap();
+}
+
+#[test]
+fn long_writes_of_many_threads_leave_the_reserve() {
+    let env = disk_of(DISK).with_background(esker::Background::Threads);
+    let db = &on(&env).open("/db").unwrap();
+    let barrier = &std::sync::Barrier::new(8);
+    std::thread::scope(|scope| {
+        for thread in 0..8 {
+            scope.spawn(move || {
+                let value = noise(thread, DISK / 6);
+                barrier.wait();
+                assert!(db.put(key(thread), value).err().is_none_or(|error| error.is_out_of_space()));
+            });
+        }
+    });
+    db.flush().unwrap();
+    assert!(!db.is_empty().unwrap() && db.stats().read_only.is_none());
 }

@@ -1,13 +1,15 @@
 //! The stress test of the whole library: random options, operations and failures, compared with a model. `docs/testing.md` has its
 //! variables. The cases and the model are in `tests/support`, because the fuzz target `db_operations` runs them too.
 //!
-//! A case has one writer. `threads`, `transactions` and `serializable` test what several writers do to each other.
+//! A case has one writer. `threads`, `transactions` and `serializable` test what several writers do to each other. `recovery`
+//! tests whether stores get out of a full disk, and what background work costs.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod buckets;
 mod campaign;
 mod every_call;
+mod recovery;
 mod serializable;
 mod surface;
 mod threads;

@@ -42,7 +42,8 @@ impl fmt::Display for Tally {
     }
 }
 
-pub(crate) fn count(name: &'static str, times: u64) {
+/// Counts an event on this thread.
+pub fn count(name: &'static str, times: u64) {
     TALLY.with_borrow_mut(|tally| *tally.0.entry(name).or_default() += times);
 }
 

@@ -4,7 +4,7 @@ use super::{Db, Keyspace};
 use crate::background;
 use crate::error::{Error, Result};
 use crate::read::KeyRange;
-use crate::sync::std_lock;
+use crate::sync::{std_lock, std_try_lock};
 use std::time::{Duration, Instant};
 
 impl Keyspace {
@@ -101,12 +101,15 @@ impl Db {
         core.all_keyspaces().iter().for_each(|keyspace| keyspace.note_rest(core.store.env.monotonic()));
         let is_running = || {
             let all = core.all_keyspaces();
-            all.iter().any(|one| !one.claims.running().is_empty() || !one.sealed().is_empty())
+            // An estimate may make a compaction due.
+            std_try_lock(&core.locks.counting).is_none()
+                || all.iter().any(|one| !one.claims.running().is_empty() || !one.sealed().is_empty())
         };
         loop {
             let was_running = is_running();
             if !background::step(core)? {
                 if !was_running && !is_running() {
+                    core.remove_replaced();
                     return Ok(true);
                 }
                 std::thread::sleep(Duration::from_millis(2));

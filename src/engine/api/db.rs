@@ -348,6 +348,10 @@ impl Db {
     /// the directory. Other handles then return `Error::Closed`. Unlogged writes are flushed. So are large memtables,
     /// which the next opening then need not replay.
     ///
+    /// A close abandons running compactions. But if the store was written to and is closed within 30 seconds of its opening, it
+    /// first does some that are due: 64 MiB of them, and one more of up to 2 GiB. Otherwise a program that always runs briefly would never
+    /// compact. [`pause_compaction`](Db::pause_compaction) or a rate limit prevents that.
+    ///
     /// # Errors
     /// `Io` if the log could not be synced, a table could not be written, or the disk is still full. `ReadOnly` if an earlier
     /// failure made the store read-only. After an error the store is closed too, and writes that were not durable may be lost.

@@ -51,6 +51,7 @@ impl Handle {
         let core = Arc::new(core);
         if !core.read_only {
             shorten_log(&core, replayed);
+            core.replenish(0);
         }
         let paused = core.settings.paused.iter().filter(|_| limit.is_none());
         paused.filter_map(|name| core.keyspace(name).ok()).for_each(|keyspace| keyspace.pause(true));
@@ -122,9 +123,7 @@ impl Handle {
             OutsideWrites::check(core.id, ops)?;
         }
         core.store.health.origin.check()?;
-        if !core.reserve.allows(&core.committer, ops.byte_len() as u64) {
-            background::admit(core, ops, options.unlimited, options.no_stall)?;
-        }
+        let _room = background::admit(core, ops, options)?;
         if let Err(busy) = core.committer.reservations.wait(ops, true) {
             self.wait_for_turn(ops, options, busy)?;
         }

@@ -9,15 +9,16 @@
 //! | 1 | writes that also delete wait, or fail |
 //! | 0 | deletes and unlimited writes wait, or fail |
 //!
-//! There are two exceptions, so that a way out always stays open. Deletes may take the room for a compaction if too little of
-//! it is left to be of use. And a range delete that removes much is never refused.
+//! There are two exceptions, so that a way out stays open. If others have filled a roomy disk, the room for a compaction may be
+//! incomplete, and deletes then take some of it. And a range delete that removes much is never refused.
 
 use super::reclaim::{Need, ask_for_space, has_seen_all_writes, reclaim};
 use crate::batch::{Op, Ops};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::read::{Bounds, Cursor, ReadOptions};
-use crate::store::{Core, Space};
+use crate::store::{Core, Promise, Space};
+use crate::write::WriteOptions;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,6 +26,9 @@ use std::sync::atomic::Ordering::Relaxed;
 const SCARCE: u64 = 3;
 const FOR_ADDING: u64 = 2;
 const FOR_BOTH: u64 = 1;
+
+/// Writes of this size count from their admission on, so that several threads do not rely on the same bytes.
+const LONG: u64 = 16 << 10;
 
 /// The largest write that can be the last way out.
 const LAST_WAY_BYTES: usize = 4 << 10;
@@ -50,20 +54,46 @@ impl Effect {
     }
 }
 
-/// [`make_room`] for operations that go to the log.
-#[cold]
-pub(crate) fn admit(core: &Core, ops: &Ops<'_>, is_unlimited: bool, no_stall: bool) -> Result<()> {
-    let effect = ops.iter().fold(Effect { is_unlimited, ..Effect::default() }, Effect::with);
-    let made = make_room(core, ops.byte_len() as u64, effect, no_stall);
-    if made.as_ref().is_err_and(Error::is_out_of_space) && !effect.adds && ops.byte_len() <= LAST_WAY_BYTES {
-        let much = core.space().map_or(0, |space| space.margin);
-        // What cannot be read is worth removing too.
-        if ops.iter().any(|op| removes_much(core, op, much).unwrap_or(true)) {
-            ask_for_space(core, Need { bytes: 1, deletes: true });
-            return Ok(());
-        }
+/// [`make_room`] for operations that go to the log. The caller keeps the result until they are written.
+#[inline(always)]
+pub(crate) fn admit<'a>(core: &'a Core, ops: &Ops<'_>, options: WriteOptions) -> Result<Option<Promise<'a>>> {
+    let bytes = ops.byte_len() as u64;
+    if bytes < LONG && core.reserve.allows(&core.committer, bytes) {
+        Ok(None)
+    } else {
+        look_and_admit(core, ops, options)
     }
-    made
+}
+
+#[cold]
+fn look_and_admit<'a>(core: &'a Core, ops: &Ops<'_>, options: WriteOptions) -> Result<Option<Promise<'a>>> {
+    let effect =
+        || ops.iter().fold(Effect { is_unlimited: options.unlimited, ..Effect::default() }, Effect::with);
+    let has_room = |bytes| {
+        if core.reserve.allows(&core.committer, bytes) {
+            Ok(())
+        } else {
+            make_room(core, bytes, effect(), options.no_stall)
+        }
+    };
+    let bytes = ops.byte_len() as u64;
+    if bytes >= LONG {
+        return core.reserve.book(bytes, has_room).map(Some);
+    }
+    match has_room(bytes) {
+        Err(error) if error.is_out_of_space() && !effect().adds && is_last_way_out(core, ops) => {
+            ask_for_space(core, Need { bytes, deletes: true });
+            Ok(None)
+        }
+        made => made.map(|()| None),
+    }
+}
+
+fn is_last_way_out(core: &Core, ops: &Ops<'_>) -> bool {
+    let Some(space) = core.space() else { return false };
+    // What cannot be read may be worth removing too, but not at the cost of the floor.
+    ops.byte_len() <= LAST_WAY_BYTES
+        && ops.iter().any(|op| removes_much(core, op, space.margin).unwrap_or(space.unpromised > 0))
 }
 
 /// Whether `op` deletes a range with `much` bytes of live pairs, or with all of its keyspace. So only few can follow each other.
@@ -97,7 +127,7 @@ fn removes_much(core: &Core, op: Op<'_>, much: u64) -> Result<bool> {
 /// `Io` for lack of space. `Busy` instead of waiting, if `no_stall` is set. Those of flushes and compactions.
 pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool) -> Result<()> {
     core.store.health.check_writable().map_err(|error| core.explain(error))?;
-    let space = core.replenish(bytes);
+    let space = core.replenish_within(bytes, !no_stall);
     let is_full = core.store.health.full_disk.is_full();
     let is_ample =
         |space: &Space| if is_full { space.is_enough_for(bytes) } else { space.leaves(SCARCE, bytes) };
@@ -132,7 +162,10 @@ pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool)
 
 fn fits(core: &Core, space: &Space, bytes: u64, effect: Effect) -> bool {
     if !effect.adds || effect.is_unlimited {
-        space.leaves(0, bytes) || (space.unpromised > 2 * bytes && cannot_compact(core, space))
+        // Without some deletes, nothing would ever be dead.
+        let are_few = !effect.adds
+            && core.reserve.delete_bytes.load(Relaxed) + space.unflushed + bytes < space.margin / 2;
+        space.leaves(0, bytes) || (space.unpromised > 2 * bytes && (are_few || cannot_compact(core, space)))
     } else if effect.deletes {
         space.leaves(FOR_BOTH, bytes)
     } else if core.store.health.full_disk.is_full() {

@@ -6,10 +6,12 @@
 use super::pick_context::with_pick_context;
 use super::scheduler::tolerate;
 use super::slices::run_within_space;
+use crate::compaction::picker::Merge;
 use crate::compaction::{self, PickContext};
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A longer run has had the time for compactions.
@@ -17,6 +19,9 @@ const BRIEF: Duration = Duration::from_secs(30);
 
 /// A close begins no further compaction after those of this many bytes. One may be larger.
 const MOST_BYTES: u64 = 64 << 20;
+
+/// But it begins none that is larger than this.
+const LARGEST: u64 = 2 << 30;
 
 /// See the head of this file. Listeners learn of a failure, and the close goes on.
 pub(crate) fn catch_up_before_close(core: &Core) {
@@ -36,11 +41,14 @@ pub(crate) fn catch_up_before_close(core: &Core) {
         if bytes >= MOST_BYTES {
             return;
         }
+        // The running ones may be of any size.
+        keyspace.stop.store(true, Ordering::Release);
         let _all = keyspace.claims.claim_all();
+        keyspace.stop.store(keyspace.is_dropped(), Ordering::Release);
         while let Some(pick) = due(core, keyspace)
             && bytes < MOST_BYTES
         {
-            bytes += pick.choice.tables().map(|table| table.size).sum::<u64>();
+            bytes += pick.choice.tables().map(|table| table.size_with_values()).sum::<u64>();
             let threads = pick.choice.most_threads().min(core.committer.workers.load().merging_threads());
             let done = tolerate(keyspace, || run_within_space(core, keyspace, pick, threads).map(|()| true));
             if !matches!(done, Ok(true)) {
@@ -61,7 +69,9 @@ fn due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<compaction::Pick> {
         return None;
     }
     let pick = with_pick_context(core, keyspace, |version, context| {
-        compaction::pick(version, &PickContext { is_filling: false, ..context.clone() })
+        let has_room_for =
+            &|merge: &Merge| merge.bytes() + merge.moved_bytes() <= LARGEST && (context.has_room_for)(merge);
+        compaction::pick(version, &PickContext { is_filling: false, has_room_for, ..context.clone() })
     });
     let (_, last_seqno) = core.opened;
     pick.filter(|pick| last_seqno > 0 && pick.choice.tables().any(|table| table.min_seqno <= last_seqno))

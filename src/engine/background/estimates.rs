@@ -2,6 +2,7 @@
 
 use super::new_tables::panics;
 use crate::compaction::dead_space::{self, Below, Dead};
+use crate::error::Error;
 use crate::hook::EntryCount;
 use crate::keyspaces::{Estimate, KeyspaceState};
 use crate::manifest::{FileMeta, Version};
@@ -55,6 +56,7 @@ pub(super) fn estimate_idle(core: &Core) -> bool {
 
 /// Estimates all tables of a keyspace.
 pub(super) fn estimate_all(core: &Core, keyspace: &KeyspaceState) {
+    keyspace.estimates.forget_failures();
     let version = keyspace.version();
     for meta in keyspace.estimates.missing(&version, version.tables()) {
         keyspace.estimates.note(&meta, estimate(core, keyspace, &version, &meta));
@@ -80,12 +82,16 @@ pub(super) fn estimate(
     version: &Version,
     meta: &Arc<FileMeta>,
 ) -> Estimate {
-    let (dead, expiries) = dead_space::of_table(meta, version, &core.caches.tables).unwrap_or_default();
-    if keyspace.options.fold.is_none() {
-        return Estimate { dead, expiries, ..Estimate::default() };
-    }
+    let found = dead_space::of_table(meta, version, &core.caches.tables);
+    let has_failed = matches!(found, Err(Error::Io { .. }));
+    let (dead, expiries) = found.unwrap_or_default();
+    let mut estimate = Estimate { dead, expiries, has_failed, ..Estimate::default() };
     // The fold alone decides which versions stay side by side.
-    Estimate { dead: Dead { shadowed: 0, ..dead }, expiries, ended: ended(core, keyspace, meta), kept: 0 }
+    if keyspace.options.fold.is_some() {
+        estimate.dead.shadowed = 0;
+        estimate.ended = ended(core, keyspace, meta);
+    }
+    estimate
 }
 
 fn ended(core: &Core, keyspace: &KeyspaceState, meta: &Arc<FileMeta>) -> Option<EntryCount> {

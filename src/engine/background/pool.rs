@@ -37,7 +37,8 @@ thread_local! {
 ///
 /// The memtables of all stores share the budget, and the largest is flushed first. A quarter of the budget is a block cache for all.
 /// The threads serve the stores in turn, so a long compaction of one store delays those of the others. One under a
-/// [rate limit](crate::Db::set_compaction_rate) does not: it gets an extra thread. Each limit has at most as many of those as the pool has for compactions.
+/// [rate limit](crate::Db::set_compaction_rate) does not: it gets an extra thread. Each limit has at most twice as many of
+/// those as the pool has for compactions.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;

@@ -141,7 +141,9 @@ impl Attempt<'_> {
         self.newest.set(self.keyspaces.iter().filter_map(newest).max().unwrap_or(0));
         let is_enough = self.compact(Effort::Rewrites(WORTH))?;
         // Once deletes have room again, more of them make the compaction cheaper.
-        let has_room = core.space().is_none_or(|space| space.spare > space.margin / 2 + 2 * self.need.bytes);
+        let has_room = core
+            .space()
+            .is_none_or(|space| space.spare > space.margin / 2 + self.need.bytes.min(space.margin));
         if is_enough || !self.need.deletes || has_room || is_paused() {
             return Ok(is_enough);
         }

@@ -142,7 +142,9 @@ impl Scheduler<'_> {
             } else if matches!(work, Work::Compact(Pick { choice: Choice::Merge(_), .. }))
                 && self.duty == Duty::Compaction
             {
-                turn = Some(core.compaction_rate.take_turn(workers.load().merging_threads())?);
+                // Writers would soon wait for L0, so long merges below it cannot take all turns.
+                let most = workers.load().merging_threads() * if lane == Lane::L0 { 2 } else { 1 };
+                turn = Some(core.compaction_rate.take_turn(most)?);
             }
             Some((work.region(), (work, taken, turn)))
         });

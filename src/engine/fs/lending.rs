@@ -105,7 +105,10 @@ impl Env for LendingEnv {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.env.remove_file(path).inspect(|()| self.reserve.has_freed.store(true, Relaxed))
+        self.env.remove_file(path)?;
+        self.reserve.has_freed.store(true, Relaxed);
+        self.reserve.has_removed.store(true, Relaxed);
+        Ok(())
     }
 
     super::unchanged! {

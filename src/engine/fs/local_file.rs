@@ -75,13 +75,13 @@ pub(super) fn allocate(file: &File, len: u64) -> io::Result<()> {
         return file.set_len(len);
     }
     if len > found.len() {
-        return match system::allocate(file, found.len(), len) {
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => write_zeros(file, found.len(), len),
-            allocated => allocated,
-        };
+        match system::allocate(file, found.len(), len) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => write_zeros(file, found.len(), len)?,
+            allocated => allocated?,
+        }
     }
-    // A program that copies the file may leave a hole.
-    if found.blocks() * STAT_BLOCK < len { Err(io::ErrorKind::InvalidData.into()) } else { Ok(()) }
+    // A program that copies the file may leave a hole, and a file system may only pretend to allocate.
+    if file.metadata()?.blocks() * STAT_BLOCK < len { Err(io::ErrorKind::InvalidData.into()) } else { Ok(()) }
 }
 
 /// See [`super::Env::allocate`]. Windows leaves holes only in files that are marked as sparse.

@@ -39,7 +39,7 @@ pub(crate) use lazy_file::{LazyFile, Opened};
 pub(crate) use lending::LendingEnv;
 pub use local::LocalEnv;
 pub use quota::TableQuota;
-pub(crate) use reserve_file::{LEAST_FLOOR, ReserveFile};
+pub(crate) use reserve_file::{LEAST_FLOOR, LEAST_PIECE, ReserveFile};
 
 use crate::error::{Error, Result};
 use esker_table::ByteSource;
@@ -400,8 +400,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// file, and the change need not be durable. A store holds its [reserve](crate#a-full-disk) this way.
     ///
     /// # Errors
-    /// `Unsupported` by default: the store then only leaves its reserve free. `InvalidData` if the file has this length
-    /// already, but has holes. See [`create`](Env::create).
+    /// `Unsupported` by default: the store then only leaves its reserve free. `InvalidData` if the file has holes.
+    /// See [`create`](Env::create).
     fn allocate(&self, _path: &Path, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

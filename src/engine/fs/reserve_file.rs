@@ -1,6 +1,6 @@
 //! [`ReserveFile`]: disk space that a store holds for itself, as a file without data.
 //!
-//! The file grows and shrinks by whole *pieces*, and each piece is allocated by a call of its own. Btrfs frees an extent only
+//! The file shrinks by whole *pieces*, and no call allocates more than one piece. Btrfs frees an extent only
 //! as a whole, so cutting a file that was allocated at once would free nothing there.
 
 use super::filename::RESERVE;
@@ -15,7 +15,8 @@ use std::sync::{Arc, Mutex};
 /// The floor of an empty store. It writes only a few blocks, but XFS creates no file with less than about 200 KiB free.
 pub(crate) const LEAST_FLOOR: u64 = 320 << 10;
 
-const LEAST_PIECE: u64 = 32 << 10;
+pub(crate) const LEAST_PIECE: u64 = 32 << 10;
+const BLOCK: u64 = 4 << 10;
 
 /// A longer file takes this many pieces to double its length.
 const PIECES_TO_DOUBLE: u64 = 64;
@@ -38,7 +39,7 @@ fn round_up(len: u64) -> u64 {
 pub(crate) struct ReserveFile {
     env: Arc<dyn Env>,
     pub(super) dir: PathBuf,
-    /// The length of the file. `None` while this process must leave it alone.
+    /// The length of the file. `None` while this process must leave it alone, or if the environment cannot allocate.
     len: Mutex<Option<u64>>,
     /// The bytes at its start that only small writes may take.
     pub(crate) floor: AtomicU64,
@@ -46,6 +47,8 @@ pub(crate) struct ReserveFile {
     pub(crate) allowed: AtomicU64,
     /// Whether the store has freed space that the disk may not report yet.
     pub(crate) has_freed: AtomicBool,
+    /// Whether it has removed a file since this one last asked for more than the disk reports.
+    pub(super) has_removed: AtomicBool,
 }
 
 impl ReserveFile {
@@ -58,6 +61,7 @@ impl ReserveFile {
             floor: AtomicU64::new(LEAST_FLOOR),
             allowed: AtomicU64::new(0),
             has_freed: AtomicBool::new(true),
+            has_removed: AtomicBool::new(true),
         })
     }
 
@@ -89,20 +93,31 @@ impl ReserveFile {
         Some((self.free()?, len.unwrap_or(0)))
     }
 
-    /// Grows towards `wanted` bytes, by at most `free` bytes. Returns `false` if the disk has less room than that.
+    /// Grows towards `wanted` bytes. Returns `false` if the disk has less room than the `free` bytes that it reports.
     pub(crate) fn grow(&self, wanted: u64, free: u64) -> bool {
-        let Some(len) = &mut *std_lock(&self.len) else { return true };
-        let end = round_up(wanted).min(round_down(len.saturating_add(free)));
+        let mut held = std_lock(&self.len);
+        let Some(len) = &mut *held else { return true };
+        let (end, reported) = (round_up(wanted), len.saturating_add(free) / BLOCK * BLOCK);
+        let grown = self.grow_to(len, end.min(reported));
+        // Ext4 reports nothing as free while root uses the blocks that are kept for it. A removal pays a loan back all the same.
+        if grown.is_ok() && *len < end && self.has_removed.swap(false, Relaxed) {
+            let _ = self.grow_to(len, end);
+        }
+        let Err(error) = grown else { return true };
+        if *len == 0 && matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidData) {
+            *held = None;
+        }
+        !lacks_space(&error)
+    }
+
+    fn grow_to(&self, len: &mut u64, end: u64) -> io::Result<()> {
         while *len < end {
-            let next = round_up(*len + 1);
-            if let Err(error) = self.set_len(next) {
-                // A part of the piece may have been allocated.
-                let _ = self.set_len(*len);
-                return !lacks_space(&error);
-            }
+            let next = round_up(*len + 1).min(end);
+            // A part of the piece may have been allocated.
+            self.set_len(next).inspect_err(|_| drop(self.set_len(*len)))?;
             *len = next;
         }
-        true
+        Ok(())
     }
 
     /// Gives back the pieces beyond `wanted` bytes.

@@ -20,6 +20,8 @@ pub(crate) struct Estimate {
     pub(crate) ended: Option<EntryCount>,
     /// The number of ended entries that survived the compaction that wrote this table.
     pub(crate) kept: u64,
+    /// Whether the device failed to read what it needs.
+    pub(crate) has_failed: bool,
 }
 
 impl Estimate {
@@ -62,6 +64,10 @@ impl Estimates {
     /// Forgets the records that may count tables which were dropped since.
     pub(crate) fn note_drop(&self) {
         std_lock(&self.by_table).retain(|_, estimate| estimate.dead.covered == 0);
+    }
+
+    pub(crate) fn forget_failures(&self) {
+        std_lock(&self.by_table).retain(|_, estimate| !estimate.has_failed);
     }
 
     /// Those of `tables` that have no record. Also forgets the tables that `version` lacks, once they are many.

@@ -38,11 +38,14 @@ use esker_table::SeqNo;
 use std::collections::BTreeSet;
 use std::io::ErrorKind::{PermissionDenied, Unsupported};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// A MANIFEST is rewritten when its edits are larger than both this many bytes and its snapshot.
 const ROTATE_AFTER: u64 = 1 << 20;
+
+/// The same on a disk that is nearly full, where the edits would take the room for compactions.
+const ROTATE_IF_SCARCE: u64 = 16 << 10;
 
 /// What `VersionSet::load` found, apart from the state itself.
 #[derive(Debug)]
@@ -75,6 +78,7 @@ pub(crate) struct VersionSet {
     /// Locked under `log`.
     bypassed: Mutex<BypassedFile>,
     rotate_after: u64,
+    pub(crate) is_space_scarce: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -141,6 +145,7 @@ impl VersionSet {
             left_tmp: Mutex::default(),
             bypassed: Mutex::default(),
             rotate_after: ROTATE_AFTER,
+            is_space_scarce: AtomicBool::new(false),
         }
     }
 
@@ -327,7 +332,12 @@ impl VersionSet {
 
     fn write(&self, log: &mut Log, edit: &VersionEdit) -> Result<()> {
         if let Log::Open(manifest) = log {
-            if manifest.is_unfit_for(edit, self.rotate_after, &self.keys) {
+            let least = if self.is_space_scarce.load(Ordering::Relaxed) {
+                ROTATE_IF_SCARCE
+            } else {
+                self.rotate_after
+            };
+            if manifest.is_unfit_for(edit, least, &self.keys) {
                 *manifest = self.rewrite(manifest.number, edit.has_options())?;
             }
             manifest.append(edit)?;

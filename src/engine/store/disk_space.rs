@@ -29,8 +29,16 @@ impl Core {
 
     /// Like [`space`](Core::space), but first replenishes the reserve for a write of `bytes` bytes.
     pub(crate) fn replenish(&self, bytes: u64) -> Option<Space> {
+        self.replenish_within(bytes, true)
+    }
+
+    /// The same. Unless the caller `may_wait` for a sync, the result may rest on a late report.
+    pub(crate) fn replenish_within(&self, bytes: u64, may_wait: bool) -> Option<Space> {
         let has_reserve = self.settings.reserve_space && !self.read_only;
-        let space = if has_reserve { self.reserve.replenish(&self.committer, bytes) } else { None };
+        let space = if has_reserve { self.reserve.replenish(&self.committer, bytes, may_wait) } else { None };
+        // Without a floor, a new MANIFEST might not fit.
+        let is_scarce = space.is_some_and(|space| space.usable > 0 && !space.is_enough_for(0));
+        self.store.versions.is_space_scarce.store(is_scarce, Ordering::Relaxed);
         if space.is_none_or(|space| !self.still_refuses(&space)) && self.store.health.full_disk.end() {
             // A FIFO limit may have had to leave what a rewrite can now shrink.
             self.all_keyspaces().iter().for_each(|keyspace| keyspace.kept_excess.store(0, Ordering::Relaxed));

@@ -22,7 +22,7 @@ pub(crate) use catch_up::catch_up;
 pub(crate) use open::{open, open_in_state};
 pub use recovery::RecoveryReport;
 pub(crate) use recovery::known_log;
-pub(crate) use reserve::Space;
+pub(crate) use reserve::{Promise, Space};
 pub use settings::MIN_MEMORY_BUDGET;
 pub(crate) use settings::{KeyOwner, Settings, Shared, SharedMemory, check_formats};
 

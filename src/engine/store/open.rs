@@ -21,7 +21,7 @@ use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
-use crate::error::{Error, Result};
+use crate::error::{DISK_FULL, Error, Result};
 use crate::event::Events;
 use crate::fs::filename::FileName;
 use crate::fs::{DirLock, Env, LEAST_FLOOR, LendingEnv, LockMode, ReserveFile, foreign};
@@ -187,7 +187,8 @@ fn assemble(
         reserve.open();
         let left = set.remove_debris_early(debris)?;
         hold_floor(&settings, &reserve);
-        let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
+        let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)
+            .map_err(explain_full_disk)?;
         set.remove_debris(&left)?;
         Some(segment)
     };
@@ -225,7 +226,6 @@ fn assemble(
         settings,
     };
     core.note_tables();
-    core.replenish(0);
     ttl::date_recovered(&core)?;
     if let Some(reader) = &core.reader {
         reader.show(&core.keyspaces, core.committer.visible());
@@ -293,6 +293,19 @@ fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> 
         }
     }
     Ok(older)
+}
+
+fn explain_full_disk(error: Error) -> Error {
+    match error {
+        Error::Io { path, action, source } if error.is_out_of_space() => {
+            let what = format!(
+                "{DISK_FULL}: {source}; the store has neither a reserve nor obsolete files, so it opens only for reading until about {} KiB are free",
+                LEAST_FLOOR >> 10
+            );
+            Error::io(&path, action, io::Error::new(source.kind(), what))
+        }
+        other => other,
+    }
 }
 
 fn refuse_unknown_features(dir: &Path, replay: &wal::Replay) -> Result<()> {

@@ -18,7 +18,9 @@
 //!
 //! Asking the system for each write would be slow, so writers get an *allowance* between two looks. The file covers it too.
 
-use crate::fs::{LEAST_FLOOR, ReserveFile};
+use crate::compaction::dead_space::DELETE_BYTES;
+use crate::error::Result;
+use crate::fs::{LEAST_FLOOR, LEAST_PIECE, ReserveFile};
 use crate::manifest::{SortedRun, Version};
 use crate::sync::std_lock;
 use crate::write::committer::Committer;
@@ -41,9 +43,10 @@ const LEAST_ALLOWED: u64 = 32 << 10;
 const MOST_ALLOWED: u64 = 8 << 20;
 /// One huge table must not keep the store from using the disk. A compaction gets at most a quarter of it, or this many bytes.
 const HUGE: u64 = 64 << 20;
-/// A disk is *roomy* if it has this many times the room for a compaction free. Only 1/`TABLE_SHARE` of the store's size is
-/// then held for that, so a small store stays small.
+/// A disk is *roomy* if it has `ROOMY` times the room for a compaction, and a store is *small* below `SMALL` times that room.
+/// If both hold, only 1/`TABLE_SHARE` of the store's size is allocated for it.
 const ROOMY: u64 = 64;
+const SMALL: u64 = 16;
 /// What the MANIFEST needs for a table, beside its keys.
 const RECORD_BYTES: u64 = 128;
 /// The floor has a block for each keyspace, whose flush may have to write one.
@@ -61,6 +64,10 @@ pub(crate) struct Reserve {
     merge_bytes: AtomicU64,
     /// What the running compactions may write.
     promised: AtomicU64,
+    /// The size of the deletes in tables.
+    pub(crate) delete_bytes: AtomicU64,
+    /// The long writes that are accepted, and not in a memtable yet.
+    booked: AtomicU64,
     /// Whether the disk has just refused space that it reports as free, as under a quota.
     is_overstated: AtomicBool,
     /// When the disk's report was last made exact, and how many bytes the memtables had taken by then.
@@ -129,7 +136,7 @@ impl Space {
 
 /// Counts bytes as taken until it is dropped.
 pub(crate) struct Promise<'a> {
-    reserve: &'a Reserve,
+    total: &'a AtomicU64,
     bytes: u64,
 }
 
@@ -140,6 +147,8 @@ impl Reserve {
             table_bytes: AtomicU64::new(0),
             merge_bytes: AtomicU64::new(0),
             promised: AtomicU64::new(0),
+            delete_bytes: AtomicU64::new(0),
+            booked: AtomicU64::new(0),
             is_overstated: AtomicBool::new(false),
             updated: Mutex::default(),
             attempts: Attempts::default(),
@@ -156,10 +165,13 @@ impl Reserve {
         let largest_values = value_tables().map(|table| table.size).max().unwrap_or(0);
         self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
         self.merge_bytes.store(largest + largest_values, Relaxed);
-        let records = |run: &SortedRun| {
-            let keys = run.tables.first().map_or(0, |table| table.smallest.len() + table.largest.len());
-            run.tables.len() as u64 * (RECORD_BYTES + keys as u64)
+        let key_bytes = |run: &SortedRun| run.tables.first().map_or(0, |table| table.largest.len() as u64);
+        let deletes = |run: &SortedRun| {
+            let totals = run.tables.totals();
+            (totals.deletes + 2 * totals.range_tombstones) * (key_bytes(run) + DELETE_BYTES)
         };
+        self.delete_bytes.store(runs().map(deletes).sum(), Relaxed);
+        let records = |run: &SortedRun| run.tables.len() as u64 * (RECORD_BYTES + 2 * key_bytes(run));
         let manifest = runs().map(records).sum::<u64>() + value_tables().count() as u64 * RECORD_BYTES;
         self.file.floor.store(LEAST_FLOOR + 2 * manifest + versions.len() as u64 * BLOCK, Relaxed);
         self.file.allowed.store(0, Relaxed);
@@ -198,24 +210,28 @@ impl Reserve {
     }
 
     /// Gives the file the size that it needs before a write of `bytes` bytes, and measures the disk. What the file has too much
-    /// stays for the next memtable, unless space is scarce.
-    pub(super) fn replenish(&self, committer: &Committer, bytes: u64) -> Option<Space> {
+    /// stays for the next memtable, unless space is scarce. Only a caller that `may_wait` brings a late report up to date.
+    pub(super) fn replenish(&self, committer: &Committer, bytes: u64, may_wait: bool) -> Option<Space> {
         let mut space = self.measure_with(committer, false)?;
-        if self.may_mislead(committer, &space, bytes) {
+        if may_wait && self.may_mislead(committer, &space, bytes) {
             self.update_report(committer);
             space = self.measure_with(committer, false)?;
         }
         let wanted = self.wanted(&space, bytes);
         let mut is_overstated = false;
         if space.held < wanted {
-            // What a running compaction has borrowed stays with it.
-            let lent = space.promised.min(space.for_merge).saturating_sub(space.spare);
-            is_overstated = !self.file.grow(wanted.saturating_sub(lent), space.free);
+            // The log keeps the rest of its last loan. Otherwise each of its blocks would need a new one.
+            let free = if bytes > 0 { space.free.saturating_sub(LEAST_PIECE) } else { space.free };
+            is_overstated = !self.file.grow(wanted, free);
         } else if space.free < space.held {
             self.file.shrink(wanted);
         }
         self.is_overstated.store(is_overstated, Relaxed);
-        if is_overstated { self.measure(committer) } else { Some(space) }
+        if is_overstated || space.free.saturating_add(space.held) < wanted {
+            self.measure(committer)
+        } else {
+            Some(space)
+        }
     }
 
     /// Gives back what the file has too much.
@@ -227,7 +243,7 @@ impl Reserve {
     fn wanted(&self, space: &Space, bytes: u64) -> u64 {
         let stored = self.table_bytes() + space.unflushed;
         let mut to_free = space.for_merge + space.margin.min(stored / TABLE_SHARE);
-        if space.usable / ROOMY > to_free {
+        if space.usable / ROOMY > to_free && stored / SMALL < space.for_merge {
             to_free = to_free.min(stored / TABLE_SHARE);
         }
         let accepted = if space.leaves(0, bytes) { bytes } else { 0 };
@@ -281,13 +297,28 @@ impl Reserve {
         debug_assert!(self.promising.try_lock().is_err(), "two compactions may count on the same bytes");
         self.promised.fetch_add(bytes, Relaxed);
         self.file.allowed.store(0, Relaxed);
-        Promise { reserve: self, bytes }
+        Promise { total: &self.promised, bytes }
+    }
+
+    /// Books the `bytes` of a long write, once `has_room` for them and for those of all other such writes.
+    pub(crate) fn book(&self, bytes: u64, has_room: impl Fn(u64) -> Result<()>) -> Result<Promise<'_>> {
+        loop {
+            let others = self.booked.load(Relaxed);
+            has_room(others + bytes)?;
+            if self
+                .booked
+                .fetch_update(Relaxed, Relaxed, |now| (now <= others).then_some(now + bytes))
+                .is_ok()
+            {
+                return Ok(Promise { total: &self.booked, bytes });
+            }
+        }
     }
 }
 
 impl Drop for Promise<'_> {
     fn drop(&mut self) {
-        let before = self.reserve.promised.fetch_sub(self.bytes, Relaxed);
+        let before = self.total.fetch_sub(self.bytes, Relaxed);
         debug_assert!(before >= self.bytes, "more is given back than was promised");
     }
 }

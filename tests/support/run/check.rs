@@ -3,10 +3,10 @@
 use super::halt::{Check, ok, wrong};
 use super::{Open, World};
 use crate::collected::{self, Noted};
-use crate::data::Span;
+use crate::data::{Edit, Key, Span, Write};
 use crate::hooks::Carried;
 use crate::model::{Map, short};
-use crate::op::{Op, Reopen};
+use crate::op::{How, Op, Reopen};
 use crate::settings::StoreChoice;
 use esker::{Db, Keyspace, ReadOptions, Readable};
 use esker_table::codec::checksum::crc32c;
@@ -36,7 +36,24 @@ impl World {
         verify(self.db()?)?;
         self.grow_old()?;
         self.reader = None;
+        self.check_cost()?;
+        self.start_afresh()?;
         self.shut(Reopen::Close)
+    }
+
+    /// Whatever has happened to it, the store deletes its keys, takes a write, and comes to rest at the size of that.
+    fn start_afresh(&mut self) -> Check {
+        for number in 0..self.open.len() {
+            let Some(tree) = &self.state.trees[number] else { continue };
+            let mut edits = Vec::from_iter(tree.map.keys().map(|key| Edit::Delete(Key(key.to_vec()))));
+            edits.push(Edit::Put(Key(b"afresh".to_vec()), self.fresh_value(20)));
+            let writes = Vec::from_iter(edits.into_iter().map(|edit| Write(number, edit)));
+            ok("after all trouble", self.write(&writes, How::PLAIN))?;
+            self.look()?;
+            self.compact(number, &Span::ALL)?;
+        }
+        self.rest()?;
+        self.check_all()
     }
 
     /// Entries with a time to live must disappear without further operations.

@@ -17,10 +17,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) struct Watch {
     jobs: AtomicU64,
     stalls: AtomicU64,
+    pub(super) flushes: AtomicU64,
+    pub(super) compacted_bytes: AtomicU64,
 }
 
 impl EventListener for Watch {
     fn on_event(&self, event: &Event) {
+        match event {
+            Event::FlushEnd { .. } => _ = self.flushes.fetch_add(1, Ordering::Relaxed),
+            Event::CompactionEnd { bytes, .. } => {
+                _ = self.compacted_bytes.fetch_add(*bytes, Ordering::Relaxed)
+            }
+            _ => {}
+        }
         let count = match event {
             Event::FlushEnd { .. } | Event::CompactionEnd { .. } => &self.jobs,
             Event::Stalled { .. } => &self.stalls,

@@ -6,7 +6,7 @@ use super::{DIR, World};
 use crate::op::Reopen;
 use crate::settings::{Encryption, Hook, KeyspaceChoice, StoreChoice, Workers};
 use crate::tally::{call, count, set};
-use esker::memory::Pool;
+use esker::memory::{Pool, RateLimit};
 use esker::testing::SimEnv;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions, Recovery};
 use std::collections::BTreeMap;
@@ -186,6 +186,11 @@ impl World {
             Workers::PoolOfThreads => set!(Builder, builder, pool(&call!(Pool::of_threads(2))?)),
             Workers::Pool => set!(Builder, builder, pool(&call!(Pool::new(self.store.memory, 2))?)),
         };
+        if self.store.switches & 1 == 1 {
+            let limit = call!(RateLimit::new(1 << 30))?;
+            call!(RateLimit::set(&limit, call!(RateLimit::get(&limit)).map(|rate| 2 * rate)))?;
+            builder = set!(Builder, builder, compaction_rate(&limit));
+        }
         let db = ok("open", call!(Builder::open(builder, DIR)))?;
         count("openings", 1);
         call!(Db::set_compaction_rate(&db, (self.store.switches == 7).then_some(200 << 20)))?;

@@ -109,6 +109,8 @@ struct World {
     /// How many flushes and compactions the model has taken into account. `None` if it must look in any case.
     seen: Option<u64>,
     gone: Gone,
+    /// The bytes of all writes.
+    user_bytes: u64,
 }
 
 /// Runs a case.
@@ -155,6 +157,7 @@ impl World {
             watch: Arc::default(),
             seen: None,
             gone: Gone::new(),
+            user_bytes: 0,
         };
         world.define(0, case.keyspace);
         world

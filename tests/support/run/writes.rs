@@ -173,6 +173,7 @@ impl World {
         let size = stored_size(key, edit.size() - key + below);
         open.largest_entry = open.largest_entry.max(size);
         open.written_bytes += size;
+        self.user_bytes += size;
         open.longest_key = open.longest_key.max(key);
         open.shrinks |= edit.key().is_none() || matches!(edit, Edit::PutExpiring(_, _, 0));
         open.had_expiries |= matches!(edit, Edit::PutExpiring(..));

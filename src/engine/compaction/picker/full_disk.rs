@@ -7,12 +7,10 @@ use super::leveled::Leveled;
 use super::stack::Stack;
 use super::value_gc::ValueGc;
 use super::{Choice, Pick, PickContext, Reason, by_age, entry_expiry, l0, tiered};
+use crate::compaction::dead_space::DELETE_BYTES;
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
-
-/// What a delete takes in a table, beside its key.
-const DELETE_BYTES: u64 = 8;
 
 /// See the head of this file.
 pub(crate) struct ForSpace<'a> {

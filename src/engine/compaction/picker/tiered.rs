@@ -34,11 +34,16 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     let free =
         runs.iter().take_while(|run| context.running.iter().all(|region| region.lies_below(run.age())));
     let sizes: Vec<u64> = free.map(InputRun::bytes).collect();
-    let (range, reason, score) = window(&sizes, sizes.len() == runs.len(), &context.options.compaction)
-        .or_else(|| expired(&runs, context).map(|start| (start..runs.len(), Reason::Expired, 0.5)))
-        .or_else(|| deletes_much(version, context).then_some((0..runs.len(), Reason::Tombstones, 0.5)))?;
-    let choice = combine(version, context, &runs, range)?;
-    Some(Pick { choice, reason, score })
+    let pick = |(range, reason, score)| {
+        Some(Pick { choice: combine(version, context, &runs, range)?, reason, score })
+    };
+    // If the older runs are damaged, or too large for the disk, the newer ones must not pile up.
+    let windows = (0..=sizes.len())
+        .rev()
+        .map_while(|count| window(&sizes[..count], count == runs.len(), &context.options.compaction));
+    (windows.filter_map(pick).find(|pick| context.is_possible(&pick.choice)))
+        .or_else(|| pick((expired(&runs, context)?..runs.len(), Reason::Expired, 0.5)))
+        .or_else(|| deletes_much(version, context).then(|| pick((0..runs.len(), Reason::Tombstones, 0.5)))?)
 }
 
 /// Merges everything into one run at the bottom.
