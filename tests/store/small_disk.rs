@@ -199,3 +199,23 @@ fn long_writes_of_many_threads_leave_the_reserve() {
     db.flush().unwrap();
     assert!(!db.is_empty().unwrap() && db.stats().read_only.is_none());
 }
+
+#[test]
+fn many_keyspaces_can_flush_what_they_have_accepted() {
+    let db = on(&disk_of(2 * DISK)).memory_budget(256 << 20).open("/db").unwrap();
+    let all =
+        Vec::from_iter((0..200).map(|n| db.create_keyspace(&format!("k{n}"), Default::default()).unwrap()));
+    let count = (0..).find(|&i| all[i as usize % 200].put(key(i), noise(i, 1000)).is_err()).unwrap();
+    assert!(count * 1000 > DISK / 4 * 5, "{count}");
+    db.flush().unwrap();
+}
+
+#[test]
+fn the_log_of_a_dropped_keyspace_makes_room() {
+    let env = disk_of(DISK);
+    let db = on(&env).memory_budget(256 << 20).open("/db").unwrap();
+    let old = db.create_keyspace("old", Default::default()).unwrap();
+    (0..2000).for_each(|i| old.put(key(i), noise(i, 2000)).unwrap());
+    db.drop_keyspace("old").unwrap();
+    db.put("long", noise(0, DISK / 3)).unwrap();
+}

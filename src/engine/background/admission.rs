@@ -16,6 +16,7 @@ use super::reclaim::{Need, ask_for_space, has_seen_all_writes, reclaim};
 use crate::batch::{Op, Ops};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
+use crate::fs::LEAST_FLOOR;
 use crate::read::{Bounds, Cursor, ReadOptions};
 use crate::store::{Core, Promise, Space};
 use crate::write::WriteOptions;
@@ -104,13 +105,9 @@ fn removes_much(core: &Core, op: Op<'_>, much: u64) -> Result<bool> {
     let (state, point) = keyspace.begin_read(None, || core.committer.visible());
     let mut cursor = Cursor::at(state, point, Bounds::all(), &ReadOptions::new().fill_cache(false));
     if !cursor.seek_first()? {
-        // FIFO frees deleted pairs only this way.
-        let has_entries = keyspace.version().totals().entries > 0;
-        return Ok(has_entries
-            && core.snapshots.count() == 0
-            && keyspace.memtable().range_delete_count() == 0
-            && op.key.is_empty()
-            && end.is_empty());
+        // FIFO frees deleted pairs only this way. A repetition must not take all of the floor.
+        let has_room = core.space().is_some_and(|space| space.free + space.held > LEAST_FLOOR / 2);
+        return Ok(op.key.is_empty() && end.is_empty() && has_room);
     }
     let has_first = range.contains(cursor.key());
     let (mut bytes, mut more) = (0, cursor.seek(op.key)?);

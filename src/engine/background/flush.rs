@@ -123,6 +123,19 @@ pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> 
     Ok(())
 }
 
+/// Removes the segments that no memtable needs. A flush of nothing makes no edit, and the drop of a keyspace leaves the log alone.
+pub(super) fn release_log(core: &Core) -> Result<()> {
+    core.note_failure(core.committer.leave_idle_segment(true))?;
+    let oldest = core.committer.oldest_needed_segment(&BTreeMap::new()).min(core.store.versions.newest_wal());
+    if oldest > core.store.versions.oldest_wal() {
+        // A subscription may still read them after a power loss.
+        core.sync_log()?;
+        core.log_and_apply(VersionEdit { oldest_wal: Some(oldest), ..VersionEdit::default() }, |_| ())?;
+    }
+    core.remove_old_segments();
+    Ok(())
+}
+
 /// Whether a memtable that was sealed at or before the sequence number `due` still waits for its flush.
 fn has_due(keyspace: &KeyspaceState, due: Option<SeqNo>) -> bool {
     !keyspace.is_dropped() && keyspace.sealed().first().is_some_and(|oldest| Some(oldest.seqno) <= due)

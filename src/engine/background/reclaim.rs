@@ -3,7 +3,7 @@
 
 use super::estimates::{dead_by_memtable, estimate_all};
 use super::fifo;
-use super::flush::flush_keyspace;
+use super::flush::{flush_keyspace, release_log};
 use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
 use super::scheduler::{keep_limit, tolerate};
@@ -130,6 +130,7 @@ impl Attempt<'_> {
         if !(is_paused() && has_seen_all_writes(core, self.need)) && self.flush_pays(space.margin / 2) {
             self.keyspaces.iter().try_for_each(|keyspace| unless_full(flush_keyspace(core, keyspace)))?;
         }
+        release_log(core)?;
         if self.compact(Effort::Drops)? {
             return Ok(true);
         }

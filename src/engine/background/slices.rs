@@ -2,7 +2,8 @@
 //!
 //! A merge frees its inputs only when it ends. So a merge that is too large is halved, again and again: the tables that span the middle
 //! are split there, one at a time. Each slice is then an ordinary merge of whole tables. That writes some data several times, but needs
-//! room for only one table or one slice. Splitting at all borders at once would make very many small tables.
+//! room for only one table or one slice. Splitting at all borders at once would make very many small tables. Each piece
+//! wastes about a block, so on a tiny disk the runs that have become small are joined on the way.
 //!
 //! ```text
 //!   L0   [a───────────────────z]        [a───────j] [k─────────z]
@@ -14,10 +15,11 @@ use super::interrupts;
 use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
 use super::run::run_pick;
-use crate::compaction::picker::{InputRun, Merge, largest_merge};
+use crate::compaction::picker::{InputRun, Merge, check, largest_merge};
 use crate::compaction::{Choice, Cuts, Pick, Reason, slice_borders};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
+use crate::manifest::FileMeta;
 use crate::store::Core;
 use crate::sync::{std_lock, std_try_lock};
 use crate::workers::stand_in;
@@ -28,6 +30,10 @@ use std::time::Duration;
 const SHARE: u64 = 3;
 /// Smaller slices would save less than the overhead of their tables takes.
 const LEAST_SLICE: u64 = 128 << 10;
+/// What the pieces of one run may waste until the last of them is merged.
+const WASTE_A_RUN: u64 = 64 << 10;
+/// Beside larger runs than this, that waste does not matter.
+const MOST_JOINED: u64 = 1 << 20;
 /// How often a merge that waits for the reserve looks whether it must give up.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
@@ -88,11 +94,15 @@ fn run_merge(
     // Other merges get their turn between the steps. The whole may take hours.
     drop(room);
     let borders = slice_borders(&core.caches.tables, &merge, slice);
-    run_halves(keyspace, merge, slice, &borders, &|choice| {
+    run_halves(core, keyspace, merge, slice, &borders, &|choice| {
         core.store.health.check_writable()?;
         let Choice::Merge(step) = &choice else { return run(choice) };
         check_keepers(core, keyspace, step, reason)?;
         let bytes = step.bytes() + step.moved_bytes();
+        // Small pieces could take the floor, and a split gives nothing back.
+        if step.inputs.len() == 1 && core.space().is_some_and(|space| space.usable + space.promised == 0) {
+            return Err(core.refusal("a compaction"));
+        }
         Room::take(core, keyspace, bytes)?.spend(bytes, || run(choice).map(|()| core.remove_replaced()))
     })
 }
@@ -146,6 +156,7 @@ impl<'a> Room<'a> {
 
 /// Each step leaves a valid version, so the work may stop anywhere.
 fn run_halves(
+    core: &Core,
     keyspace: &KeyspaceState,
     mut merge: Merge,
     slice: u64,
@@ -158,6 +169,9 @@ fn run_halves(
     if merge.bytes() <= slice || borders.is_empty() {
         return run(Choice::Merge(merge));
     }
+    if core.space().is_some_and(|space| space.spare < merge.inputs.len() as u64 * WASTE_A_RUN) {
+        join_small_runs(keyspace, &mut merge.inputs, slice, run)?;
+    }
     let middle = borders.len() / 2;
     let (mut lower, mut upper) = (Vec::new(), Vec::new());
     for mut input in std::mem::take(&mut merge.inputs) {
@@ -166,9 +180,52 @@ fn run_halves(
     }
     for (mut inputs, borders) in [(lower, &borders[..middle]), (upper, &borders[middle + 1..])] {
         inputs.retain(|input| !input.tables.is_empty());
-        run_halves(keyspace, Merge { inputs, ..merge.clone() }, slice, borders, run)?;
+        run_halves(core, keyspace, Merge { inputs, ..merge.clone() }, slice, borders, run)?;
     }
     Ok(())
+}
+
+/// Merges neighbours among `inputs` that fit into one slice, into the oldest of their runs.
+fn join_small_runs(
+    keyspace: &KeyspaceState,
+    inputs: &mut Vec<InputRun>,
+    slice: u64,
+    run: &dyn Fn(Choice) -> Result<()>,
+) -> Result<()> {
+    let mut first = 0;
+    while first < inputs.len() {
+        let join = |last: usize| {
+            Merge::new(inputs[first..=last].to_vec(), (inputs[last].level, inputs[last].run), u64::MAX)
+        };
+        let fitting =
+            (first + 1..inputs.len()).map(join).take_while(|join| join.bytes() <= slice.min(MOST_JOINED));
+        if let Some(join) =
+            fitting.filter(|join| check(&keyspace.version(), &Choice::Merge(join.clone())).is_ok()).last()
+        {
+            let start = join.tables().map(|table| table.smallest.clone()).min().unwrap_or_default();
+            let end = join.tables().map(|table| table.end()).max().unwrap_or_default();
+            // The list would keep the replaced tables on the disk.
+            inputs.drain(first..first + join.inputs.len() - 1);
+            inputs[first].tables.clear();
+            run(Choice::Merge(join))?;
+            inputs[first].tables = tables_between(keyspace, &inputs[first], &start, &end);
+        }
+        first += 1;
+    }
+    inputs.retain(|input| !input.tables.is_empty());
+    Ok(())
+}
+
+/// The tables that the run of `input` has now from `start` to `end`.
+fn tables_between(
+    keyspace: &KeyspaceState,
+    input: &InputRun,
+    start: &[u8],
+    end: &[u8],
+) -> Vec<Arc<FileMeta>> {
+    let version = keyspace.version();
+    let runs = version.levels[input.level].runs.iter().filter(|run| run.id == input.run);
+    runs.flat_map(|run| run.overlapping(Some(start), Some(end))).cloned().collect()
 }
 
 /// Takes the tables from `border` on out of `input`. A table that spans the border is rewritten in place first.
@@ -187,10 +244,8 @@ fn split_off(
         input.tables.remove(at);
         let cuts = Cuts { borders: vec![border.to_vec()], hints: Vec::new() };
         run(Choice::Merge(Merge { cuts, ..rewrite }))?;
-        let version = keyspace.version();
-        let runs = version.levels[input.level].runs.iter().filter(|run| run.id == input.run);
-        let pieces = runs.flat_map(|run| run.overlapping(Some(&start), Some(&end)));
-        input.tables.splice(at..at, pieces.cloned());
+        let pieces = tables_between(keyspace, input, &start, &end);
+        input.tables.splice(at..at, pieces);
     }
     let at = count_below(input);
     Ok(InputRun { tables: input.tables.split_off(at), ..*input })

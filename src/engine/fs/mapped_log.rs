@@ -20,6 +20,7 @@
 //! it is touched. If that fails, a system call writes the record instead. Two cases can still raise a signal:
 //! - A page was written back and evicted before it was filled, and the device fails to read it again.
 //! - A page was written back before it was filled, and a copy-on-write file system has no space for the changed page.
+//!   So the log is not mapped on those that are known for it.
 //!
 //! `TableIo::Pread` avoids both cases, because it turns off maps of logs too.
 
@@ -110,7 +111,8 @@ impl MappedLog {
 
     /// Like [`new`](Self::new), with `mapped` bytes in a window.
     fn with_window(file: File, mapped: usize) -> MappedLog {
-        let end = AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain: false, mapped };
+        let is_plain = super::system::copies_on_write(&file);
+        let end = AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain, mapped };
         MappedLog { file, end: Mutex::new(end) }
     }
 }

@@ -122,6 +122,17 @@ pub(super) fn allocate(_file: &File, _from: u64, _end: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Whether the file system needs new space for each change of a file.
+#[cfg(target_os = "linux")]
+pub(super) fn copies_on_write(file: &File) -> bool {
+    const BTRFS: u32 = 0x9123_683e;
+    const ZFS: u32 = 0x2fc1_2fc1;
+    const BCACHEFS: u32 = 0xca45_1a4e;
+    !cfg!(miri)
+        && rustix::fs::fstatfs(file)
+            .is_ok_and(|found| [BTRFS, ZFS, BCACHEFS].contains(&(found.f_type as u32)))
+}
+
 /// See [`super::Env::update_free_space`]. Btrfs counts at its next commit, and XFS frees removed files in the background.
 /// Ext4 counts at once, and is spared the sync of everybody's files. An error stays for the sync of its own file.
 #[cfg(target_os = "linux")]

@@ -373,7 +373,8 @@ impl KeyspaceState {
             // Entries that were ingested, or flushed since the last check, are not in the memtable but in the newest run of L0.
             let flushed =
                 layers.version.levels[0].runs.first().map_or(0, |run| run.tables.extremes().max_seqno);
-            flushed.max(layers.mem.max_seqno())
+            let sealed = layers.sealed.back().map_or(0, |sealed| sealed.mem.max_seqno());
+            flushed.max(sealed).max(layers.mem.max_seqno())
         };
         self.activity.note_newest(newest, now);
     }

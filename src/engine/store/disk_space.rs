@@ -115,7 +115,9 @@ impl Core {
         if let Ok(segments @ 1..) = env.read_dir(&dir.join(KEPT_LOG)).map(|names| names.len()) {
             parts.push(format!("segments that wait for a subscription, a feed or a backup: {segments}"));
         }
-        if let Some(paused) = keyspaces.iter().find(|keyspace| keyspace.is_paused()) {
+        if let Some(paused) =
+            keyspaces.iter().filter(|one| one.is_paused()).max_by_key(|one| one.version().bytes())
+        {
             parts.push(format!("the compactions of `{}` are paused", paused.name()));
         }
         if let Some(fifo) =

@@ -1,6 +1,6 @@
 //! [`Reserve`]: the disk space that a store holds, because freeing space needs some.
 //!
-//! **The invariant:** whatever others do to the disk, a store has the space to open, to flush what it has accepted, and to take
+//! **The invariant:** even if others fill the disk, a store has the space to open, to flush what it has accepted, and to take
 //! a range delete or a drop. Unless it is small and the disk was roomy, it also has the space for one compaction.
 //!
 //! ```text
@@ -49,8 +49,11 @@ const ROOMY: u64 = 64;
 const SMALL: u64 = 16;
 /// What the MANIFEST needs for a table, beside its keys.
 const RECORD_BYTES: u64 = 128;
-/// The floor has a block for each keyspace, whose flush may have to write one.
+/// The usual unit of space.
 const BLOCK: u64 = 4 << 10;
+/// A compaction in slices splits each of up to `MOST_RUNS` runs, and some of the halves again. Each piece wastes about a block.
+const MOST_RUNS: u64 = 64;
+const MORE_PIECES: u64 = 24;
 /// What others have freed on a full disk shows after this time.
 const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
@@ -108,6 +111,8 @@ pub(crate) struct Space {
     pub(crate) promised: u64,
     /// The room for one compaction.
     pub(crate) for_merge: u64,
+    /// The room to flush the memtables.
+    for_flush: u64,
     /// What writes may take.
     pub(crate) spare: u64,
     /// The unit in which `spare` is judged.
@@ -164,7 +169,9 @@ impl Reserve {
         let largest = runs().map(|run| run.tables.extremes().max_size).max().unwrap_or(0);
         let largest_values = value_tables().map(|table| table.size).max().unwrap_or(0);
         self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
-        self.merge_bytes.store(largest + largest_values, Relaxed);
+        let most_runs = versions.iter().map(|version| version.runs().count() as u64).max().unwrap_or(0);
+        let for_pieces = if largest == 0 { 0 } else { (most_runs.min(MOST_RUNS) + MORE_PIECES) * BLOCK };
+        self.merge_bytes.store(largest + largest_values + for_pieces, Relaxed);
         let key_bytes = |run: &SortedRun| run.tables.first().map_or(0, |table| table.largest.len() as u64);
         let deletes = |run: &SortedRun| {
             let totals = run.tables.totals();
@@ -173,7 +180,8 @@ impl Reserve {
         self.delete_bytes.store(runs().map(deletes).sum(), Relaxed);
         let records = |run: &SortedRun| run.tables.len() as u64 * (RECORD_BYTES + 2 * key_bytes(run));
         let manifest = runs().map(records).sum::<u64>() + value_tables().count() as u64 * RECORD_BYTES;
-        self.file.floor.store(LEAST_FLOOR + 2 * manifest + versions.len() as u64 * BLOCK, Relaxed);
+        self.file.floor.store(LEAST_FLOOR + 2 * manifest + versions.len() as u64 * 2 * RECORD_BYTES, Relaxed);
+
         self.file.allowed.store(0, Relaxed);
     }
 
@@ -192,6 +200,9 @@ impl Reserve {
         let whole = free.saturating_add(held + self.table_bytes());
         let usable = free.saturating_add(held).saturating_sub(self.file.floor.load(Relaxed));
         let unflushed = (committer.active_bytes() + committer.backpressure.sealed_bytes()) as u64;
+        // Each keyspace may get a table and a value table, and each of those wastes a part of a block.
+        let tables = 2 * committer.store.versions.with_state(|state| state.keyspaces.len() as u64);
+        let for_flush = unflushed + unflushed / TABLE_SHARE + tables * BLOCK;
         let promised = self.promised.load(Relaxed);
         // A copy may be larger than its table.
         let for_merge = (self.merge_bytes.load(Relaxed) / 4 * 5).min(HUGE.max(whole / 4));
@@ -201,8 +212,9 @@ impl Reserve {
             usable,
             promised,
             for_merge,
-            unpromised: usable.saturating_sub(unflushed + promised),
-            spare: usable.saturating_sub(unflushed + promised.max(for_merge)),
+            for_flush,
+            unpromised: usable.saturating_sub(for_flush + promised),
+            spare: usable.saturating_sub(for_flush + promised.max(for_merge)),
             margin: (whole / MARGIN_SHARE).clamp(LEAST_MARGIN, MOST_MARGIN),
             table_bytes: (whole / TABLE_SHARE).max(LEAST_TABLE_BYTES),
             unflushed,
@@ -248,7 +260,7 @@ impl Reserve {
         }
         let accepted = if space.leaves(0, bytes) { bytes } else { 0 };
         let ahead = (2 * space.allowance().max(accepted)).min(space.spare / 4).max(2 * LEAST_ALLOWED);
-        self.file.floor.load(Relaxed) + space.unflushed + to_free + ahead
+        self.file.floor.load(Relaxed) + space.for_flush + to_free + ahead
     }
 
     /// Whether a late report could change a decision. It may count the unsynced log as free, and removed files as taken.

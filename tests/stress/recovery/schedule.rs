@@ -3,9 +3,9 @@
 use super::disk::Disk;
 use super::tenant::{LIFE, Tenant, fits};
 use super::{Check, ensure};
-use esker::CompactionStrategy;
 use esker::random::Random;
 use esker::testing::{CrashMode, Fault};
+use esker::{CompactionStrategy, Env};
 use esker_tests::tally::count;
 
 type Step = fn(&mut Schedule, usize) -> Check;
@@ -296,7 +296,12 @@ impl Schedule {
         env.fail_from(env.calls() + self.random.below(2) * self.random.below(400), Fault::Stop);
         let _ = self.compact(who);
         let crash = CrashMode::Subset(self.random.next_u64());
-        self.disk.simulated = Some(if loses_power { env.power_loss(crash) } else { env.kill() });
+        let after = if loses_power { env.power_loss(crash) } else { env.kill() };
+        // Removed files may be back, although their space was used again. No real disk holds more than its size.
+        if loses_power && after.free_space(&self.disk.root) == Some(0) {
+            after.set_capacity(Some(after.used_space()));
+        }
+        self.disk.simulated = Some(after);
         env.fail_from(0, Fault::Stop);
         self.tenants.iter_mut().for_each(|tenant| drop(tenant.close()));
         if self.random.one_in(4) {

@@ -72,7 +72,8 @@ impl Schedule {
         let (bytes, live) = (self.disk.bytes_in(&tenant.dir, ".sst"), tenant.live_bytes());
         ensure!(
             bytes <= live * 3 / 2 + (256 << 10),
-            "{live} live bytes take {bytes} at rest, beside a reserve of {}",
+            "{live} live bytes take {bytes} at rest: {:?}, and a reserve of {}",
+            tenant.db().keyspace_stats()?,
             self.disk.bytes_in(&tenant.dir, "RESERVE")
         );
         tenant.check_rows()

@@ -298,7 +298,11 @@ pub(crate) struct Merge {
 
 impl Merge {
     /// A merge of `inputs` into a level and a run.
-    fn new(inputs: Vec<InputRun>, (output_level, output_run): (usize, u64), table_bytes: u64) -> Merge {
+    pub(crate) fn new(
+        inputs: Vec<InputRun>,
+        (output_level, output_run): (usize, u64),
+        table_bytes: u64,
+    ) -> Merge {
         Merge {
             inputs,
             output_level,
