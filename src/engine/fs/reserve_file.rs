@@ -39,6 +39,8 @@ fn round_up(len: u64) -> u64 {
 pub(crate) struct ReserveFile {
     env: Arc<dyn Env>,
     pub(super) dir: PathBuf,
+    /// Kept, because a put that grows the file must not allocate memory.
+    path: PathBuf,
     /// The length of the file. `None` while this process must leave it alone, or if the environment cannot allocate.
     len: Mutex<Option<u64>>,
     /// The bytes at its start that only small writes may take.
@@ -57,6 +59,7 @@ impl ReserveFile {
         Arc::new(ReserveFile {
             env,
             dir: dir.to_owned(),
+            path: dir.join(RESERVE),
             len: Mutex::new(None),
             floor: AtomicU64::new(LEAST_FLOOR),
             allowed: AtomicU64::new(0),
@@ -67,12 +70,11 @@ impl ReserveFile {
 
     /// Takes over what the last opening has left. The caller must have locked the directory.
     pub(crate) fn open(&self) {
-        let path = self.dir.join(RESERVE);
-        let mut len = if self.free().is_some() { self.env.file_len(&path).unwrap_or(0) } else { 0 };
+        let mut len = if self.free().is_some() { self.env.file_len(&self.path).unwrap_or(0) } else { 0 };
         // The copy of a directory may share the file, or have a hole for it.
         let has_holes = || self.set_len(len).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
-        if len > 0 && (self.env.is_linked(&path) || has_holes()) {
-            let _ = self.env.remove_file(&path);
+        if len > 0 && (self.env.is_linked(&self.path) || has_holes()) {
+            let _ = self.env.remove_file(&self.path);
             len = 0;
         }
         *std_lock(&self.len) = Some(len);
@@ -144,6 +146,6 @@ impl ReserveFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.env.allocate(&self.dir.join(RESERVE), len)
+        self.env.allocate(&self.path, len)
     }
 }
