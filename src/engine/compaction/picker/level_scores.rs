@@ -2,7 +2,7 @@
 
 use super::leveled::{LAST, Leveled, full_depth, is_dense};
 use super::stack::Stack;
-use super::{Choice, Pick, Reason, TableSpan, l0};
+use super::{Choice, LEAST_COVERED, Pick, Reason, TableSpan, l0};
 use crate::manifest::Totals;
 
 /// The score of a stack that has `l0_trigger` runs while writes are not heavy. Readers gain from its merge, but no writer waits for it.
@@ -124,7 +124,9 @@ impl Leveled<'_> {
     /// Whether the range deletes of a stack free much for what its way to the last level rewrites.
     fn covers_much(&self, stack: &Stack) -> bool {
         let covered = self.context.covered(stack.tables());
-        covered > 0 && covered.saturating_mul(WORTH) >= stack.totals.bytes + stack.below(self.version).bytes
+        let least = if stack.level() == 0 && !self.context.is_idle { LEAST_COVERED } else { 0 };
+        covered > least
+            && covered.saturating_mul(WORTH) >= stack.totals.bytes + stack.below(self.version).bytes
     }
 
     /// Whether the tables of a stack that consist mostly of deletes may delete much of the next level.

@@ -60,6 +60,9 @@ use value_gc::ValueGc;
 /// From this score on, a merge may take a thread that is kept for L0.
 const OVERDUE: f64 = 3.0;
 
+/// New range deletes that cover fewer bytes are not worth the syncs of a merge until the keyspace is idle.
+const LEAST_COVERED: u64 = 64 << 10;
+
 /// The inputs of a picker, apart from the version.
 #[derive(Clone)]
 pub(crate) struct PickContext<'a> {

@@ -16,8 +16,8 @@
 //! The output gets the largest id of its inputs. So newer runs of its level stay above it and older runs below.
 
 use super::{
-    Choice, InputRun, Merge, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom, same_layout, similar,
-    sizes,
+    Choice, InputRun, LEAST_COVERED, Merge, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
+    same_layout, similar, sizes,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Totals, Version};
 use crate::options::CompactionStrategy;
@@ -66,7 +66,7 @@ fn inputs_by_age(version: &Version) -> Vec<InputRun> {
 fn deletes_much(version: &Version, context: &PickContext<'_>) -> bool {
     let Totals { deletes, entries, bytes, range_tombstones, .. } = version.totals();
     let by_keys = deletes > 0 && deletes.saturating_mul(3) >= entries;
-    let by_ranges = range_tombstones > 0 && context.covered(version.tables()) > bytes / 2;
+    let by_ranges = range_tombstones > 0 && context.covered(version.tables()) > LEAST_COVERED.max(bytes / 2);
     version.runs().count() > 1 && (by_keys || by_ranges)
 }
 
