@@ -219,3 +219,16 @@ fn the_log_of_a_dropped_keyspace_makes_room() {
     db.drop_keyspace("old").unwrap();
     db.put("long", noise(0, DISK / 3)).unwrap();
 }
+
+#[test]
+fn openings_do_not_wear_down_a_reserve_whose_spare_part_deletes_have_taken() {
+    let env = disk_of(1 << 40);
+    let mut db = on(&env).open("/db").unwrap();
+    env.set_capacity(Some(env.used_space()));
+    (0..150).for_each(|i| db.delete(noise(i, 200)).unwrap());
+    for _ in 0..200 {
+        db.close().unwrap();
+        db = on(&env).open("/db").unwrap();
+    }
+    db.delete_range(..).and_then(|()| db.compact(..)).unwrap();
+}

@@ -4,6 +4,7 @@ use crate::background::{self, Pool, Threads};
 use crate::batch::Ops;
 use crate::conflicts::{OutsideWrites, ReadSet};
 use crate::error::{Error, Result};
+use crate::fs::LEAST_FLOOR;
 use crate::in_memory::Limit;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::VersionEdit;
@@ -249,8 +250,12 @@ fn shorten_log(core: &Core, replayed: usize) {
     core.remove_old_segments();
     if replayed > REPLAYED_SEGMENTS {
         // The store opens even if this fails. It can be read, and reports why it cannot be written.
-        let _ =
-            core.all_keyspaces().iter().try_for_each(|keyspace| background::flush_keyspace(core, keyspace));
+        let _ = core.all_keyspaces().iter().try_for_each(|keyspace| {
+            // The segments of earlier openings may have taken the room for this flush, and only it frees them.
+            core.reserve.file.floor.store(LEAST_FLOOR / 2, Ordering::Relaxed);
+            background::flush_keyspace(core, keyspace)
+        });
+        core.note_tables();
     }
 }
 

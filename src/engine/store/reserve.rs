@@ -14,7 +14,7 @@
 //! 2. A write is accepted only if it fits into the *spare* part. `background/admission.rs` has the exceptions for deletes.
 //! 3. Flushes and compactions [borrow](crate::fs::LendingEnv) from the file, down to the floor. They pay back when their inputs
 //!    are removed. So a compaction whose inputs somebody keeps must fit into the spare part too.
-//! 4. The floor is lent only to the MANIFEST and to writes of a few blocks.
+//! 4. The floor is lent only to an opening, to the MANIFEST and to writes of a few blocks.
 //!
 //! Asking the system for each write would be slow, so writers get an *allowance* between two looks. The file covers it too.
 
