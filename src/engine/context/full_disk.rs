@@ -103,12 +103,16 @@ mod tests {
     #[test]
     fn after_a_failure_only_a_table_that_fits_ends_the_shortage() {
         let disk = FullDisk::default();
+        assert!(!disk.is_paused(Duration::ZERO) && disk.check().is_ok());
         assert!(disk.begin(&Error::Closed, Some(Retry::after_pause(Duration::ZERO, Some(100)))));
         assert!(!disk.begin(&Error::Closed, None) && disk.check().is_err());
         disk.note_free_space(100 + WORTH_A_TRY);
-        assert!(disk.is_paused(PAUSE / 2) && !disk.is_paused(PAUSE));
+        assert!(disk.is_paused(Duration::from_secs(14)) && !disk.is_paused(PAUSE));
         disk.note_free_space(101 + WORTH_A_TRY);
         assert!(!disk.is_paused(PAUSE / 2) && !disk.end() && disk.is_full());
+        assert!(disk.check().is_err());
+        assert!(!disk.begin(&Error::Closed, Some(Retry::after_pause(Duration::ZERO, None))), "known already");
+        assert!(disk.is_paused(Duration::from_secs(4)) && !disk.is_paused(Duration::from_secs(6)));
         disk.note_fit();
         assert!(disk.end() && !disk.is_full() && disk.check().is_ok());
     }
