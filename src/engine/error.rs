@@ -3,9 +3,10 @@
 use crate::fork::{self, Origin};
 use esker_table::TableError;
 use std::any::Any;
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::{fmt, io};
 
 /// The `action` of an [`Error::Io`] when the error comes from a table format.
@@ -17,6 +18,13 @@ pub(crate) const DISK_FULL: &str = "the disk is full";
 /// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for the holder, so
 /// `Display` looks it up here.
 static LOCKED_BY: Mutex<Option<(PathBuf, String)>> = Mutex::new(None);
+
+/// What the latest errors of a full disk say besides. `Io` has no field for it, and a wrapped source would lose its
+/// `raw_os_error`, which programs test.
+static REMARKS: Mutex<VecDeque<(Weak<io::Error>, String)>> = Mutex::new(VecDeque::new());
+
+/// A program that keeps more errors than this finds the older ones without their remarks.
+const MAX_REMARKS: usize = 64;
 
 /// The result of an operation of the engine.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -225,7 +233,34 @@ fn locked_by(path: &Path) -> Option<String> {
     last.as_ref().filter(|(locked, _)| locked == path).map(|(_, by)| by.clone())
 }
 
+fn remark_on(source: &Arc<io::Error>) -> Option<String> {
+    let _forks = fork::hold_off();
+    let remarks = REMARKS.lock().unwrap_or_else(PoisonError::into_inner);
+    remarks.iter().find(|(of, _)| of.as_ptr() == Arc::as_ptr(source)).map(|(_, remark)| remark.clone())
+}
+
 impl Error {
+    /// Adds a remark to the message of an error for lack of space.
+    pub(crate) fn with_remark(self, remark: String) -> Error {
+        match self {
+            Error::Io { ref source, .. } if source.raw_os_error().is_some() => {
+                let _forks = fork::hold_off();
+                let mut remarks = REMARKS.lock().unwrap_or_else(PoisonError::into_inner);
+                remarks.retain(|(of, _)| of.strong_count() > 0);
+                remarks.push_front((Arc::downgrade(source), remark));
+                remarks.truncate(MAX_REMARKS);
+                self
+            }
+            Error::Io { path, action, source } => Error::io(
+                &path,
+                action,
+                io::Error::new(source.kind(), format!("{DISK_FULL}: {source}{remark}")),
+            ),
+            Error::ReadOnly { reason } => Error::ReadOnly { reason: reason + &remark },
+            other => other,
+        }
+    }
+
     pub(crate) fn io(path: &Path, action: &'static str, source: io::Error) -> Error {
         // A source of bytes has no other way to report a page that is not authentic.
         if let Some(TableError::Corruption { offset, what }) =
@@ -320,11 +355,14 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Error::Io { path, action, source } => {
-                write!(f, "cannot {action} {}: {source}", path.display())?;
-                if self.is_out_of_space() {
-                    f.write_str("; free some space")?;
+                write!(f, "cannot {action} {}: ", path.display())?;
+                if !self.is_out_of_space() {
+                    return write!(f, "{source}");
                 }
-                Ok(())
+                match remark_on(source) {
+                    Some(remark) => write!(f, "{DISK_FULL}: {source}{remark}; free some space"),
+                    None => write!(f, "{source}; free some space"),
+                }
             }
             Error::Corruption { path, offset, what } => {
                 write!(f, "{} is damaged at offset {offset}: {what}", path.display())
@@ -481,5 +519,19 @@ impl std::error::Error for Error {
             Error::Io { source, .. } => Some(source.as_ref()),
             _ => None,
         }
+    }
+}
+
+#[cfg(all(test, unix, not(loom)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remark_leaves_the_code_of_the_system() {
+        let full = || Error::io(Path::new("log"), "write", io::Error::from_raw_os_error(libc::ENOSPC));
+        let error = full().with_remark("; a cursor is open".to_owned());
+        assert!(matches!(&error, Error::Io { source, .. } if source.raw_os_error() == Some(libc::ENOSPC)));
+        assert!(error.clone().to_string().contains("a cursor is open"));
+        assert!(!full().to_string().contains("a cursor"));
     }
 }

@@ -5,10 +5,10 @@ use super::replace_damaged::replace_damaged;
 use super::slices::{is_crowded, run_within_space};
 use super::{fifo, interrupts, outdated};
 use crate::compaction::{self, Choice, Pick, PickContext, Reason, Region};
-use crate::context::Retry;
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
+use crate::sync::std_lock;
 use crate::workers::{Duty, Lane};
 use std::sync::Arc;
 
@@ -81,11 +81,10 @@ impl Scheduler<'_> {
             // Wake the writers that wait for the blocked compaction, so that they return an error.
             self.core.committer.backpressure.progress.signal();
         }
-        if is_blocked_by_space(self.core, keyspace) {
-            let error = self.core.refusal("the compaction that writers wait for");
-            if self.core.store.health.full_disk.begin(&error, Some(Retry::default())) {
-                self.core.store.events.report(&error);
-            }
+        let is_blocked = is_blocked_by_space(self.core, keyspace);
+        let verdict = is_blocked.then(|| self.core.refusal("the compaction that writers wait for"));
+        let before = std::mem::replace(&mut *std_lock(&keyspace.backlog.lack_of_room), verdict);
+        if is_blocked && before.is_none() {
             self.core.committer.backpressure.progress.signal();
         }
         self.propose(keyspace, &keyspace.claims.running()).map(|work| work.score())

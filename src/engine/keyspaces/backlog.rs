@@ -1,6 +1,7 @@
 //! [`Backlog`]: how far the background work of a keyspace is behind.
 
 use super::pace::{Limits, Pace, Pressure, pace};
+use crate::error::Error;
 use crate::manifest::Version;
 use crate::options::CompactionStrategy;
 use crate::sync::std_lock;
@@ -27,6 +28,9 @@ pub(crate) struct Backlog {
     /// before the first such merge.
     merge_rate: AtomicU64,
     measured: Mutex<Measured>,
+    /// Set by the scheduler if the disk has no room for the compaction that writers wait for. Space may return at
+    /// any time, so a writer clears this before it waits, and heeds only a new verdict.
+    pub(crate) lack_of_room: Mutex<Option<Error>>,
 }
 
 /// The bytes in the memtables of the whole store, and their limits.

@@ -2,7 +2,7 @@
 
 use super::core::Core;
 use super::reserve::Space;
-use crate::error::{DISK_FULL, Error};
+use crate::error::Error;
 use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::Version;
@@ -78,14 +78,7 @@ impl Core {
         if !error.is_out_of_space() || error.to_string().contains(HOLDERS) {
             return error;
         }
-        match error {
-            Error::Io { path, action, source } => {
-                let what = format!("{DISK_FULL}: {source}{}", self.holders());
-                Error::io(&path, action, io::Error::new(source.kind(), what))
-            }
-            Error::ReadOnly { reason } => Error::ReadOnly { reason: reason + &self.holders() },
-            other => other,
-        }
+        error.with_remark(self.holders())
     }
 
     fn holders(&self) -> String {

@@ -21,7 +21,7 @@ use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
-use crate::error::{DISK_FULL, Error, Result};
+use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::FileName;
 use crate::fs::{DirLock, Env, LEAST_FLOOR, LendingEnv, LockMode, ReserveFile, foreign};
@@ -296,16 +296,14 @@ fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> 
 }
 
 fn explain_full_disk(error: Error) -> Error {
-    match error {
-        Error::Io { path, action, source } if error.is_out_of_space() => {
-            let what = format!(
-                "{DISK_FULL}: {source}; the store has neither a reserve nor obsolete files, so it opens only for reading until about {} KiB are free",
-                LEAST_FLOOR >> 10
-            );
-            Error::io(&path, action, io::Error::new(source.kind(), what))
-        }
-        other => other,
+    if !error.is_out_of_space() {
+        return error;
     }
+    error.with_remark(format!(
+        "; the store has neither a reserve nor obsolete files, so it opens only for reading until about {} KiB \
+         are free",
+        LEAST_FLOOR >> 10
+    ))
 }
 
 fn refuse_unknown_features(dir: &Path, replay: &wal::Replay) -> Result<()> {

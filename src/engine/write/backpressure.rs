@@ -119,6 +119,19 @@ impl Progress {
     }
 }
 
+/// Fails if the keyspace is at a hard limit, and damaged tables or a full disk block its compactions.
+fn check_compactable(keyspace: &KeyspaceState) -> Result<()> {
+    let backlog = &keyspace.backlog;
+    if backlog.l0_runs.load(Ordering::Relaxed) >= backlog.limits().l0_runs.1 {
+        keyspace.unreadable.check()?;
+    }
+    check_room(keyspace)
+}
+
+fn check_room(keyspace: &KeyspaceState) -> Result<()> {
+    std_lock(&keyspace.backlog.lack_of_room).clone().map_or(Ok(()), Err)
+}
+
 impl Backpressure {
     pub(crate) fn new(
         store: Arc<StoreContext>,
@@ -305,6 +318,10 @@ impl Backpressure {
     ) -> Result<()> {
         let began = self.store.env.monotonic();
         self.counters.stalls.fetch_add(1, Ordering::Relaxed);
+        self.for_each_written(keyspace, |keyspace| {
+            std_lock(&keyspace.backlog.lack_of_room).take();
+            Ok(())
+        })?;
         loop {
             let seen = self.progress.count();
             self.store.health.check_writable()?;
@@ -312,11 +329,12 @@ impl Backpressure {
                 break;
             }
             self.store.health.full_disk.check()?;
-            self.check_readable(keyspace)?;
+            self.for_each_written(keyspace, check_compactable)?;
             if !self.workers.stepped {
                 self.workers.wake();
                 self.progress.wait(seen, None);
             } else if !step()? {
+                self.for_each_written(keyspace, check_room)?;
                 break;
             }
         }
@@ -324,13 +342,12 @@ impl Backpressure {
         Ok(())
     }
 
-    /// Fails if the keyspace is at a hard limit, and damaged tables block the compactions that would reduce its backlog.
-    fn check_readable(&self, keyspace: Option<&KeyspaceState>) -> Result<()> {
-        let check = |keyspace: &KeyspaceState| {
-            let backlog = &keyspace.backlog;
-            let is_full = backlog.l0_runs.load(Ordering::Relaxed) >= backlog.limits().l0_runs.1;
-            if is_full { keyspace.unreadable.check() } else { Ok(()) }
-        };
+    /// Calls `check` for the keyspace of a write, or for all if that is not known.
+    fn for_each_written(
+        &self,
+        keyspace: Option<&KeyspaceState>,
+        check: fn(&KeyspaceState) -> Result<()>,
+    ) -> Result<()> {
         match keyspace {
             Some(keyspace) => check(keyspace),
             None => self.keyspaces.read().iter().try_for_each(|keyspace| check(keyspace)),

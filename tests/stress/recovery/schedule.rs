@@ -7,6 +7,7 @@ use esker::random::Random;
 use esker::testing::{CrashMode, Fault};
 use esker::{CompactionStrategy, Env};
 use esker_tests::tally::count;
+use std::sync::atomic::Ordering::Relaxed;
 
 type Step = fn(&mut Schedule, usize) -> Check;
 
@@ -229,6 +230,8 @@ impl Schedule {
 
     fn run_briefly(&mut self, who: usize) -> Check {
         let count = self.most_rows(who) / self.random.pick(&[12, 1000]);
+        let must_compact = self.has_room() && self.disk.has_threads() && !self.tenants[who].is_fifo();
+        self.tenants[who].compacts_slowly.store(must_compact, Relaxed);
         let mut runs = Vec::new();
         for _ in 0..ROUNDS {
             self.tenants[who].close()?;
@@ -237,7 +240,7 @@ impl Schedule {
             let rows = Vec::from_iter((0..count).map(|_| self.any_row(who)));
             self.put_all(who, rows)?;
         }
-        let must_compact = self.has_room() && self.disk.has_threads() && !self.tenants[who].is_fifo();
+        self.tenants[who].compacts_slowly.store(false, Relaxed);
         // The first runs may inherit a load's backlog.
         ensure!(
             !must_compact || runs[4..].iter().all(|&runs| runs <= 11),

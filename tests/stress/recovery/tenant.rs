@@ -10,11 +10,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// After this many steps, background work must be done.
 const MANY_STEPS: usize = 20_000;
+
+/// A slow compaction takes this much longer. Otherwise those of a small store in memory would end within any run.
+const SLOWNESS: Duration = Duration::from_millis(25);
 
 /// How long the rows live that expire.
 pub(super) const LIFE: Duration = Duration::from_secs(1_000_000);
@@ -40,6 +43,7 @@ pub(super) struct Tenant {
     /// The bytes that it has put, and those that it has deleted.
     pub(super) user_bytes: u64,
     compacted: Arc<AtomicU64>,
+    pub(super) compacts_slowly: Arc<AtomicBool>,
 }
 
 /// Whether the disk had room for a call. Any other error is a finding.
@@ -71,15 +75,17 @@ impl Tenant {
             rows: BTreeMap::new(),
             user_bytes: 0,
             compacted: Arc::default(),
+            compacts_slowly: Arc::default(),
         }
     }
 
     pub(super) fn open(&mut self, disk: &Disk) -> Check {
         let compacted = self.compacted.clone();
-        let listener = move |event: &Event| {
-            if let Event::CompactionEnd { bytes, .. } = event {
-                compacted.fetch_add(*bytes, Relaxed);
-            }
+        let is_slow = self.compacts_slowly.clone();
+        let listener = move |event: &Event| match event {
+            Event::CompactionBegin { .. } if is_slow.load(Relaxed) => std::thread::sleep(SLOWNESS),
+            Event::CompactionEnd { bytes, .. } => _ = compacted.fetch_add(*bytes, Relaxed),
+            _ => {}
         };
         let builder =
             Db::builder().env(disk.env()).memory_budget(self.shape.budget).listener(Arc::new(listener));

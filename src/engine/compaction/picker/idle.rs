@@ -37,7 +37,7 @@ pub(super) fn pick_leveled(leveled: &Leveled<'_>) -> Option<Pick> {
     let above = l0::first_of_stacks(leveled, Reason::Idle, SCORE, |stack| {
         hides_much(leveled, stack).then(|| leveled.push_down(stack))?
     });
-    above.or_else(|| {
+    above.or_else(|| pick_neighbours(leveled)).or_else(|| {
         let tables = by_age(version)
             .flat_map(|(level, run)| run.tables.iter().map(move |table| (level, run.id, table)));
         let oldest = by_age(version).next_back().map(|(level, run)| (level, run.id));
@@ -51,6 +51,25 @@ pub(super) fn pick_leveled(leveled: &Leveled<'_>) -> Option<Pick> {
                 score: SCORE,
             })
             .find(|pick| context.can_start(pick))
+    })
+}
+
+/// Many narrow stacks may lie above one wide table. Each hides little of it, so they are weighed together.
+fn pick_neighbours(leveled: &Leveled<'_>) -> Option<Pick> {
+    let Leveled { version, context, .. } = *leveled;
+    let under = |stack: &Stack| Stack::under(version, stack.next_level(version)?, &stack.span);
+    let place = |stack: &Stack| under(stack).map(|under| (stack.level(), under.level(), under.span));
+    let groups = leveled.stacks().chunk_by(|a, b| place(a).is_some_and(|of_a| Some(of_a) == place(b)));
+    groups.filter(|group| group.len() > 1).find_map(|group| {
+        let (first, last) = (group.first()?, group.last()?);
+        let together = Stack::under(version, first.level(), &first.span.clone().union(&last.span))?;
+        if !hides_much(leveled, &together) && !is_part(together.totals.bytes, together.below(version).bytes) {
+            return None;
+        }
+        let under = under(&together)?;
+        let level = under.level();
+        let choice = leveled.onto(&together.with(under), level, 1)?;
+        Some(Pick { choice, reason: Reason::Idle, score: SCORE }).filter(|pick| context.can_start(pick))
     })
 }
 
@@ -165,6 +184,23 @@ mod tests {
         many.put(0, 10, table(10, "c", "d").with_deletes(4));
         many.put(0, 11, table(11, "c", "d").with_deletes(4));
         assert_eq!(picked(&mut many), [1, 9, 10, 11]);
+    }
+
+    #[test]
+    fn narrow_stacks_above_one_wide_table_count_together() {
+        let picked = |stacks: u64| {
+            let mut sketch = Sketch::with_options(leveled(4, 10, 100_000));
+            let mut wide = table(1, "a", "z").bytes(1000);
+            wide.entries = 100;
+            sketch.put(6, 0, wide);
+            for number in 2..2 + stacks {
+                let narrow = table(number, &format!("b{number}"), &format!("b{number}z"));
+                sketch.put(1, 9, narrow.bytes(10).with_deletes(4));
+            }
+            picked(&mut sketch)
+        };
+        assert_eq!(picked(2), [0u64; 0]);
+        assert_eq!(picked(3), [1, 2, 3, 4]);
     }
 
     #[test]

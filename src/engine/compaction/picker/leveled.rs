@@ -198,7 +198,7 @@ impl<'a> Leveled<'a> {
     }
 
     /// Makes one run of a stack, on top of what `level` has there. The levels between must have nothing there.
-    fn onto(&self, stack: &Stack, level: usize, pieces: usize) -> Option<Choice> {
+    pub(super) fn onto(&self, stack: &Stack, level: usize, pieces: usize) -> Option<Choice> {
         let run =
             if level == stack.level() { stack.inputs.last()?.run } else { self.free_run(&stack.span, level) };
         if let [input] = &stack.inputs[..]
