@@ -1,14 +1,20 @@
 //! [`Bucket`]: what backups need of object storage.
 
 use std::ops::Range;
+use std::time::Instant;
 use std::{fmt, io};
+
+/// How often a request is sent to a bucket that has no policy of its own.
+const DEFAULT_ATTEMPTS: u32 = 3;
 
 /// A place in object storage, such as a prefix of an S3 bucket. The crate `esker-s3` implements it. Names are relative to the place,
 /// with `/` between folders. All calls block, and several threads call at once.
 ///
 /// Each call must see the effects of all calls that have returned. A call that fails may still take effect, up to 15 minutes later.
-/// [`put_if_absent`](Bucket::put_if_absent) and [`delete`](Bucket::delete) must send their request only once, because Esker has to
-/// know of every request that may still arrive. It repeats them itself. The other calls should retry.
+/// [`put_if_absent`](Bucket::put_if_absent) and [`delete`](Bucket::delete) must not repeat a request that
+/// may have had an effect, because Esker has to know of every request that may still arrive. It repeats them
+/// itself, as [`wait_to_retry`](Bucket::wait_to_retry) says. The other calls should retry. Every call must end
+/// when it makes no progress.
 ///
 /// These kinds of error say that a call has had no effect: `NotFound` for a missing object, but not for a missing bucket;
 /// `AlreadyExists`; `PermissionDenied`; `InvalidInput`; `StorageFull`; `Unsupported`. No error may show a secret.
@@ -45,6 +51,13 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     /// # Errors
     /// Any.
     fn delete(&self, name: &str) -> io::Result<()>;
+
+    /// Pauses before Esker repeats a request that was first sent at `began`, and has failed so many times.
+    /// Returns `false` to give up. The default allows three attempts, without a pause.
+    fn wait_to_retry(&self, failures: u32, began: Instant) -> bool {
+        let _ = began;
+        failures < DEFAULT_ATTEMPTS
+    }
 }
 
 /// An object or a folder in a [`Bucket`].
@@ -63,4 +76,17 @@ pub(super) fn is_in_doubt(error: &io::Error) -> bool {
     use io::ErrorKind::{AlreadyExists, InvalidInput, NotFound, PermissionDenied, StorageFull, Unsupported};
     ![AlreadyExists, InvalidInput, NotFound, PermissionDenied, StorageFull, Unsupported]
         .contains(&error.kind())
+}
+
+/// Sends a request until its outcome is known, or the bucket gives up.
+pub(super) fn retry<T>(bucket: &dyn Bucket, request: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    let began = Instant::now();
+    let mut failures = 0;
+    loop {
+        let outcome = request();
+        failures += 1;
+        if !outcome.as_ref().is_err_and(is_in_doubt) || !bucket.wait_to_retry(failures, began) {
+            return outcome;
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! [`Backups`]: a directory or a bucket of backups. Opens it, and finds its generations.
 
+use super::bucket::retry;
 use super::catalog::{self, Catalog, Files, GENERATIONS, Generation};
 use super::place::BackupPlace;
 use super::pool::{FILES, Pool};
@@ -43,6 +44,12 @@ pub struct Backups {
     pub(super) storage: Storage,
 }
 
+/// Whether a place has backups, though it lacks the mark. A rule that expires old objects takes that first.
+fn has_catalog(storage: &Storage) -> bool {
+    let numbers = catalog::list(storage).unwrap_or_default();
+    numbers.iter().rev().any(|&number| matches!(Catalog::read(storage, number), Ok(Some(_))))
+}
+
 impl Backups {
     /// Opens the backups in a directory or a bucket.
     ///
@@ -71,7 +78,7 @@ impl Backups {
                 Err(error) => return Err(Error::io(root, "look at", error)),
             },
         };
-        if !is_marked {
+        if !is_marked && !has_catalog(&storage) {
             let what = format!(
                 "{} has no file {MARK}; give a directory to which a store or a cluster was backed up",
                 storage.place
@@ -92,6 +99,7 @@ impl Backups {
         let is_marked = names.iter().any(|name| name == MARK || marks.contains(&name.as_str()));
         if let Some(stranger) = names.first()
             && !is_marked
+            && !has_catalog(storage)
         {
             if storage.bucket().is_none() {
                 foreign::refuse(env, root, &names)?;
@@ -113,21 +121,17 @@ impl Backups {
 
     /// Puts the mark until the server refuses it. One that never does would let two backups take the same number.
     fn mark_bucket(&self) -> Result<()> {
-        const ATTEMPTS: usize = 4;
         let Some(bucket) = self.storage.bucket() else { return Ok(()) };
-        let (mut accepted, mut failure) = (0, None);
-        for _ in 0..ATTEMPTS {
-            match bucket.put_if_absent(MARK, &[]) {
+        let failed = self.storage.failed(MARK, "write");
+        for _ in 0..2 {
+            match retry(&**bucket, || bucket.put_if_absent(MARK, &[])) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
-                Err(error) => failure = Some(error),
-                Ok(()) => accepted += 1,
+                written => written.map_err(&failed)?,
             }
         }
-        let what = "the server ignores conditional puts (If-None-Match), which backups need; upgrade it, or use another one";
-        let failure = failure.filter(|_| accepted < 2);
-        Err(self.storage.failed(MARK, "write")(
-            failure.unwrap_or(io::Error::new(io::ErrorKind::Unsupported, what)),
-        ))
+        let what = "the server ignores conditional puts (If-None-Match), which backups need; the manual's page \
+                    on object storage names the servers that work";
+        Err(failed(io::Error::new(io::ErrorKind::Unsupported, what)))
     }
 
     /// `None` for a bucket, which has no lock.

@@ -8,7 +8,7 @@
 //! A notice expires after an hour by the server's clock. Its owner sends no request under it after half an hour, and a request arrives
 //! within 15 minutes or never. An owner leaves its notice behind if one of its requests may still arrive.
 
-use super::bucket::{Bucket, is_in_doubt};
+use super::bucket::{Bucket, is_in_doubt, retry};
 use super::identity::random;
 use super::storage::Storage;
 use crate::error::{Error, Result};
@@ -28,9 +28,6 @@ const MINUTE_MILLIS: u64 = 60_000;
 const RENEWED_AFTER: u64 = 5 * MINUTE_MILLIS;
 const USABLE_FOR: u64 = 30 * MINUTE_MILLIS;
 const EXPIRES_AFTER: u64 = 60 * MINUTE_MILLIS;
-
-/// How often a request is sent while its outcome is unknown.
-const ATTEMPTS: usize = 3;
 
 /// Announces a backup or a removal, until it is dropped.
 #[derive(Debug)]
@@ -118,21 +115,15 @@ impl Notice {
 
     /// Sends a request that is safe only while the others heed this notice.
     pub(super) fn send(&self, request: impl Fn(&dyn Bucket) -> io::Result<()>) -> io::Result<()> {
-        let mut attempts = 0;
-        loop {
+        let was_sent = retry(&*self.bucket, || {
             if !self.is_usable() {
-                return Err(lapsed());
+                return Ok(false);
             }
-            attempts += 1;
             let outcome = request(&*self.bucket);
-            if !outcome.as_ref().is_err_and(is_in_doubt) {
-                return outcome;
-            }
-            self.is_in_doubt.store(true, Relaxed);
-            if attempts == ATTEMPTS {
-                return outcome;
-            }
-        }
+            self.is_in_doubt.fetch_or(outcome.as_ref().is_err_and(is_in_doubt), Relaxed);
+            outcome.map(|()| true)
+        })?;
+        if was_sent { Ok(()) } else { Err(lapsed()) }
     }
 }
 
@@ -140,7 +131,7 @@ impl Drop for Notice {
     fn drop(&mut self) {
         if !self.is_in_doubt.load(Relaxed) && !self.origin.is_inherited() {
             // If this fails, the notice expires.
-            let _ = self.bucket.delete(&in_folder(&self.name));
+            let _ = retry(&*self.bucket, || self.bucket.delete(&in_folder(&self.name)));
         }
     }
 }
