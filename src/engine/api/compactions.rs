@@ -103,6 +103,7 @@ impl Db {
             let all = core.all_keyspaces();
             // An estimate may make a compaction due.
             std_try_lock(&core.locks.counting).is_none()
+                || std_try_lock(&core.reserve.attempts.running).is_none()
                 || all.iter().any(|one| !one.claims.running().is_empty() || !one.sealed().is_empty())
         };
         loop {

@@ -62,6 +62,14 @@ pub(super) fn reclaim_wanted(core: &Core) -> Result<()> {
     }
 }
 
+/// Drops the tables that are wholly dead. That needs no space, so it goes on while compactions pause.
+pub(super) fn drop_dead_tables(core: &Core) -> Result<()> {
+    let Some(_running) = std_try_lock(&core.reserve.attempts.running) else { return Ok(()) };
+    Attempt::new(core, Need { bytes: 1, deletes: false }).compact(Effort::Drops)?;
+    core.committer.look_for_space();
+    Ok(())
+}
+
 /// Whether nothing was written since the last attempt that tried as hard as `need` deserves.
 pub(super) fn has_seen_all_writes(core: &Core, need: Need) -> bool {
     *std_lock(&core.reserve.attempts.seen) >= Some((core.committer.backpressure.taken_bytes(), need.deletes))
@@ -72,8 +80,7 @@ pub(super) fn reclaim(core: &Core, need: Need) -> Result<bool> {
     let attempts = &core.reserve.attempts;
     let running = std_lock(&attempts.running);
     let seen = Some((core.committer.backpressure.taken_bytes(), need.deletes));
-    let attempt = Attempt { core, need, keyspaces: core.all_keyspaces(), newest: Cell::new(u64::MAX) };
-    let is_enough = attempt.run()?;
+    let is_enough = Attempt::new(core, need).run()?;
     attempts.refused.store(if is_enough { 0 } else { need.bytes }, Relaxed);
     let full_disk = &core.store.health.full_disk;
     let is_news =
@@ -116,6 +123,10 @@ fn unless_full<T: Default>(result: Result<T>) -> Result<T> {
 }
 
 impl Attempt<'_> {
+    fn new(core: &Core, need: Need) -> Attempt<'_> {
+        Attempt { core, need, keyspaces: core.all_keyspaces(), newest: Cell::new(u64::MAX) }
+    }
+
     fn run(&self) -> Result<bool> {
         let core = self.core;
         core.committer.trim_closed_segments();

@@ -3,7 +3,7 @@
 use super::estimates::{estimate_idle, is_idle};
 use super::flush::flush_pending;
 use super::purge::purge_due;
-use super::reclaim::reclaim_wanted;
+use super::reclaim::{drop_dead_tables, reclaim_wanted};
 use super::run::serve_log;
 use super::scheduler::compact_once;
 use super::space::{seal_expired, seal_for_space};
@@ -49,8 +49,11 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     serve_log(core)?;
     core.committer.trim_closed_segments();
     reclaim_wanted(core)?;
-    let is_paused = core.store.health.full_disk.is_paused(core.store.env.monotonic());
-    if !is_paused {
+    let is_paused = || core.store.health.full_disk.is_paused(core.store.env.monotonic());
+    if is_paused() {
+        drop_dead_tables(core)?;
+    }
+    if !is_paused() {
         // Some purge may always be due, so a compaction follows in the same step.
         let has_purged = purge_due(core);
         if compact_once(core, duty)? || estimate_idle(core) || has_purged {

@@ -11,8 +11,10 @@ pub(crate) struct Activity {
     filled_at: AtomicU64,
     /// The sequence number of the newest write that background work has seen.
     newest: AtomicU64,
-    /// When background work first saw that write. The greatest number stands for long ago.
+    /// When background work first saw that write.
     written_at: AtomicU64,
+    /// The writes before this sequence number count as long ago.
+    rested_before: AtomicU64,
 }
 
 /// `is_filling` returns `true` for this long after a memtable has filled up.
@@ -31,7 +33,7 @@ impl Activity {
     /// Lets all writes so far count as long ago.
     pub(super) fn note_rest(&self) {
         self.filled_at.store(0, Ordering::Relaxed);
-        self.written_at.store(u64::MAX, Ordering::Relaxed);
+        self.rested_before.store(self.newest.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
     /// Records that a memtable is full. `now` is the environment's time.
@@ -41,9 +43,11 @@ impl Activity {
 
     /// How long ago background work last found new writes.
     pub(crate) fn idle_for(&self, now: Duration) -> Duration {
+        if self.newest.load(Ordering::Relaxed) < self.rested_before.load(Ordering::Relaxed) {
+            return Duration::MAX;
+        }
         match self.written_at.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
-            u64::MAX => Duration::MAX,
             at => Duration::from_millis((now.as_millis() as u64 + 1).saturating_sub(at)),
         }
     }
