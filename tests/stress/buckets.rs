@@ -45,7 +45,7 @@ fn write(db: &Db, random: &mut Random) -> u64 {
     u64::from_be_bytes(count)
 }
 
-/// Restores a generation with its trail, checks that it has a prefix of the writes, and returns their number.
+/// Restores a generation with its archive, checks that it has a prefix of the writes, and returns their number.
 fn restore(env: &SimEnv, backups: &Backups, generation: u64) -> u64 {
     backups.restore_until(Some(generation), Until::End, builder(env), "restored").unwrap();
     let db = builder(env).open("restored").unwrap();
@@ -114,7 +114,12 @@ fn run(seed: u64) -> Result<Tally, String> {
     let backups = Backups::open_in(Arc::new(env.clone()), bucket.place()).unwrap();
     let options = ContinuousOptions::new().interval(Duration::from_millis(5)).keep_for(Duration::ZERO);
     for _ in 0..ROUNDS {
-        bucket.set_weather(random.pick(&[Weather::Calm, Weather::Rough(100), Weather::Rough(25)]));
+        bucket.set_weather(random.pick(&[
+            Weather::Calm,
+            Weather::Rough(100),
+            Weather::Rough(25),
+            Weather::BadListings(5),
+        ]));
         let (continuous, seeds) =
             (first.back_up_continuously(bucket.place(), options.clone()).unwrap(), random.next_u64());
         let saved = std::thread::scope(|scope| {

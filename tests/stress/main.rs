@@ -2,13 +2,15 @@
 //! variables. The cases and the model are in `tests/support`, because the fuzz target `db_operations` runs them too.
 //!
 //! A case has one writer. `threads`, `transactions` and `serializable` test what several writers do to each other. `recovery`
-//! tests whether stores get out of a full disk, and what background work costs.
+//! tests whether stores get out of a full disk, and what background work costs. `histories` tests restores
+//! after stores were restarted, wiped and restored into one place.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod buckets;
 mod campaign;
 mod every_call;
+mod histories;
 mod recovery;
 mod serializable;
 mod surface;
@@ -33,7 +35,7 @@ const EVENTS: &[&str] = &[
     "lost MANIFESTs",
     "power losses during a recovery",
     "refused tables",
-    "restores from a trail",
+    "restores from an archive",
     "retired keys",
     "stores that were encrypted later",
     "trees of five levels or more",

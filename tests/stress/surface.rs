@@ -74,6 +74,9 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     // The files of another engine: `command_line`.
     ("Builder", "open_assembled open_assembled_in"),
     ("KeyspaceParts TablePart", "*"),
+    // Several stores: `histories`.
+    ("Backups", "check_key histories remove_many restore_history"),
+    ("Db", "resume_changes"),
     // A cluster: `cluster`.
     ("Backups", "restore_node"),
     ("BackupSource ClusterBackup", "*"),

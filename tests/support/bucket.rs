@@ -1,4 +1,4 @@
-//! [`SimBucket`]: a bucket in memory that fails, repeats and delays requests.
+//! [`SimBucket`]: a bucket in memory that fails, repeats, delays and throttles requests, and cuts listings.
 
 use esker::Env;
 use esker::random::Random;
@@ -7,10 +7,17 @@ use esker::tools::{BackupPlace, Bucket, BucketEntry};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 /// A delayed request arrives within this time, as [`Bucket`] promises.
 const LONGEST_DELAY_MILLIS: u64 = 15 * 60_000;
+
+/// A client gives up on a request after this time.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// The name that ends each folder; see the format of backups.
+const END_MARK: &str = "/zz-end";
 
 /// How the bucket behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,6 +27,12 @@ pub enum Weather {
     Calm,
     /// One request in so many fails. It may have had its effect, or have it later. Puts may arrive a second time.
     Rough(u64),
+    /// The same, but each failure takes as long as the client waits.
+    Hanging(u64),
+    /// Every request is refused for so long. The client waits for that, except where [`Bucket`] leaves it to Esker.
+    Throttled(Duration),
+    /// One listing in so many ends early, or is empty.
+    BadListings(u64),
     /// Every request fails.
     Away,
     /// So many more requests work, and then it is away.
@@ -48,8 +61,10 @@ pub struct Traffic {
     pub bytes_out: u64,
     /// The changes that arrived after their call had returned.
     pub late: u64,
-    /// The files of the pool and of trails that were deleted.
+    /// The files of the pool and of archives that were deleted.
     pub deleted: u64,
+    /// The listings that lacked a name.
+    pub bad_listings: u64,
 }
 
 #[derive(Debug)]
@@ -72,6 +87,8 @@ pub struct SimBucket {
     clock: SimEnv,
     state: Arc<Mutex<State>>,
     interlude: Option<Interlude>,
+    /// See [`SimBucket::place_for`].
+    client: Option<SimEnv>,
 }
 
 /// See [`SimBucket::place_with`].
@@ -89,7 +106,7 @@ impl SimBucket {
     pub fn new(clock: &SimEnv, seed: u64) -> SimBucket {
         let (objects, delayed, weather, traffic) = Default::default();
         let state = State { objects, delayed, weather, random: Random::new(seed), traffic, incomplete: None };
-        SimBucket { clock: clock.clone(), state: Arc::new(Mutex::new(state)), interlude: None }
+        SimBucket { clock: clock.clone(), state: Arc::new(Mutex::new(state)), interlude: None, client: None }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -104,6 +121,35 @@ impl SimBucket {
     /// Like [`place`](SimBucket::place), and calls `interlude` before each plain put and each listing, with its name or folder.
     pub fn place_with(&self, interlude: impl Fn(&str) + Send + Sync + 'static) -> BackupPlace {
         SimBucket { interlude: Some(Interlude(Arc::new(interlude))), ..self.clone() }.place()
+    }
+
+    /// Like [`place`](SimBucket::place), for a machine with a clock of its own. That runs too while it waits.
+    pub fn place_for(&self, client: &SimEnv) -> BackupPlace {
+        SimBucket { client: Some(client.clone()), ..self.clone() }.place()
+    }
+
+    fn pass(&self, time: Duration) {
+        self.client.iter().chain([&self.clock]).for_each(|env| env.advance(time));
+    }
+
+    /// Lets up to `most` of the throttling pass. Returns whether there was any.
+    fn wait_out(&self, most: Duration) -> bool {
+        let mut state = self.state();
+        let Weather::Throttled(left) = state.weather else { return false };
+        self.pass(left.min(most));
+        state.weather = if left > most { Weather::Throttled(left - most) } else { Weather::Calm };
+        true
+    }
+
+    /// Ends a request that has failed.
+    fn time_out<T>(&self, state: MutexGuard<'_, State>) -> io::Result<T> {
+        if matches!(state.weather, Weather::Hanging(_)) {
+            drop(state);
+            self.pass(PATIENCE);
+            // The client's other threads go on meanwhile.
+            std::thread::sleep(Duration::from_millis(3));
+        }
+        Err(io::ErrorKind::TimedOut.into())
     }
 
     fn pause_before(&self, name: &str) {
@@ -134,10 +180,11 @@ impl SimBucket {
         self.state().incomplete.clone()
     }
 
-    /// The objects whose names begin with `prefix`.
+    /// The objects whose names begin with `prefix`, without end marks.
     pub fn objects(&self, prefix: &str) -> BTreeMap<String, Vec<u8>> {
         let state = self.state();
-        let found = state.objects.iter().filter(|(name, _)| name.starts_with(prefix));
+        let found =
+            state.objects.iter().filter(|(name, _)| name.starts_with(prefix) && !name.ends_with(END_MARK));
         found.map(|(name, (bytes, _))| (name.clone(), bytes.clone())).collect()
     }
 
@@ -162,7 +209,8 @@ impl SimBucket {
                 state.weather = Weather::AwayAfter(left - 1);
                 false
             }
-            Weather::Rough(one_in) => state.random.one_in(one_in),
+            Weather::Throttled(_) => return Err(io::Error::other("slow down")),
+            Weather::Rough(one_in) | Weather::Hanging(one_in) => state.random.one_in(one_in),
             _ => false,
         };
         Ok((state, fails))
@@ -186,12 +234,13 @@ impl SimBucket {
             }
             _ => state.delayed.push((now, change)),
         }
-        Err(io::ErrorKind::TimedOut.into())
+        self.time_out(state)
     }
 
     fn look<T>(&self, look: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+        self.wait_out(PATIENCE);
         let (mut state, fails) = self.begin()?;
-        if fails { Err(io::ErrorKind::TimedOut.into()) } else { look(&mut state) }
+        if fails { self.time_out(state) } else { look(&mut state) }
     }
 }
 
@@ -249,6 +298,7 @@ impl Bucket for SimBucket {
         self.pause_before(name);
         let mut bytes = vec![0; len as usize];
         content.read_exact(&mut bytes)?;
+        self.wait_out(PATIENCE);
         self.change(Change::Put(name.to_owned(), bytes))
     }
 
@@ -285,11 +335,23 @@ impl Bucket for SimBucket {
                 }
             }
             entries.extend(folders.into_iter().map(|name| BucketEntry { name, ..BucketEntry::default() }));
+            if matches!(state.weather, Weather::BadListings(one_in) if state.random.one_in(one_in))
+                && !entries.is_empty()
+            {
+                let end = entries[state.random.index(entries.len())].name.clone();
+                entries.retain(|entry| entry.name < end);
+                state.traffic.bad_listings += 1;
+            }
             Ok(entries)
         })
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
         self.change(Change::Delete(name.to_owned()))
+    }
+
+    fn wait_to_retry(&self, failures: u32, _: Instant) -> bool {
+        let pause = Duration::from_secs(1 << failures);
+        (pause < PATIENCE && self.wait_out(pause)) || failures < 3
     }
 }

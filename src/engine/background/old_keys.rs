@@ -9,7 +9,7 @@ use super::slices::run_within_space;
 use crate::compaction::{Choice, Pick, Reason, Region};
 use crate::encryption::{KeyId, Keyring, Keys, MasterKey, PLAIN};
 use crate::error::{Error, Result};
-use crate::fs::filename::{FileName, KEPT_LOG, LOST};
+use crate::fs::filename::{FileName, KEPT_LOG, LOST, UNSENT};
 use crate::key_file;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{DataFile, FileMeta, VersionEdit};
@@ -134,6 +134,7 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
     }
     needed.extend(core.store.follow_log(0).keys_of_segments()?);
     needed.extend(keys_of_lost_files(core)?);
+    remove_unsent_log(core)?;
     for dir in [dir, &dir.join(KEPT_LOG), &dir.join(LOST)] {
         match env.sync_dir(dir) {
             Err(error) if is_absent(&error) => {}
@@ -141,6 +142,20 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
         }
     }
     Ok(needed)
+}
+
+/// The unsent log of a backup may be plain, or have an old key. A running backup sends and removes it by itself.
+fn remove_unsent_log(core: &Core) -> Result<()> {
+    let backup = std_lock(&core.backup_lag);
+    let kept = core.store.dir.join(KEPT_LOG);
+    let names = match core.store.env.read_dir(&kept) {
+        Err(error) if is_absent(&error) => return Ok(()),
+        names => names.map_err(|error| Error::io(&kept, "list", error))?,
+    };
+    for name in names.iter().filter(|name| name.starts_with(UNSENT) && backup.strong_count() == 0) {
+        crate::fs::remove_if_there(&*core.store.env, &kept.join(name))?;
+    }
+    Ok(())
 }
 
 /// The keys of the files that repairs have set aside. The plain ones among them can be read without the store.

@@ -37,6 +37,8 @@ pub(crate) const CHANGES: &str = "CHANGES";
 pub(crate) const BYPASSED: &str = "BYPASSED";
 /// The directory for log segments that only readers of changes need.
 pub(crate) const KEPT_LOG: &str = "kept-log";
+/// How the files in that directory begin that hold the unsent log of a continuous backup.
+pub(crate) const UNSENT: &str = "unsent-";
 /// The file with the checksums of tables that a backup has read.
 pub(crate) const CHECKSUMS: &str = "CHECKSUMS";
 /// The file with the identity under which the store is backed up.

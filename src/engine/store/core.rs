@@ -85,6 +85,8 @@ pub(crate) struct Locks {
     pub(crate) copying: Mutex<()>,
     /// Held by the thread of a continuous backup. Otherwise the last generation of an earlier one could hide those of the next.
     pub(crate) shipping: Mutex<()>,
+    /// Held while a backup changes the file with the identity of the store. Says whether one has since the opening.
+    pub(crate) identity: Mutex<bool>,
     /// Held while the store is being closed.
     pub(crate) closing: Mutex<()>,
     /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0, under this

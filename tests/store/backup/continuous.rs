@@ -1,59 +1,17 @@
 //! Continuous backups, and restores to a moment.
 
+use super::backed::{Backed, HOUR, PATIENCE};
 use super::buckets::opened;
 use super::crashes::fail_everywhere;
 use super::{Contents, backups, builder, contents, files, restored, write_day};
 use esker::testing::SimEnv;
-use esker::tools::{Backups, Bucket, ContinuousBackup, ContinuousOptions, Until};
+use esker::tools::{Backups, Bucket, ContinuousOptions, Until};
 use esker::{Background, Builder, Db, Durability, Env, Error, KeyspaceOptions, Writable, WriteOptions};
 use esker_tests::bucket::{SimBucket, Weather};
 use esker_tests::hooks::Carry;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Barrier, Once};
 use std::time::{Duration, Instant, SystemTime};
-
-const PATIENCE: Duration = Duration::from_secs(600);
-const HOUR: Duration = Duration::from_secs(3600);
-
-/// A store whose continuous backup has its first generation.
-struct Backed {
-    env: SimEnv,
-    db: Db,
-    bucket: SimBucket,
-    backup: ContinuousBackup,
-}
-
-impl Backed {
-    fn new(options: ContinuousOptions) -> Backed {
-        let env = SimEnv::new();
-        let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
-        let backup = db.back_up_continuously(bucket.place(), options).unwrap();
-        backup.wait(PATIENCE).unwrap();
-        Backed { env, db, bucket, backup }
-    }
-
-    fn wait(&self) {
-        self.backup.wait(PATIENCE).unwrap();
-    }
-
-    fn backups(&self) -> Backups {
-        opened(&self.env, &self.bucket)
-    }
-
-    fn now(&self) -> Until {
-        Until::Time(SystemTime::UNIX_EPOCH + Duration::from_millis(self.env.now_millis()))
-    }
-
-    fn at(&self, until: Until) -> esker::Result<Contents> {
-        self.backups().restore_until(None, until, builder(&self.env), "restored")?;
-        let db = builder(&self.env).open("restored")?;
-        assert!(db.verify()?.is_intact());
-        let found = contents(&db);
-        db.close()?;
-        self.env.remove_dir_all("restored".as_ref()).unwrap();
-        Ok(found)
-    }
-}
 
 #[test]
 fn every_commit_is_a_moment_that_can_be_restored() {
@@ -125,7 +83,7 @@ fn whatever_the_log_does_not_show_brings_a_generation() {
         backed.wait();
         assert_eq!(backed.backups().numbers().unwrap().len(), usize::from(number) + 1);
         assert!(backed.at(Until::End).unwrap() == contents(db), "{number}");
-        // The last writes before a new name have no place in any trail.
+        // The last writes before a new name have no place in any archive.
         assert!([4, 5].contains(&number) || backed.at(Until::Seqno(seqno)).unwrap() == before, "{number}");
     }
 }
@@ -140,7 +98,11 @@ fn a_bucket_that_is_away_or_full_stops_no_write_and_fills_no_disk() {
             backed.db.flush().unwrap();
             backed.env.advance(Duration::from_secs(1));
             assert!(matches!(backed.backup.wait(PATIENCE), Err(Error::Io { .. })));
-            let log = backed.env.files().into_iter().filter(|(path, _)| path.ends_with(".wal"));
+            let log = backed
+                .env
+                .files()
+                .into_iter()
+                .filter(|(path, _)| path.ends_with(".wal") || path.contains("unsent-"));
             assert!(log.map(|(_, len)| len).sum::<u64>() < 200_000);
         }
         let stats = backed.db.stats().backup.unwrap();
@@ -174,9 +136,9 @@ fn the_writes_beside_a_backlog_get_their_own_times() {
     let env = SimEnv::new();
     let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
     let (clock, store, plain) = (env.clone(), db.clone(), bucket.clone());
-    // Each stretch that arrives takes a second, in which the store gets a write.
+    // Each chunk that arrives takes a second, in which the store gets a write.
     let place = bucket.place_with(move |name| {
-        if name.starts_with("trails/") && plain.list("busy").is_ok() {
+        if name.starts_with("trails/") && name.contains("/00") && plain.list("busy").is_ok() {
             clock.advance(Duration::from_secs(1));
             store.put(clock.now_millis().to_string(), "v").unwrap();
         }
@@ -210,6 +172,10 @@ fn no_wait_succeeds_on_a_generation_that_somebody_has_removed() {
             backed.db.put("after", "v").unwrap();
         }
         backed.wait();
+        if is_number_taken {
+            assert!(matches!(backed.at(Until::End), Err(Error::Invalid { option: "history", .. })));
+            backed.backups().remove(1).unwrap();
+        }
         assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
     }
 }
@@ -231,7 +197,7 @@ fn a_generation_whose_catalog_has_lost_its_end_is_replaced() {
 #[test]
 fn a_removed_generation_in_a_directory_is_replaced_too() {
     let env = SimEnv::new();
-    // The path comes before the trail in the catalog.
+    // The path comes before the archive in the catalog.
     let db = builder(&env).open("store/".repeat(300)).unwrap();
     let backup = db.back_up_continuously("backups", ContinuousOptions::new()).unwrap();
     (0..2).for_each(|key| db.put([key], "v").and_then(|()| backup.wait(PATIENCE)).unwrap());
@@ -374,7 +340,7 @@ fn a_damaged_catalog_is_not_passed_over_if_writes_may_follow_it() {
 }
 
 #[test]
-fn a_long_trail_is_restored_without_the_hooks_of_its_program() {
+fn a_long_archive_is_restored_without_the_hooks_of_its_program() {
     let env = SimEnv::new();
     let with_hooks = || builder(&env).keyspace_defaults(KeyspaceOptions::new().fold(Arc::new(Carry)));
     let db = with_hooks().open("store").unwrap();
@@ -485,7 +451,7 @@ fn a_restored_store_that_writes_on_leaves_its_history_alone() {
 }
 
 #[test]
-fn a_missing_or_damaged_stretch_is_an_error_and_no_shorter_history() {
+fn a_missing_or_damaged_chunk_is_an_error_and_no_shorter_history() {
     for is_missing in [true, false] {
         let backed = Backed::new(ContinuousOptions::new());
         (0..3).for_each(|key| backed.db.put([key], "v").map(|()| backed.wait()).unwrap());

@@ -35,7 +35,7 @@ impl Place {
 }
 
 /// Copies a directory with the times of its files, like `cp -a`.
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let copy = to.join(entry.file_name());

@@ -1,10 +1,14 @@
 //! Tests of backups. They are a part of the test `store`.
 
+mod backed;
 mod buckets;
 mod continuous;
 mod crashes;
 mod generations;
+mod histories;
 mod identities;
+mod outages;
+mod pruning;
 
 use esker::testing::SimEnv;
 use esker::{Backups, Builder, Db, Env};

@@ -15,7 +15,7 @@ use esker_test_depth::by_depth;
 use esker_tests::tally::Tally;
 use schedule::Schedule;
 
-type Check<T = ()> = Result<T, Box<dyn std::error::Error>>;
+pub(crate) type Check<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 /// Returns a finding unless the condition holds.
 macro_rules! ensure {
@@ -25,7 +25,7 @@ macro_rules! ensure {
         }
     };
 }
-use ensure;
+pub(crate) use ensure;
 
 #[test]
 fn stores_get_out_of_trouble() {

@@ -14,14 +14,14 @@ const BACKUPS: &str = "backups";
 const CATALOG: &str = "backups/generations/000001";
 const RESTORED: &str = "restored";
 
-/// Replaces the random id of the sample's trail, so that an input means the same in each run.
-const TRAIL: u32 = 7;
+/// Replaces the random id of the sample's archive, so that an input means the same in each run.
+const ARCHIVE: u32 = 7;
 
 /// The sequence number of the last write in the sample's generation.
 const GENERATION_END: u64 = 2;
 
 struct Sample {
-    /// The paths and the bytes of all files but the catalog and the trail.
+    /// The paths and the bytes of all files but the catalog and the archive.
     files: Vec<(String, Vec<u8>)>,
     /// Without its checksum.
     catalog: String,
@@ -31,11 +31,11 @@ struct Sample {
 static SAMPLE: LazyLock<Sample> = LazyLock::new(|| {
     let env = backed_up().expect("a new disk");
     let mut sample = Sample { files: Vec::new(), catalog: String::new(), commits: Vec::new() };
-    let mut trail = 0;
+    let mut archive = 0;
     for line in String::from_utf8_lossy(&env.read_file(CATALOG).expect("it was waited for")).lines() {
         if let Some(id) = line.strip_prefix("trail ") {
-            trail = u128::from_str_radix(id, 16).expect("it is intact") as u32;
-            sample.catalog += &format!("trail {TRAIL:032x}\n");
+            archive = u128::from_str_radix(id, 16).expect("it is intact") as u32;
+            sample.catalog += &format!("trail {ARCHIVE:032x}\n");
         } else if !line.starts_with("crc ") {
             sample.catalog += &format!("{line}\n");
         }
@@ -43,7 +43,9 @@ static SAMPLE: LazyLock<Sample> = LazyLock::new(|| {
     for (path, _) in env.files() {
         if path.contains("/trails/") {
             let source = env.open(path.as_ref()).expect("it was listed");
-            sample.commits.extend(testing::payloads(source, true, log_number(trail)).expect("it is intact"));
+            sample
+                .commits
+                .extend(testing::payloads(source, true, log_number(archive)).expect("it is intact"));
         } else if path.contains(BACKUPS) && !path.ends_with(CATALOG) {
             sample.files.push((path.clone(), env.read_file(path).expect("it was listed")));
         }
@@ -81,7 +83,7 @@ fn backed_up() -> esker::Result<SimEnv> {
 /// If that does not restore all writes. The targets would then reach little.
 pub fn sample_catalog() -> Vec<u8> {
     let catalog = SAMPLE.catalog.as_bytes();
-    let restored = restore(&disk(catalog, &Stretch::of(&SAMPLE.commits)), Until::End);
+    let restored = restore(&disk(catalog, &Chunk::of(&SAMPLE.commits)), Until::End);
     assert_eq!(restored.map(|restored| restored.seqno), Some(GENERATION_END + 4));
     catalog.to_vec()
 }
@@ -91,23 +93,23 @@ pub fn sample_commits() -> &'static [Vec<u8>] {
     &SAMPLE.commits
 }
 
-fn log_number(trail: u32) -> u64 {
-    u64::from(trail) + 1
+fn log_number(archive: u32) -> u64 {
+    u64::from(archive) + 1
 }
 
-/// A file of the trail, and the writes that its name promises.
-struct Stretch {
+/// A file of the archive, and the writes that its name promises.
+struct Chunk {
     first: u64,
     last: u64,
     file: Vec<u8>,
 }
 
-impl Stretch {
-    fn of(commits: &[impl AsRef<[u8]>]) -> Stretch {
+impl Chunk {
+    fn of(commits: &[impl AsRef<[u8]>]) -> Chunk {
         let commits = Vec::from_iter(commits.iter().map(AsRef::as_ref));
         let batches = Vec::from_iter(commits.iter().filter_map(|commit| testing::decode_batch(commit)));
-        let header = Header { wal: true, number: log_number(TRAIL), previous: 0, previous_end: 0 };
-        Stretch {
+        let header = Header { wal: true, number: log_number(ARCHIVE), previous: 0, previous_end: 0 };
+        Chunk {
             first: batches.first().map_or(0, |(first, _)| *first),
             last: batches
                 .last()
@@ -117,7 +119,7 @@ impl Stretch {
     }
 }
 
-fn disk(catalog: &[u8], Stretch { first, last, file }: &Stretch) -> SimEnv {
+fn disk(catalog: &[u8], Chunk { first, last, file }: &Chunk) -> SimEnv {
     let env = SimEnv::new();
     let write = |path: &str, bytes: &[u8]| {
         env.create_dir_all(Path::new(path).parent().expect("it is a file")).expect("a new disk");
@@ -125,7 +127,7 @@ fn disk(catalog: &[u8], Stretch { first, last, file }: &Stretch) -> SimEnv {
     };
     SAMPLE.files.iter().for_each(|(path, bytes)| write(path, bytes));
     write(CATALOG, &[catalog, format!("crc {:08x}\n", crc32c(catalog)).as_bytes()].concat());
-    write(&format!("{BACKUPS}/trails/{TRAIL:032x}/{first:020}-{last}-1-{:08x}", crc32c(file)), file);
+    write(&format!("{BACKUPS}/trails/{ARCHIVE:032x}/{first:020}-{last}-1-{:08x}", crc32c(file)), file);
     env
 }
 
@@ -162,7 +164,7 @@ fn read_restored(env: &SimEnv) -> Option<u64> {
 
 /// Lists, verifies, restores and removes a generation. The bytes are its catalog, without the line of the checksum.
 pub fn backup_catalog(data: &[u8]) {
-    let env = disk(data, &Stretch::of(&SAMPLE.commits));
+    let env = disk(data, &Chunk::of(&SAMPLE.commits));
     let backups = backups(&env);
     let generation = backups.generation(1).inspect_err(damage).ok();
     let is_intact = backups.verify(None).inspect_err(damage).is_ok_and(|check| check.is_intact());
@@ -177,29 +179,25 @@ pub fn backup_catalog(data: &[u8]) {
     let _ = backups.remove(1).inspect_err(damage);
 }
 
-/// Restores a generation and one file of its trail. If the first byte is odd, the others are commits, which are framed. Otherwise they
+/// Restores a generation and one file of its archive. If the first byte is odd, the others are commits, which are framed. Otherwise they
 /// are the bits in which the file differs from the intact one, and it ends with them. The first byte also limits the restore.
 pub fn archived_log(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
-    let stretch = if mode.is_multiple_of(2) {
-        let mut stretch = Stretch::of(&SAMPLE.commits);
-        stretch.file.truncate(rest.len());
-        stretch.file.iter_mut().zip(rest).for_each(|(byte, bits)| *byte ^= bits);
-        stretch
+    let chunk = if mode.is_multiple_of(2) {
+        let mut chunk = Chunk::of(&SAMPLE.commits);
+        chunk.file.truncate(rest.len());
+        chunk.file.iter_mut().zip(rest).for_each(|(byte, bits)| *byte ^= bits);
+        chunk
     } else {
-        Stretch::of(&pieces(&mut Bytes::new(rest), 50))
+        Chunk::of(&pieces(&mut Bytes::new(rest), 50))
     };
     let limit = GENERATION_END + u64::from(mode / 2);
-    let env = disk(SAMPLE.catalog.as_bytes(), &stretch);
+    let env = disk(SAMPLE.catalog.as_bytes(), &chunk);
     let Some(Restored { seqno, .. }) = restore(&env, Until::Seqno(limit)) else { return };
     assert!(seqno <= limit, "the restore goes beyond {limit}, to {seqno}");
-    assert!(
-        seqno >= stretch.last || stretch.last > limit,
-        "the restore ends at {seqno}, before {}",
-        stretch.last
-    );
+    assert!(seqno >= chunk.last || chunk.last > limit, "the restore ends at {seqno}, before {}", chunk.last);
     match read_restored(&env) {
         Some(last) => assert_eq!(last, seqno, "the store ends elsewhere"),
-        None => assert!(stretch.file != Stretch::of(&SAMPLE.commits).file, "an intact backup gives no store"),
+        None => assert!(chunk.file != Chunk::of(&SAMPLE.commits).file, "an intact backup gives no store"),
     }
 }

@@ -76,7 +76,7 @@ impl World {
             "restore",
             call!(Backups::restore_until(&backups, None, until, self.store.builder(&env), "moment")),
         )?;
-        count("restores from a trail", u64::from(restored.seqno > restored.generation.seqno));
+        count("restores from an archive", u64::from(restored.seqno > restored.generation.seqno));
         ok(format!("the store at {until:?}"), self.compare(&env, "moment", original, true))
     }
 }

@@ -81,6 +81,8 @@ struct SimState {
     fired: u64,
     trace: Option<Vec<Call>>,
     clock: Duration,
+    /// How many milliseconds the time of day is ahead of `clock`.
+    clock_error: i64,
     descriptors: usize,
     /// Each running thread holds a clone.
     threads: Arc<()>,
@@ -252,6 +254,12 @@ impl SimEnv {
         if by >= LATEST_REPORT {
             state.disk.report_all();
         }
+    }
+
+    /// Sets the time of day so many milliseconds ahead of the true time, or behind it, until the next call, kill or
+    /// power loss. The monotonic clock does not jump.
+    pub fn set_clock_error(&self, millis: i64) {
+        self.state().clock_error = millis;
     }
 
     /// Makes every sync of a file wait until the returned guard is dropped. Other calls continue.
@@ -501,7 +509,8 @@ impl Env for SimEnv {
     }
 
     fn now_millis(&self) -> u64 {
-        self.state().clock.as_millis() as u64
+        let state = self.state();
+        (state.clock.as_millis() as u64).saturating_add_signed(state.clock_error)
     }
 
     fn monotonic(&self) -> Duration {

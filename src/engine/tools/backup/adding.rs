@@ -41,7 +41,7 @@ pub struct BackupReport {
 }
 
 /// How many numbers a backup to a bucket tries, while other backups take them first.
-const MOST_NUMBERS: usize = 20;
+const MAX_NUMBERS: usize = 20;
 
 /// A backup in progress. It has locked the directory, or has posted a notice in the bucket.
 #[derive(Debug)]
@@ -212,14 +212,14 @@ impl NewGeneration {
         let (pool, storage) = (self.backups.pool(), &self.backups.storage);
         let mut presence = std_lock(&self.presence);
         presence.renew(storage)?;
-        // A removal may have taken the first stretches of the trail, which no catalog lists.
+        // A removal may have taken the first chunks of the archive, which no catalog lists.
         let Some(notice) =
-            presence.notice.as_ref().filter(|_| !presence.has_lapsed || catalog.trail.is_none())
+            presence.notice.as_ref().filter(|_| !presence.has_lapsed || catalog.archive.is_none())
         else {
             return Err(storage.failed(GENERATIONS, "write")(lapsed()));
         };
         let mut first_unseen = self.number;
-        for _ in 0..MOST_NUMBERS {
+        for _ in 0..MAX_NUMBERS {
             // In this order, whatever a removal has taken or may take is missing from a listing, or is condemned.
             let (taken, condemned, listing) =
                 (self.backups.numbers()?, notice.others()?.condemned, pool.list()?);
@@ -276,7 +276,7 @@ impl NewGeneration {
         if unfinished.is_some() {
             self.backups.storage.sync(GENERATIONS)?;
         }
-        self.backups.sweep(unfinished, &BTreeSet::new())
+        self.backups.sweep(unfinished, &BTreeSet::new(), None)
     }
 }
 

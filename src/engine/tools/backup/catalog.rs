@@ -1,8 +1,9 @@
 //! [`Catalog`]: the list of the files of a [`Generation`].
 
-use super::identity::Identity;
+use super::identity::{Identity, Parent};
 use super::pool::Stored;
 use super::storage::Storage;
+use super::warning::RestoreWarning;
 use crate::error::Result;
 use crate::fs::filename::{CURRENT, is_key_file};
 use crate::record::text::{TextFormat, numbers};
@@ -14,11 +15,11 @@ pub(super) const GENERATIONS: &str = "generations";
 
 const FORMAT: TextFormat = TextFormat {
     name: "esker-backup",
-    version: 3,
+    version: 4,
     advice: "this generation cannot be restored: remove it, and use another",
 };
 
-/// The lines of a catalog up to its trail have fewer bytes than this, besides the path of the store.
+/// The lines of a catalog up to its archive have fewer bytes than this, besides the path of the store.
 const HEAD_WITHOUT_PATH: usize = 512;
 
 /// A complete backup of a store at one moment, or of a cluster.
@@ -37,6 +38,8 @@ pub struct Generation {
     /// The same for all generations of one store or cluster. A store keeps its identity when its directory is renamed. A copy, a
     /// checkpoint or a restored store gets another one. `None` if unknown, as in all generations that release 0.1.1 made.
     pub identity: Option<u128>,
+    /// Where its store came from, if that was restored or copied. Releases before 0.1.4 did not record it.
+    pub parent: Option<Parent>,
     /// The nodes whose stores it holds, ascending. Empty unless it is of a cluster.
     pub nodes: Vec<String>,
     /// Whether it lacks some of its cluster's data.
@@ -51,6 +54,15 @@ pub struct Generation {
     pub files: u64,
     /// Their size in bytes, including the files that it shares with other generations.
     pub bytes: u64,
+    /// In the result of [`Backups::restore`](crate::Backups::restore): what the store may lack. Otherwise empty.
+    pub warnings: Vec<RestoreWarning>,
+}
+
+impl Generation {
+    /// The parent of a store that has this generation, and its later writes up to `seqno` at the time `millis`.
+    pub(super) fn as_parent(&self, seqno: u64, millis: u64) -> Parent {
+        Parent { identity: self.identity, generation: self.number, seqno, millis, known_seqno: seqno }
+    }
 }
 
 /// The files of a store by name, each with its pieces in order.
@@ -64,9 +76,10 @@ pub(super) struct Head {
     pub(super) seqno: u64,
     pub(super) store: String,
     pub(super) identity: Option<Identity>,
+    pub(super) parent: Option<Parent>,
     pub(super) is_partial: bool,
     pub(super) state: String,
-    pub(super) trail: Option<u128>,
+    pub(super) archive: Option<u128>,
 }
 
 /// A generation and its files.
@@ -74,8 +87,8 @@ pub(super) struct Head {
 pub(super) struct Catalog {
     pub(super) generation: Generation,
     pub(super) identity: Option<Identity>,
-    /// The [trail](super::trail) that has the writes after it.
-    pub(super) trail: Option<u128>,
+    /// The [archive](super::archive) that has the writes after it.
+    pub(super) archive: Option<u128>,
     /// The stores by node. The only one in the generation of a store has the name [`NO_NODE`].
     pub(super) stores: BTreeMap<String, Files>,
 }
@@ -112,19 +125,20 @@ pub(super) fn list(storage: &Storage) -> Result<Vec<u64>> {
 
 /// Whether the catalog of `generation` still exists. Another backup may have taken its number since, but not its `trail`. Reads only the
 /// first lines, because a large store has megabytes of them.
-pub(super) fn is_on_trail(storage: &Storage, generation: &Generation, trail: u128) -> Result<bool> {
+pub(super) fn is_in_archive(storage: &Storage, generation: &Generation, archive: u128) -> Result<bool> {
     let len = generation.store.as_os_str().len() + HEAD_WITHOUT_PATH;
     let head = storage.read_start(&full_name(generation.number), Some(len as u64))?.unwrap_or_default();
-    Ok(head.split(|byte| *byte == b'\n').any(|line| line == trail_line(trail).as_bytes()))
+    Ok(head.split(|byte| *byte == b'\n').any(|line| line == archive_line(archive).as_bytes()))
 }
 
-fn trail_line(trail: u128) -> String {
-    format!("trail {trail:032x}")
+fn archive_line(archive: u128) -> String {
+    format!("trail {archive:032x}")
 }
 
 impl Catalog {
     pub(super) fn new(head: Head, stores: BTreeMap<String, Files>) -> Catalog {
-        let Head { number, created_millis, seqno, store, identity, is_partial, state, trail } = head;
+        let Head { number, created_millis, seqno, store, identity, parent, is_partial, state, archive } =
+            head;
         let pieces = || stores.values().flat_map(Files::values).flatten();
         let generation = Generation {
             number,
@@ -132,15 +146,17 @@ impl Catalog {
             seqno,
             store: store.replace(char::is_control, "\u{fffd}").into(),
             identity: identity.map(|identity| identity.id),
+            parent,
             nodes: stores.keys().filter(|node| *node != NO_NODE).cloned().collect(),
             is_partial,
             is_encrypted: pieces().any(|piece| is_key_file(&piece.name)),
             state,
-            is_continued: trail.is_some(),
+            is_continued: archive.is_some(),
             files: pieces().count() as u64,
             bytes: pieces().fold(0u64, |sum, piece| sum.saturating_add(piece.len)),
+            warnings: Vec::new(),
         };
-        Catalog { generation, identity, trail, stores }
+        Catalog { generation, identity, archive, stores }
     }
 
     /// All files of the pool that the generation needs.
@@ -174,17 +190,24 @@ impl Catalog {
         self.format().encode(self.lines())
     }
 
-    /// Versions of Esker that know neither keys nor trails would take them for damage of the catalog.
+    /// The oldest version that has its lines and files. Earlier releases would take those for damage.
     fn format(&self) -> TextFormat {
-        let is_new = self.generation.is_encrypted || self.trail.is_some();
-        TextFormat { version: if is_new { FORMAT.version } else { 2 }, ..FORMAT }
+        let version = if self.generation.parent.is_some() {
+            4
+        } else if self.generation.is_encrypted || self.archive.is_some() {
+            3
+        } else {
+            2
+        };
+        TextFormat { version, ..FORMAT }
     }
 
     fn lines(&self) -> Vec<String> {
         let Generation { number, created_millis, seqno, store, is_partial, state, .. } = &self.generation;
         let mut lines = vec![format!("generation {number} {created_millis} {seqno} {}", store.display())];
         lines.extend(self.identity.map(|identity| format!("identity {}", identity.encode())));
-        lines.extend(self.trail.map(trail_line));
+        lines.extend(self.archive.map(archive_line));
+        lines.extend(self.generation.parent.map(|parent| format!("parent {}", parent.encode())));
         if !self.stores.contains_key(NO_NODE) {
             lines.push(format!("cluster {} {state}", u8::from(*is_partial)));
         }
@@ -218,7 +241,8 @@ impl Reading {
                 ([head.number, head.created_millis, head.seqno], head.store) = (numbers, store.to_owned());
             }
             "identity" => head.identity = Some(Identity::decode(rest)?),
-            "trail" => head.trail = Some(u128::from_str_radix(rest, 16).ok()?),
+            "trail" => head.archive = Some(u128::from_str_radix(rest, 16).ok()?),
+            "parent" => head.parent = Some(Parent::decode(rest)?),
             "cluster" => {
                 let ([is_partial], state) = numbers(rest)?;
                 (head.is_partial, head.state) = (is_partial != 0, state.to_owned());

@@ -7,14 +7,15 @@
 //! 4. The catalog is written.
 
 use super::adding::{BackupReport, NewGeneration};
+use super::archive;
 use super::catalog::{Catalog, Files, Head, NO_NODE};
 use super::checksums::{self, Checksums};
 use super::digest::Content;
-use super::identity::Identity;
+use super::generations::Backups;
+use super::identity::IdentityFile;
 use super::place::BackupPlace;
 use super::pool::Stored;
 use super::storage::Storage;
-use super::trail;
 use crate::api::Db;
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
@@ -120,8 +121,8 @@ fn absolute(env: &dyn Env, path: &Path) -> Result<PathBuf> {
 
 /// What a continuous backup shares with the making of one of its generations.
 pub(super) struct Continued<'a> {
-    pub(super) trail: u128,
-    /// Set once the place is known to be one for backups. Until then, no stretch may go there.
+    pub(super) archive: u128,
+    /// Set once the place is known to be one for backups. Until then, no chunk may go there.
     pub(super) is_ready: AtomicBool,
     pub(super) is_stopped: &'a (dyn Fn() -> bool + Sync),
 }
@@ -139,28 +140,54 @@ pub(super) fn backup(
     let _still = core.hold_still();
     let new = NewGeneration::begin(Storage::new(core.store.env.clone(), to)?, &[])?;
     if let Some(continued) = continued {
-        trail::prepare(&new.backups.storage, continued.trail)?;
+        archive::prepare(&new.backups.storage, continued.archive)?;
         continued.is_ready.store(true, SeqCst);
     }
-    let trail = continued.map(|continued| continued.trail);
-    let identity = Identity::next(env, origin, remembers, |id| new.backups.last_count(id));
+    let archive = continued.map(|continued| continued.archive);
+    let identity_file =
+        IdentityFile { env, dir: origin, lock: &core.locks.identity, opened_with: core.opened.1 };
+    let (identity, parent) = identity_file.next(remembers, |id| last_count(core, &new.backups, id))?;
     let (known, found) = (Checksums::read(env, origin), Checksums::default());
     let scratch = MemoryEnv::within(core.store.env.clone());
     let (files, room_checked_in) = Default::default();
     let mut run = Run { core, env, new: &new, continued, scratch, known, found, files, room_checked_in };
     let Captured { seqno, millis: created_millis, .. } = run.copy_store()?;
     let store = absolute(env, origin)?.to_string_lossy().into_owned();
-    let head = Head { number: new.number, created_millis, seqno, store, identity, trail, ..Head::default() };
+    let head = Head {
+        number: new.number,
+        created_millis,
+        seqno,
+        store,
+        identity,
+        parent,
+        archive,
+        ..Head::default()
+    };
     let report = new.complete(&mut Catalog::new(head, [(NO_NODE.to_owned(), run.files)].into()))?;
     // The generation is complete. The rest only saves space and time.
-    let must_remember = remembers && run.found != run.known && health.check_open().is_ok();
+    let remembers = remembers && health.check_open().is_ok();
+    if remembers {
+        identity_file.note_reached(report.generation.as_parent(seqno, created_millis));
+    }
+    let must_remember = remembers && run.found != run.known;
     let remembered = if must_remember { run.found.write(env, origin) } else { Ok(()) };
     // A continuous backup tidies when it prunes.
-    let tidied = if trail.is_none() { new.tidy(None) } else { Ok(()) };
+    let tidied = if archive.is_none() { new.tidy(None) } else { Ok(()) };
     if let Err(error) = remembered.and(tidied) {
         core.store.events.report(&error);
     }
     Ok(report)
+}
+
+/// Like [`Backups::last_count`], but beyond any count if the store was opened without writes that it had archived.
+/// It has then been rolled back, and uses their sequence numbers again.
+fn last_count(core: &Core, backups: &Backups, id: u128) -> Result<u64> {
+    let is_first = || !core.read_only && !*std_lock(&core.locks.identity);
+    // Another backup of this opening may have archived its first writes meanwhile.
+    if is_first() && backups.last_archived(id)? > core.opened.1 && is_first() {
+        return Ok(u64::MAX);
+    }
+    backups.last_count(id)
 }
 
 /// The store at the moment of a backup.

@@ -1,14 +1,20 @@
 //! [`Backups`]: a directory or a bucket of backups. Opens it, and finds its generations.
 
+use super::archive::{self, ARCHIVES, Chunk};
 use super::bucket::retry;
-use super::catalog::{self, Catalog, Files, GENERATIONS, Generation};
+use super::catalog::{self, Catalog, Files, GENERATIONS, Generation, NO_NODE};
+use super::notice::BUSY;
 use super::place::BackupPlace;
 use super::pool::{FILES, Pool};
 use super::storage::{Storage, TRANSFERS};
 use super::{in_place, restore};
 use crate::api::{Builder, Db};
+use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
+use crate::fs::filename::is_key_file;
+use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::fs::{DirLock, Env, LocalEnv, LockMode, foreign};
+use crate::key_file;
 use crate::store::directory::create_dir;
 use std::io;
 use std::path::Path;
@@ -45,9 +51,13 @@ pub struct Backups {
 }
 
 /// Whether a place has backups, though it lacks the mark. A rule that expires old objects takes that first.
-fn has_catalog(storage: &Storage) -> bool {
-    let numbers = catalog::list(storage).unwrap_or_default();
-    numbers.iter().rev().any(|&number| matches!(Catalog::read(storage, number), Ok(Some(_))))
+fn has_backups(storage: &Storage) -> Result<bool> {
+    let look = || {
+        let is_catalog = |&number: &u64| matches!(Catalog::read(storage, number), Ok(Some(_)));
+        Ok(catalog::list(storage)?.iter().rev().any(is_catalog) || !archive::list(storage)?.is_empty())
+    };
+    // A stranger's directory may have files of these names.
+    if storage.bucket().is_some() { look() } else { look().or(Ok(false)) }
 }
 
 impl Backups {
@@ -78,7 +88,7 @@ impl Backups {
                 Err(error) => return Err(Error::io(root, "look at", error)),
             },
         };
-        if !is_marked && !has_catalog(&storage) {
+        if !is_marked && !has_backups(&storage)? {
             let what = format!(
                 "{} has no file {MARK}; give a directory to which a store or a cluster was backed up",
                 storage.place
@@ -99,7 +109,7 @@ impl Backups {
         let is_marked = names.iter().any(|name| name == MARK || marks.contains(&name.as_str()));
         if let Some(stranger) = names.first()
             && !is_marked
-            && !has_catalog(storage)
+            && !has_backups(storage)?
         {
             if storage.bucket().is_none() {
                 foreign::refuse(env, root, &names)?;
@@ -110,7 +120,9 @@ impl Backups {
             return Err(Error::NotEmpty { path: root.to_owned(), what });
         }
         let Some(lock) = backups.lock(LockMode::Exclusive)? else {
-            return backups.mark_bucket().map(|()| (backups, None));
+            backups.mark_bucket()?;
+            backups.mark_ends()?;
+            return Ok((backups, None));
         };
         // Make the marker file durable first. Otherwise a crash could leave a non-empty directory without the marker, which
         // later backups would reject.
@@ -132,6 +144,13 @@ impl Backups {
         let what = "the server ignores conditional puts (If-None-Match), which backups need; the manual's page \
                     on object storage names the servers that work";
         Err(failed(io::Error::new(io::ErrorKind::Unsupported, what)))
+    }
+
+    /// See [`Storage::mark_end`].
+    pub(super) fn mark_ends(&self) -> Result<()> {
+        self.storage
+            .for_each(&[ARCHIVES, BUSY, FILES, GENERATIONS], |folder| self.storage.mark_end(folder))?;
+        Ok(())
     }
 
     /// `None` for a bucket, which has no lock.
@@ -175,11 +194,32 @@ impl Backups {
     }
 
     /// The [count](super::identity::Identity::count) of the newest readable generation with this identity, or 0.
-    pub(super) fn last_count(&self, id: u128) -> u64 {
-        let numbers = self.numbers().unwrap_or_default();
-        let mut identities =
-            numbers.into_iter().rev().filter_map(|number| self.catalog(number).ok()?.identity);
-        identities.find(|identity| identity.id == id).map_or(0, |identity| identity.count)
+    pub(super) fn last_count(&self, id: u128) -> Result<u64> {
+        let count = self.find_in_own(id, |catalog| Some(catalog.identity?.count))?;
+        Ok(count.unwrap_or(0))
+    }
+
+    /// The last write in the newest log archive of this identity, or 0.
+    pub(super) fn last_archived(&self, id: u128) -> Result<u64> {
+        if archive::list(&self.storage)?.is_empty() {
+            return Ok(0);
+        }
+        let Some(archive) = self.find_in_own(id, |catalog| catalog.archive)? else { return Ok(0) };
+        Ok(Chunk::list(&self.storage, archive)?.last().map_or(0, |chunk| chunk.last))
+    }
+
+    /// The first result of `find` for the readable catalogs with this identity, from the newest on.
+    fn find_in_own<T>(&self, id: u128, find: impl Fn(Catalog) -> Option<T>) -> Result<Option<T>> {
+        for number in self.numbers()?.into_iter().rev() {
+            let catalog = match self.catalog(number) {
+                Err(error @ Error::Io { .. }) if self.storage.bucket().is_some() => return Err(error),
+                read => read.ok().filter(|catalog| catalog.generation.identity == Some(id)),
+            };
+            if let Some(found) = catalog.and_then(&find) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
 
     pub(super) fn no_generation(&self, number: u64) -> Error {
@@ -223,7 +263,33 @@ impl Backups {
     ) -> Result<Generation> {
         let _lock = self.lock(LockMode::Shared)?;
         let (generation, files) = self.store(generation.map_or_else(|| self.newest_with(node), Ok)?, node)?;
-        restore::restore(&self.pool(), &files, to.as_ref(), None).map(|()| generation)
+        restore::restore(&self.pool(), &files, to.as_ref(), restore::Ending::Plain(None)).map(|()| generation)
+    }
+
+    /// Checks that `key` opens a generation, or the store of one `node` in it. The default is the newest one
+    /// that has such a store. Reads only its catalog and its data keys. Returns `false` if it is not encrypted.
+    ///
+    /// # Errors
+    /// `WrongKey`. `Invalid` if there is no such generation or node. `Corruption`, `Unsupported`, `Io`.
+    pub fn check_key(&self, generation: Option<u64>, node: Option<&str>, key: &MasterKey) -> Result<bool> {
+        let node = node.unwrap_or(NO_NODE);
+        let (generation, files) = self.store(generation.map_or_else(|| self.newest_with(node), Ok)?, node)?;
+        let (pool, scratch) = (self.pool(), MemoryEnv::within(self.storage.env.clone()));
+        let key_files = Vec::from_iter(files.iter().filter(|(name, _)| is_key_file(name)));
+        if key_files.is_empty() {
+            return Ok(false);
+        }
+        for (name, pieces) in key_files {
+            pool.copy_out(pieces, &scratch, &Path::new(DIRECTORY).join(name))?;
+        }
+        match key_file::load(&scratch, DIRECTORY.as_ref(), Some(key), false) {
+            Err(Error::WrongKey { .. }) => Err(Error::WrongKey {
+                path: self.storage.path(&catalog::full_name(generation.number)),
+                what: "the key does not fit; give the one that the store had when this generation was made"
+                    .to_owned(),
+            }),
+            loaded => loaded.map(|_| true),
+        }
     }
 
     /// Opens the store of one [node](Generation::nodes) read-only, where it lies, with the options of `builder`. While it is open,

@@ -4,10 +4,12 @@
 //! of generations and stores can share a file. A backup [adds](adding) only what the pool lacks. A store remembers
 //! its [identity], and the [checksums] of its tables, so that a backup need not read the tables that the pool already has.
 //!
-//! A [continuous] backup adds the writes after a generation to a [trail]. A restore can then end at any [moment].
+//! A [continuous] backup adds the writes after a generation to a log [archive]. A restore can then end at any
+//! [moment]. The [lineage] tells which store it should follow, and its [route] says what it may lack.
 #![doc = include_str!("FORMAT.md")]
 
 mod adding;
+mod archive;
 mod bucket;
 mod catalog;
 mod checksums;
@@ -16,8 +18,11 @@ mod continuous;
 mod create;
 mod digest;
 mod generations;
+mod history;
 mod identity;
 mod in_place;
+mod lineage;
+mod listing;
 mod moment;
 mod notice;
 mod place;
@@ -25,9 +30,13 @@ mod pool;
 mod removal;
 mod replay;
 mod restore;
+mod route;
 mod storage;
-mod trail;
+mod sweep;
+mod timeline;
+mod verified;
 mod verify;
+mod warning;
 
 pub use adding::BackupReport;
 pub use bucket::{Bucket, BucketEntry};
@@ -36,6 +45,9 @@ pub use cluster::ClusterBackup;
 pub use continuous::{ContinuousBackup, ContinuousOptions};
 pub use digest::BackupSource;
 pub use generations::Backups;
+pub use history::{History, Span};
+pub use identity::Parent;
 pub use moment::{Restored, Until};
 pub use place::BackupPlace;
 pub use verify::BackupCheck;
+pub use warning::RestoreWarning;

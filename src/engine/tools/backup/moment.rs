@@ -1,10 +1,14 @@
-//! Restores a store as it was at a moment: finds the generation before it, and the stretches from there on.
+//! Restores a store as it was at a moment.
 
-use super::catalog::{Catalog, Generation, NO_NODE};
+use super::catalog::{Generation, NO_NODE};
 use super::generations::Backups;
+use super::identity::Parent;
+use super::lineage::Lineage;
 use super::replay::replay;
-use super::restore::restore;
-use super::trail::{self, Stretch};
+use super::restore::{Ending, restore};
+use super::route::{Route, Start};
+use super::timeline::Limit;
+use super::warning::RestoreWarning;
 use crate::api::{Builder, Db};
 use crate::error::{Error, Result};
 use crate::fs::LockMode;
@@ -20,7 +24,7 @@ pub enum Until {
     /// No write after this sequence number. A commit comes whole or not at all.
     Seqno(u64),
     /// No write after this time, by the clock of the store. The writes of the last [interval](super::ContinuousOptions::interval) before
-    /// it may be missing too, or those during a request that hung, or during eight requests of a backlog.
+    /// it may be missing too, or those during eight requests if the backup was behind.
     Time(SystemTime),
 }
 
@@ -34,19 +38,14 @@ pub struct Restored {
     pub seqno: u64,
     /// No write in it is later than this, in milliseconds since 1970.
     pub millis: u64,
+    /// How it may differ from what was asked. **Show these to the user.**
+    pub warnings: Vec<RestoreWarning>,
 }
 
-/// The highest sequence number and the latest time that a restore may have.
-#[derive(Clone, Copy)]
-struct Limit {
-    seqno: u64,
-    millis: u64,
-}
-
-impl Limit {
-    fn of(until: Until) -> Limit {
-        let none = Limit { seqno: u64::MAX, millis: u64::MAX };
-        match until {
+impl Until {
+    fn limit(self, now_millis: u64) -> Limit {
+        let none = Limit { seqno: u64::MAX, millis: u64::MAX, now_millis };
+        match self {
             Until::End => none,
             Until::Seqno(seqno) => Limit { seqno, ..none },
             Until::Time(time) => {
@@ -55,50 +54,44 @@ impl Limit {
             }
         }
     }
-
-    fn allows(self, catalog: &Catalog) -> bool {
-        let Generation { seqno, created_millis, .. } = catalog.generation;
-        catalog.stores.contains_key(NO_NODE) && seqno <= self.seqno && created_millis <= self.millis
-    }
-}
-
-/// A generation, and the stretches after it.
-struct Route {
-    catalog: Catalog,
-    stretches: Vec<Stretch>,
-}
-
-impl Route {
-    /// Higher for a later state. A change of keyspaces has no sequence number, so the time counts too.
-    fn rank(&self, limit: Limit) -> (u64, u64) {
-        let Generation { seqno, created_millis, .. } = self.catalog.generation;
-        (self.stretches.last().map_or(seqno, |stretch| stretch.last.min(limit.seqno)), created_millis)
-    }
 }
 
 impl Backups {
     /// Restores `generation` as a store in `to`, which must be missing or empty. `None` stands for the newest state of a store, which
     /// includes the writes of a [continuous backup](Db::back_up_continuously) after its last generation. Every byte is checked. The store
-    /// is durable when the call returns.
+    /// is durable when the call returns. The generation has the [warnings](Generation::warnings) of the restore.
     ///
     /// After a crash, `to` is complete, or still empty, or cannot be opened. Repeat the call to start an unfinished restore again. It
     /// keeps the files that have come from a bucket. The subscriptions of the restored store have [lost their changes](Db::keep_changes).
     ///
     /// # Errors
+    /// `Invalid` for the option `history` if the place has rival [histories](Backups::histories), and none is chosen.
     /// `Invalid` if there is no such generation, or it is of a cluster. `NotEmpty` if `to` has files, unless an interrupted restore
     /// left them. `Locked` if another restore writes there. `Corruption` if the generation is damaged: no older one is tried. `WrongKey`
     /// if encrypted writes follow it: use [`restore_until`](Backups::restore_until). `Unsupported`, `Io`.
     pub fn restore(&self, generation: Option<u64>, to: impl AsRef<Path>) -> Result<Generation> {
-        match generation {
-            Some(_) => self.restore_node(generation, NO_NODE, to),
-            None => Ok(self.restore_until(None, Until::End, Db::builder(), to)?.generation),
+        let Some(number) = generation else {
+            let Restored { generation, warnings, .. } =
+                self.restore_until(None, Until::End, Db::builder(), to)?;
+            return Ok(Generation { warnings, ..generation });
+        };
+        let _lock = self.lock(LockMode::Shared)?;
+        let (generation, files) = self.store(number, NO_NODE)?;
+        let mut parent = generation.as_parent(generation.seqno, generation.created_millis);
+        // This restore must work even if all else is broken. Its store then counts as a rival.
+        let lineage = Lineage::read(self).unwrap_or_default();
+        if let Some(index) = lineage.index_of(number) {
+            parent.known_seqno = lineage.timelines[index].last_seqno();
         }
+        restore(&self.pool(), &files, to.as_ref(), Ending::Plain(Some(parent))).map(|()| generation)
     }
 
     /// Like [`restore`](Backups::restore), for the last state that the backups have at the moment `until`. That is always a state that
-    /// the store had. It begins with `generation`, or else with the newest one before that moment.
+    /// the store had. It begins with `generation`, or else follows the line of descent of the only history
+    /// that is not replaced.
     ///
-    /// The writes after the generation are replayed with the options of `builder`. It needs the key of an encrypted store. If it lacks
+    /// The writes after the generation are replayed with the options of `builder`. It needs the key of an
+    /// encrypted store for that. A key is checked before anything is copied. If the builder lacks
     /// the store's own table formats or hooks, all those writes stay in the log, and the first opening needs memory for them.
     ///
     /// # Errors
@@ -129,80 +122,68 @@ impl Backups {
         builder: Builder,
         to: impl AsRef<Path>,
     ) -> Result<Restored> {
-        let (_lock, limit) = (self.lock(LockMode::Shared)?, Limit::of(until));
-        let Route { catalog, stretches } = self.route(generation, limit)?;
-        let (generation, files) = (catalog.generation, &catalog.stores[NO_NODE]);
-        let (mut seqno, mut millis) = (generation.seqno, generation.created_millis);
-        if stretches.is_empty() {
-            restore(&self.pool(), files, to.as_ref(), None)?;
-            return Ok(Restored { generation, seqno, millis });
-        }
-        if generation.is_encrypted && !builder.has_encryption_key() {
-            let what = format!(
-                "encrypted writes follow generation {}; restore that alone by its number, or give its key",
-                generation.number
-            );
-            return Err(Error::WrongKey { path: self.storage.place.path.clone(), what });
-        }
-        let mut add_writes = |dir: &Path| {
-            if let Some((last, stretch)) =
-                replay(&self.storage, &builder, dir, &stretches, (seqno, limit.seqno))?
-            {
-                (seqno, millis) = (last, stretch.millis);
-            }
-            Ok(())
-        };
-        restore(&self.pool(), files, to.as_ref(), Some(&mut add_writes))?;
-        Ok(Restored { generation, seqno, millis })
+        self.restore_from(generation.map_or(Start::OnlyLine, Start::Generation), until, builder, to.as_ref())
     }
 
-    fn route(&self, generation: Option<u64>, limit: Limit) -> Result<Route> {
-        let newest = match generation {
-            Some(number) => Some(self.catalog(number)?).filter(|catalog| limit.allows(catalog)),
-            None => self.find_catalog(|catalog| limit.allows(catalog))?,
-        };
-        let Some(newest) = newest else { return Err(self.no_route(generation)) };
-        let (identity, mut route) = (newest.generation.identity, self.route_from(newest, limit)?);
-        // A single backup may have come beside a continuous one, which has got further since.
-        let may_be_overtaken = generation.is_none() && identity.is_some() && route.catalog.trail.is_none();
-        // A bucket shows no folder for a trail without stretches.
-        if may_be_overtaken && (self.storage.bucket().is_some() || !trail::list(&self.storage)?.is_empty()) {
-            let is_continued =
-                |other: &Catalog| other.trail.is_some() && other.generation.identity == identity;
-            if let Some(other) = self.find_catalog(|other| limit.allows(other) && is_continued(other))? {
-                let other = self.route_from(other, limit)?;
-                if other.rank(limit) > route.rank(limit) {
-                    route = other;
+    /// Like [`restore_until`](Backups::restore_until), for one of several [histories](Backups::histories). `history`
+    /// is the number of any of its generations. An earlier moment comes from the history that its store came from.
+    ///
+    /// # Errors
+    /// Those of [`restore_until`](Backups::restore_until).
+    pub fn restore_history(
+        &self,
+        history: u64,
+        until: Until,
+        builder: Builder,
+        to: impl AsRef<Path>,
+    ) -> Result<Restored> {
+        self.restore_from(Start::History(history), until, builder, to.as_ref())
+    }
+
+    fn restore_from(&self, start: Start, until: Until, mut builder: Builder, to: &Path) -> Result<Restored> {
+        let _lock = self.lock(LockMode::Shared)?;
+        let mut route = Route::find(self, start, until.limit(self.storage.env.now_millis()))?;
+        self.fit_key(&mut builder, &mut route)?;
+        let (generation, files) = self.store(route.generation.number, NO_NODE)?;
+        // A removal and a backup may have given the number to another one.
+        if generation != route.generation {
+            return Err(self.no_generation(generation.number));
+        }
+        let mut reached = generation.as_parent(generation.seqno, generation.created_millis);
+        reached.known_seqno = route.known_seqno;
+        if route.chunks.is_empty() {
+            restore(&self.pool(), &files, to, Ending::Plain(Some(reached)))?;
+        } else {
+            let mut add_writes = |dir: &Path| {
+                let writes = (generation.seqno, route.last);
+                if let Some((seqno, chunk)) = replay(&self.storage, &builder, dir, &route.chunks, writes)? {
+                    reached = Parent { seqno, millis: chunk.millis, ..reached };
                 }
-            }
+                Ok(reached)
+            };
+            restore(&self.pool(), &files, to, Ending::Replay(&mut add_writes))?;
         }
-        Ok(route)
+        Ok(Restored { generation, seqno: reached.seqno, millis: reached.millis, warnings: route.warnings })
     }
 
-    fn route_from(&self, catalog: Catalog, limit: Limit) -> Result<Route> {
-        let (mut reached, mut stretches) = (catalog.generation.seqno, Vec::new());
-        for stretch in catalog.trail.map_or(Ok(Vec::new()), |trail| Stretch::list(&self.storage, trail))? {
-            if stretch.last <= reached {
-                continue;
+    /// Checks the builder's key. Takes it away for a moment before the store was encrypted.
+    fn fit_key(&self, builder: &mut Builder, route: &mut Route) -> Result<()> {
+        let Generation { number, is_encrypted, .. } = route.generation;
+        match &builder.settings.master_key {
+            Some(key) if is_encrypted => _ = self.check_key(Some(number), None, key)?,
+            Some(_) => {
+                builder.settings.master_key = None;
+                builder.settings.encrypts_existing = false;
+                route.warnings.push(RestoreWarning::NotEncrypted);
             }
-            if reached >= limit.seqno || stretch.millis > limit.millis {
-                break;
+            None if is_encrypted && !route.chunks.is_empty() => {
+                let what = format!(
+                    "encrypted writes follow generation {number}; restore that alone by its number, or give its key"
+                );
+                return Err(Error::WrongKey { path: self.storage.place.path.clone(), what });
             }
-            trail::check_follows(&self.storage, reached, &stretch)?;
-            reached = stretch.last;
-            stretches.push(stretch);
+            None => {}
         }
-        Ok(Route { catalog, stretches })
-    }
-
-    /// Says why no generation will do.
-    fn no_route(&self, generation: Option<u64>) -> Error {
-        let of_store = generation.map_or_else(|| self.newest_with(NO_NODE), Ok);
-        match of_store.and_then(|number| self.store(number, NO_NODE)) {
-            Err(error) => error,
-            Ok(_) => {
-                Error::invalid("until", "no generation is that old; list them, and choose a later moment")
-            }
-        }
+        Ok(())
     }
 }

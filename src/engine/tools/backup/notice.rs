@@ -10,6 +10,7 @@
 
 use super::bucket::{Bucket, is_in_doubt, retry};
 use super::identity::random;
+use super::listing::list_completely;
 use super::storage::Storage;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The folder of the notices.
-const BUSY: &str = "busy";
+pub(super) const BUSY: &str = "busy";
 
 const BACKUP: &str = "backup-";
 const REMOVAL: &str = "removal-";
@@ -92,7 +93,7 @@ impl Notice {
     /// Reads the other notices, and removes those that have expired.
     pub(super) fn others(&self) -> Result<Others> {
         let failed = self.storage.failed(BUSY, "list");
-        let all = self.bucket.list(BUSY).map_err(&failed)?;
+        let all = list_completely(&*self.bucket, BUSY).map_err(&failed)?;
         let Some(own) = all.iter().find(|entry| entry.name == self.name) else {
             let what = "the server does not list an object that it has just written; use one whose listings are consistent";
             return Err(failed(io::Error::other(what)));

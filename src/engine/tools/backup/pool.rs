@@ -4,6 +4,7 @@ use super::bucket::Bucket;
 use super::digest::{Content, Digest, Output, Source};
 use super::storage::{ADVICE, MISSING, Storage};
 use crate::error::{Error, Result};
+use crate::fs::Env;
 use crate::fs::filename::{BYPASSED, CHANGES, FileName, KEY_FILES};
 use esker_table::codec::checksum::crc32c_append;
 use esker_table::{ByteSource, Slice};
@@ -183,8 +184,8 @@ impl Pool {
     }
 
     /// Joins `pieces` in the new file `to`, checks them, and syncs the file.
-    pub(super) fn copy_out(&self, pieces: &[Stored], to: &Path) -> Result<()> {
-        let mut output = Output::create(&*self.storage.env, to)?;
+    pub(super) fn copy_out(&self, pieces: &[Stored], env: &dyn Env, to: &Path) -> Result<()> {
+        let mut output = Output::create(env, to)?;
         pieces.iter().try_for_each(|piece| self.read(piece, |_, bytes| output.append(bytes)))?;
         output.sync()
     }

@@ -1,15 +1,27 @@
-//! Removes generations, and then the files that no other one needs.
-//!
-//! A directory is locked meanwhile. In a bucket, [notices](super::notice) keep removals and backups apart.
+//! Chooses the generations to remove, and checks those that stay.
 
-use super::catalog::{self, Catalog, GENERATIONS, Generation};
+use super::catalog::{Catalog, Generation};
 use super::generations::Backups;
-use super::notice::Notice;
 use super::pool::Stored;
-use super::trail::{self, Stretch};
+use super::sweep::Turn;
+use super::verified::{verify, verify_once};
 use crate::error::{Error, Result};
 use crate::fs::LockMode;
+use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// What a removal by rule takes, and what it leaves.
+#[derive(Default)]
+struct Plan {
+    /// Ascending.
+    old: Vec<u64>,
+    /// The archives of the old generations.
+    archives: BTreeSet<u128>,
+    /// The files of all other generations.
+    kept: BTreeSet<Stored>,
+    /// Those of them that take the place of the old ones.
+    successors: BTreeSet<Stored>,
+}
 
 impl Backups {
     /// Removes a generation, even a damaged one, and the files that no other generation needs. A crash leaves all other
@@ -19,12 +31,24 @@ impl Backups {
     /// `Invalid` if there is no such generation. `Corruption` or `Unsupported` if the catalog of another generation cannot be
     /// read: the given generation is still removed, but its files stay. `Io`.
     pub fn remove(&self, generation: u64) -> Result<()> {
+        self.remove_many(&[generation])
+    }
+
+    /// Like [`remove`](Backups::remove) for each of `generations`, at about the cost of one.
+    ///
+    /// # Errors
+    /// Those of [`remove`](Backups::remove). Nothing is removed unless all exist.
+    pub fn remove_many(&self, generations: &[u64]) -> Result<()> {
         let _lock = self.lock(LockMode::Exclusive)?;
-        if !self.numbers()?.contains(&generation) {
-            return Err(self.no_generation(generation));
+        self.mark_ends()?;
+        let existing = self.numbers()?;
+        let numbers = Vec::from_iter(BTreeSet::from_iter(generations.iter().copied()));
+        if let Some(absent) = numbers.iter().find(|number| existing.binary_search(number).is_err()) {
+            return Err(self.no_generation(*absent));
         }
-        let trail = self.catalog(generation).ok().and_then(|catalog| catalog.trail);
-        self.remove_all(&[generation], &trail.into_iter().collect())
+        let archive_of = |&number: &u64| Ok(self.catalog(number).ok().and_then(|catalog| catalog.archive));
+        let archives = self.storage.for_each(&numbers, archive_of)?;
+        self.delete(&numbers, &archives.into_iter().flatten().collect(), None)
     }
 
     /// Removes all but the newest `count` generations of each store and cluster. Returns the numbers of the removed ones.
@@ -33,9 +57,11 @@ impl Backups {
     /// [partial](Generation::is_partial) generation never takes the place of a whole one.
     /// [Continued](Generation::is_continued) generations stay and do not count: their continuous backup removes them by age.
     ///
+    /// Before a store loses a generation, its other ones are read and checked. In a bucket, no file is read twice.
+    ///
     /// # Errors
     /// `Invalid` if `count` is 0. `Corruption` if a catalog is damaged, or if a file of a generation that would stay is missing or
-    /// has a wrong length. Nothing is removed then. `Unsupported`, `Io`.
+    /// damaged. Nothing is removed then. `Unsupported`, `Io`.
     pub fn keep_newest(&self, count: usize) -> Result<Vec<u64>> {
         if count == 0 {
             return Err(Error::invalid(
@@ -45,146 +71,73 @@ impl Backups {
         }
         // For each identity, how many newer generations there are, and how many of them are whole.
         let mut newer = BTreeMap::<u128, (usize, usize)>::new();
-        self.remove_if(|&Generation { identity, is_partial, is_continued, .. }| {
+        let _lock = self.lock(LockMode::Exclusive)?;
+        let plan = self.plan(self.storage.bucket().is_some(), |catalog| {
+            let Generation { identity, is_partial, is_continued, .. } = catalog.generation;
             let Some(identity) = identity.filter(|_| !is_continued) else { return false };
             let (all, whole) = newer.entry(identity).or_default();
             let replacing = if is_partial { *all } else { *whole };
-            (*all, *whole) = (*all + 1, *whole + usize::from(!is_partial));
+            *all += 1;
+            *whole += usize::from(!is_partial);
             replacing >= count
-        })
+        })?;
+        self.delete(&plan.old, &plan.archives, None).map(|()| plan.old)
     }
 
-    /// Removes the continued generations of a store that no moment from `millis` on needs.
-    pub(super) fn forget_before(&self, identity: u128, millis: u64) -> Result<Vec<u64>> {
-        let mut has_earlier = false;
-        self.remove_if(|generation| {
-            let is_own = generation.is_continued && generation.identity == Some(identity);
-            is_own && generation.created_millis <= millis && std::mem::replace(&mut has_earlier, true)
-        })
-    }
-
-    /// Asks `is_old` about each generation, from the newest to the oldest. Returns the numbers of the removed ones.
-    fn remove_if(&self, mut is_old: impl FnMut(&Generation) -> bool) -> Result<Vec<u64>> {
+    /// Removes the generations of a continuous backup that `is_old` chooses, from the newest to the oldest. The
+    /// long part needs no lock, so new generations go on meanwhile.
+    pub(super) fn prune(&self, is_old: impl FnMut(&Catalog) -> bool, mut turn: Turn<'_>) -> Result<()> {
+        let plan = self.plan(true, is_old)?;
+        let _turn = turn.take_if(|_| self.storage.bucket().is_none()).map(std_lock);
         let _lock = self.lock(LockMode::Exclusive)?;
-        let (mut old, mut trails, mut needed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        self.delete(&plan.old, &plan.archives, turn)
+    }
+
+    /// Asks `is_old` about each generation, from the newest to the oldest, and checks the others. If it
+    /// `trusts_earlier` checks, it reads only the files that are new since.
+    fn plan(&self, trusts_earlier: bool, mut is_old: impl FnMut(&Catalog) -> bool) -> Result<Plan> {
+        self.mark_ends()?;
+        let mut plan = Plan::default();
+        let mut unread = BTreeMap::<Option<u128>, BTreeSet<Stored>>::new();
         self.for_each_catalog(|catalog| {
-            if is_old(&catalog.generation) {
-                old.push(catalog.generation.number);
-                trails.extend(catalog.trail);
-            } else {
-                needed.extend(catalog.pieces().cloned());
+            let generation = &catalog.generation;
+            let of_store = unread.entry(generation.identity).or_default();
+            if is_old(&catalog) {
+                plan.old.push(generation.number);
+                plan.archives.extend(catalog.archive);
+                plan.successors.extend(std::mem::take(of_store));
+                return;
+            }
+            plan.kept.extend(catalog.pieces().cloned());
+            // The backup of a cluster reads its new files, unless it lacks their key.
+            if !trusts_earlier || generation.nodes.is_empty() || generation.is_encrypted {
+                of_store.extend(catalog.pieces().cloned());
             }
         })?;
-        old.reverse();
+        plan.old.reverse();
+        loop {
+            let Err(error) = self.check(&plan, trusts_earlier) else { return Ok(plan) };
+            if !error.is_corruption() {
+                return Err(error);
+            }
+            // Another removal may have taken a generation meanwhile.
+            let needed = self.needs()?.files;
+            if plan.kept.is_subset(&needed) {
+                return Err(error);
+            }
+            plan.kept.retain(|file| needed.contains(file));
+            plan.successors.retain(|file| needed.contains(file));
+        }
+    }
+
+    fn check(&self, plan: &Plan, trusts_earlier: bool) -> Result<()> {
         let pool = self.pool();
         let listing = pool.list()?;
-        if needed.iter().any(|file| !listing.contains_key(file)) {
-            // In a bucket, another removal may have taken a generation meanwhile.
-            let still_needed = self.needs()?.files;
-            needed.retain(|file| still_needed.contains(file));
+        plan.kept.iter().try_for_each(|file| pool.check_len(&listing, file))?;
+        if trusts_earlier && !plan.successors.is_empty() {
+            verify_once(&pool, &plan.successors, &plan.kept)
+        } else {
+            verify(&pool, &plan.successors)
         }
-        needed.iter().try_for_each(|file| pool.check_len(&listing, file))?;
-        self.remove_all(&old, &trails).map(|()| old)
-    }
-
-    /// `trails` are those on which the generations lie.
-    fn remove_all(&self, numbers: &[u64], trails: &BTreeSet<u128>) -> Result<()> {
-        // A killed backup may have left a catalog whose directory entry is not durable. Sync the directory before removing
-        // older catalogs.
-        self.storage.sync(GENERATIONS)?;
-        let names = Vec::from_iter(numbers.iter().map(|&number| catalog::full_name(number)));
-        let notice = Notice::of_removal(&self.storage, &names)?;
-        self.remove_files(&names, notice.as_ref())?;
-        self.storage.sync(GENERATIONS)?;
-        // A sweep would give way too, but its notice could fail that backup.
-        if meets_backup(notice.as_ref())? {
-            return Ok(());
-        }
-        drop(notice);
-        self.sweep(None, trails)
-    }
-
-    /// Removes the files that neither a generation nor `unfinished` needs. Of the trails with generations, it looks only at `shortened`.
-    /// The caller must hold the exclusive lock of a directory, and must have synced its catalogs.
-    pub(super) fn sweep(&self, unfinished: Option<&Catalog>, shortened: &BTreeSet<u128>) -> Result<()> {
-        let (mut files, trails) = (self.pool().list()?, trail::list(&self.storage)?);
-        let mut needs = self.needs()?;
-        needs.files.extend(unfinished.into_iter().flat_map(Catalog::pieces).cloned());
-        files.retain(|file, _| !needs.files.contains(file));
-        let mut stretches = Vec::new();
-        for trail in &trails {
-            if shortened.contains(trail) || !needs.trails.contains_key(trail) {
-                stretches.extend(Stretch::list(&self.storage, *trail)?);
-            }
-        }
-        let unused = |needs: &Needs| {
-            let files = files.keys().filter(|file| !needs.files.contains(file)).map(Stored::full_name);
-            let stretches = stretches.iter().filter(|stretch| !needs.has(stretch)).map(Stretch::full_name);
-            Vec::from_iter(files.chain(stretches))
-        };
-        let mut names = unused(&needs);
-        if self.storage.bucket().is_none() {
-            self.remove_files(&names, None)?;
-            return self.remove_folders(trails.into_iter().filter(|trail| !needs.trails.contains_key(trail)));
-        }
-        if names.is_empty() {
-            return Ok(());
-        }
-        let notice = Notice::of_removal(&self.storage, &names)?;
-        if meets_backup(notice.as_ref())? {
-            return Ok(());
-        }
-        // A backup may have ended since the catalogs were read.
-        let still_unused = BTreeSet::from_iter(unused(&self.needs()?));
-        names.retain(|name| still_unused.contains(name));
-        self.remove_files(&names, notice.as_ref())
-    }
-
-    fn needs(&self) -> Result<Needs> {
-        let mut needs = Needs::default();
-        self.for_each_catalog(|catalog| {
-            needs.files.extend(catalog.pieces().cloned());
-            if let Some(trail) = catalog.trail {
-                let after = needs.trails.entry(trail).or_insert(u64::MAX);
-                *after = catalog.generation.seqno.min(*after);
-            }
-        })?;
-        Ok(needs)
-    }
-
-    /// A bucket needs a `notice` that lists the `names`.
-    fn remove_files(&self, names: &[String], notice: Option<&Notice>) -> Result<()> {
-        let storage = &self.storage;
-        let remove = |name: &String| match notice {
-            Some(notice) => notice.send(|bucket| bucket.delete(name)),
-            None => storage.env.remove_file(&storage.path(name)),
-        };
-        storage.for_each(names, |name| remove(name).map_err(storage.failed(name, "remove"))).map(drop)
-    }
-
-    fn remove_folders(&self, trails: impl Iterator<Item = u128>) -> Result<()> {
-        let storage = &self.storage;
-        let remove = |name: String| {
-            storage.env.remove_dir_all(&storage.path(&name)).map_err(storage.failed(&name, "remove"))
-        };
-        trails.map(trail::folder).try_for_each(remove)
-    }
-}
-
-fn meets_backup(notice: Option<&Notice>) -> Result<bool> {
-    notice.map_or(Ok(false), |notice| Ok(notice.others()?.has_backup))
-}
-
-/// What the generations need.
-#[derive(Default)]
-struct Needs {
-    files: BTreeSet<Stored>,
-    /// For each trail, the last write of its oldest generation.
-    trails: BTreeMap<u128, u64>,
-}
-
-impl Needs {
-    fn has(&self, stretch: &Stretch) -> bool {
-        self.trails.get(&stretch.trail).is_some_and(|&after| stretch.last > after)
     }
 }

@@ -1,12 +1,12 @@
-//! Adds the commits of a [trail](super::trail) to a generation that was just restored.
+//! Adds the commits of an [archive](super::archive) to a generation that was just restored.
 //!
-//! The commits become a new segment of its log. Recovery keeps the whole log in memory, so a long trail takes several stages, and the
-//! store is opened and flushed between them. The last stage stays in the log. So do all, if the store cannot be opened without the
+//! The commits become a new segment of its log. Recovery keeps the whole log in memory, so a long archive takes several stages, and the
+//! store is opened, flushed and compacted between them. The last stage stays in the log. So do all, if the store cannot be opened without the
 //! hooks or formats of its program.
 
+use super::archive::Chunk;
 use super::digest::Output;
 use super::storage::{Storage, TRANSFERS};
-use super::trail::Stretch;
 use crate::api::Builder;
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
@@ -17,44 +17,45 @@ use crate::options::Recovery;
 use crate::record::{LogHeader, LogKind, WholeSegment};
 use esker_table::SeqNo;
 use std::path::Path;
+use std::time::Duration;
 
 /// A stage takes this share of the store's memory budget.
 const STAGES_IN_BUDGET: usize = 8;
 
-/// Adds the commits of `stretches` after the write `after`, up to the write `until`, to the store in `dir`. Returns the last write,
-/// and the stretch that had it.
+/// Adds the commits of `chunks` after the write `after`, up to the write `until`, to the store in `dir`. Returns the last write,
+/// and the chunk that had it.
 pub(super) fn replay(
     storage: &Storage,
     builder: &Builder,
     dir: &Path,
-    stretches: &[Stretch],
+    chunks: &[Chunk],
     (after, until): (SeqNo, SeqNo),
-) -> Result<Option<(SeqNo, Stretch)>> {
+) -> Result<Option<(SeqNo, Chunk)>> {
     let (settings, env) = (&builder.settings, &*storage.env);
     let keys = key_file::load(env, dir, settings.master_key.as_ref(), false)?;
     key_file::refuse_plain(dir, keys.keyring().as_deref(), settings.encrypts_existing)?;
     let store = Store { storage, builder, dir, keys };
     let (mut stage, mut reached, mut can_flush) = (store.begin_stage()?, None, true);
-    for some in stretches.chunks(TRANSFERS) {
-        let commits = storage.for_each(some, |stretch| stretch.read(storage, &store.keys))?;
-        for (stretch, commits) in some.iter().zip(commits) {
+    for some in chunks.chunks(TRANSFERS) {
+        let commits = storage.for_each(some, |chunk| chunk.read(storage, &store.keys))?;
+        for (chunk, commits) in some.iter().zip(commits) {
             for (seqnos, payload) in commits {
                 let last = reached.map_or(after, |(last, _)| last);
                 if *seqnos.end() <= last || *seqnos.end() > until {
                     continue;
                 }
-                stretch.check_commit_follows(storage, last, *seqnos.start())?;
+                chunk.check_commit_follows(storage, last, *seqnos.start())?;
                 if stage.segment.bytes_so_far() >= settings.memory_budget / STAGES_IN_BUDGET {
-                    let state = store.write(stage)?;
-                    can_flush = can_flush && store.flush(&state)?;
+                    store.write(stage)?;
+                    can_flush = can_flush && store.flush()?;
                     stage = store.begin_stage()?;
                 }
                 stage.segment.push(&payload);
-                reached = Some((*seqnos.end(), *stretch));
+                reached = Some((*seqnos.end(), *chunk));
             }
         }
     }
-    store.write(stage).map(|_| reached)
+    store.write(stage).map(|()| reached)
 }
 
 /// The store that is being restored.
@@ -84,21 +85,25 @@ impl Store<'_> {
         Ok(Stage { segment: segment.map_err(|error| Error::io(dir, "begin a log in", error))?, state })
     }
 
-    fn write(&self, Stage { segment, mut state }: Stage) -> Result<StoreState> {
+    fn write(&self, Stage { segment, mut state }: Stage) -> Result<()> {
         let (env, bytes) = (&*self.storage.env, segment.finish());
         let path = FileName::Wal(state.newest_wal).path(self.dir);
         let mut output = Output::create(env, &path)?;
         output.append(&bytes).and_then(|()| output.sync())?;
         state.closed_wal = Some((state.newest_wal, bytes.len() as u64));
-        manifest::write_store(env, self.dir, &self.keys, &state).map(|()| state)
+        manifest::write_store(env, self.dir, &self.keys, &state)
     }
 
-    /// Returns `false` if the builder lacks something that the store needs. No compaction runs, because it may lack other hooks too.
-    fn flush(&self, state: &StoreState) -> Result<bool> {
-        let names = state.keyspaces.values().map(|keyspace| &keyspace.record.name);
-        let builder = names.fold(self.builder.clone(), Builder::pause_compaction);
-        match builder.env(self.storage.env.clone()).read_only(false).error_if_exists(false).open(self.dir) {
-            Ok(db) => db.flush().and_then(|()| db.close()).map(|()| true),
+    /// Moves the log to tables, and compacts those, so that the restore needs about the space of the store.
+    /// Returns `false` if the builder lacks something that the store needs.
+    fn flush(&self) -> Result<bool> {
+        let builder = self.builder.clone().env(self.storage.env.clone());
+        match builder.read_only(false).error_if_exists(false).open(self.dir) {
+            Ok(db) => {
+                db.flush()?;
+                db.wait_for_compaction(Duration::MAX)?;
+                db.close().map(|()| true)
+            }
             Err(Error::Invalid { .. } | Error::Unsupported { .. }) => Ok(false),
             Err(error) => Err(error),
         }

@@ -8,9 +8,10 @@
 
 use super::catalog::Files;
 use super::digest::Content;
+use super::identity::Parent;
 use super::pool::{Pool, Stored, is_file_name};
 use crate::error::{Error, Result};
-use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK};
+use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK, STORE_ID};
 use crate::fs::{self, Env, LockMode, foreign};
 use crate::manifest::Bypassed;
 use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
@@ -20,8 +21,15 @@ use std::path::Path;
 /// The folder in which a store gets the writes after its generation.
 const REPLAYING: &str = "replaying";
 
-/// Adds writes to the closed store in a directory.
-pub(super) type Replay<'a> = &'a mut dyn FnMut(&Path) -> Result<()>;
+/// Adds writes to the closed store in a directory, and returns the moment that it has reached.
+type Replay<'a> = &'a mut dyn FnMut(&Path) -> Result<Parent>;
+
+/// What follows the copying of a generation.
+pub(super) enum Ending<'a> {
+    /// Nothing. The store has this parent, unless it comes from a cluster.
+    Plain(Option<Parent>),
+    Replay(Replay<'a>),
+}
 
 /// Lists the names in `dir`, except `lost+found`, which a new file system has. Creates the directory if it is missing.
 pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
@@ -41,7 +49,7 @@ pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
 }
 
 /// See [`Backups::restore`](super::Backups::restore).
-pub(super) fn restore(pool: &Pool, files: &Files, to: &Path, replay: Option<Replay<'_>>) -> Result<()> {
+pub(super) fn restore(pool: &Pool, files: &Files, to: &Path, ending: Ending<'_>) -> Result<()> {
     let env = &*pool.storage.env;
     let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
     // Check before locking, so that no lock file is created in somebody else's directory.
@@ -49,16 +57,19 @@ pub(super) fn restore(pool: &Pool, files: &Files, to: &Path, replay: Option<Repl
     let _lock = directory::lock(env, to, LockMode::Exclusive)?;
     // What came from a bucket is worth keeping.
     let resumes = pool.storage.bucket().is_some();
-    let may_stay = |name: &str| if replay.is_some() { name == REPLAYING } else { files.contains_key(name) };
+    let may_stay = |name: &str| match ending {
+        Ending::Plain(_) => files.contains_key(name),
+        Ending::Replay(_) => name == REPLAYING,
+    };
     clear(env, to, |name| resumes && may_stay(name))?;
     let mark = to.join(UNFINISHED_RESTORE);
     env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
     sync(env, to)?;
-    let filled = match replay {
-        None => fill(pool, files, to, UNFINISHED_RESTORE),
-        Some(replay) => fill_and_replay(pool, files, to, replay),
+    let filled = match ending {
+        Ending::Plain(parent) => fill(pool, files, to, UNFINISHED_RESTORE).map(|()| parent),
+        Ending::Replay(replay) => fill_and_replay(pool, files, to, replay).map(Some),
     };
-    filled.and_then(|()| finish(env, to)).inspect_err(|error| {
+    filled.and_then(|parent| finish(env, to, parent)).inspect_err(|error| {
         // Remove the copied files, because the disk may be full. The next attempt removes any that remain.
         if !resumes || error.is_out_of_space() {
             drop(clear(env, to, |_| false));
@@ -78,7 +89,7 @@ fn fill(pool: &Pool, files: &Files, dir: &Path, current: &str) -> Result<()> {
         if name != CURRENT && pool.storage.bucket().is_some() {
             fs::remove_if_there(env, &path)?;
         }
-        pool.copy_out(pieces, &path)
+        pool.copy_out(pieces, env, &path)
     })?;
     let is_encrypted = files.contains_key(KEY_FILES[0]);
     for name in files.keys() {
@@ -98,23 +109,26 @@ fn has_pieces(pool: &Pool, path: &Path, pieces: &[Stored]) -> bool {
     file.len() == pieces.last().map_or(0, Stored::end) && pieces.iter().all(has)
 }
 
-fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, replay: Replay<'_>) -> Result<()> {
+fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, replay: Replay<'_>) -> Result<Parent> {
     let (env, dir) = (&*pool.storage.env, &to.join(REPLAYING));
     for name in names_in(env, dir)?.iter().filter(|name| !files.contains_key(*name)) {
         fs::remove_if_there(env, &dir.join(name))?;
     }
     fill(pool, files, dir, CURRENT)?;
-    replay(dir)?;
+    let parent = replay(dir)?;
     for name in names_in(env, dir)?.iter().filter(|name| is_file_name(name)) {
         let path = to.join(if name == CURRENT { UNFINISHED_RESTORE } else { name });
         env.rename(&dir.join(name), &path).map_err(|error| Error::io(&path, "create", error))?;
     }
     sync(env, to)?;
     env.remove_dir_all(dir).map_err(|error| Error::io(dir, "remove", error))?;
-    sync(env, to)
+    sync(env, to).map(|()| parent)
 }
 
-fn finish(env: &dyn Env, to: &Path) -> Result<()> {
+fn finish(env: &dyn Env, to: &Path, parent: Option<Parent>) -> Result<()> {
+    if let Some(parent) = parent {
+        parent.save(env, to)?;
+    }
     let current = to.join(CURRENT);
     env.rename(&to.join(UNFINISHED_RESTORE), &current)
         .map_err(|error| Error::io(&current, "create", error))?;
@@ -131,7 +145,8 @@ fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     foreign::refuse(env, dir, &names)?;
     names.retain(|name| name != LOCK && name != UNFINISHED_RESTORE);
     let is_restored = |name: &str| {
-        FileName::parse(name).is_some() || is_file_name(name.trim_end_matches(".tmp")) || name == REPLAYING
+        let stem = name.trim_end_matches(".tmp");
+        FileName::parse(name).is_some() || is_file_name(stem) || stem == STORE_ID || name == REPLAYING
     };
     match names.iter().find(|name| !is_ours || !is_restored(name)) {
         None => Ok(names),

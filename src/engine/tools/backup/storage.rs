@@ -1,6 +1,7 @@
 //! [`Storage`]: lists, reads and removes the files of backups by name, alike in a directory and in a bucket.
 
 use super::bucket::Bucket;
+use super::listing::{list_completely, mark_end};
 use super::place::BackupPlace;
 use crate::error::{Error, Result};
 use crate::fs::Env;
@@ -69,11 +70,20 @@ impl Storage {
         }
     }
 
+    /// Lets later listings of a folder in a bucket prove that they are [complete](super::listing).
+    pub(super) fn mark_end(&self, folder: &str) -> Result<()> {
+        let Some(bucket) = self.bucket() else { return Ok(()) };
+        mark_end(&**bucket, folder).map_err(self.failed(folder, "write to"))
+    }
+
     /// The names in a folder, which may be missing. A bucket also tells the lengths.
     pub(super) fn list(&self, folder: &str) -> Result<Vec<(String, Option<u64>)>> {
         let listed = match self.bucket() {
             Some(bucket) => {
-                bucket.list(folder).map(|all| all.into_iter().map(|one| (one.name, Some(one.len))).collect())
+                // Nothing depends on what the top folder lacks.
+                let entries =
+                    if folder.is_empty() { bucket.list(folder) } else { list_completely(&**bucket, folder) };
+                entries.map(|all| all.into_iter().map(|one| (one.name, Some(one.len))).collect())
             }
             None => {
                 let names = self.env.read_dir(&self.path(folder));
@@ -93,12 +103,12 @@ impl Storage {
 
     /// Like [`read`](Storage::read), for at most `len` bytes.
     pub(super) fn read_start(&self, name: &str, len: Option<u64>) -> Result<Option<Slice>> {
-        const MOST_BYTES: u64 = u32::MAX as u64;
+        const MAX_BYTES: u64 = u32::MAX as u64;
         let read = match self.bucket() {
             Some(bucket) => bucket.get(name, len.map(|len| 0..len)).map(Slice::from),
             None => {
                 let file = self.env.open(&self.path(name));
-                file.and_then(|file| file.read(0, file.len().min(len.unwrap_or(MOST_BYTES)) as usize))
+                file.and_then(|file| file.read(0, file.len().min(len.unwrap_or(MAX_BYTES)) as usize))
             }
         };
         match read {

@@ -1,9 +1,9 @@
 //! Reads the files of generations, and finds those that are damaged.
 
+use super::archive::{self, Chunk};
 use super::catalog::Catalog;
 use super::generations::Backups;
 use super::pool::Stored;
-use super::trail::{self, Stretch};
 use crate::error::{Error, Result};
 use crate::fs::LockMode;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -54,14 +54,14 @@ impl Backups {
         let _lock = self.lock(LockMode::Shared)?;
         self.newest()?;
         let (mut check, mut checked) = (BackupCheck::default(), BTreeMap::new());
-        let mut trails = BTreeMap::new();
+        let mut archives = BTreeMap::new();
         for number in generation.map_or_else(|| self.numbers(), |number| Ok(vec![number]))? {
             let earlier_problems = check.problems.len();
             let is_intact = match Catalog::read(&self.storage, number) {
                 Ok(None) => false,
                 Ok(Some(catalog)) => {
                     let has_files = self.verify_files(&catalog, &mut checked, &mut check)?;
-                    self.verify_trail(&catalog, &mut trails, &mut check)? && has_files
+                    self.verify_archive(&catalog, &mut archives, &mut check)? && has_files
                 }
                 Err(error) if error.is_corruption() => {
                     check.problems.push(error);
@@ -79,7 +79,7 @@ impl Backups {
                 // A bucket has no lock, and a removal has taken the generation meanwhile. What it lacked is no damage.
                 check.problems.truncate(earlier_problems);
                 checked.retain(|_, is_intact| *is_intact);
-                trails.retain(|_, last_lost| *last_lost == 0);
+                archives.retain(|_, last_lost| *last_lost == 0);
             }
         }
         Ok(check)
@@ -101,33 +101,32 @@ impl Backups {
         Ok(catalog.pieces().all(|file| checked[file]))
     }
 
-    /// Reads the trail after a generation, unless an earlier one has. `trails` has the last write of each that is damaged or missing.
-    fn verify_trail(
+    /// Reads the archive after a generation, unless an earlier one has. `archives` has the last write of each that is damaged or missing.
+    fn verify_archive(
         &self,
         catalog: &Catalog,
-        trails: &mut BTreeMap<u128, u64>,
+        archives: &mut BTreeMap<u128, u64>,
         check: &mut BackupCheck,
     ) -> Result<bool> {
-        let (Some(id), seqno) = (catalog.trail, catalog.generation.seqno) else { return Ok(true) };
-        if let Entry::Vacant(unread) = trails.entry(id) {
-            let (mut stretches, mut last_lost) = (Stretch::list(&self.storage, id)?, 0);
-            stretches.retain(|stretch| stretch.last > seqno);
-            let outcomes =
-                self.storage.for_each(&stretches, |one| self.damage_of(one.verify(&self.storage)))?;
+        let (Some(id), seqno) = (catalog.archive, catalog.generation.seqno) else { return Ok(true) };
+        if let Entry::Vacant(unread) = archives.entry(id) {
+            let (mut chunks, mut last_lost) = (Chunk::list(&self.storage, id)?, 0);
+            chunks.retain(|chunk| chunk.last > seqno);
+            let outcomes = self.storage.for_each(&chunks, |one| self.damage_of(one.verify(&self.storage)))?;
             let mut reached = seqno;
-            for (stretch, outcome) in stretches.iter().zip(outcomes) {
-                if let Err(gap) = trail::check_follows(&self.storage, reached, stretch) {
+            for (chunk, outcome) in chunks.iter().zip(outcomes) {
+                if let Err(gap) = archive::check_follows(&self.storage, reached, chunk) {
                     check.problems.push(gap);
-                    last_lost = stretch.first - 1;
+                    last_lost = chunk.first - 1;
                 }
                 if !check.count(outcome) {
-                    last_lost = stretch.last;
+                    last_lost = chunk.last;
                 }
-                reached = stretch.last;
+                reached = chunk.last;
             }
             unread.insert(last_lost);
         }
-        Ok(trails[&id] <= seqno)
+        Ok(archives[&id] <= seqno)
     }
 
     /// A file that a device cannot read is damaged. A bucket that cannot be reached says nothing about its files.

@@ -1,16 +1,23 @@
 //! [`ContinuousBackup`]: sends the writes of a store to a place of backups as they come.
 //!
-//! The [shipper] makes a generation, and then adds the log to its [trail](super::trail). Whatever the log does not show *breaks* the
-//! trail: a sequence number without a record, other keyspaces or options, or another key. A new trail then begins with a new generation.
-//! So does each start. A restore never crosses a break, and nothing about the backup is kept in the store.
+//! The [shipper] makes a generation, and then adds the log to its [archive](super::archive). Whatever the log does
+//! not show *breaks* the archive: a sequence number without a record, other keyspaces or options, another key, or a
+//! clock that is set back. A new archive then begins with a new generation. So does each start, because a clone of
+//! the store may start too. A restore never crosses a break. The store keeps only the [backlog] of the backup.
 
+mod ages;
+mod backlog;
 mod options;
+mod outbox;
+mod pruner;
+mod shared;
 mod shipper;
 mod signals;
 mod tail;
 
 pub use options::ContinuousOptions;
 
+use super::bucket::is_in_doubt;
 use super::place::BackupPlace;
 use super::storage::Storage;
 use crate::api::Db;
@@ -19,17 +26,26 @@ use crate::fork::Origin;
 use crate::fs::Background;
 use crate::store::{BackupLag, BackupStats};
 use crate::sync::std_lock;
+use backlog::Backlog;
+use shared::Shared;
 use shipper::Shipper;
 use signals::Signals;
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+/// How long [`ContinuousBackup::finish`] begins new attempts after a failure, and how long it pauses before each.
+const LAST_ATTEMPTS: Duration = Duration::from_secs(60);
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
+
 /// A running [continuous backup](Db::back_up_continuously). It ends when this is dropped, or when the store is closed. Neither waits
-/// for the last writes: call [`finish`](ContinuousBackup::finish) for that.
+/// for the last writes: call [`finish`](ContinuousBackup::finish) for that. A drop before the close saves the
+/// unsent log in the store, and the next backup to the same place sends it.
 #[must_use = "the backup ends when this is dropped"]
 pub struct ContinuousBackup {
     signals: Arc<Signals>,
+    /// Weak, so that the memory of a closed store is freed.
+    shared: Weak<Shared>,
     /// The store shows it in its statistics while this exists.
     _lag: Arc<Mutex<BackupLag>>,
     /// Set if the environment has no threads. The caller of `wait` then does the work.
@@ -42,8 +58,8 @@ impl Db {
     /// syncs the log and sends its new part once a second. It sends nothing while the store is idle. See
     /// [`restore_until`](crate::Backups::restore_until) for an example.
     ///
-    /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new generation. That comes at once,
-    /// but after the first moments no more often than every ten seconds, unless somebody [waits](ContinuousBackup::wait).
+    /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new generation.
+    /// Those are up to ten seconds apart, unless somebody [waits](ContinuousBackup::wait).
     ///
     /// The call does not reach out to `to`. Failures never stop writes. They show in [`Stats::backup`](crate::Stats::backup), as events,
     /// and to those who wait. The backup tries again by itself.
@@ -66,15 +82,28 @@ impl Db {
             return Err(Error::invalid("backup", "the store has a continuous backup; end that first"));
         }
         *shown = Arc::downgrade(&lag);
-        let shipper = Shipper::new(core.clone(), storage, options, signals.clone(), Arc::downgrade(&lag));
+        drop(shown);
+        let shared = Arc::new(Shared {
+            core: core.clone(),
+            backlog: Mutex::new(Backlog::open(core.clone(), &storage.place, options.clone())),
+            storage,
+            options,
+            signals: signals.clone(),
+            turn: Mutex::default(),
+            lag: Arc::downgrade(&lag),
+        });
+        let shipper = Shipper::new(shared.clone());
         let mut stepped = None;
         if env.background() == Background::Stepped {
             stepped = Some(Mutex::new(shipper));
         } else {
-            let thread = env.spawn("esker-backup", Box::new(move || shipper.run()));
-            thread.map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?;
+            let tender = shared.clone();
+            env.spawn("esker-backlog", Box::new(move || tender.tend_backlog()))
+                .and_then(|_| env.spawn("esker-backup", Box::new(move || shipper.run())))
+                .map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?;
         }
-        Ok(ContinuousBackup { signals, _lag: lag, stepped, origin: Origin::default() })
+        let shared = Arc::downgrade(&shared);
+        Ok(ContinuousBackup { signals, shared, _lag: lag, stepped, origin: Origin::default() })
     }
 }
 
@@ -91,12 +120,21 @@ impl ContinuousBackup {
     }
 
     /// [Waits](ContinuousBackup::wait) for all writes so far, and ends the backup. Call it before the store is closed.
+    /// After a failure that may pass, it tries again for up to a minute of the `timeout`.
     ///
     /// # Errors
     /// Those of [`wait`](ContinuousBackup::wait).
     pub fn finish(self, timeout: Duration) -> Result<()> {
-        let deadline = Instant::now().checked_add(timeout);
-        self.wait(timeout)?;
+        let began = Instant::now();
+        let deadline = began.checked_add(timeout);
+        while let Err(error) = self.wait(timeout.saturating_sub(began.elapsed())) {
+            let may_pass = matches!(&error, Error::Io { source, .. } if is_in_doubt(source));
+            let has_time = began.elapsed() + 2 * ATTEMPT_PAUSE < timeout.min(LAST_ATTEMPTS);
+            if !may_pass || !has_time || self.stepped.is_some() {
+                return Err(error);
+            }
+            std::thread::sleep(ATTEMPT_PAUSE);
+        }
         if self.stepped.is_none() {
             // It may be pruning, and hold the lock of a directory.
             self.signals.stop();
@@ -108,9 +146,14 @@ impl ContinuousBackup {
 
 impl Drop for ContinuousBackup {
     fn drop(&mut self) {
-        if !self.origin.is_inherited() {
-            self.signals.stop();
+        if self.origin.is_inherited() {
+            return;
         }
+        // The shipper may hang in a request until the process ends.
+        if let Some(shared) = self.shared.upgrade() {
+            std_lock(&shared.backlog).close();
+        }
+        self.signals.stop();
     }
 }
 

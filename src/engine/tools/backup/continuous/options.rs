@@ -11,11 +11,13 @@ const HOUR: Duration = Duration::from_secs(3600);
 pub struct ContinuousOptions {
     /// How often new writes are sent. Each time costs one request. Default: one second.
     pub interval: Duration,
-    /// How far back a restore can go. What only earlier moments need is removed. Default: three days.
+    /// How far back a restore can go. What only earlier moments need is removed. A clock that jumps
+    /// does not shorten it. Default: three days.
     pub keep_for: Duration,
     /// How often a store with writes gets a new generation. A restore replays the writes since the last one. Default: one hour.
     pub generation_interval: Duration,
-    /// The most bytes of log that the store keeps only because they are not sent yet. Beyond that the backup goes on with a new
+    /// The most bytes of log that the store keeps only because they are not sent yet, also across a restart.
+    /// Beyond that the backup goes on with a new
     /// generation, and the moments before it cannot be restored. Default: 256 MiB.
     pub max_kept_bytes: u64,
 }

@@ -1,329 +1,323 @@
-//! [`Shipper`]: decides when a continuous backup sends the log, makes a generation, and prunes.
+//! [`Shipper`]: decides when a continuous backup sends the log, and when it makes a generation.
+//!
+//! ```text
+//!   NoArchive ──▶ FirstGeneration ──▶ Archiving ──┐ later generations
+//!       ▲            │ it fails          │  ▲─────┘
+//!       └────────────┴───────────────────┘ the archive breaks, or its generation is removed
+//! ```
 
-use super::options::ContinuousOptions;
-use super::signals::Signals;
-use super::tail::Tail;
+use super::pruner::Pruner;
+use super::shared::Shared;
 use crate::error::{Error, Result};
 use crate::fs::Background;
-use crate::store::{BackupLag, Core};
 use crate::sync::std_lock;
 use crate::tools::backup::catalog::{self, Catalog, Generation};
 use crate::tools::backup::create::{Continued, backup};
-use crate::tools::backup::generations::Backups;
-use crate::tools::backup::identity::Identity;
 use crate::tools::backup::storage::Storage;
 use esker_table::SeqNo;
 use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, Weak};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use std::{io, thread};
 
-/// The least time between two attempts at a generation, unless somebody waits. Each pauses the writers and costs a dozen requests.
+/// The least time between two attempts at a generation, unless somebody waits. Each pauses the writers, and costs
+/// about twenty requests.
 const GENERATION_PAUSE: Duration = Duration::from_secs(10);
 
-/// The same while the trail is whole, so that no write depends on the generation. Also between attempts at pruning.
+/// The same while the archive is whole, so that no write depends on the generation.
 const LONG_PAUSE: Duration = Duration::from_secs(300);
 
-/// How often a look at the generation reads its whole catalog, which finds damage too.
+/// How often a check of the generation reads its whole catalog, which finds damage too.
 const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
 
-/// The work of a continuous backup. Times are those of the monotonic clock.
-pub(super) struct Shipper {
-    core: Arc<Core>,
-    storage: Storage,
-    options: ContinuousOptions,
-    signals: Arc<Signals>,
-    lag: Weak<Mutex<BackupLag>>,
-    started_at: Duration,
-    tail: Option<Tail>,
-    /// The last generation on the tail's trail. Without one, the trail cannot be restored.
-    base: Option<Base>,
-    /// When the last attempt at a generation ended, and why it has failed.
-    attempted_at: Option<Duration>,
-    attempt_error: Option<String>,
-    /// When the last pruning began.
-    pruned_at: Option<Duration>,
-    has_pruning_failed: bool,
+/// In each state, the chunks of earlier archives are sent first.
+enum State {
+    /// The store keeps no log for the backup. Only a generation can bring its writes there.
+    NoArchive,
+    /// The log goes to a new archive, which no restore can use yet. So what it has `sent` answers nobody.
+    FirstGeneration { sent: Option<(Round, SeqNo)> },
+    /// A restore gets the generation, and every write that was sent since.
+    Archiving(Box<Base>),
 }
 
+/// The last generation of the current archive.
 struct Base {
+    archive: u128,
     generation: Generation,
     began_at: Duration,
-    /// The last write that the trail had when the generation was last seen.
+    /// The last write that the archive had when the generation was last seen.
     seen_with: SeqNo,
     read_whole_at: Duration,
 }
 
 impl Base {
     /// Whether its catalog is neither removed nor found damaged.
-    fn is_there(&mut self, storage: &Storage, trail: u128) -> Result<bool> {
+    fn is_there(&mut self, storage: &Storage) -> Result<bool> {
         let now = storage.env.monotonic();
         if now.saturating_sub(self.read_whole_at) < WHOLE_READ_EVERY {
-            return catalog::is_on_trail(storage, &self.generation, trail);
+            return catalog::is_in_archive(storage, &self.generation, self.archive);
         }
         let catalog = match Catalog::read(storage, self.generation.number) {
             Err(error) if error.is_corruption() => None,
             read => read?,
         };
         self.read_whole_at = now;
-        Ok(catalog.is_some_and(|catalog| catalog.trail == Some(trail)))
+        Ok(catalog.is_some_and(|catalog| catalog.archive == Some(self.archive)))
     }
 }
 
-/// A moment before a look at the store. It answers the tickets so far.
+/// One attempt to back up all writes so far. Its success answers the callers who waited when it began.
 #[derive(Clone, Copy)]
 struct Round {
     ticket: u64,
-    at: Duration,
+    began_at: Duration,
+}
+
+/// See the head of this file. Times are those of the monotonic clock.
+pub(super) struct Shipper {
+    shared: Arc<Shared>,
+    state: State,
+    pruner: Pruner,
+    started_at: Duration,
+    /// When the last attempt at a generation ended, and why it has failed.
+    attempted_at: Option<Duration>,
+    attempt_error: Option<String>,
 }
 
 impl Shipper {
-    pub(super) fn new(
-        core: Arc<Core>,
-        storage: Storage,
-        options: ContinuousOptions,
-        signals: Arc<Signals>,
-        lag: Weak<Mutex<BackupLag>>,
-    ) -> Shipper {
+    pub(super) fn new(shared: Arc<Shared>) -> Shipper {
         Shipper {
-            started_at: core.store.env.monotonic(),
-            core,
-            storage,
-            options,
-            signals,
-            lag,
-            tail: None,
-            base: None,
+            state: State::NoArchive,
+            pruner: Pruner::new(shared.clone()),
+            started_at: shared.now(),
             attempted_at: None,
             attempt_error: None,
-            pruned_at: None,
-            has_pruning_failed: false,
+            shared,
         }
     }
 
     /// Works until the backup is stopped or the store is closed.
     pub(super) fn run(mut self) {
-        let core = self.core.clone();
-        let _alone = std_lock(&core.locks.shipping);
-        while core.store.health.check_open().is_ok() && !self.signals.is_stopped() {
-            let (deadline, seen) = (self.next_deadline(), self.signals.last_ticket());
+        let shared = self.shared.clone();
+        let _alone = std_lock(&shared.core.locks.shipping);
+        while shared.core.store.health.check_open().is_ok() && !shared.signals.is_stopped() {
+            let deadline = shared.after_interval();
+            let seen = shared.signals.last_ticket();
             self.step();
-            self.signals.sleep(deadline, seen, || false);
+            shared.signals.sleep(deadline, seen, || false);
         }
-    }
-
-    fn next_deadline(&self) -> Option<Instant> {
-        Instant::now().checked_add(self.options.interval)
-    }
-
-    fn now(&self) -> Duration {
-        self.core.store.env.monotonic()
-    }
-
-    fn has_passed(&self, span: Duration, since: Option<Duration>) -> bool {
-        since.is_none_or(|since| self.now().saturating_sub(since) >= span)
+        self.pruner.join();
     }
 
     fn round(&self) -> Round {
-        Round { ticket: self.signals.last_ticket(), at: self.now() }
+        Round { ticket: self.shared.signals.last_ticket(), began_at: self.shared.now() }
     }
 
     /// Sends all writes so far, by a generation if one is needed and due.
     pub(super) fn step(&mut self) {
-        let mut has_added = self.ship().map(|_| false);
+        // The latest writes must not wait for the backlog of an earlier archive.
+        let is_urgent = matches!(self.state, State::NoArchive) && self.is_generation_due();
+        let mut outcome = if is_urgent { Ok(()) } else { self.ship() };
         // Also after a failure, whose cause may lie in the old generation.
         if self.is_generation_due() {
-            has_added = self.add_generation().map(|()| true);
-            self.attempted_at = Some(self.now());
-            self.attempt_error = has_added.as_ref().err().map(Error::to_string);
+            outcome = self.add_generation();
+            self.attempted_at = Some(self.shared.now());
+            self.attempt_error = outcome.as_ref().err().map(Error::to_string);
         }
-        if self.base.is_none() || self.whole_trail().is_none() {
-            (self.tail, self.base) = (None, None);
-        }
-        let is_pruning_due = self.is_pruning_due(&has_added);
-        if let Err(error) = has_added {
+        let is_full = outcome.as_ref().is_err_and(Error::is_out_of_space);
+        if let Err(error) = outcome {
             self.note_failure(error);
         }
-        if is_pruning_due {
-            self.prune();
+        self.pruner.step(is_full);
+    }
+
+    /// Sends the log, and saves what it could not send.
+    fn ship(&mut self) -> Result<()> {
+        let round = self.round();
+        std_lock(&self.shared.backlog).round_began_at = Some(round.began_at);
+        let outcome = self.send_log().and_then(|sent| sent.map_or(Ok(()), |last| self.confirm(round, last)));
+        let mut backlog = std_lock(&self.shared.backlog);
+        backlog.round_began_at = None;
+        if outcome.is_err() {
+            backlog.save();
         }
-    }
-
-    fn whole_trail(&self) -> Option<u128> {
-        self.tail.as_ref().filter(|tail| !tail.is_broken).map(|tail| tail.trail)
-    }
-
-    /// Returns the round and the last write that the trail has reached, unless it is broken.
-    fn ship(&mut self) -> Result<Option<(Round, SeqNo)>> {
-        let (round, lag) = (self.round(), self.lag.clone());
-        let Some(tail) = &mut self.tail else { return Ok(None) };
-        let count = |bytes| {
-            // Nobody shows the lag any more once the backup is dropped.
-            std_lock(&*lag.upgrade().ok_or(Error::Closed)?).stats.shipped_bytes += bytes as u64;
-            Ok(())
-        };
-        let Some(last) = tail.ship(&self.storage, count)? else { return Ok(None) };
-        let Some(base) = &mut self.base else { return Ok(Some((round, last))) };
-        // Anybody may remove a generation, and the trail is worthless without one. So each new promise needs a look at it.
-        let is_new = last > base.seen_with || self.signals.is_awaited();
-        if is_new && !base.is_there(&self.storage, tail.trail)? {
-            self.note_removal();
-            return Ok(None);
+        if !backlog.goes_on() && matches!(self.state, State::Archiving(_)) {
+            self.state = State::NoArchive;
         }
-        base.seen_with = last;
-        self.note_success(round, last);
-        Ok(Some((round, last)))
+        outcome
     }
 
-    fn is_generation_due(&self) -> bool {
-        let interval = self.options.generation_interval;
-        let has_paused = |pause: Duration| self.has_passed(pause.min(interval), self.attempted_at);
-        match self.base.as_ref().filter(|_| self.whole_trail().is_some()) {
-            Some(base) => {
-                has_paused(LONG_PAUSE)
-                    && self.has_passed(interval, Some(base.began_at))
-                    && self.core.seqno() > base.generation.seqno
+    /// Returns the last write, unless the archive breaks before it.
+    fn send_log(&self) -> Result<Option<SeqNo>> {
+        let Shared { backlog, storage, .. } = &*self.shared;
+        let goal = std_lock(backlog).add_sync_point()?;
+        while !goal.is_some_and(|last| std_lock(backlog).has_sent(last)) {
+            let Some((chunk, bytes)) = std_lock(backlog).front()? else { return Ok(None) };
+            let began_at = self.shared.now();
+            match chunk.write(storage, &bytes) {
+                // Somebody has removed the archive from its directory.
+                Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                    std_lock(backlog).discard(chunk.archive);
+                    continue;
+                }
+                written => written?,
             }
-            None => {
-                // A program often makes its keyspaces just after the start. So the first pauses are shorter.
-                let age = self.attempted_at.unwrap_or_default().saturating_sub(self.started_at);
-                has_paused(GENERATION_PAUSE.min(age)) || self.signals.is_awaited()
-            }
+            std_lock(backlog).note_sent(self.shared.now().saturating_sub(began_at))?;
+            self.shared.show(|lag| lag.stats.shipped_bytes += bytes.len() as u64);
         }
+        Ok(goal)
     }
 
-    fn add_generation(&mut self) -> Result<()> {
-        let trail = self.whole_trail().unwrap_or_else(|| {
-            (self.tail, self.base) = (None, None);
-            self.tail.insert(Tail::begin(&self.core, self.options.max_kept_bytes)).trail
-        });
-        let (core, signals, place) = (self.core.clone(), self.signals.clone(), self.storage.place.clone());
-        let is_ready = AtomicBool::new(self.base.is_some());
-        let (continued, round) =
-            (Continued { trail, is_ready, is_stopped: &|| signals.is_stopped() }, self.round());
-        let make = || backup(&core, place.clone(), &core.store.dir, true, Some(&continued));
-        let (made, reached) = self.ship_beside(&make, &continued.is_ready);
-        let generation = made?.generation;
-        let seqno = generation.seqno;
-        self.base =
-            Some(Base { generation, began_at: round.at, seen_with: seqno, read_whole_at: self.now() });
-        self.attempt_error = None;
-        for (round, last) in [(round, seqno)].into_iter().chain(reached) {
-            self.note_success(round, last);
+    /// Takes note that the archive has the write `last`.
+    fn confirm(&mut self, round: Round, last: SeqNo) -> Result<()> {
+        match &mut self.state {
+            State::NoArchive => {}
+            State::FirstGeneration { sent } => *sent = Some((round, last)),
+            State::Archiving(base) => {
+                // Anybody may remove a generation, and an archive is worthless without one.
+                let is_new_promise = last > base.seen_with || self.shared.signals.is_awaited();
+                if is_new_promise && !base.is_there(&self.shared.storage)? {
+                    std_lock(&self.shared.backlog).discard(base.archive);
+                    self.shared.show(|lag| lag.stats.seqno = None);
+                    let what =
+                        "the generation of the continuous backup is removed or damaged; a new one follows";
+                    self.shared.core.store.events.report(&what);
+                } else {
+                    base.seen_with = last;
+                    self.note_success(round, last);
+                }
+            }
         }
         Ok(())
     }
 
-    /// Goes on sending the log, once the place `is_ready`, while another thread calls `work`, which may take hours. Also returns how
-    /// far the trail has got.
-    fn ship_beside<T: Send>(
-        &mut self,
-        work: &(impl Fn() -> T + Sync),
-        is_ready: &AtomicBool,
-    ) -> (T, Option<(Round, SeqNo)>) {
-        if self.core.store.env.background() == Background::Stepped {
-            return (work(), None);
+    fn is_generation_due(&self) -> bool {
+        let shared = &self.shared;
+        let interval = shared.options.generation_interval;
+        let has_paused = |pause: Duration| shared.has_passed(pause.min(interval), self.attempted_at);
+        if let State::Archiving(base) = &self.state {
+            return has_paused(LONG_PAUSE)
+                && shared.has_passed(interval, Some(base.began_at))
+                && shared.core.seqno() > base.generation.seqno;
         }
-        let (signals, is_done) = (self.signals.clone(), AtomicBool::new(false));
+        // A program often makes its keyspaces just after the start. So the first pauses are shorter.
+        let age = self.attempted_at.unwrap_or_default().saturating_sub(self.started_at);
+        has_paused(GENERATION_PAUSE.min(age)) || shared.signals.is_awaited()
+    }
+
+    fn add_generation(&mut self) -> Result<()> {
+        let shared = self.shared.clone();
+        let archive = if let State::Archiving(base) = &self.state {
+            base.archive
+        } else {
+            let archive = std_lock(&shared.backlog).begin_archive()?;
+            self.state = State::FirstGeneration { sent: None };
+            archive
+        };
+        let is_first = matches!(self.state, State::FirstGeneration { .. });
+        let is_stopped = &|| shared.signals.is_stopped();
+        let continued = Continued { archive, is_ready: AtomicBool::new(!is_first), is_stopped };
+        let make = || {
+            let _turn = std_lock(&shared.turn);
+            backup(&shared.core, shared.storage.place.clone(), &shared.core.store.dir, true, Some(&continued))
+        };
+        let round = self.round();
+        let made = self.ship_beside(&make, &continued.is_ready);
+        if made.is_err() && is_first {
+            std_lock(&shared.backlog).discard(archive);
+            self.state = State::NoArchive;
+        }
+        self.note_generation(archive, made?.generation, round);
+        Ok(())
+    }
+
+    fn note_generation(&mut self, archive: u128, generation: Generation, round: Round) {
+        let seqno = generation.seqno;
+        self.pruner.note_generation(generation.number);
+        self.attempt_error = None;
+        let read_whole_at = self.shared.now();
+        let base = Base { archive, generation, began_at: round.began_at, seen_with: seqno, read_whole_at };
+        let before = std::mem::replace(&mut self.state, State::Archiving(Box::new(base)));
+        let has_earlier_chunks = std_lock(&self.shared.backlog).note_base();
+        // A program that runs briefly would otherwise never send them. The next round reports a failure.
+        if has_earlier_chunks {
+            let _ = self.ship();
+        }
+        self.note_success(round, seqno);
+        if let State::FirstGeneration { sent: Some((round, last)) } = before {
+            self.note_success(round, last);
+        }
+    }
+
+    /// Goes on sending the log, once the place `is_ready`, while another thread calls `work`, which may take hours.
+    fn ship_beside<T: Send>(&mut self, work: &(impl Fn() -> T + Sync), is_ready: &AtomicBool) -> T {
+        let shared = self.shared.clone();
+        if shared.storage.env.background() == Background::Stepped {
+            return work();
+        }
+        let is_done = AtomicBool::new(false);
         let work_and_tell = || {
             let result = work();
             is_done.store(true, SeqCst);
-            signals.wake();
+            shared.signals.wake();
             result
         };
         thread::scope(|scope| {
-            let Ok(worker) =
-                thread::Builder::new().name("esker-backup".to_owned()).spawn_scoped(scope, work_and_tell)
-            else {
-                return (work(), None);
-            };
-            let (mut deadline, mut seen, mut reached) = (self.next_deadline(), signals.last_ticket(), None);
+            let builder = thread::Builder::new().name("esker-backup".to_owned());
+            let Ok(worker) = builder.spawn_scoped(scope, work_and_tell) else { return work() };
             let is_over = || is_done.load(SeqCst) || worker.is_finished();
-            while signals.sleep(deadline, seen, is_over) && !is_over() {
-                (deadline, seen) = (self.next_deadline(), signals.last_ticket());
-                if !is_ready.load(SeqCst) {
-                    continue;
-                }
-                match self.ship() {
-                    Ok(further) => reached = further.or(reached),
-                    // The generation may still bring what the callers wait for.
-                    Err(_) if self.base.is_none() => {}
-                    Err(error) => self.note_failure(error),
+            let mut deadline = shared.after_interval();
+            let mut seen = shared.signals.last_ticket();
+            while shared.signals.sleep(deadline, seen, is_over) && !is_over() {
+                deadline = shared.after_interval();
+                seen = shared.signals.last_ticket();
+                // A first generation may still bring what the callers wait for.
+                if is_ready.load(SeqCst)
+                    && let Err(error) = self.ship()
+                    && !matches!(self.state, State::FirstGeneration { .. })
+                {
+                    self.note_failure(error);
                 }
             }
-            (worker.join().unwrap_or_else(|panic| resume_unwind(panic)), reached)
+            worker.join().unwrap_or_else(|panic| resume_unwind(panic))
         })
     }
 
-    /// Pruning follows a new generation, so an idle store needs none. A place that is full cannot wait for that.
-    fn is_pruning_due(&self, has_added: &Result<bool>) -> bool {
-        if has_added.as_ref().is_err_and(Error::is_out_of_space) || self.has_pruning_failed {
-            return self.has_passed(LONG_PAUSE, self.pruned_at);
-        }
-        matches!(has_added, Ok(true)) && self.has_passed(self.options.generation_interval, self.pruned_at)
-    }
-
-    /// Removes what is too old. A failure loses nothing, but lets the place grow without bound.
-    fn prune(&mut self) {
-        self.pruned_at = Some(self.now());
-        let (store, place) = (self.core.store.clone(), self.storage.place.clone());
-        let kept_millis = self.options.keep_for.as_millis().try_into().unwrap_or(u64::MAX);
-        let prune = || {
-            let backups = Backups::open_in(store.env.clone(), place.clone())?;
-            let identity = Identity::next(&*store.env, &store.dir, false, |id| backups.last_count(id));
-            let oldest = store.env.now_millis().saturating_sub(kept_millis);
-            identity.map_or(Ok(()), |identity| backups.forget_before(identity.id, oldest).map(drop))
-        };
-        let (pruned, _) = self.ship_beside(&prune, &AtomicBool::new(true));
-        let failure = pruned.err().map(|error| format!("old backups were not removed: {error}"));
-        failure.iter().for_each(|text| store.events.report(text));
-        self.has_pruning_failed = failure.is_some();
-        if let Some(lag) = self.lag.upgrade() {
-            std_lock(&lag).pruning_error = failure;
-        }
-    }
-
     fn note_success(&self, round: Round, last: SeqNo) {
-        if let Some(lag) = self.lag.upgrade() {
-            let BackupLag { stats, complete_at, .. } = &mut *std_lock(&lag);
-            stats.seqno = stats.seqno.max(Some(last));
-            stats.error.clone_from(&self.attempt_error);
-            *complete_at = round.at.max(*complete_at);
-        }
-        self.signals.answer(round.ticket);
-    }
-
-    fn note_removal(&mut self) {
-        (self.tail, self.base) = (None, None);
-        if let Some(lag) = self.lag.upgrade() {
-            std_lock(&lag).stats.seqno = None;
-        }
-        self.core
-            .store
-            .events
-            .report(&"the generation of the continuous backup is removed or damaged; a new one follows");
+        self.shared.show(|lag| {
+            lag.stats.seqno = lag.stats.seqno.max(Some(last));
+            lag.stats.error.clone_from(&self.attempt_error);
+            lag.complete_at = round.began_at.max(lag.complete_at);
+        });
+        self.shared.signals.answer(round.ticket);
     }
 
     fn note_failure(&self, error: Error) {
-        let text = error.to_string();
-        let is_first =
-            |lag: Arc<Mutex<BackupLag>>| std_lock(&lag).stats.error.replace(text.clone()).is_none();
-        if self.lag.upgrade().is_some_and(is_first) && !matches!(error, Error::Closed) {
-            self.core
-                .store
-                .events
-                .report(&format_args!("the continuous backup has failed, and keeps trying: {text}"));
+        let is_first = self.shared.show(|lag| lag.stats.error.replace(error.to_string()).is_none());
+        if is_first == Some(true) && !matches!(error, Error::Closed) {
+            let events = &self.shared.core.store.events;
+            events.report(&format_args!("the continuous backup has failed, and keeps trying: {error}"));
         }
-        self.signals.fail(error);
+        self.shared.signals.fail(error);
     }
 }
 
 impl Drop for Shipper {
     fn drop(&mut self) {
-        if !self.core.is_inherited() {
-            self.tail = None;
-            self.signals.end();
+        let shared = &self.shared;
+        if shared.core.is_inherited() {
+            return;
         }
+        if let State::Archiving(base) = &self.state
+            && base.seen_with > base.generation.seqno
+            && shared.core.store.health.check_open().is_ok()
+        {
+            let millis = shared.storage.env.now_millis();
+            shared.identity_file().note_reached(base.generation.as_parent(base.seen_with, millis));
+        }
+        std_lock(&shared.backlog).close();
+        shared.signals.stop();
+        shared.signals.end();
     }
 }

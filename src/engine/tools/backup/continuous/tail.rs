@@ -1,4 +1,4 @@
-//! [`Tail`]: reads the synced log of a store as it grows, and writes it to a trail, up to the first break.
+//! [`Tail`]: reads the synced log of a store as it grows, and cuts it into chunks, up to the first break.
 
 use crate::batch::decode_payload;
 use crate::encryption::Keys;
@@ -7,49 +7,44 @@ use crate::manifest::{KeyspaceId, KeyspaceRecord};
 use crate::retention::{Anchor, FeedHold};
 use crate::store::Core;
 use crate::sync::std_lock;
+use crate::tools::backup::archive::{CLOCK_SLACK_MILLIS, Chunk, begin_chunk, commit_of};
 use crate::tools::backup::identity::random;
-use crate::tools::backup::storage::Storage;
-use crate::tools::backup::trail::{Stretch, begin_stretch, commit_of};
 use crate::wal::{Follower, LogPlace};
 use esker_table::SeqNo;
 use esker_table::codec::checksum::crc32c;
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
-/// A stretch ends with the commit that brings it to this length.
-const STRETCH_BYTES: usize = 4 << 20;
+/// A chunk ends with the commit that brings it to this length.
+const CHUNK_BYTES: usize = 4 << 20;
 
-/// While a backlog is sent, the log is looked at after so many stretches. So the writes of that time get their own times too, and the
-/// backlog still shrinks.
-const STRETCHES_PER_LOOK: u64 = 8;
-
-/// The writer of one trail. The store keeps the log that it has not read, up to a limit.
+/// The source of one archive. The store keeps the log that it has not read, up to a limit.
 pub(super) struct Tail {
     core: Arc<Core>,
-    pub(super) trail: u128,
+    pub(super) archive: u128,
     /// The id under which the store keeps the log.
     hold: u64,
     log: Follower,
     /// The first write that is not read yet.
     next: SeqNo,
-    /// The keys and the keyspaces when the trail began.
+    /// The keys and the keyspaces when the archive began.
     keys: Keys,
     keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
     option_changes: u64,
-    /// Whether they have changed since. The trail breaks after the looks before that.
+    /// Whether they have changed since, or the clock was set back. The archive breaks after its sync points.
     has_changed: bool,
-    /// The ends of the log that are not sent yet. So a backlog keeps its times.
-    looks: VecDeque<Look>,
-    /// A stretch that may have arrived. It is sent again as it is, so that no two stretches overlap.
-    unsent: Option<(Stretch, Vec<u8>)>,
-    pub(super) is_broken: bool,
+    /// The latest time that the clock has shown.
+    latest_millis: u64,
+    /// Those that are not read yet. So a backlog keeps its times.
+    sync_points: VecDeque<SyncPoint>,
+    /// Whether the log lacks the next write.
+    has_gap: bool,
 }
 
-/// The end of the log at one time.
+/// The synced end of the log at one time.
 #[derive(Clone, Copy)]
-struct Look {
+struct SyncPoint {
     end: LogPlace,
     last: SeqNo,
     millis: u64,
@@ -62,7 +57,7 @@ fn keyspaces(core: &Core) -> BTreeMap<KeyspaceId, KeyspaceRecord> {
 }
 
 impl Tail {
-    /// Begins a trail after the last write. Its first generation must be made after this call.
+    /// Begins an archive after the last write. Its first generation must be made after this call.
     pub(super) fn begin(core: &Arc<Core>, max_kept_bytes: u64) -> Tail {
         let option_changes = core.option_changes.load(SeqCst);
         let (keys, keyspaces) = (core.store.keys().frozen(), keyspaces(core));
@@ -75,7 +70,7 @@ impl Tail {
         let (log, next) = (core.store.follow_log(anchor.segment), anchor.since);
         Tail {
             core: core.clone(),
-            trail: random(),
+            archive: random(),
             hold,
             log,
             next,
@@ -83,69 +78,66 @@ impl Tail {
             keyspaces,
             option_changes,
             has_changed: false,
-            looks: VecDeque::new(),
-            unsent: None,
-            is_broken: false,
+            latest_millis: core.store.env.now_millis(),
+            sync_points: VecDeque::new(),
+            has_gap: false,
         }
     }
 
-    /// Sends all writes so far. Calls `sent` with the length of each stretch, and ends with its error. Returns the last write, unless the
-    /// trail is broken.
-    pub(super) fn ship(
-        &mut self,
-        storage: &Storage,
-        sent: impl Fn(usize) -> Result<()>,
-    ) -> Result<Option<SeqNo>> {
-        let (goal, mut stretches) = (self.look()?, 0);
-        self.send(storage, &sent)?;
-        while !self.is_broken
-            && let Some(&Look { end, last, millis }) = self.looks.front().filter(|look| look.last <= goal)
-        {
-            if self.next > last {
-                self.looks.pop_front();
-                continue;
-            }
-            // After an error, the commits that were read so far are gone.
-            self.unsent = self.read_stretch(end, millis).inspect_err(|_| self.is_broken = true)?;
-            self.is_broken = self.unsent.is_none();
-            self.move_hold();
-            self.send(storage, &sent)?;
-            stretches += 1;
-            if stretches % STRETCHES_PER_LOOK == 0 {
-                self.look()?;
-            }
-        }
-        self.is_broken |= self.has_changed && self.looks.is_empty();
-        Ok((!self.is_broken).then_some(goal))
+    /// Whether it will give no further chunk.
+    pub(super) fn is_broken(&self) -> bool {
+        self.has_gap || (self.has_changed && self.sync_points.is_empty()) || self.is_overrun()
     }
 
-    /// Notes and syncs the end of the log, also while nothing can be sent. Returns the last write.
-    fn look(&mut self) -> Result<SeqNo> {
+    /// Notes and syncs the end of the log. Returns the last write, unless the archive cannot have that state.
+    pub(super) fn add_sync_point(&mut self) -> Result<Option<SeqNo>> {
         let committer = &self.core.committer;
         let (lsn, end, last, _) = committer.log_end_and_seqnos();
         let millis = self.core.store.env.now_millis();
-        // After the look at the log, so that no commit up to `end` can follow a change that goes unseen.
-        self.has_changed = self.has_changed || self.has_other_shape();
-        if !self.has_changed && last >= self.looks.back().map_or(self.next, |look| look.last + 1) {
-            committer.sync_to_device(lsn)?;
-            self.looks.push_back(Look { end, last, millis });
+        self.latest_millis = self.latest_millis.max(millis);
+        // A new generation dates the store again, and shows restores that the times before it may be wrong.
+        let is_set_back = self.latest_millis - millis > CLOCK_SLACK_MILLIS;
+        // After the end is known, so that no commit up to there can follow a change that goes unseen.
+        self.has_changed = self.has_changed || is_set_back || self.has_other_shape();
+        if self.has_changed || self.has_gap {
+            return Ok(None);
         }
-        Ok(last)
+        if last >= self.sync_points.back().map_or(self.next, |point| point.last + 1) {
+            committer.sync_to_device(lsn)?;
+            self.sync_points.push_back(SyncPoint { end, last, millis });
+        }
+        Ok(Some(last))
     }
 
-    fn send(&mut self, storage: &Storage, sent: &impl Fn(usize) -> Result<()>) -> Result<()> {
-        if let Some((stretch, bytes)) = &self.unsent {
-            if let Err(error) = stretch.write(storage, bytes) {
-                let is_removed =
-                    matches!(&error, Error::Io { source, .. } if source.kind() == io::ErrorKind::NotFound);
-                self.is_broken |= is_removed || self.is_overrun();
-                return Err(error);
-            }
-            let len = bytes.len();
-            self.unsent = None;
-            sent(len)?;
+    /// Whether its chunks so far have the write `last`.
+    pub(super) fn has_read(&self, last: SeqNo) -> bool {
+        self.next > last
+    }
+
+    /// The next chunk before the last sync point.
+    pub(super) fn next_chunk(&mut self) -> Result<Option<(Chunk, Vec<u8>)>> {
+        let Some(&SyncPoint { end, last, millis }) = self.sync_points.front().filter(|_| !self.has_gap)
+        else {
+            return Ok(None);
+        };
+        let first = self.next;
+        let read = self.read_chunk(end, millis);
+        if !matches!(read, Ok(Some(_))) {
+            // After an error, the commits that were read so far are gone.
+            self.next = first;
+            self.has_gap = true;
+        } else if self.has_read(last) {
+            self.sync_points.pop_front();
         }
-        Ok(())
+        self.move_hold();
+        read
+    }
+
+    /// Changes how much log the store keeps for it.
+    pub(super) fn limit(&self, max_kept_bytes: u64) {
+        if let Some(hold) = std_lock(&self.core.retention).feeds.get_mut(&self.hold) {
+            hold.backup_bytes = Some(max_kept_bytes);
+        }
     }
 
     /// A keyspace that was dropped does not count: the drop has a sequence number, and the writes before it can still be sent.
@@ -159,11 +151,11 @@ impl Tail {
     }
 
     /// Reads the next commits before `end`. `None` if the log lacks the next write.
-    fn read_stretch(&mut self, end: LogPlace, millis: u64) -> Result<Option<(Stretch, Vec<u8>)>> {
+    fn read_chunk(&mut self, end: LogPlace, millis: u64) -> Result<Option<(Chunk, Vec<u8>)>> {
         let (dir, first) = (&self.core.store.dir, self.next);
         let mut content =
-            begin_stretch(self.trail, &self.keys).map_err(|error| Error::io(dir, "make a key for", error))?;
-        while content.bytes_so_far() < STRETCH_BYTES {
+            begin_chunk(self.archive, &self.keys).map_err(|error| Error::io(dir, "make a key for", error))?;
+        while content.bytes_so_far() < CHUNK_BYTES {
             let record = match self.log.next(end) {
                 Err(_) if self.is_overrun() => None,
                 read => read?,
@@ -185,10 +177,10 @@ impl Tail {
         self.core.store.health.check_open()?;
         let (bytes, last) = (content.finish(), self.next - 1);
         Ok((last >= first)
-            .then(|| (Stretch { trail: self.trail, first, last, millis, crc: crc32c(&bytes) }, bytes)))
+            .then(|| (Chunk { archive: self.archive, first, last, millis, crc: crc32c(&bytes) }, bytes)))
     }
 
-    /// A keyspace may have been created, written and dropped since the last look.
+    /// A keyspace may have been created, written and dropped since the last sync point.
     fn names_unknown_keyspace(&self, payload: &[u8]) -> bool {
         let ops = decode_payload(payload);
         ops.is_none_or(|(_, ops)| ops.iter().any(|op| !self.keyspaces.contains_key(&op.keyspace)))

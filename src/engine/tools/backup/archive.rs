@@ -1,7 +1,7 @@
-//! The *trail* of a continuous backup: the commits after a generation, without a gap, in [stretches](Stretch) of about a second.
+//! The *log archive* of a continuous backup: the commits after a generation, without a gap, in [chunks](Chunk) of about a second.
 //!
-//! Each trail has a random id and one writer. So no two writers share a name, and a restored store cannot touch the history that it came
-//! from. Several generations may lie on one trail.
+//! Each archive has a random id and one writer. So no two writers share a name, and a restored store cannot touch the history that it came
+//! from. Several generations may lie in one archive.
 
 use super::digest::Output;
 use super::storage::Storage;
@@ -13,18 +13,19 @@ use crate::record::{Expect, LogHeader, LogKind, LogReader, WholeSegment};
 use crate::store::directory::create_dir;
 use esker_table::codec::checksum::crc32c;
 use esker_table::{BlockSource, SeqNo, Slice};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 
-/// The folder with a folder for each trail.
-const TRAILS: &str = "trails";
+/// The folder with a folder for each archive.
+pub(super) const ARCHIVES: &str = "trails";
 
 const ADVICE: &str = "restore a moment before it, or a generation alone";
 
-/// A file of a trail. It has the format of a segment of the log.
+/// A file of an archive. It has the format of a segment of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Stretch {
-    pub(super) trail: u128,
+pub(super) struct Chunk {
+    pub(super) archive: u128,
     pub(super) first: SeqNo,
     pub(super) last: SeqNo,
     /// All its writes were made before this time, in milliseconds since 1970.
@@ -32,6 +33,12 @@ pub(super) struct Stretch {
     /// The CRC32C of the file, by which it is verified without a key.
     pub(super) crc: u32,
 }
+
+/// The chunks of an archive, and their lengths if those are known.
+pub(super) type Chunks = BTreeMap<Chunk, Option<u64>>;
+
+/// Times that disagree by more than this show that a clock has jumped.
+pub(super) const CLOCK_SLACK_MILLIS: u64 = 2000;
 
 /// The sequence numbers of a commit, and its payload.
 pub(super) type Commit = (RangeInclusive<SeqNo>, Slice);
@@ -42,76 +49,88 @@ pub(super) fn commit_of(payload: Slice) -> Option<Commit> {
     Some((first..=(first + u64::from(ops.count())).checked_sub(1)?, payload))
 }
 
-pub(super) fn folder(trail: u128) -> String {
-    format!("{TRAILS}/{trail:032x}")
+pub(super) fn folder(archive: u128) -> String {
+    format!("{ARCHIVES}/{archive:032x}")
 }
 
-/// Makes the folder of a trail, if it lies in a directory.
-pub(super) fn prepare(storage: &Storage, trail: u128) -> Result<()> {
+/// Makes the folder of an archive.
+pub(super) fn prepare(storage: &Storage, archive: u128) -> Result<()> {
     if storage.bucket().is_some() {
-        return Ok(());
+        return storage.mark_end(&folder(archive));
     }
-    [TRAILS, &folder(trail)].into_iter().try_for_each(|name| create_dir(&*storage.env, &storage.path(name)))
+    [ARCHIVES, &folder(archive)]
+        .into_iter()
+        .try_for_each(|name| create_dir(&*storage.env, &storage.path(name)))
 }
 
-/// The ids of all trails.
+/// The ids of all archives.
 pub(super) fn list(storage: &Storage) -> Result<Vec<u128>> {
     let id = |name: &str| u128::from_str_radix(name, 16).ok().filter(|id| format!("{id:032x}") == name);
-    Ok(storage.list(TRAILS)?.iter().filter_map(|(name, _)| id(name)).collect())
+    Ok(storage.list(ARCHIVES)?.iter().filter_map(|(name, _)| id(name)).collect())
 }
 
-/// The number in the header of each stretch. It binds an encrypted one to its trail.
-fn log_number(trail: u128) -> u64 {
-    u64::from(trail as u32) + 1
+/// The number in the header of each chunk. It binds an encrypted one to its archive.
+fn log_number(archive: u128) -> u64 {
+    u64::from(archive as u32) + 1
 }
 
-/// Begins the content of a stretch.
-pub(super) fn begin_stretch(trail: u128, keys: &Keys) -> io::Result<WholeSegment> {
-    let header = LogHeader { kind: LogKind::Wal, number: log_number(trail), previous: 0, previous_end: 0 };
+/// Begins the content of a chunk.
+pub(super) fn begin_chunk(archive: u128, keys: &Keys) -> io::Result<WholeSegment> {
+    let header = LogHeader { kind: LogKind::Wal, number: log_number(archive), previous: 0, previous_end: 0 };
     WholeSegment::new(&header, keys)
 }
 
-/// Checks that no write is missing between the write `reached` and `stretch`.
-pub(super) fn check_follows(storage: &Storage, reached: SeqNo, stretch: &Stretch) -> Result<()> {
-    if stretch.first <= reached.saturating_add(1) {
+/// Checks that no write is missing between the write `reached` and `chunk`.
+pub(super) fn check_follows(storage: &Storage, reached: SeqNo, chunk: &Chunk) -> Result<()> {
+    if chunk.first <= reached.saturating_add(1) {
         return Ok(());
     }
     let what =
-        format!("the file with the writes {} to {} is missing; {ADVICE}", reached + 1, stretch.first - 1);
-    Err(Error::corruption(&storage.path(&folder(stretch.trail)), 0, what))
+        format!("the file with the writes {} to {} is missing; {ADVICE}", reached + 1, chunk.first - 1);
+    Err(Error::corruption(&storage.path(&folder(chunk.archive)), 0, what))
 }
 
-impl Stretch {
-    /// The stretches of a trail, in order.
-    pub(super) fn list(storage: &Storage, trail: u128) -> Result<Vec<Stretch>> {
-        let parse = |name: &str| {
-            let [first, last, millis, crc] = Vec::from_iter(name.split('-'))[..] else { return None };
-            let (first, last, millis) = (first.parse().ok()?, last.parse().ok()?, millis.parse().ok()?);
-            let stretch = Stretch { trail, first, last, millis, crc: u32::from_str_radix(crc, 16).ok()? };
-            (stretch.file_name() == name).then_some(stretch)
-        };
-        let mut all =
-            Vec::from_iter(storage.list(&folder(trail))?.iter().filter_map(|(name, _)| parse(name)));
-        all.sort_unstable();
-        Ok(all)
+impl Chunk {
+    /// The chunks of an archive, in order.
+    pub(super) fn list(storage: &Storage, archive: u128) -> Result<Vec<Chunk>> {
+        Ok(Chunk::list_with_lengths(storage, archive)?.into_keys().collect())
     }
 
-    fn file_name(&self) -> String {
+    /// The same with their lengths, which only a bucket tells.
+    pub(super) fn list_with_lengths(storage: &Storage, archive: u128) -> Result<Chunks> {
+        let names = storage.list(&folder(archive))?.into_iter();
+        Ok(names.filter_map(|(name, len)| Some((Chunk::parse(archive, &name)?, len))).collect())
+    }
+
+    /// The chunk with this [file name](Chunk::file_name).
+    pub(super) fn parse(archive: u128, name: &str) -> Option<Chunk> {
+        let [first, last, millis, crc] = Vec::from_iter(name.split('-'))[..] else { return None };
+        let chunk = Chunk {
+            archive,
+            first: first.parse().ok()?,
+            last: last.parse().ok()?,
+            millis: millis.parse().ok()?,
+            crc: u32::from_str_radix(crc, 16).ok()?,
+        };
+        (chunk.file_name() == name).then_some(chunk)
+    }
+
+    pub(super) fn file_name(&self) -> String {
         format!("{:020}-{}-{}-{:08x}", self.first, self.last, self.millis, self.crc)
     }
 
     /// Its name among all files of the backups.
     pub(super) fn full_name(&self) -> String {
-        format!("{}/{}", folder(self.trail), self.file_name())
+        format!("{}/{}", folder(self.archive), self.file_name())
     }
 
     /// Writes it durably, whole or not at all.
     pub(super) fn write(&self, storage: &Storage, mut bytes: &[u8]) -> Result<()> {
-        let (env, name, folder) = (&*storage.env, self.full_name(), folder(self.trail));
+        let (env, name, folder) = (&*storage.env, self.full_name(), folder(self.archive));
         if let Some(bucket) = storage.bucket() {
             return bucket.put(&name, bytes.len() as u64, &mut bytes).map_err(storage.failed(&name, "write"));
         }
-        // The folder is missing if somebody has removed the generations of the trail.
+        // The folder is missing if somebody has removed the generations of the archive.
         let tmp = storage.path(&format!("{folder}/next.tmp"));
         let mut output = Output::create(env, &tmp)?;
         output.append(bytes).and_then(|()| output.sync())?;
@@ -149,7 +168,7 @@ impl Stretch {
     pub(super) fn read(&self, storage: &Storage, keys: &Keys) -> Result<Vec<Commit>> {
         let (bytes, path) = (self.fetch(storage)?, storage.path(&self.full_name()));
         let damaged = |offset, what: &str| Error::corruption(&path, offset, format!("{what}; {ADVICE}"));
-        let (number, len) = (log_number(self.trail), bytes.len() as u64);
+        let (number, len) = (log_number(self.archive), bytes.len() as u64);
         let expect = Expect { kind: LogKind::Wal, number, recovery: Recovery::Absolute, synced: len };
         let mut reader =
             LogReader::open(BlockSource::from_memory(bytes).bytes().clone(), &path, expect, keys)?;

@@ -1,0 +1,139 @@
+//! [`Pruner`]: removes what is older than a continuous backup keeps, and looks for rival histories. It reads all
+//! catalogs, so it runs beside the shipping.
+
+use super::ages::Ages;
+use super::shared::Shared;
+use crate::error::Result;
+use crate::fs::Background;
+use crate::sync::std_lock;
+use crate::tools::backup::catalog::Catalog;
+use crate::tools::backup::generations::Backups;
+use crate::tools::backup::lineage::Lineage;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// The pause after a failure, or while the place is full.
+const RETRY_PAUSE: Duration = Duration::from_secs(300);
+
+/// See the head of this file. Times are those of the monotonic clock.
+pub(super) struct Pruner {
+    shared: Arc<Shared>,
+    ages: Ages,
+    /// When the last pruning began.
+    began_at: Option<Duration>,
+    /// Whether a generation has come since. An idle store needs no pruning.
+    has_news: bool,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Pruner {
+    pub(super) fn new(shared: Arc<Shared>) -> Pruner {
+        let ages = Ages::new(shared.now(), shared.storage.env.now_millis(), shared.identity_file().saved());
+        Pruner { shared, ages, began_at: None, has_news: false, thread: None }
+    }
+
+    pub(super) fn note_generation(&mut self, number: u64) {
+        let made_at = &mut self.ages.made_at;
+        // Higher numbers are of removed generations.
+        made_at.split_off(&number);
+        made_at.insert(number, self.shared.now());
+        // Only the newest of the old ones decides anything.
+        let is_old = |at: &Duration| self.shared.has_passed(self.shared.options.keep_for, Some(*at));
+        while made_at.values().nth(1).is_some_and(is_old) {
+            made_at.pop_first();
+        }
+        self.has_news = true;
+    }
+
+    /// Begins a pruning if one is due. A place that `is_full` cannot wait for a new generation.
+    pub(super) fn step(&mut self, is_full: bool) {
+        if self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) || !self.is_due(is_full) {
+            return;
+        }
+        self.began_at = Some(self.shared.now());
+        self.has_news = false;
+        let shared = self.shared.clone();
+        let ages = self.ages.clone();
+        let env = &self.shared.storage.env;
+        let has_threads = env.background() != Background::Stepped;
+        self.thread = has_threads
+            .then(|| env.spawn("esker-prune", Box::new(move || run(&shared, &ages))).ok())
+            .flatten();
+        if self.thread.is_none() {
+            run(&self.shared, &self.ages);
+        }
+    }
+
+    fn is_due(&self, is_full: bool) -> bool {
+        let shared = &self.shared;
+        let Some(lag) = shared.lag.upgrade() else { return false };
+        let lag = std_lock(&lag);
+        if is_full || lag.pruning_error.is_some() {
+            return shared.has_passed(RETRY_PAUSE, self.began_at);
+        }
+        (self.has_news || !lag.stats.rivals.is_empty())
+            && shared.has_passed(shared.options.generation_interval, self.began_at)
+    }
+
+    /// Waits for a pruning that is running.
+    pub(super) fn join(&mut self) {
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+/// A failure loses nothing, but lets the place grow without bound.
+fn run(shared: &Shared, ages: &Ages) {
+    let failure = prune(shared, ages).err().map(|error| format!("old backups were not removed: {error}"));
+    failure.iter().for_each(|text| shared.core.store.events.report(text));
+    shared.show(|lag| lag.pruning_error = failure);
+}
+
+fn prune(shared: &Shared, ages: &Ages) -> Result<()> {
+    let backups = Backups::open_in(shared.storage.env.clone(), shared.storage.place.clone())?;
+    let (Some(own), _) = shared.identity_file().next(false, |id| backups.last_count(id))? else {
+        return Ok(());
+    };
+    let mut age_of = ages.at(shared.now());
+    let mut stores = BTreeSet::new();
+    // The count of the generation with which the oldest moment that must stay begins.
+    let mut first_needed = None;
+    let is_old = |Catalog { generation, identity, .. }: &Catalog| {
+        stores.insert(generation.identity);
+        let Some(identity) = identity.filter(|identity| generation.is_continued && identity.id == own.id)
+        else {
+            return false;
+        };
+        if first_needed.is_none()
+            && age_of(generation.number, identity, generation.created_millis) >= shared.options.keep_for
+        {
+            first_needed = Some(identity.count);
+            return false;
+        }
+        // A catalog may arrive after that of a later backup.
+        first_needed.is_some_and(|count| identity.count <= count)
+    };
+    let pruned = backups.prune(is_old, Some(&shared.turn));
+    if stores.len() > 1 {
+        note_rivals(shared, &Lineage::read(&backups)?, own.id);
+    } else if pruned.is_ok() {
+        shared.show(|lag| lag.stats.rivals.clear());
+    }
+    pruned
+}
+
+fn note_rivals(shared: &Shared, lineage: &Lineage, own: u128) {
+    let tips = lineage.tips().into_iter().map(|tip| &lineage.timelines[tip]);
+    let others = tips.filter(|tip| tip.entries[0].generation.identity != Some(own));
+    let rivals = Vec::from_iter(others.map(|tip| tip.number()));
+    let before = shared.show(|lag| std::mem::replace(&mut lag.stats.rivals, rivals.clone()));
+    if !rivals.is_empty() && before.is_none_or(|before| before.is_empty()) {
+        shared.core.store.events.report(&format_args!(
+            "{} has the history of another store, whose writes this one lacks; see `esker backup list`",
+            shared.storage.place
+        ));
+    }
+}

@@ -1,0 +1,196 @@
+//! [`Route`]: the generation and the chunks that a restore takes, and what the result may lack.
+
+use super::archive::{self, Chunk};
+use super::catalog::{Generation, NO_NODE};
+use super::generations::Backups;
+use super::history::{History, histories_of};
+use super::lineage::Lineage;
+use super::timeline::{Limit, Point, Source, Timeline};
+use super::warning::RestoreWarning;
+use crate::error::{Error, Result};
+use esker_table::SeqNo;
+
+/// What the user has chosen.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Start {
+    /// Nothing, so there must be only one line of descent.
+    OnlyLine,
+    /// The line that ends with the history of this generation.
+    History(u64),
+    /// This generation and its archive.
+    Generation(u64),
+}
+
+/// See the head of this file.
+pub(super) struct Route {
+    pub(super) generation: Generation,
+    pub(super) chunks: Vec<Chunk>,
+    /// No commit after this write is replayed.
+    pub(super) last: SeqNo,
+    /// The last write of its history.
+    pub(super) known_seqno: SeqNo,
+    pub(super) warnings: Vec<RestoreWarning>,
+}
+
+/// The search for a route.
+struct Search<'a> {
+    backups: &'a Backups,
+    lineage: Lineage,
+    limit: Limit,
+}
+
+impl Route {
+    pub(super) fn find(backups: &Backups, start: Start, limit: Limit) -> Result<Route> {
+        let search = Search { backups, lineage: Lineage::read(backups)?, limit };
+        let mut route = match start {
+            Start::OnlyLine => search.along_only_line()?,
+            Start::History(number) => search.along(search.index_of(number)?)?,
+            Start::Generation(number) => search.after_generation(number)?,
+        };
+        let unreadable = search.lineage.unreadable.keys();
+        route.warnings.extend(unreadable.map(|&generation| RestoreWarning::Unreadable { generation }));
+        Ok(route)
+    }
+}
+
+fn too_early() -> Error {
+    Error::invalid("until", "no generation is that old; list them, and choose a later moment")
+}
+
+impl Search<'_> {
+    fn index_of(&self, number: u64) -> Result<usize> {
+        let why_not = || self.backups.store(number, NO_NODE).err();
+        let found = self.lineage.index_of(number);
+        found.ok_or_else(|| why_not().unwrap_or_else(|| self.backups.no_generation(number)))
+    }
+
+    fn along_only_line(&self) -> Result<Route> {
+        let Lineage { timelines, unreadable, orphans, .. } = &self.lineage;
+        if timelines.is_empty() {
+            self.index_of(self.backups.newest_with(NO_NODE)?)?;
+        }
+        let tips = self.lineage.tips().into_iter();
+        let (old_enough, later): (Vec<_>, Vec<_>) = tips.partition(|&tip| self.state_along(tip).is_some());
+        let mut route = match old_enough[..] {
+            [] => return Err(unreadable.values().next().cloned().unwrap_or_else(too_early)),
+            [tip] => self.along(tip)?,
+            _ => return Err(self.rivals()),
+        };
+        // A continuous backup may have got further than a single one with a higher number.
+        let may_be_overtaken = !route.generation.is_continued
+            && (self.backups.storage.bucket().is_some() || !orphans.is_empty());
+        if let Some((&number, error)) = unreadable.last_key_value()
+            && (number > route.generation.number || may_be_overtaken)
+        {
+            return Err(error.clone());
+        }
+        let passed_over = later.into_iter().map(|tip| timelines[tip].number());
+        route.warnings.extend(passed_over.map(|history| RestoreWarning::BeginsLater { history }));
+        Ok(route)
+    }
+
+    fn rivals(&self) -> Error {
+        let describe = |History { number, bytes, spans, .. }: &History| {
+            let last = spans.last().map_or(0, |span| *span.seqnos.end());
+            format!("number {number} has {bytes} bytes and ends with the write {last}")
+        };
+        let histories = histories_of(&self.lineage, &self.backups.storage);
+        let rivals = Vec::from_iter(histories.iter().filter(|history| !history.is_replaced).map(describe));
+        let what = format!(
+            "{} has rivals: {}; choose one by `restore_history` or `esker restore --history`",
+            self.backups.storage.place,
+            rivals.join(", ")
+        );
+        Error::invalid("history", what)
+    }
+
+    /// The state within the limit that a timeline has, or else its nearest ancestor, and the index of that.
+    fn state_along(&self, tip: usize) -> Option<(usize, Point)> {
+        let mut index = tip;
+        let mut limit = self.limit;
+        loop {
+            if let Some(state) = self.lineage.timelines[index].state_at(limit) {
+                return Some((index, state));
+            }
+            let link = self.lineage.links[index]?;
+            // Sequence numbers after the fork name other writes. Times still mean what was served then.
+            let is_by_time = self.limit.seqno == SeqNo::MAX;
+            limit.seqno =
+                limit.seqno.min(if is_by_time { link.parent.known_seqno } else { link.parent.seqno });
+            index = link.index;
+        }
+    }
+
+    fn along(&self, tip: usize) -> Result<Route> {
+        let timelines = &self.lineage.timelines;
+        let (index, state) = self.state_along(tip).ok_or_else(too_early)?;
+        let mut route = self.route_to(&timelines[index], &state)?;
+        route.warnings = self.doubts(&timelines[index], &state);
+        if index != tip {
+            route.warnings.push(RestoreWarning::BeginsLater { history: timelines[tip].number() });
+        }
+        for link in self.lineage.ancestors(index) {
+            let history = timelines[link.index].number();
+            let last = timelines[link.index].last_seqno();
+            if last > link.parent.seqno {
+                route.warnings.push(RestoreWarning::LeftOut { history, first: link.parent.seqno + 1, last });
+            } else if link.is_guessed {
+                route.warnings.push(RestoreWarning::Unidentified { history });
+            }
+        }
+        Ok(route)
+    }
+
+    fn after_generation(&self, number: u64) -> Result<Route> {
+        let whole = &self.lineage.timelines[self.index_of(number)?];
+        let mut part = Timeline::default();
+        for entry in whole.entries.iter().filter(|entry| entry.generation.number == number) {
+            part.push(entry.clone(), entry.archive.and_then(|id| whole.archives.get(&id).cloned()));
+        }
+        let state = part.state_at(self.limit).ok_or_else(too_early)?;
+        let warnings = match whole.state_at(self.limit) {
+            Some(Point { last, .. }) if last > state.last => {
+                vec![RestoreWarning::LeftOut { history: whole.number(), first: state.last + 1, last }]
+            }
+            _ => self.doubts(whole, &state),
+        };
+        Ok(Route { warnings, known_seqno: whole.last_seqno(), ..self.route_to(&part, &state)? })
+    }
+
+    fn route_to(&self, timeline: &Timeline, state: &Point) -> Result<Route> {
+        let generation = timeline.base_of(state).ok_or_else(too_early)?.generation.clone();
+        let mut chunks = Vec::new();
+        if let Source::Archive(id) = state.source {
+            let mut reached = generation.seqno;
+            for chunk in timeline.archives[&id].keys() {
+                if reached < state.last && chunk.last > reached {
+                    archive::check_follows(&self.backups.storage, reached, chunk)?;
+                    reached = chunk.last;
+                    chunks.push(*chunk);
+                }
+            }
+            debug_assert!(reached >= state.last, "a state lies beyond its archive");
+        }
+        Ok(Route {
+            generation,
+            chunks,
+            last: state.last,
+            known_seqno: timeline.last_seqno(),
+            warnings: Vec::new(),
+        })
+    }
+
+    /// Why a state may not be that of the limit.
+    fn doubts(&self, timeline: &Timeline, state: &Point) -> Vec<RestoreWarning> {
+        let Limit { seqno, millis, .. } = self.limit;
+        if seqno < SeqNo::MAX {
+            let gap = || RestoreWarning::Gap { first: state.last + 1, last: seqno };
+            return Vec::from_iter((state.last < seqno).then(gap));
+        }
+        let is_missed =
+            |chunk: &&Chunk| chunk.last > state.last && (state.millis..=millis).contains(&chunk.millis);
+        let missed = self.lineage.orphans.iter().filter(is_missed).map(|chunk| chunk.last).max();
+        let missed = missed.map(|last| RestoreWarning::LogWithoutGeneration { last });
+        timeline.doubt_time(state, self.limit).into_iter().chain(missed).collect()
+    }
+}

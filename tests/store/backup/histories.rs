@@ -1,0 +1,188 @@
+//! A restore follows a line of descent, and says what it may lack.
+
+use super::backed::{Backed, HOUR};
+use super::{backups, builder};
+use esker::testing::SimEnv;
+use esker::tools::{Backups, Bucket, ContinuousOptions, RestoreWarning, Until};
+use esker::{Db, Env, Error};
+use esker_tests::bucket::Weather;
+use std::sync::Arc;
+
+const YEARS: i64 = 300_000_000_000;
+
+fn with_writes(count: u64) -> Backed {
+    let backed = Backed::new(ContinuousOptions::new());
+    (0..count).for_each(|key| backed.put(&key.to_string()).unwrap());
+    backed
+}
+
+/// A store on another machine that is restored from `parent`, and has its first generation.
+fn child_of(parent: &Backed, until: Until) -> Backed {
+    let env = SimEnv::new();
+    env.advance(HOUR);
+    let backups = Backups::open_in(Arc::new(env.clone()), parent.bucket.place()).unwrap();
+    backups.restore_until(None, until, builder(&env), "store").unwrap();
+    let child = Backed::start(env, &parent.bucket, ContinuousOptions::new());
+    child.wait();
+    child
+}
+
+fn has_rivals(backed: &Backed) -> bool {
+    matches!(backed.report(Until::End), Err(Error::Invalid { option: "history", .. }))
+}
+
+fn result(backed: &Backed, until: Until) -> (u64, Vec<RestoreWarning>) {
+    backed.report(until).map(|restored| (restored.seqno, restored.warnings)).unwrap()
+}
+
+#[test]
+fn a_store_that_starts_empty_is_a_rival_and_knows_it() {
+    let lost = with_writes(3);
+    let empty = Backed::start(SimEnv::new(), &lost.bucket, ContinuousOptions::new());
+    empty.wait();
+    assert!(has_rivals(&empty));
+    assert_eq!(empty.db.stats().backup.unwrap().rivals, [1]);
+    let [old, new] = &empty.backups().histories().unwrap()[..] else { panic!() };
+    assert!(old.spans[0].seqnos == (0..=3) && new.spans[0].seqnos == (0..=0) && old.bytes > new.bytes);
+    assert_eq!(empty.backups().restore_history(1, Until::End, builder(&empty.env), "old").unwrap().seqno, 3);
+
+    empty.backups().remove(1).unwrap();
+    empty.env.advance(HOUR);
+    empty.wait();
+    assert!(!has_rivals(&empty) && empty.db.stats().backup.unwrap().rivals.is_empty());
+}
+
+#[test]
+fn a_restored_store_replaces_its_parent_until_that_writes_on() {
+    let parent = with_writes(3);
+    let child = child_of(&parent, Until::End);
+    child.put("own").unwrap();
+    assert_eq!(result(&child, Until::End), (4, vec![]));
+    assert_eq!(result(&child, Until::Seqno(2)), (2, vec![RestoreWarning::BeginsLater { history: 2 }]));
+    assert!(child.db.stats().backup.unwrap().rivals.is_empty());
+    parent.put("later").unwrap();
+    assert!(has_rivals(&child));
+}
+
+#[test]
+fn writes_that_an_earlier_restore_has_left_out_are_named() {
+    let child = child_of(&with_writes(5), Until::Seqno(2));
+    let left_out = vec![RestoreWarning::LeftOut { history: 1, first: 3, last: 5 }];
+    assert_eq!(result(&child, Until::End), (2, left_out.clone()));
+    assert_eq!(child.backups().restore(None, "plain").unwrap().warnings, left_out);
+}
+
+#[test]
+fn a_disk_that_is_rolled_back_makes_a_rival_even_if_its_store_gets_further() {
+    let first = with_writes(1);
+    let snapshot = first.env.kill();
+    first.put("waited for").unwrap();
+    let second = Backed::start(snapshot, &first.bucket, ContinuousOptions::new());
+    (0..5).for_each(|key| second.db.put([key], "v").unwrap());
+    second.wait();
+    assert!(has_rivals(&second));
+}
+
+#[test]
+fn a_store_that_has_moved_to_another_disk_goes_on_from_its_backups() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let write_and_back_up = |name| {
+        let db = Db::open(path(name)).unwrap();
+        db.put(name, "v").and_then(|()| db.backup(path("backups"))).unwrap();
+    };
+    write_and_back_up("old");
+    super::identities::copy(&path("old"), &path("new"));
+    write_and_back_up("new");
+    let restored = Backups::open(path("backups")).unwrap().restore(None, path("restored")).unwrap();
+    assert!(restored.seqno == 2 && restored.parent.is_some() && restored.warnings.is_empty());
+}
+
+#[test]
+fn a_clock_that_has_jumped_is_passed_over_or_named() {
+    for error in [YEARS, HOUR.as_millis() as i64, -YEARS] {
+        let backed = with_writes(1);
+        let before = backed.now();
+        backed.put("mistake").unwrap();
+        backed.env.set_clock_error(error);
+        backed.put("during").unwrap();
+        backed.env.set_clock_error(0);
+        backed.put("after").unwrap();
+        assert_eq!(backed.report(backed.now()).unwrap().seqno, 4);
+        let (seqno, warnings) = result(&backed, before);
+        assert!(
+            seqno == 1 && (error > 0 || warnings == [RestoreWarning::ClockJumped { last: 4 }]),
+            "{error}"
+        );
+    }
+    let backed = with_writes(1);
+    backed.env.set_clock_error(YEARS);
+    backed.put("last").unwrap();
+    backed.env.set_clock_error(0);
+    assert_eq!(result(&backed, backed.now()), (1, vec![RestoreWarning::ClockJumped { last: 2 }]));
+}
+
+#[test]
+fn a_moment_without_log_is_named() {
+    let backed = with_writes(1);
+    backed.db.ingest(|writer| writer.put("ingested", "v")).unwrap();
+    backed.env.advance(HOUR / 60);
+    let between = backed.now();
+    backed.put("after").unwrap();
+    assert_eq!(result(&backed, between), (1, vec![RestoreWarning::Gap { first: 2, last: 3 }]));
+    assert_eq!(result(&backed, Until::Seqno(9)), (3, vec![RestoreWarning::Gap { first: 4, last: 9 }]));
+    let spans = backed.backups().histories().unwrap().remove(0).spans;
+    assert!(spans.into_iter().map(|span| span.seqnos).eq([0..=1, 3..=3]));
+
+    backed.put("last").unwrap();
+    backed.bucket.delete("generations/000002").unwrap();
+    assert_eq!(result(&backed, Until::End), (1, vec![RestoreWarning::LogWithoutGeneration { last: 4 }]));
+}
+
+#[test]
+fn listings_that_end_early_shorten_no_restore_and_remove_nothing() {
+    let backed = with_writes(3);
+    (0..2).for_each(|_| drop(backed.db.backup(backed.bucket.place()).unwrap()));
+    let (backups, before) = (backed.backups(), backed.bucket.objects(""));
+    backed.bucket.set_weather(Weather::BadListings(1));
+    assert!(backups.restore(None, "restored").is_err_and(|error| error.to_string().contains("end early")));
+    assert!(backups.keep_newest(1).is_err() && backups.remove(2).is_err());
+    assert!(backed.bucket.objects("") == before);
+}
+
+#[test]
+fn a_restore_needs_about_the_space_of_its_store() {
+    const LIVE: u64 = 200_000;
+    let backed = with_writes(0);
+    let mut random = esker::random::Random::new(1);
+    for _ in 0..40 {
+        (0..200u8).for_each(|key| backed.db.put([key], random.bytes(1000)).unwrap());
+        backed.wait();
+    }
+    let env = SimEnv::new();
+    env.set_capacity(Some(15 * LIVE));
+    let backups = Backups::open_in(Arc::new(env.clone()), backed.bucket.place()).unwrap();
+    assert_eq!(backups.restore_until(None, Until::End, builder(&env), "store").unwrap().seqno, 8000);
+    assert!(env.used_space() < 3 * LIVE, "{:?}", env.files());
+}
+
+#[test]
+fn a_reader_of_changes_learns_that_its_position_is_of_another_history() {
+    let env = SimEnv::new();
+    let db = builder(&env).open("store").unwrap();
+    db.backup("backups").unwrap();
+    let first = db.keep_changes("search").unwrap();
+    db.put("read", "v").and_then(|()| db.backup("backups")).unwrap();
+    let is_gone =
+        |db: &Db, position| matches!(db.resume_changes("search", position), Err(Error::ChangesGone { .. }));
+    for generation in [1, 2] {
+        backups(&env).restore(Some(generation), "restored").unwrap();
+        let restored = builder(&env).open("restored").unwrap();
+        (0..3).for_each(|key| restored.put([key], "v").unwrap());
+        assert!(is_gone(&restored, first + 1) && !is_gone(&db, first + 1));
+        restored.close().unwrap();
+        env.remove_dir_all("restored".as_ref()).unwrap();
+    }
+    db.release_changes("search").and_then(|_| db.keep_changes("search")).unwrap();
+    assert!(is_gone(&db, first));
+}

@@ -1,0 +1,115 @@
+//! What removals need as evidence, and what they cost.
+
+use super::backed::{Backed, HOUR, PATIENCE};
+use super::buckets::opened;
+use super::{backups, builder, files, write_day};
+use esker::Background;
+use esker::testing::SimEnv;
+use esker::tools::{Bucket, ContinuousOptions};
+use esker_tests::bucket::SimBucket;
+use std::sync::{Arc, Barrier, Once};
+
+fn for_a_day() -> ContinuousOptions {
+    ContinuousOptions::new().keep_for(24 * HOUR)
+}
+
+fn put_hourly(backed: &Backed, hours: u32) {
+    for _ in 0..hours {
+        backed.env.advance(HOUR);
+        backed.put("k").unwrap();
+    }
+}
+
+#[test]
+fn a_clock_that_jumps_ahead_prunes_nothing() {
+    const YEARS: i64 = 300_000_000_000;
+    let first = Backed::new(for_a_day());
+    put_hourly(&first, 12);
+    first.env.set_clock_error(YEARS);
+    put_hourly(&first, 2);
+    let env = first.env.kill();
+    env.set_clock_error(2 * YEARS);
+    let second = Backed::start(env, &first.bucket, for_a_day());
+    put_hourly(&second, 2);
+    assert_eq!(second.backups().numbers().unwrap(), Vec::from_iter(1..=17));
+    put_hourly(&second, 30);
+    assert_eq!(second.backups().numbers().unwrap().len(), 25);
+}
+
+#[test]
+fn a_program_that_runs_briefly_prunes_too() {
+    let mut backed = Backed::new(for_a_day());
+    for _ in 0..30 {
+        backed.env.advance(12 * HOUR);
+        backed = Backed::start(backed.env.kill(), &backed.bucket, for_a_day());
+        backed.put("k").unwrap();
+    }
+    // Eight pauses do not count.
+    assert_eq!(backed.backups().numbers().unwrap().len(), 3 + 8);
+}
+
+#[test]
+fn no_generation_is_removed_while_one_that_stays_is_damaged() {
+    let env = SimEnv::new();
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    for day in 0..3 {
+        write_day(&db, day);
+        db.backup("backups").and_then(|_| db.backup(bucket.place())).unwrap();
+    }
+    let path = &files(&env, "/backups/files/", ".sst")[1];
+    env.flip(path, 10, 1).unwrap();
+    let damaged = env.read_file(path).unwrap();
+    bucket.put(&path["/backups/".len()..], damaged.len() as u64, &mut &damaged[..]).unwrap();
+    for backups in [backups(&env), opened(&env, &bucket)] {
+        assert!(backups.keep_newest(1).unwrap_err().is_corruption());
+        assert_eq!(backups.numbers().unwrap(), [1, 2, 3]);
+    }
+}
+
+#[test]
+fn removals_download_a_table_only_once() {
+    let env = SimEnv::new();
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    db.put("large", esker::random::Random::new(1).bytes(500_000)).and_then(|()| db.flush()).unwrap();
+    for day in 0..6 {
+        db.put([day], "v").and_then(|()| db.backup(bucket.place())).unwrap();
+        opened(&env, &bucket).keep_newest(2).unwrap();
+    }
+    assert!((500_000..600_000).contains(&bucket.traffic().bytes_out), "{:?}", bucket.traffic());
+}
+
+#[test]
+fn listing_and_removing_take_requests_in_proportion_to_the_generations() {
+    let [few, many] = [10, 100].map(|count| {
+        let backed = Backed::new(ContinuousOptions::new());
+        for _ in 1..count {
+            backed.db.ingest(|writer| writer.put("k", "v")).unwrap();
+            backed.wait();
+        }
+        let before = backed.bucket.traffic().requests;
+        assert_eq!(backed.backups().histories().unwrap()[0].number, count);
+        backed.backups().remove_many(&Vec::from_iter(1..count / 2)).unwrap();
+        backed.bucket.traffic().requests - before
+    });
+    assert!(many <= 10 * few, "{few} {many}");
+}
+
+#[test]
+fn a_pruning_that_hangs_delays_neither_log_nor_generations() {
+    let env = SimEnv::new().with_background(Background::Threads);
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    let (once, meeting) = (Once::new(), Arc::new(Barrier::new(2)));
+    let in_pruning = meeting.clone();
+    let place = bucket.place_with(move |folder| {
+        if folder == "files" && std::thread::current().name() == Some("esker-prune") {
+            once.call_once(|| (0..2).for_each(|_| _ = in_pruning.wait()));
+        }
+    });
+    let backup = db.back_up_continuously(place, for_a_day()).unwrap();
+    meeting.wait();
+    db.put("logged", "v").and_then(|()| backup.wait(PATIENCE)).unwrap();
+    db.ingest(|writer| writer.put("ingested", "v")).and_then(|_| backup.wait(PATIENCE)).unwrap();
+    assert_eq!(opened(&env, &bucket).numbers().unwrap(), [1, 2]);
+    meeting.wait();
+    backup.finish(PATIENCE).unwrap();
+}
