@@ -12,10 +12,23 @@
 //!
 //! All calls block. The crate has its own threads for the network, so the caller may run in any runtime, or in none. It makes `ring` the
 //! default cryptography of `rustls`, unless the program has chosen one.
+//!
+//! A request that is throttled, breaks or makes no progress is repeated for 90 seconds, with growing pauses.
 
+mod answer;
 mod bucket;
+mod client;
+mod connection;
 mod failure;
+mod multipart;
+mod policy;
+mod progress;
 mod settings;
+#[cfg(test)]
+mod test_requests;
+#[cfg(test)]
+mod test_server;
+mod transport;
 
 use esker::tools::BackupPlace;
 use std::io;
@@ -41,6 +54,8 @@ pub fn place(url: &str) -> io::Result<BackupPlace> {
 /// | `AWS_EC2_METADATA_DISABLED=false` | allows asking the machine or the container for credentials |
 /// | `AWS_REGION` | the region of the bucket; `us-east-1` by default |
 /// | `AWS_ENDPOINT_URL` | a server other than Amazon's, with `https://` or `http://` |
+/// | `AWS_CA_BUNDLE` | a PEM file of authorities to trust beside those of the system |
+/// | `AWS_READ_TIMEOUT` | how long a request may make no progress; `10s` by default |
 ///
 /// The other `AWS_` variables of [`object_store`](object_store::aws::AmazonS3ConfigKey) count too. Files in `~/.aws` do not.
 ///

@@ -1,10 +1,12 @@
 //! [`Settings`]: the URL of a place and the `AWS_` variables, checked before any of them reaches a request.
 
-use object_store::ClientOptions;
+use crate::policy::Policy;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
+use object_store::{Certificate, ClientOptions};
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 const SCHEME: &str = "s3://";
 
@@ -20,17 +22,31 @@ const SECRETS: [&str; 5] = [
 /// The variables that name the server. The first one that is set counts.
 const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
+/// How `object_store` spells "true".
+const YES: [&str; 5] = ["1", "true", "on", "yes", "y"];
+
+/// A longer timeout counts as this one. The engine expects a request to arrive within 15 minutes, or never.
+const MAX_STALL_TIMEOUT: Duration = Duration::from_secs(300);
+
 pub(crate) struct Settings {
     /// Without a slash at its end.
     pub(crate) url: String,
     pub(crate) prefix: Path,
     pub(crate) builder: AmazonS3Builder,
     pub(crate) http: ClientOptions,
+    /// The content of `AWS_CA_BUNDLE`, or nothing.
+    pub(crate) authorities: Vec<u8>,
+    pub(crate) policy: Policy,
+    pub(crate) is_signed: bool,
     pub(crate) secrets: Vec<String>,
 }
 
 fn wrong(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, what.into())
+}
+
+pub(crate) fn is_yes(value: &str) -> bool {
+    YES.iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }
 
 fn is_name(text: &str) -> bool {
@@ -50,7 +66,11 @@ impl Settings {
             trimmed.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()),
         );
         check_credentials(&variables)?;
-        let (mut builder, mut http) = (AmazonS3Builder::new(), ClientOptions::new());
+        let authorities = read_authorities(&variables)?;
+        let certificates = Certificate::from_pem_bundle(&authorities)?;
+        let mut http =
+            certificates.into_iter().fold(ClientOptions::new(), ClientOptions::with_root_certificate);
+        let mut builder = AmazonS3Builder::new();
         for (name, value) in &variables {
             let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
             let is_right = match name.as_str() {
@@ -76,8 +96,31 @@ impl Settings {
             prefix,
             builder: builder.with_bucket_name(bucket),
             http,
+            authorities,
+            policy: read_policy(&variables)?,
+            is_signed: !variables.get("AWS_SKIP_SIGNATURE").is_some_and(|value| is_yes(value)),
             secrets: SECRETS.iter().filter_map(|name| variables.get(*name).cloned()).collect(),
         })
+    }
+}
+
+fn read_authorities(variables: &BTreeMap<String, String>) -> io::Result<Vec<u8>> {
+    let Some(path) = variables.get("AWS_CA_BUNDLE") else { return Ok(Vec::new()) };
+    let unusable = |why: &str| wrong(format!("AWS_CA_BUNDLE names {path}: {why}; name a file in PEM"));
+    let pem = std::fs::read(path).map_err(|error| unusable(&error.to_string()))?;
+    match Certificate::from_pem_bundle(&pem) {
+        Ok(certificates) if !certificates.is_empty() => Ok(pem),
+        _ => Err(unusable("it has no certificates")),
+    }
+}
+
+fn read_policy(variables: &BTreeMap<String, String>) -> io::Result<Policy> {
+    let Some(text) = variables.get("AWS_READ_TIMEOUT") else { return Ok(Policy::DEFAULT) };
+    match humantime::parse_duration(text) {
+        Ok(timeout) if !timeout.is_zero() => {
+            Ok(Policy { stall_timeout: timeout.min(MAX_STALL_TIMEOUT), ..Policy::DEFAULT })
+        }
+        _ => Err(wrong("AWS_READ_TIMEOUT is no time above zero; write one like 30s")),
     }
 }
 
@@ -104,15 +147,17 @@ fn check_credentials(variables: &BTreeMap<String, String>) -> io::Result<()> {
     let has_all = |names: [&str; 2]| names.iter().all(|name| variables.contains_key(*name));
     let may_ask =
         variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("false"));
-    if may_ask
-        || has_all(["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
-        || has_all(["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"])
-    {
+    let has_keys = has_all(["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]);
+    let has_role = has_all(["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"]);
+    if has_keys && has_role {
+        tracing::warn!("backups use AWS_ACCESS_KEY_ID and ignore AWS_ROLE_ARN; unset one of them");
+    }
+    if may_ask || has_keys || has_role {
         return Ok(());
     }
     Err(wrong(
         "there are no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_EC2_METADATA_DISABLED=false to \
-         take those of this machine",
+         take those of this machine, its ECS task or its EKS pod",
     ))
 }
 
@@ -169,6 +214,10 @@ mod tests {
             ("AWS_ENDPOINT_URL", "http://id:hunter2@localhost"),
             ("AWS_REGION", "eu west/hunter2"),
             ("AWS_SESSION_TOKEN", "hunter2\nx"),
+            ("AWS_READ_TIMEOUT", "30"),
+            ("AWS_READ_TIMEOUT", "0s"),
+            ("AWS_CA_BUNDLE", "missing.pem"),
+            ("AWS_CA_BUNDLE", "Cargo.toml"),
         ] {
             let refused = read("s3://b", &[KEYS[0], KEYS[1], (name, value)]);
             assert!(refused.is_err_and(|why| why.contains(name) && !why.contains("hunter2")), "{name}");

@@ -73,7 +73,10 @@ const FLOORS: &[(&str, &str)] = &[
         "locks range_map recent < read_set < expiry_conflicts outside_writes reservations searches",
     ),
     ("src/engine/context", "full_disk < health < store_context"),
-    ("src/engine/encryption", "cipher+nonces < hex pages < master < keyring < keys < table"),
+    (
+        "src/engine/encryption",
+        "secret < cipher+nonces < hex pages < master < keyring master_file < keys < table",
+    ),
     (
         "src/engine/fs",
         "cgroup eviction filename lock_owner polling system < lazy_file quota reserve_file < held_file lending simulated \
@@ -117,8 +120,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
-        "bucket digest identity < checksums place < storage < notice pool trail < catalog replay < in_place restore < \
-         generations < moment removal verify < adding < create < cluster continuous",
+        "bucket digest identity read_ahead < checksums place < storage < notice pool trail < catalog replay \
+         < in_place restore < generations < moment removal spool verify < adding < create < cluster continuous",
     ),
     ("src/engine/tools/backup/continuous", "options signals tail < shipper"),
     ("src/engine/tools/repair", "knowledge rebuild report < log"),
@@ -254,7 +257,10 @@ const FLOORS: &[(&str, &str)] = &[
         "src/replicated",
         "env fetched responses < receipt < carried < rounds < connection < assumed pages < linearizable",
     ),
-    ("src/s3", "failure settings < bucket"),
+    (
+        "src/s3",
+        "failure policy < answer progress settings < connection transport < client < multipart < bucket",
+    ),
     ("src/tools", "pairs size < bench"),
     (
         "src/tools/bench",
@@ -278,11 +284,11 @@ const FLOORS: &[(&str, &str)] = &[
         "at document table < login plan status < adopt drain join keyspace operator remote repair < backup \
          < restore",
     ),
-    ("src/server/cli/cluster/backup", "description < checkpoints earlier"),
+    ("src/server/cli/cluster/backup", "owners < description < checkpoints earlier"),
     ("src/server/cli/cluster/restore", "joined members source < pairs < collections < contents < upload"),
     (
         "src/server/config",
-        "keyspaces memory notifications value < maxmemory < options < reference suggest < sources",
+        "keyspaces memory notifications value < maxmemory retention < options < reference suggest < sources",
     ),
     ("src/server/demo", "client narrator processes < embedded load < scenario"),
     (
