@@ -168,8 +168,15 @@ pub(crate) fn write(env: &dyn Env, dir: &Path, wrapped: &WrappedKeys) -> Result<
 }
 
 /// Like [`write`], for the keys of a store that may have none.
+///
+/// # Errors
+/// `Invalid` if they are its first, and the master key is weak. `Io`.
 pub(crate) fn save(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
-    keys.keyring().map_or(Ok(()), |keyring| write(env, dir, &keyring.wrapped))
+    let Some(keyring) = keys.keyring() else { return Ok(()) };
+    if let Some(weakness) = keyring.weakness() {
+        return Err(Error::invalid("key file", weakness));
+    }
+    write(env, dir, &keyring.wrapped)
 }
 
 /// The files that exist in `dir`.

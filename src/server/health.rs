@@ -139,6 +139,9 @@ fn own_problems(server: &Server) -> Vec<Problem> {
     }
     problems.extend(stats.backup.as_ref().and_then(backup_behind));
     problems.extend(stopped_commands(server));
+    for text in server.config.unclear_options() {
+        problems.push(Problem::new("option_unclear", Severity::Warning, text));
+    }
     problems
 }
 

@@ -200,9 +200,14 @@ impl Server {
         self.ready.store(ready, Ordering::Release);
     }
 
+    /// False while the server is starting or stopping.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready.load(Ordering::Acquire)
+    }
+
     /// Returns an error if the server is not ready, or if its store refuses writes.
     pub(crate) fn readiness(&self) -> Result<(), String> {
-        if !self.ready.load(Ordering::Acquire) {
+        if !self.is_ready() {
             return Err("the server is starting or stopping".to_owned());
         }
         match why_no_writes(&self.served_db().stats()) {

@@ -332,3 +332,29 @@ fn a_key_file_may_be_saved_in_many_ways() {
         assert!(message.contains("64 hexadecimal digits") && !message.contains("abab"), "{message}");
     }
 }
+
+#[test]
+fn a_weak_key_file_opens_only_the_stores_that_have_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("key");
+    let utf16 = "\u{feff}Abcdefgh12345\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [vec![0; 32], utf16, "zw\u{f6}lf Boxk\u{e4}mpfer jagen Viktor\n".into(), (0..32).collect()] {
+        std::fs::write(&path, &bytes).unwrap();
+        let weak = MasterKey::from_file(&path).unwrap();
+        let with_weak = |env: &SimEnv| builder(env).encryption_key(weak.clone());
+        let is_refusal = |error: Error| error.to_string().contains("too weak");
+        assert!(with_weak(&SimEnv::new()).open(DIR).is_err_and(is_refusal));
+
+        let plain = filled(None);
+        assert!(with_weak(&plain).encrypt_existing(true).open(DIR).is_err_and(is_refusal));
+        check(&with_weak(&plain).encrypt_existing(true).read_only(true).open(DIR).unwrap());
+        check(&builder(&plain).open(DIR).unwrap());
+
+        let db = with_weak(&filled(Some(bytes.try_into().unwrap()))).open(DIR).unwrap();
+        db.checkpoint("copy").unwrap();
+        db.change_key(weak.clone()).unwrap();
+        db.change_key(KEY).unwrap();
+        assert!(db.change_key(weak).is_err_and(is_refusal));
+        check(&db);
+    }
+}

@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod changed_files;
+mod cluster_downloads;
 mod copies;
 mod keys;
 mod secrets;
+#[cfg(target_os = "linux")]
+mod wiping;
 
 use esker::testing::SimEnv;
 use esker::{Builder, Db, MIN_MEMORY_BUDGET};

@@ -1,5 +1,7 @@
 //! [`Cipher`]: AES-256-GCM under a key that HKDF-SHA256 derives. Only this file knows the crate that implements them.
 
+use super::secret::Secret;
+
 /// The bytes that encrypting adds to a text.
 pub(crate) const TAG_LEN: usize = 16;
 
@@ -8,9 +10,6 @@ pub(crate) const SALT_LEN: usize = 16;
 
 /// The length of a [`Check`].
 pub(crate) const CHECK_LEN: usize = 12;
-
-/// A master key or a data key.
-pub(super) type Secret = [u8; 32];
 
 /// Derived beside a key, and stored in the clear. It proves that the secret is the right one, and that the context is unchanged.
 pub(crate) type Check = [u8; CHECK_LEN];
@@ -26,12 +25,6 @@ impl Nonce {
     pub(crate) fn at(position: u64) -> Nonce {
         Nonce { position, is_last_page: false }
     }
-}
-
-/// Overwrites a key before its memory is freed. Copies that the compiler has made on the way stay.
-pub(super) fn wipe(bytes: &mut [u8]) {
-    bytes.fill(0);
-    std::hint::black_box(bytes);
 }
 
 pub(crate) use implementation::{Cipher, random};
@@ -62,6 +55,7 @@ impl std::fmt::Debug for Cipher {
 #[cfg(feature = "encryption")]
 mod implementation {
     use super::{CHECK_LEN, Check, Nonce, Secret, TAG_LEN};
+    use crate::encryption::secret::wipe;
     use ring::rand::{SecureRandom, SystemRandom};
     use ring::{aead, hkdf};
     use std::io;
@@ -104,13 +98,13 @@ mod implementation {
         /// A `context` for encrypting must hold a new random salt.
         pub(crate) fn derive(secret: &Secret, context: &[u8]) -> Cipher {
             let (extracted, mut derived) =
-                (hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(secret), [0; KEY_LEN + CHECK_LEN]);
+                (hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&secret[..]), [0; KEY_LEN + CHECK_LEN]);
             let filled = extracted.expand(&[context], KeyAndCheck).and_then(|bytes| bytes.fill(&mut derived));
             filled.expect("HKDF gives up to 8,160 bytes");
             let key =
                 aead::UnboundKey::new(&aead::AES_256_GCM, &derived[..KEY_LEN]).expect("the key has 32 bytes");
             let check = std::array::from_fn(|at| derived[KEY_LEN + at]);
-            super::wipe(&mut derived);
+            wipe(&mut derived);
             Cipher { key: Box::new(aead::LessSafeKey::new(key)), check }
         }
 

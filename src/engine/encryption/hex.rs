@@ -6,6 +6,11 @@ pub(crate) fn encode(bytes: &[u8]) -> String {
 
 /// Takes both cases.
 pub(crate) fn decode(digits: &[u8]) -> Option<Vec<u8>> {
+    digits.chunks(2).map(byte_of).collect()
+}
+
+/// The byte that two digits stand for.
+pub(super) fn byte_of(pair: &[u8]) -> Option<u8> {
     let value = |digit: &u8| char::from(*digit).to_digit(16);
-    digits.chunks(2).map(|pair| Some((value(&pair[0])? << 4 | value(pair.get(1)?)?) as u8)).collect()
+    Some((value(pair.first()?)? << 4 | value(pair.get(1)?)?) as u8)
 }

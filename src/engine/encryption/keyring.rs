@@ -1,7 +1,8 @@
 //! [`Keyring`]: the data keys of a store at one moment, and the form in which its file holds them.
 
-use super::cipher::{Cipher, Secret, random, wipe};
+use super::cipher::{Cipher, random};
 use super::master::MasterKey;
+use super::secret::{SECRET_LEN, Secret, Wiped};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -12,7 +13,7 @@ pub(crate) type KeyId = u32;
 pub(crate) const PLAIN: KeyId = 0;
 
 const LIST_CONTEXT: &[u8] = b"ESKERLST";
-const ENTRY_LEN: usize = size_of::<KeyId>() + size_of::<Secret>();
+const ENTRY_LEN: usize = size_of::<KeyId>() + SECRET_LEN;
 
 /// A keyring as it is stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,33 +30,37 @@ pub(crate) struct Keyring {
     master: MasterKey,
     pub(super) secrets: BTreeMap<KeyId, Secret>,
     pub(crate) wrapped: WrappedKeys,
-}
-
-impl Drop for Keyring {
-    fn drop(&mut self) {
-        self.secrets.values_mut().for_each(|secret| wipe(secret));
-    }
+    /// Whether it begins the encryption of its store.
+    is_first: bool,
 }
 
 impl Keyring {
     /// The first keyring of a store, which may already have files that are not encrypted.
     pub(crate) fn first(master: MasterKey, has_plain_files: bool) -> io::Result<Keyring> {
         let plain = has_plain_files.then_some((PLAIN, Secret::default()));
-        Keyring::wrap(master, plain.into_iter().chain([(PLAIN + 1, random()?)]).collect())
+        let secrets = plain.into_iter().chain([(PLAIN + 1, Secret::new(random()?))]).collect();
+        Ok(Keyring { is_first: true, ..Keyring::wrap(master, secrets)? })
+    }
+
+    /// Why this keyring must not be stored: it would give a store a weak master key.
+    pub(crate) fn weakness(&self) -> Option<&str> {
+        self.master.weakness.as_deref().filter(|_| self.is_first)
     }
 
     fn wrap(master: MasterKey, secrets: BTreeMap<KeyId, Secret>) -> io::Result<Keyring> {
-        let key = random()?;
+        let key = Secret::new(random()?);
         let list_key = master.first.wrap_key(&key)?;
         // A wrapper that cannot undo its work would lose the whole store, and only at the next opening.
-        if master.first.unwrap_key(&list_key)? != key {
+        if master.first.unwrap_key(&list_key)? != *key {
             return Err(io::Error::other("the key wrapper does not give back what it has wrapped"));
         }
-        let mut list = Vec::with_capacity(secrets.len() * ENTRY_LEN);
-        list.extend(secrets.iter().flat_map(|(id, secret)| id.to_le_bytes().into_iter().chain(*secret)));
+        let mut list = Wiped::new(Vec::with_capacity(secrets.len() * ENTRY_LEN));
+        for (id, secret) in &secrets {
+            list.extend_from_slice(&id.to_le_bytes());
+            list.extend_from_slice(&secret[..]);
+        }
         let wrapped = WrappedKeys { list_key, list: Cipher::derive(&key, LIST_CONTEXT).encrypt_only(&list) };
-        wipe(&mut list);
-        Ok(Keyring { master, secrets, wrapped })
+        Ok(Keyring { master, secrets, wrapped, is_first: false })
     }
 
     /// Whichever of the keys in `master` opens the list goes on wrapping it.
@@ -74,16 +79,16 @@ impl Keyring {
     }
 
     fn unwrap_by_first(master: MasterKey, wrapped: WrappedKeys) -> io::Result<Keyring> {
-        let key = master.first.unwrap_key(&wrapped.list_key)?;
-        let mut list = Cipher::derive(&key, LIST_CONTEXT).decrypt_only(&wrapped.list).unwrap_or_default();
+        let key = Secret::new(master.first.unwrap_key(&wrapped.list_key)?);
+        let list = Cipher::derive(&key, LIST_CONTEXT).decrypt_only(&wrapped.list);
+        let list = Wiped::new(list.unwrap_or_default());
         let entry = |bytes: &[u8]| {
             let (id, secret) = bytes.split_first_chunk()?;
-            Some((KeyId::from_le_bytes(*id), Secret::try_from(secret).ok()?))
+            Some((KeyId::from_le_bytes(*id), Secret::copy_of(secret)?))
         };
         let secrets: Option<BTreeMap<_, _>> = list.chunks(ENTRY_LEN).map(entry).collect();
-        wipe(&mut list);
         match secrets.filter(|secrets| secrets.keys().any(|&id| id != PLAIN)) {
-            Some(secrets) => Ok(Keyring { master, secrets, wrapped }),
+            Some(secrets) => Ok(Keyring { master, secrets, wrapped, is_first: false }),
             None => {
                 Err(io::Error::other("it was encrypted with another one, or somebody has changed the file"))
             }
@@ -109,14 +114,19 @@ impl Keyring {
         self.ids().next_back().unwrap_or(PLAIN)
     }
 
-    /// The same keys and a new one, under `master`.
+    /// The same keys and a new one, under `master`. That may be weak only if the store has it already.
     pub(crate) fn with_new_key(&self, master: MasterKey) -> io::Result<Keyring> {
+        if let Some(weakness) = &master.weakness
+            && master.first.unwrap_key(&self.wrapped.list_key).is_err()
+        {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, weakness.to_string()));
+        }
         let id = self
             .current()
             .checked_add(1)
             .ok_or_else(|| io::Error::other("the store has used all numbers for keys"))?;
         let mut secrets = self.secrets.clone();
-        secrets.insert(id, random()?);
+        secrets.insert(id, Secret::new(random()?));
         Keyring::wrap(master, secrets)
     }
 

@@ -1,7 +1,8 @@
 //! [`Keys`]: the data keys that an open store uses, or none if it is not encrypted.
 
-use super::cipher::{Cipher, SALT_LEN, Secret, random};
+use super::cipher::{Cipher, SALT_LEN, random};
 use super::keyring::{KeyId, Keyring, PLAIN};
+use super::secret::Secret;
 use crate::error::{self, Error, Result};
 use crate::sync::std_lock;
 use std::collections::BTreeMap;
@@ -86,8 +87,8 @@ impl Keys {
     pub(crate) fn replace(&self, keyring: Keyring) {
         let Some(known) = &self.0 else { return };
         let known = &mut *std_lock(known);
-        for (&id, &secret) in &keyring.secrets {
-            known.secrets.entry(id).or_default().0 = secret;
+        for (&id, secret) in &keyring.secrets {
+            known.secrets.entry(id).or_default().0 = secret.clone();
         }
         known.keyring = Arc::new(keyring);
     }
@@ -128,8 +129,9 @@ impl Keys {
         let known = self.0.as_ref().ok_or_else(|| needs_key(path))?;
         let candidates: Vec<(KeyId, Secret)> = {
             let known = std_lock(known);
-            let all = known.secrets.iter().rev().map(|(&id, (secret, _))| (id, *secret));
-            all.filter(|&(id, _)| id != PLAIN && wanted.is_none_or(|wanted| wanted == id)).collect()
+            let is_wanted = |id| id != PLAIN && wanted.is_none_or(|wanted| wanted == id);
+            let found = known.secrets.iter().rev().filter(|(id, _)| is_wanted(**id));
+            found.map(|(&id, (secret, _))| (id, secret.clone())).collect()
         };
         let mut derived = candidates.iter().map(|(id, secret)| (*id, Cipher::derive(secret, context)));
         derived.find(|(_, cipher)| fits(cipher)).ok_or_else(|| {

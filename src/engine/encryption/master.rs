@@ -26,6 +26,8 @@ pub struct MasterKey {
     /// This one wraps.
     pub(super) first: Arc<dyn KeyWrapper>,
     others: Vec<Arc<dyn KeyWrapper>>,
+    /// Why no store may take the key that was given first. It still opens the stores that have it.
+    pub(super) weakness: Option<Arc<str>>,
 }
 
 impl MasterKey {
@@ -58,68 +60,29 @@ impl fmt::Debug for MasterKey {
 #[cfg(feature = "encryption")]
 mod making {
     use super::{KeyWrapper, MasterKey};
-    use crate::encryption::cipher::{Cipher, SALT_LEN, Secret, random, wipe};
-    use crate::error::{Error, Result};
-    use std::io::{self, Read};
-    use std::path::Path;
+    use crate::encryption::cipher::{Cipher, SALT_LEN, random};
+    use crate::encryption::secret::{SECRET_LEN, Secret, Wiped};
+    use std::io;
     use std::sync::Arc;
-
-    /// No longer file is read as a key.
-    const MAX_FILE_LEN: u64 = 1024;
 
     impl MasterKey {
         /// A key that the program keeps itself.
         pub fn from_wrapper(wrapper: Arc<dyn KeyWrapper>) -> MasterKey {
-            MasterKey { first: wrapper, others: Vec::new() }
+            MasterKey { first: wrapper, others: Vec::new(), weakness: None }
         }
 
-        /// Reads a file of exactly 32 bytes, or of 64 hexadecimal digits. The digits may have either case, white space, `0x` before them,
-        /// and be saved as UTF-8 or UTF-16.
-        ///
-        /// # Errors
-        /// `Io`. `Invalid` if the file holds anything else. The message shows nothing of its content.
-        pub fn from_file(path: impl AsRef<Path>) -> Result<MasterKey> {
-            let (path, mut bytes) = (path.as_ref(), Vec::new());
-            let read = std::fs::File::open(path)
-                .and_then(|file| file.take(MAX_FILE_LEN + 1).read_to_end(&mut bytes));
-            read.map_err(|error| Error::io(path, "read the key in", error))?;
-            let refused = |why| {
-                let advice = "give 32 random bytes, raw or as 64 hexadecimal digits, as `openssl rand -hex 32` prints them";
-                Error::invalid("key file", format!("{} {why}; {advice}", path.display()))
-            };
-            // Random bytes are all printable once in 10^13 keys. So that is half of a key in hexadecimal, or a password.
-            let is_text = bytes.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
-            match Secret::try_from(&bytes[..]) {
-                Ok(_) if is_text => Err(refused("holds 32 bytes of text, which is too weak a key")),
-                Ok(raw) => Ok(raw.into()),
-                Err(_) => from_digits(&bytes).map(MasterKey::from).ok_or_else(|| refused("holds no key")),
-            }
+        pub(in crate::encryption) fn from_secret(secret: Secret) -> MasterKey {
+            MasterKey::from_wrapper(Arc::new(Raw(secret)))
         }
-    }
-
-    fn from_digits(bytes: &[u8]) -> Option<Secret> {
-        let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-        let text = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes);
-        // In UTF-16, each digit has a zero beside it.
-        let text =
-            Vec::from_iter(text.iter().copied().filter(|byte| *byte != 0 && !byte.is_ascii_whitespace()));
-        let digits = text.strip_prefix(b"0x").or(text.strip_prefix(b"0X")).unwrap_or(&text);
-        crate::encryption::hex::decode(digits)?.try_into().ok()
     }
 
     impl From<[u8; 32]> for MasterKey {
         fn from(bytes: [u8; 32]) -> MasterKey {
-            MasterKey::from_wrapper(Arc::new(Raw(bytes)))
+            MasterKey::from_secret(Secret::new(bytes))
         }
     }
 
     struct Raw(Secret);
-
-    impl Drop for Raw {
-        fn drop(&mut self) {
-            wipe(&mut self.0);
-        }
-    }
 
     impl Raw {
         fn cipher(&self, salt: &[u8; SALT_LEN]) -> Cipher {
@@ -128,17 +91,17 @@ mod making {
     }
 
     impl KeyWrapper for Raw {
-        fn wrap_key(&self, key: &Secret) -> io::Result<Vec<u8>> {
+        fn wrap_key(&self, key: &[u8; SECRET_LEN]) -> io::Result<Vec<u8>> {
             let salt = random()?;
             Ok([&salt[..], &self.cipher(&salt).encrypt_only(key)].concat())
         }
 
-        fn unwrap_key(&self, wrapped: &[u8]) -> io::Result<Secret> {
+        fn unwrap_key(&self, wrapped: &[u8]) -> io::Result<[u8; SECRET_LEN]> {
             let opened = wrapped
                 .split_first_chunk()
                 .and_then(|(salt, encrypted)| self.cipher(salt).decrypt_only(encrypted));
             opened
-                .and_then(|mut bytes| Secret::try_from(&bytes[..]).inspect(|_| wipe(&mut bytes)).ok())
+                .and_then(|bytes| Wiped::new(bytes).as_slice().try_into().ok())
                 .ok_or_else(|| io::Error::other("it was encrypted with another one"))
         }
     }

@@ -26,10 +26,13 @@ pub(crate) mod hex;
 mod keyring;
 mod keys;
 mod master;
+#[cfg(feature = "encryption")]
+mod master_file;
 #[cfg(feature = "testing")]
 #[cfg_attr(not(feature = "encryption"), allow(dead_code, reason = "nothing is encrypted then"))]
 pub(crate) mod nonces;
 mod pages;
+mod secret;
 mod table;
 
 #[doc(hidden)]

@@ -90,13 +90,14 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn verify(&self) -> Result<VerifyReport> {
-        verify(self.core())
+        verify(self.core(), |_| true)
     }
 }
 
-/// Reads every live table, the MANIFEST and the log. If the store accepts writes, syncs the log first and reads only the synced
-/// part, so that records still being written are not mistaken for damage.
-fn verify(core: &Core) -> Result<VerifyReport> {
+/// Reads the live tables whose numbers are `wanted`, the MANIFEST and the log. If the store accepts writes,
+/// syncs the log first and reads only the synced part, so that records still being written are not mistaken
+/// for damage.
+pub(super) fn verify(core: &Core, wanted: impl Fn(u64) -> bool) -> Result<VerifyReport> {
     core.store.health.check_open()?;
     let _still = core.hold_still();
     let mut report = VerifyReport { torn: core.recovery.torn.clone(), ..VerifyReport::default() };
@@ -105,7 +106,8 @@ fn verify(core: &Core) -> Result<VerifyReport> {
         let _reader = keyspace.read_state();
         for file in keyspace.version().files() {
             match file {
-                DataFile::Table(table) => verify_table(core, table, &mut report)?,
+                DataFile::Table(table) if wanted(table.number) => verify_table(core, table, &mut report)?,
+                DataFile::Table(_) => {}
             }
         }
     }

@@ -11,6 +11,6 @@ pub(crate) mod protocol;
 pub(crate) mod target;
 pub(crate) mod writing;
 
-pub(crate) use checkpoints::{Checkpoints, ensure_directory};
+pub(crate) use checkpoints::{Checkpoints, LEASE, ensure_directory};
 pub(crate) use mark::{Mark, unfinished_restore};
 pub(crate) use place::{place, scheme_of};

@@ -7,8 +7,9 @@ use super::progress;
 use super::store::{EngineChoice, Location, open_any_for_reading};
 use clap::{Args, ValueEnum};
 use esker::options::Compression;
-use esker::{Builder, Db, KeyspaceOptions};
+use esker::{Db, KeyspaceOptions};
 use esker_migrate::{Engine, ExportReport};
+use ring::rand::{SecureRandom as _, SystemRandom};
 use std::ops::Bound::Unbounded;
 use std::path::PathBuf;
 
@@ -75,7 +76,7 @@ impl Export {
             }
             let sorted = match &mut sorted {
                 Some(sorted) => sorted,
-                none => none.insert(Sorted::beside(self.dest.clone(), self.location.keys.builder())?),
+                none => none.insert(Sorted::beside(self.dest.clone(), self.location.keys.key().is_some())?),
             };
             losses.extend(sorted.copy(&source, &name, engine)?);
             export.add(&sorted.db, &[name])?;
@@ -107,7 +108,15 @@ struct Sorted {
 }
 
 impl Sorted {
-    fn beside(dest: PathBuf, builder: Builder) -> Result<Sorted, Failure> {
+    fn beside(dest: PathBuf, is_encrypted: bool) -> Result<Sorted, Failure> {
+        let mut builder = Db::builder();
+        if is_encrypted {
+            // Nobody opens this store again, and the key of the source may be too weak for a new one.
+            let mut key = [0; 32];
+            let filled = SystemRandom::new().fill(&mut key);
+            filled.map_err(|_| Failure::new("the system gives no random bytes"))?;
+            builder = builder.encryption_key(key);
+        }
         let dir = dest.with_extension(format!("sorted-{}.tmp", std::process::id()));
         Ok(Sorted {
             db: builder
@@ -122,10 +131,10 @@ impl Sorted {
         let keyspace = self.db.keyspace_or_create(name, KeyspaceOptions::new().log(false))?;
         let (mut expiring, mut siblings, mut last) = (0u64, 0u64, None);
         for pair in source.pairs((Unbounded, Unbounded), false) {
-            let Pair { key, value, expires } = pair?;
+            let Pair { key, value, expires_at } = pair?;
             keyspace.put(&key, value)?;
-            (expiring, siblings) =
-                (expiring + u64::from(expires), siblings + u64::from(last.as_ref() == Some(&key)));
+            expiring += u64::from(expires_at.is_some());
+            siblings += u64::from(last.as_ref() == Some(&key));
             last = Some(key);
         }
         if matches!(source, PairSource::Replicated(..)) && last.is_some() {

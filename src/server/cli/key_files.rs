@@ -1,24 +1,45 @@
 //! `--key-file`: the keys of encrypted stores.
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use clap::{Args, ValueHint};
+use clap::error::ErrorKind;
+use clap::{Arg, Args, Command, ValueHint};
 use esker::encryption::MasterKey;
 use esker::{Builder, Db, RepairOptions};
+use std::ffi::OsStr;
+
+/// Names the key of `esker serve`. Other commands do not take it, because they may work on any store.
+pub(super) const KEY_VARIABLE: &str = "ESKER_KEY_FILE";
 
 /// The keys.
 #[derive(Args, Clone)]
 pub(crate) struct KeyFiles {
     /// The key of an encrypted store: 32 random bytes, raw or in hexadecimal. If this is repeated, any of the keys may fit.
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = key_in_file())]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = KeyInFile)]
     key_file: Vec<MasterKey>,
     /// Also take a store that is not wholly encrypted. Its plain files are not authenticated, and stay plain in a copy.
     #[arg(long, requires = "key_file", hide_short_help = true)]
     encrypt_existing: bool,
 }
 
-/// Reads the file that an argument names.
-pub(super) fn key_in_file() -> impl TypedValueParser<Value = MasterKey> {
-    PathBufValueParser::new().try_map(MasterKey::from_file)
+/// Reads the file that an argument names. The parsers of `clap` would repeat the argument, which may be a
+/// key.
+#[derive(Clone)]
+pub(super) struct KeyInFile;
+
+impl TypedValueParser for KeyInFile {
+    type Value = MasterKey;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        flag: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<MasterKey, clap::Error> {
+        let path = PathBufValueParser::new().parse_ref(command, flag, value)?;
+        let name = flag.and_then(Arg::get_long).unwrap_or_default();
+        MasterKey::from_file(path)
+            .map_err(|error| clap::Error::raw(ErrorKind::ValueValidation, format!("--{name}: {error}")))
+    }
 }
 
 impl KeyFiles {

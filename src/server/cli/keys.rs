@@ -1,7 +1,7 @@
 //! `esker encrypt` and `esker keys`: encrypt an existing store, and change the keys of an encrypted one.
 
 use super::failure::{Failure, Outcome, RunResult};
-use super::key_files::key_in_file;
+use super::key_files::KeyInFile;
 use super::output::{finish_with, say};
 use super::progress;
 use super::stats::encryption;
@@ -55,7 +55,7 @@ struct Change {
     #[command(flatten)]
     location: Location,
     /// The new key.
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = key_in_file())]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = KeyInFile)]
     new_key_file: MasterKey,
 }
 

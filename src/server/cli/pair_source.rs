@@ -7,6 +7,7 @@ use esker::{Cursor, Db, Keyspace, Slice};
 use esker_cluster::causality::{Sibling, SiblingSet};
 use esker_cluster::consensus::is_bookkeeping;
 use esker_cluster::store::{Offline, is_internal};
+use esker_redis::value::millis_of;
 use std::ops::{Bound, RangeBounds as _};
 
 /// A keyspace that is read without a server.
@@ -21,7 +22,8 @@ pub(super) enum PairSource {
 pub(super) struct Pair {
     pub(super) key: Slice,
     pub(super) value: Slice,
-    pub(super) expires: bool,
+    /// In milliseconds since 1970.
+    pub(super) expires_at: Option<u64>,
 }
 
 /// A result, or why the keyspace cannot be read.
@@ -79,9 +81,8 @@ impl PairSource {
                 let pair = move |stored: esker::Result<(Slice, Slice)>| {
                     let (key, value) = stored?;
                     let old = expiries.old_expiry(&key)?;
-                    let expires =
-                        cursor.as_mut().is_some_and(|cursor| expires(cursor, &key, reverse)) || old.is_some();
-                    Ok(old.is_none_or(|at| at > now).then_some(Pair { key, value, expires }))
+                    let own = cursor.as_mut().and_then(|cursor| expiry(cursor, &key, reverse));
+                    Ok(old.is_none_or(|at| at > now).then_some(Pair { key, value, expires_at: old.or(own) }))
                 };
                 Box::new(directed(keyspace.range(bounds), reverse).map(pair).filter_map(Result::transpose))
             }
@@ -94,7 +95,9 @@ impl PairSource {
                         {
                             values(&record.set)
                                 .into_iter()
-                                .map(|(value, expires)| Ok(Pair { key: record.key.clone(), value, expires }))
+                                .map(|(value, expires_at)| {
+                                    Ok(Pair { key: record.key.clone(), value, expires_at })
+                                })
                                 .collect()
                         }
                         Ok(_) => Vec::new(),
@@ -106,17 +109,18 @@ impl PairSource {
     }
 }
 
-/// Returns whether `key`, the next key of a range scan, has an expiry time. Only a cursor exposes expiry times, so `cursor` moves
-/// in step with the range iterator. The cursor cannot replace the iterator: it has no bounds, so it could hit damaged data
-/// outside the range. Its errors are ignored, because the iterator reports any error inside the range.
-fn expires(cursor: &mut Cursor, key: &[u8], reverse: bool) -> bool {
+/// Returns when `key`, the next key of a range scan, expires. Only a cursor exposes expiry times, so `cursor`
+/// moves in step with the range iterator. The cursor cannot replace the iterator: it has no bounds, so it
+/// could hit damaged data outside the range. Its errors are ignored, because the iterator reports any error
+/// inside the range.
+fn expiry(cursor: &mut Cursor, key: &[u8], reverse: bool) -> Option<u64> {
     if cursor.valid() {
         let _ = if reverse { cursor.prev() } else { cursor.next() };
     }
     if !cursor.valid() || cursor.key() != key {
         let _ = cursor.seek(key);
     }
-    cursor.key() == key && cursor.expires_at().is_some()
+    if cursor.key() == key { cursor.expires_at().map(millis_of) } else { None }
 }
 
 fn directed<'a, I: DoubleEndedIterator + 'a>(
@@ -126,11 +130,11 @@ fn directed<'a, I: DoubleEndedIterator + 'a>(
     if reverse { Box::new(items.rev()) } else { Box::new(items) }
 }
 
-/// Returns the values that are neither deleted nor expired, newest last. The flag says whether the value has an expiry time.
-fn values(set: &SiblingSet) -> Vec<(Slice, bool)> {
+/// Returns the values that are neither deleted nor expired, newest last, with their expiry times.
+fn values(set: &SiblingSet) -> Vec<(Slice, Option<u64>)> {
     let mut visible: Vec<&Sibling> = set.visible(now_ms()).collect();
     visible.sort_by_key(|sibling| sibling.dot.age());
-    let value = |sibling: &Sibling| Some((sibling.bytes()?.clone(), sibling.expires_at.is_some()));
+    let value = |sibling: &Sibling| Some((sibling.bytes()?.clone(), sibling.expires_at));
     visible.into_iter().filter_map(value).collect()
 }
 

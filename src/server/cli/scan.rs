@@ -16,9 +16,10 @@ use std::sync::Arc;
 
 /// Print the pairs of a range, in a format that `load` reads.
 ///
-/// Pairs are sorted by key, or by token if the keyspace is replicated. Each sibling is a pair, and the newest is last. Expiry
-/// times are left out, with a warning. A list, hash, set, sorted set or stream counts as one pair. `--format text` shows it,
-/// and `--format resp` exports it for any Redis server. The other formats give its stored bytes.
+/// Pairs are sorted by key, or by token if the keyspace is replicated. Each sibling is a pair, and the newest
+/// is last. A list, hash, set, sorted set or stream counts as one pair. `--format text` shows it, and
+/// `--format resp` exports it for any Redis server, both with expiry times. The other formats give its stored
+/// bytes, and leave out expiry times with a warning.
 #[derive(Args)]
 pub(crate) struct Scan {
     #[command(flatten)]
@@ -58,6 +59,7 @@ enum PairFormat {
     #[value(alias = "json", alias = "ndjson")]
     Jsonl,
     /// Commands for `redis-cli --pipe`: `SET` for a string; `DEL`, and `RPUSH`, `HSET` or the like for a collection.
+    /// `PEXPIREAT` follows if the key expires.
     Resp,
     /// The same commands for people to read, one on each line.
     Text,
@@ -67,6 +69,10 @@ enum PairFormat {
 }
 
 impl PairFormat {
+    fn keeps_expiries(self) -> bool {
+        matches!(self, PairFormat::Resp | PairFormat::Text)
+    }
+
     /// Appends a command, or a pair as the `SET` that writes it.
     fn write(self, words: &[&[u8]], out: &mut Vec<u8>) {
         match (self, words) {
@@ -92,7 +98,9 @@ impl PairFormat {
     }
 
     /// Prints a pair, and the rest of it if it is a collection.
-    fn print(self, key: &[u8], value: &[u8], export: &Export, out: &mut Output) -> Result<(), Failure> {
+    fn print(self, pair: &Pair, export: &Export, out: &mut Output) -> Result<(), Failure> {
+        let key: &[u8] = &pair.key;
+        let value: &[u8] = &pair.value;
         let (mut line, mut printed) = (Vec::new(), Ok(()));
         let mut print = |words: &[&[u8]]| {
             line.clear();
@@ -100,13 +108,18 @@ impl PairFormat {
             printed = out.bytes(&line);
             printed.as_ref().map(drop).map_err(|_| ErrorReply::PANICKED)
         };
-        let exported = match self {
+        let mut exported = match self {
             _ if !is_collection(value) => print(&[b"SET", key, value]),
             PairFormat::Tsv | PairFormat::FirstUnsorted | PairFormat::Jsonl => {
                 print(&[key, value]).and_then(|()| export.pages(key, value, &mut print))
             }
             PairFormat::Resp | PairFormat::Text => export.commands(key, value, &mut print),
         };
+        if let Some(millis) = pair.expires_at.filter(|_| self.keeps_expiries()) {
+            // Redis takes no later time.
+            let millis = i64::try_from(millis).unwrap_or(i64::MAX).to_string();
+            exported = exported.and_then(|()| print(&[b"PEXPIREAT", key, millis.as_bytes()]));
+        }
         printed?;
         exported.map_err(|error| {
             Failure::new(format!(
@@ -167,16 +180,16 @@ impl Scan {
             .pairs(range, self.reverse)
             .filter(|pair| !pair.as_ref().is_ok_and(|pair| is_page(&pair.key)));
         let scanned = pairs.take(limit).try_for_each(|pair| {
-            let Pair { key, value, expires } = pair?;
-            expiring += u64::from(expires);
-            first.take().unwrap_or(format).print(&key, &value, &export, &mut out)
+            let pair = pair?;
+            expiring += u64::from(pair.expires_at.is_some());
+            first.take().unwrap_or(format).print(&pair, &export, &mut out)
         });
         // The pairs before any damage are valid, so they are printed.
         out.finish().and(scanned)?;
-        if expiring > 0 {
+        if expiring > 0 && !format.keeps_expiries() {
             say(&format!(
                 "warning: the output lacks the expiry times of {expiring} of its pairs, so copies of them never expire; \
-                 `esker backup` and `esker cluster backup` keep the times"
+                 `--format resp`, `esker backup` and `esker cluster backup` keep the times"
             ));
         }
         Ok(Outcome::Done)

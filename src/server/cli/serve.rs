@@ -1,6 +1,7 @@
 //! `esker serve`: runs the server.
 
 use super::failure::{Failure, Outcome, RunResult};
+use super::key_files::KEY_VARIABLE;
 use super::output::{print_line, say};
 use crate::config::{Config, OPTIONS, Sources};
 use crate::runtime::{self, ServeError};
@@ -87,6 +88,10 @@ fn placeholder(kind: &str) -> &'static str {
 
 impl Serve {
     pub(crate) fn run(&self) -> RunResult {
+        // To skip it like other such variables would give a plain store.
+        if std::env::var_os(KEY_VARIABLE).is_some_and(|path| path.to_str().is_none()) {
+            return Err(format!("{KEY_VARIABLE} is not UTF-8; set it to the path of the key's file").into());
+        }
         let environment = std::env::vars_os()
             .filter_map(|(name, text)| Some((name.into_string().ok()?, text.into_string().ok()?)));
         let sources = Sources {

@@ -1,26 +1,26 @@
 //! Times as the commands print them, and as people type them.
 
 use crate::config::parse_duration;
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime, Time, datetime};
 use std::time::{Duration, SystemTime};
 
-/// Days are counted from 1 March of the year 0, so that a leap day is the last day of its year. So many lie before 1970.
-const DAYS_BEFORE_1970: u64 = 719_468;
+const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 
-/// Formats `millis`, a time in milliseconds since 1970, as a UTC date and time.
+/// The digits of a fraction of a second that count.
+const MILLIS_DIGITS: usize = 3;
+
+/// Formats `millis`, a time in milliseconds since 1970, so that [`parse_time`] reads the same moment: as a
+/// UTC date and time, or after the year 9999 as the number.
 pub(super) fn utc(millis: u64) -> String {
-    let (days, seconds) = (millis / 86_400_000, millis / 1000 % 86_400);
-    // 400 years have 146,097 days.
-    let (era, day) = ((days + DAYS_BEFORE_1970) / 146_097, (days + DAYS_BEFORE_1970) % 146_097);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let from_march = (5 * day + 2) / 153;
-    let (month, day) = ((from_march + 2) % 12 + 1, day - (153 * from_march + 2) / 5 + 1);
-    let year = era * 400 + year + u64::from(month <= 2);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+    match EPOCH.checked_add(Duration::from_millis(millis)) {
+        Ok(time) => time.strftime("%Y-%m-%d %H:%M:%S%.3f UTC").to_string(),
+        Err(_) => millis.to_string(),
+    }
 }
 
-/// Reads `now`, a time like `15m ago`, or a date and a time with their zone. A guess at the zone could restore the very mistake.
+/// Reads `now`, a time like `15m ago`, milliseconds since 1970, or a date and a time with their zone.
+/// A guess at the zone could restore the very mistake.
 pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
     let wrong = |why: &str| {
         format!("{why}; write `2027-01-31 14:05:00 UTC`, `2027-01-31T15:05:00+01:00`, `15m ago` or `now`")
@@ -33,48 +33,49 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
         let time = parse_duration(span).ok().and_then(|span| SystemTime::now().checked_sub(span));
         return time.ok_or_else(|| wrong("this is no span of time"));
     }
+    if let Some(time) = from_millis(&text) {
+        return Ok(time);
+    }
     let (date, time) = text.split_once([' ', 'T']).ok_or_else(|| wrong("the time of day is missing"))?;
     let zone_at = time.find(['Z', 'U', 'G', '+', '-']).ok_or_else(|| wrong("the time zone is missing"))?;
     let (time, zone) = time.split_at(zone_at);
-    let ahead = minutes_ahead(zone).ok_or_else(|| wrong("this is no time zone"))?;
-    let millis = millis_of(date, time.trim()).and_then(|millis| millis.checked_add_signed(-ahead * 60_000));
-    Ok(SystemTime::UNIX_EPOCH
-        + Duration::from_millis(millis.ok_or_else(|| wrong("there is no such date or time"))?))
+    let ahead = offset(zone).ok_or_else(|| wrong("this is no time zone"))?;
+    moment(date, time.trim(), ahead).ok_or_else(|| wrong("there is no such date or time"))
 }
 
-fn minutes_ahead(zone: &str) -> Option<i64> {
+/// Reads the times of `--json`. Other lengths may be seconds, or a date and a time without their separators.
+fn from_millis(text: &str) -> Option<SystemTime> {
+    let millis = text.parse().ok().filter(|_| matches!(text.len(), 13 | 15))?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis))
+}
+
+/// How far a zone is ahead of UTC.
+fn offset(zone: &str) -> Option<SignedDuration> {
     if ["Z", "UTC", "GMT"].contains(&zone) {
-        return Some(0);
+        return Some(SignedDuration::ZERO);
     }
-    let (sign, digits) = zone.split_at_checked(1).filter(|(sign, _)| ["+", "-"].contains(sign))?;
-    let digits = digits.replacen(':', "", 1);
-    let (hours, minutes) = digits.split_at_checked(2)?;
-    let minutes =
-        if minutes.is_empty() { 0 } else { minutes.parse::<u8>().ok().filter(|minutes| *minutes < 60)? };
-    let minutes = i64::from(hours.parse::<u8>().ok().filter(|hours| *hours < 24)?) * 60 + i64::from(minutes);
-    Some(if sign == "-" { -minutes } else { minutes })
+    let digits = zone.strip_prefix(['+', '-'])?;
+    // Three digits could be split in two ways, and fit no format.
+    let format = match digits.len() {
+        _ if digits.contains(':') => "%H:%M",
+        4 => "%H%M",
+        _ => "%H",
+    };
+    let span = Time::strptime(format, digits).ok()?.duration_since(Time::midnight());
+    Some(if zone.starts_with('-') { -span } else { span })
 }
 
-/// Takes them for UTC. The seconds may be missing, or have a fraction.
-fn millis_of(date: &str, time: &str) -> Option<u64> {
-    let (time, fraction) = time.split_once(['.', ',']).unwrap_or((time, "0"));
-    let numbers = |text: &str, between| -> Option<Vec<u64>> {
-        text.split::<char>(between).map(|number| number.parse::<u16>().ok().map(u64::from)).collect()
+/// The seconds may be missing, or have a fraction. `None` also before 1970.
+fn moment(date: &str, time: &str, ahead: SignedDuration) -> Option<SystemTime> {
+    let time = match time.split_once(['.', ',']) {
+        Some((_, fraction)) if !fraction.bytes().all(|byte| byte.is_ascii_digit()) => return None,
+        Some((whole, fraction)) => {
+            Time::strptime("%H:%M:%S%.f", format!("{whole}.{fraction:0<MILLIS_DIGITS$.MILLIS_DIGITS$}"))
+        }
+        None => Time::strptime("%H:%M:%S", time).or_else(|_| Time::strptime("%H:%M", time)),
     };
-    let [year @ 1970..=9999, month @ 1..=12, day @ 1..=31] = numbers(date, '-')?[..] else { return None };
-    let (hour, minute, second) = match numbers(time, ':')?[..] {
-        [hour, minute] => (hour, minute, 0),
-        [hour, minute, second] => (hour, minute, second),
-        _ => return None,
-    };
-    let (years, from_march) = (year - u64::from(month <= 2), (month + 9) % 12);
-    let days = 365 * years + years / 4 - years / 100 + years / 400 + (153 * from_march + 2) / 5 + day
-        - 1
-        - DAYS_BEFORE_1970;
-    let millis = (((days * 24 + hour) * 60 + minute) * 60 + second) * 1000;
-    let exists = utc(millis) == format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC");
-    let fraction: u64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
-    exists.then_some(millis + fraction)
+    let local = Date::strptime("%Y-%m-%d", date).ok()?.to_datetime(time.ok()?);
+    SystemTime::UNIX_EPOCH.checked_add((local.duration_since(EPOCH) - ahead).try_into().ok()?)
 }
 
 #[cfg(test)]
@@ -83,9 +84,17 @@ mod tests {
 
     #[test]
     fn dates_know_leap_years() {
-        assert_eq!(utc(0), "1970-01-01 00:00:00 UTC");
-        assert_eq!(utc(1_709_251_199_999), "2024-02-29 23:59:59 UTC");
-        assert_eq!(utc(4_107_542_400_000), "2100-03-01 00:00:00 UTC");
+        assert_eq!(utc(0), "1970-01-01 00:00:00.000 UTC");
+        assert_eq!(utc(1_709_251_199_999), "2024-02-29 23:59:59.999 UTC");
+        assert_eq!(utc(4_107_542_400_000), "2100-03-01 00:00:00.000 UTC");
+    }
+
+    #[test]
+    fn a_printed_time_is_read_as_the_same_moment() {
+        let last_date = 253_402_300_799_999;
+        for millis in (0..last_date).step_by(99_999_999_977).chain([last_date, last_date + 1]) {
+            assert_eq!(parse_time(&utc(millis)), Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(millis)));
+        }
     }
 
     #[test]
@@ -98,6 +107,12 @@ mod tests {
             "2024-02-29t23:59z",
             " 2024-03-01T00:59:00+01:00",
             "2024-2-29 18:29 -0530",
+            "2024-3-1 0:59:0 +1:00",
+            "2024-02-29 22:59 -1:00",
+            "2024-03-01 01:59+02",
+            "2024-02-29T23:59:00.000412Z",
+            "2024-02-29  23:59:00,0000000000 gmt",
+            "1709251140000",
         ] {
             assert_eq!(millis(text), Ok(1_709_251_140_000), "{text}");
         }
@@ -110,6 +125,12 @@ mod tests {
             ("2023-02-29 12:00Z", "no such date"),
             ("2024-02-29 24:00Z", "no such date"),
             ("1970-01-01 00:00+01", "no such date"),
+            ("2024-02-29 12:00 +130", "no time zone"),
+            ("2024-02-29 12:00 +-1", "no time zone"),
+            ("2024-02-29 12:00.5Z", "no such date"),
+            ("2024-02-29 02:00:00.000 PM UTC", "no such date"),
+            ("24-02-29 12:00Z", "no such date"),
+            ("20240229120000", "time of day"),
             ("long ago", "no span"),
         ] {
             assert!(millis(text).is_err_and(|said| said.contains(why)), "{text}");

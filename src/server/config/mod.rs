@@ -11,6 +11,7 @@ mod notifications;
 mod options;
 #[cfg(test)]
 mod reference;
+mod retention;
 mod sources;
 mod suggest;
 mod value;
@@ -18,6 +19,7 @@ mod value;
 pub(crate) use maxmemory::show_policy;
 pub(crate) use notifications::Classes;
 pub(crate) use options::OPTIONS;
+pub(crate) use retention::Retention;
 pub(crate) use sources::Sources;
 pub(crate) use value::{
     Siblings, conflicts as parse_conflicts, duration as parse_duration, path, show_conflicts,
@@ -41,7 +43,7 @@ pub(crate) struct Config {
     pub(crate) key_file: PathBuf,
     /// A directory or the URL of a bucket. Empty if the store has no continuous backup.
     pub(crate) backup_to: PathBuf,
-    pub(crate) backup_keep: Duration,
+    pub(crate) backup_keep: Retention,
     pub(crate) listen_resp: String,
     pub(crate) listen_peer: String,
     pub(crate) listen_http: String,
@@ -129,7 +131,7 @@ impl Default for Config {
             data: PathBuf::new(),
             key_file: PathBuf::new(),
             backup_to: PathBuf::new(),
-            backup_keep: esker::tools::ContinuousOptions::new().keep_for,
+            backup_keep: Retention::Span(esker::tools::ContinuousOptions::new().keep_for),
             listen_resp: "127.0.0.1:6379".to_owned(),
             listen_peer: "127.0.0.1:7379".to_owned(),
             listen_http: "127.0.0.1:8379".to_owned(),
@@ -258,6 +260,37 @@ impl Config {
     /// Whether the file, a variable or a flag has set the option with this name, even to its default.
     pub(crate) fn is_given(&self, name: &str) -> bool {
         self.given.contains(name)
+    }
+
+    /// Whether `key-file` is set to nothing, as by a variable that the shell does not have.
+    pub(crate) fn has_empty_key_file(&self) -> bool {
+        self.is_given("key-file") && self.key_file.as_os_str().is_empty()
+    }
+
+    pub(crate) fn has_backup(&self) -> bool {
+        !self.backup_to.as_os_str().is_empty()
+    }
+
+    /// A sentence for each option that leaves the data otherwise protected than it was probably meant to be.
+    pub(crate) fn unclear_options(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if self.has_empty_key_file() {
+            let what = "`key-file` (ESKER_KEY_FILE) is empty, and the store is not encrypted: run `esker \
+                        encrypt` and name the file of the key, or remove the option";
+            sentences.push(what.to_owned());
+        }
+        if self.is_given("backup-to") && !self.has_backup() {
+            let what = "`backup-to` (ESKER_BACKUP_TO) is empty, so no backup is made: name a place, or \
+                        remove the option";
+            sentences.push(what.to_owned());
+        }
+        if let Retention::Unclear(text) = &self.backup_keep {
+            sentences.push(format!(
+                "`backup-keep` is `{text}`, whose unit is not clear, so nothing is pruned: give the unit, as \
+                 in `7d`, `12h` or `30min`"
+            ));
+        }
+        sentences
     }
 
     fn check_cache(&self) -> Result<(), String> {

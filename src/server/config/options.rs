@@ -1,7 +1,7 @@
 //! The table of options.
 
 use super::value::{self, InvalidValue};
-use super::{Classes, Config, maxmemory};
+use super::{Classes, Config, Retention, maxmemory};
 
 /// The value of an option, from one of the sources.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,9 +84,9 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     OptionInfo {
         name: "backup-keep",
         kind: "time",
-        what: "How far back that backup can be restored, such as `7d`.",
-        set: |c, v| value::duration(v.text()?).map(|d| c.backup_keep = d),
-        show: |c| value::show_duration(c.backup_keep),
+        what: "How far back that backup can be restored, such as `7d`. If the unit is unclear, as in `7` or `3M`, nothing is pruned.",
+        set: |c, v| Retention::parse(v.text()?).map(|keep| c.backup_keep = keep),
+        show: |c| c.backup_keep.to_string(),
     },
     OptionInfo {
         name: "listen-resp",

@@ -50,7 +50,7 @@ const FOREIGN: &str = "the response is not that of a node";
 const CUT: &str = "the connection ended without a complete response";
 
 /// Sends requests to one node. Its errors say why there is no response. It must not be used in an async task.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Client {
     /// The HTTP address of the node.
     pub(crate) address: String,

@@ -1,15 +1,16 @@
 //! The option `backup-to`: the node backs up its store continuously.
 
 use crate::backup::place;
-use crate::config::Config;
+use crate::config::{Config, Retention};
 use crate::tasks;
 use esker::Db;
 use esker::tools::{BackupPlace, ContinuousBackup, ContinuousOptions};
+use jiff::SignedDuration;
 use std::time::Duration;
 
 /// Checks the settings, before the store is opened. A place that is away does not keep the node from starting.
 pub(super) fn place_of(config: &Config) -> Result<Option<BackupPlace>, String> {
-    if config.backup_to.as_os_str().is_empty() {
+    if !config.has_backup() {
         return Ok(None);
     }
     if config.is_cache() {
@@ -22,15 +23,25 @@ pub(super) fn place_of(config: &Config) -> Result<Option<BackupPlace>, String> {
 }
 
 pub(super) fn start(db: &Db, place: BackupPlace, config: &Config) -> Result<ContinuousBackup, String> {
-    tracing::info!("backing up continuously to {place}");
-    db.back_up_continuously(place, ContinuousOptions::new().keep_for(config.backup_keep))
+    let kept = match config.backup_keep {
+        Retention::Span(span) => format!("the last {:#}", SignedDuration::try_from(span).unwrap_or_default()),
+        Retention::Unclear(_) => "everything".to_owned(),
+    };
+    tracing::info!("backing up continuously to {place}, and keeping {kept}");
+    db.back_up_continuously(place, ContinuousOptions::new().keep_for(config.backup_keep.span()))
         .map_err(|error| error.to_string())
 }
 
 /// Sends the last writes.
-pub(super) async fn finish(backup: Option<ContinuousBackup>, patience: Duration) {
-    let Some(backup) = backup else { return };
-    if let Ok(Err(error)) = tasks::blocking(move || backup.finish(patience)).await {
-        tracing::warn!("the backup lacks the last writes until the next start: {error}");
-    }
+pub(super) async fn finish(backup: Option<ContinuousBackup>, patience: Duration) -> Result<(), String> {
+    let Some(backup) = backup else { return Ok(()) };
+    let why = match tasks::blocking(move || backup.finish(patience)).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(panic) => panic.to_string(),
+    };
+    Err(format!(
+        "the backup lacks the last writes ({why}); keep the node's directory, and start it again when it can \
+         reach `backup-to`"
+    ))
 }

@@ -155,6 +155,7 @@ async fn serve(
     // A client that gets an answer to PING expects its next command to work.
     let accepting = tasks::spawn(resp::accept(server.clone(), resp.listen()?));
     server.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    server.config.unclear_options().iter().for_each(|problem| tracing::warn!("{problem}"));
     // The server must be ready before the addresses are printed.
     server.set_ready(true);
     let lines = lines(addresses, &server.config);
@@ -165,20 +166,21 @@ async fn serve(
         Ok(why) = &mut fatal => Some(why),
         () = store_watch::watch_store(&server) => None,
     };
-    let forced = tokio::select! {
-        () = stop(&server, accepting, sweeping, backup) => false,
-        () = signals.stop() => true,
+    let sent = tokio::select! {
+        sent = stop(&server, accepting, sweeping, backup) => Some(sent),
+        () = signals.stop() => None,
     };
     [answering, defining, watching, announcing, listening].iter().for_each(JoinHandle::abort);
-    if forced {
+    let Some(sent) = sent else {
         tracing::warn!("stopped by a second signal; some requests may not be answered");
         return Ok(ExitCode::from(STATUS_FORCED));
-    }
+    };
     server.node.clone().stop().await.map_err(|failure| failure.to_string())?;
     drop(end_peers);
     let _ = peering.await;
-    if let Some(why) = why {
-        return Err(why.into());
+    let failures = Vec::from_iter(why.into_iter().chain(sent.err()));
+    if !failures.is_empty() {
+        return Err(failures.join("; and ").into());
     }
     tracing::info!("stopped");
     Ok(ExitCode::SUCCESS)
@@ -249,15 +251,24 @@ fn open(
     Ok((Arc::new(server), peer_listener, started.fatal, backup))
 }
 
+/// An empty `key-file` creates no store. One that exists still opens, and the node reports a problem.
+fn master_key(config: &Config) -> Result<Option<MasterKey>, String> {
+    if config.has_empty_key_file() && !config.data.join("CURRENT").exists() {
+        let what = "`key-file` (ESKER_KEY_FILE) is empty; name the file of the key, or remove the option for \
+                    a store that is not encrypted";
+        return Err(what.to_owned());
+    }
+    let key_file = Some(&config.key_file).filter(|path| !path.as_os_str().is_empty());
+    key_file.map(MasterKey::from_file).transpose().map_err(|error| format!("`key-file`: {error}"))
+}
+
 fn open_store(config: &Config) -> Result<node::Opened, ServeError> {
     let memory_budget = usize::try_from(config.memory_budget).unwrap_or(usize::MAX);
     // If the store makes a thread wait, the other tasks of that thread move to another one first.
     let wait: fn(&mut dyn FnMut()) = |work| wait_for_store(work);
     let joins = !config.join.is_empty();
     let store = StoreConfig { memory_budget, wait, joins, ..StoreConfig::default() };
-    let key_file = Some(&config.key_file).filter(|path| !path.as_os_str().is_empty());
-    let key = key_file.map(MasterKey::from_file).transpose().map_err(|error| error.to_string())?;
-    let opened = node::open(&config.data, store, key).map_err(ServeError::Store)?;
+    let opened = node::open(&config.data, store, master_key(config)?).map_err(ServeError::Store)?;
     let rate = (config.compaction_rate > 0).then_some(config.compaction_rate);
     opened.store.db().set_compaction_rate(rate).map_err(|error| error.to_string())?;
     if opened.store.joins_again() {
@@ -317,6 +328,10 @@ async fn serve_peers(server: Arc<Server>, listener: Option<TcpListener>, end: on
             return Err(Status::unavailable(
                 "a restore of a backup has not finished; see `esker cluster status`",
             ));
+        }
+        // The port stays open for other nodes while the backup ends, which would miss a client's later write.
+        if access.config.has_backup() && !access.is_ready() {
+            return Err(Status::unavailable("the server is starting or stopping"));
         }
         check_metadata(&access.access, metadata)
     });
@@ -378,13 +393,13 @@ async fn define_databases(server: Arc<Server>) {
 }
 
 /// Accepts no more connections. Lets open connections answer what they have received and close, for at most `shutdown_timeout`.
-/// The backup then gets as long for the last writes.
+/// The backup then gets as long for the last writes. Fails if they were not sent.
 async fn stop(
     server: &Arc<Server>,
     accepting: JoinHandle<()>,
     sweeping: JoinHandle<()>,
     backup: Option<ContinuousBackup>,
-) {
+) -> Result<(), String> {
     server.set_ready(false);
     server.node.leave();
     tracing::info!("stopping; {} connections answer what they received", server.clients.count());
@@ -402,7 +417,7 @@ async fn stop(
             patience.as_secs()
         );
     }
-    continuous_backup::finish(backup, patience).await;
+    continuous_backup::finish(backup, patience).await
 }
 
 fn host_flag(address: SocketAddr) -> String {

@@ -32,7 +32,12 @@ impl Contents {
 
 /// Reads a file.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|e| format!("cannot read {}: {e}", path.display()))
+    std::fs::read(path).map_err(|error| {
+        if path.to_string_lossy().contains("-----BEGIN") {
+            return "an option for TLS holds PEM itself; give the path of its file".to_owned();
+        }
+        format!("cannot read {}: {error}", path.display())
+    })
 }
 
 /// Parses the certificates in `text`, and fails if there are none. A node's file begins with the node's own certificate, followed

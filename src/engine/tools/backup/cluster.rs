@@ -4,18 +4,19 @@ use super::adding::{BackupReport, NewGeneration};
 use super::catalog::{self, Catalog, Files, Head, is_node_name};
 use super::digest::{BackupSource, Content, Source};
 use super::identity::Identity;
-use super::in_place;
+use super::in_place::{self, Original};
 use super::place::BackupPlace;
-use super::pool::is_file_name;
+use super::pool::{Stored, is_file_name};
 use super::storage::Storage;
 use crate::api::Db;
 use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
 use crate::fs::LocalEnv;
-use crate::fs::filename::is_key_file;
+use crate::fs::filename::{FileName, is_key_file};
 use crate::store::directory::UNFINISHED_CHECKPOINT;
 use crate::sync::std_lock;
-use std::collections::BTreeMap;
+use crate::tools::verify::verify;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -31,6 +32,7 @@ const CHECK_MEMORY: usize = 16 << 20;
 pub struct ClusterBackup {
     new: NewGeneration,
     nodes: Mutex<BTreeMap<String, Files>>,
+    originals: Mutex<BTreeMap<String, Original>>,
     key: Option<MasterKey>,
 }
 
@@ -41,7 +43,7 @@ impl ClusterBackup {
     /// `NotEmpty` if the place holds files but no backups. `Io`, also if another call uses the directory.
     pub fn begin(place: impl Into<BackupPlace>) -> Result<ClusterBackup> {
         let new = NewGeneration::begin(Storage::new(Arc::new(LocalEnv), place.into())?, EARLIER_MARKS)?;
-        Ok(ClusterBackup { new, nodes: Mutex::default(), key: None })
+        Ok(ClusterBackup { new, nodes: Mutex::default(), originals: Mutex::default(), key: None })
     }
 
     /// Lets [`complete`](ClusterBackup::complete) check the copies of encrypted nodes too, which it otherwise cannot read. Join the
@@ -72,13 +74,30 @@ impl ClusterBackup {
             let pieces = self.new.add(&name, file, || Ok(()))?;
             files.insert(name, pieces);
         }
+        std_lock(&self.originals).remove(node);
         std_lock(&self.nodes).insert(node.to_owned(), files);
         Ok(())
     }
 
-    /// Reads and checks the copy of every node, and then completes the generation durably. The arguments become its
-    /// [`identity`](crate::Generation::identity), [`created_millis`](crate::Generation::created_millis),
-    /// [`is_partial`](crate::Generation::is_partial) and [`state`](crate::Generation::state).
+    /// Like [`add_node`](ClusterBackup::add_node), for a source that stays readable until it is dropped. A
+    /// backup to a bucket then downloads only the files that the node's last generation lacks, to compare
+    /// their checksums. It reads all else from `source`.
+    ///
+    /// # Errors
+    /// Those of [`add_node`](ClusterBackup::add_node).
+    pub fn add_lasting_node(&self, node: &str, source: Arc<dyn BackupSource + Send + Sync>) -> Result<()> {
+        self.add_node(node, &*source)?;
+        if self.new.backups.storage.bucket().is_some() {
+            std_lock(&self.originals).insert(node.to_owned(), Original(source));
+        }
+        Ok(())
+    }
+
+    /// Reads and checks the copy of every node, and then completes the generation durably. In a bucket, it
+    /// skips the tables that an earlier backup is known to have checked. The arguments become the
+    /// generation's [`identity`](crate::Generation::identity),
+    /// [`created_millis`](crate::Generation::created_millis), [`is_partial`](crate::Generation::is_partial)
+    /// and [`state`](crate::Generation::state).
     ///
     /// # Errors
     /// `Corruption` or `MissingFile` if a copy is damaged; the path ends with the node and the file. `Invalid` if no node was added, or
@@ -89,6 +108,22 @@ impl ClusterBackup {
         created_millis: u64,
         is_partial: bool,
         state: &str,
+    ) -> Result<BackupReport> {
+        self.complete_with(identity, created_millis, is_partial, state, |_, _| ())
+    }
+
+    /// Like [`complete`](ClusterBackup::complete), and passes each node that it has checked to `checked`,
+    /// with its store. That is open read-only, and may be kept for further checks.
+    ///
+    /// # Errors
+    /// Those of [`complete`](ClusterBackup::complete).
+    pub fn complete_with(
+        self,
+        identity: u128,
+        created_millis: u64,
+        is_partial: bool,
+        state: &str,
+        mut checked: impl FnMut(&str, Db),
     ) -> Result<BackupReport> {
         self.new.origin.check()?;
         let (new, nodes) = (&self.new, std::mem::take(&mut *std_lock(&self.nodes)));
@@ -105,18 +140,57 @@ impl ClusterBackup {
             ..Head::default()
         };
         let mut catalog = Catalog::new(head, nodes);
-        let checked = catalog.stores.iter().try_for_each(|(node, files)| {
-            let mut builder = Db::builder().memory_budget(CHECK_MEMORY);
-            if files.keys().any(|name| is_key_file(name)) {
-                let Some(key) = &self.key else { return Ok(()) };
-                builder = builder.encryption_key(key.clone());
+        for (node, files) in &catalog.stores {
+            // Removing unused files only saves space, and the next backup tries again.
+            if let Some(db) = self.check(node, files).inspect_err(|_| drop(new.tidy(Some(&catalog))))? {
+                checked(node, db);
             }
-            let dir = new.backups.storage.path(&catalog::full_name(new.number)).join(node);
-            let db = in_place::open(new.backups.pool(), dir, files.clone(), None, builder)?;
-            db.verify()?.problems.into_iter().next().map_or(Ok(()), Err)
-        });
-        // Removing unused files only saves space, and the next backup tries again.
-        checked.inspect_err(|_| drop(new.tidy(Some(&catalog))))?;
+        }
         new.complete(&mut catalog).inspect(|_| drop(new.tidy(None)))
+    }
+
+    /// Checks the copy of a node, and returns its store. `None` if there is no key for it.
+    fn check(&self, node: &str, files: &Files) -> Result<Option<Db>> {
+        let pool = self.new.backups.pool();
+        let earlier = self.earlier_pieces(node);
+        let original = std_lock(&self.originals).remove(node);
+        if original.is_some() {
+            // Equal checksums let the original stand for the copy.
+            let added = Vec::from_iter(files.values().flatten().filter(|piece| !earlier.contains(piece)));
+            pool.storage.for_each(&added, |piece| pool.read(piece, |_, _| Ok(())))?;
+        }
+        let mut builder = Db::builder().memory_budget(CHECK_MEMORY);
+        let mut skipped = BTreeSet::new();
+        if files.keys().any(|name| is_key_file(name)) {
+            let Some(key) = &self.key else { return Ok(None) };
+            builder = builder.encryption_key(key.clone());
+        } else {
+            // A generation of an encrypted node proves nothing, because it may have been made without the
+            // key.
+            let shared = files.values().flatten().filter(|piece| earlier.contains(piece));
+            skipped.extend(shared.filter_map(table_number));
+        }
+        let dir = pool.storage.path(&catalog::full_name(self.new.number)).join(node);
+        let db = in_place::open_with(original, pool, dir, files.clone(), builder)?;
+        let report = verify(db.core(), |table| !skipped.contains(&table))?;
+        report.problems.into_iter().next().map_or(Ok(Some(db)), Err)
+    }
+
+    /// The pieces in the last generation of `node` in a bucket. If that cannot be read, all is checked again.
+    fn earlier_pieces(&self, node: &str) -> BTreeSet<Stored> {
+        let backups = &self.new.backups;
+        if backups.storage.bucket().is_none() {
+            return BTreeSet::new();
+        }
+        let last = backups.find_catalog(|catalog| catalog.stores.contains_key(node)).ok().flatten();
+        let files = last.and_then(|mut catalog| catalog.stores.remove(node)).unwrap_or_default();
+        files.into_values().flatten().collect()
+    }
+}
+
+fn table_number(piece: &Stored) -> Option<u64> {
+    match FileName::parse(&piece.name)? {
+        FileName::Table(number) => Some(number),
+        _ => None,
     }
 }

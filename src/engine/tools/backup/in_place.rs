@@ -1,17 +1,17 @@
 //! [`PooledEnv`]: shows the pieces in the pool as the directory of a store, so that it can be read without a restore.
 
 use super::catalog::Files;
+use super::digest::BackupSource;
 use super::pool::{Pool, Stored};
+use super::read_ahead::ReadAhead;
 use crate::api::{Builder, Db};
 use crate::error::Result;
 use crate::fs::{DirLock, Env, LockMode, TableQuota, WritableFile};
-use crate::sync::std_lock;
 use esker_table::{ByteSource, Slice};
-use std::collections::VecDeque;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 /// Opens a store of `files` read-only. It appears in `dir`, which does not exist. The store keeps `lock`, which keeps its files from
 /// being removed.
@@ -22,8 +22,29 @@ pub(super) fn open(
     lock: Option<Box<dyn DirLock>>,
     builder: Builder,
 ) -> Result<Db> {
-    let env = PooledEnv { pool, dir: dir.clone(), files, chunks: Arc::default(), _lock: lock };
-    builder.env(Arc::new(env)).read_only(true).open(dir)
+    let reader = Arc::new(Reader { pool: pool.clone(), original: None, ahead: ReadAhead::new() });
+    PooledEnv { pool, dir, files, reader, _lock: lock }.open_store(builder)
+}
+
+/// Like [`open`], but spares a bucket the downloads if there is an `original`.
+pub(super) fn open_with(
+    original: Option<Original>,
+    pool: Pool,
+    dir: PathBuf,
+    files: Files,
+    builder: Builder,
+) -> Result<Db> {
+    let reader = Arc::new(Reader { pool: pool.clone(), original, ahead: ReadAhead::new() });
+    PooledEnv { pool, dir, files, reader, _lock: None }.open_store(builder)
+}
+
+/// The checkpoint from which the files were copied.
+pub(super) struct Original(pub(super) Arc<dyn BackupSource + Send + Sync>);
+
+impl fmt::Debug for Original {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Original")
+    }
 }
 
 /// An environment with one directory, which cannot be changed.
@@ -32,7 +53,7 @@ struct PooledEnv {
     pool: Pool,
     dir: PathBuf,
     files: Files,
-    chunks: Arc<Chunks>,
+    reader: Arc<Reader>,
     _lock: Option<Box<dyn DirLock>>,
 }
 
@@ -42,6 +63,11 @@ struct NoLock;
 impl DirLock for NoLock {}
 
 impl PooledEnv {
+    fn open_store(self, builder: Builder) -> Result<Db> {
+        let dir = self.dir.clone();
+        builder.env(Arc::new(self)).read_only(true).open(dir)
+    }
+
     fn pieces(&self, path: &Path) -> io::Result<&[Stored]> {
         let pieces = path.file_name().and_then(|name| self.files.get(name.to_str()?));
         pieces.map(Vec::as_slice).ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -57,11 +83,7 @@ impl Env for PooledEnv {
         let (storage, pieces) = (&self.pool.storage, self.pieces(path)?);
         match pieces {
             [whole] if storage.bucket().is_none() => storage.env.open(&self.pool.path(whole)),
-            _ => Ok(Arc::new(Pieces {
-                pool: self.pool.clone(),
-                pieces: pieces.to_vec(),
-                chunks: self.chunks.clone(),
-            })),
+            _ => Ok(Arc::new(Pieces { pieces: pieces.to_vec(), reader: self.reader.clone() })),
         }
     }
 
@@ -143,42 +165,30 @@ impl Env for PooledEnv {
     }
 }
 
-/// A bucket is read in chunks of this length, because a request for each block would take too long.
-const CHUNK: u64 = 1 << 20;
+/// Reads the pieces of one store.
+#[derive(Debug)]
+struct Reader {
+    pool: Pool,
+    original: Option<Original>,
+    ahead: ReadAhead<Stored>,
+}
 
-/// Enough for a scan that merges all levels.
-const KEPT_CHUNKS: usize = 32;
-
-/// The chunks that were read last, by their file and offset. The most recent is first.
-type Chunks = Mutex<VecDeque<(Stored, u64, Slice)>>;
+impl Reader {
+    /// `start` counts from the beginning of `piece`.
+    fn fetch(&self, piece: &Stored, start: u64, len: usize) -> io::Result<Slice> {
+        let storage = &self.pool.storage;
+        storage.note_progress(len);
+        match &self.original {
+            Some(Original(source)) => source.read(&piece.name, piece.offset + start, len).map(Slice::from),
+            None => storage.open(&piece.full_name(), piece.len)?.read(start, len),
+        }
+    }
+}
 
 /// A log segment in several pieces, or any file in a bucket. Each read opens the pieces that it needs.
 struct Pieces {
-    pool: Pool,
     pieces: Vec<Stored>,
-    chunks: Arc<Chunks>,
-}
-
-impl Pieces {
-    /// The chunk of `piece` that begins at its offset `start`.
-    fn chunk(&self, piece: &Stored, start: u64) -> io::Result<Slice> {
-        let take = |chunks: &mut VecDeque<(Stored, u64, Slice)>| {
-            chunks.remove(chunks.iter().position(|(of, at, _)| *at == start && of == piece)?)
-        };
-        let kept = take(&mut std_lock(&self.chunks));
-        let bytes = match kept {
-            Some((.., bytes)) => bytes,
-            None => {
-                let (storage, len) = (&self.pool.storage, CHUNK.min(piece.len - start) as usize);
-                storage.note_progress(len);
-                storage.open(&piece.full_name(), piece.len)?.read(start, len)?
-            }
-        };
-        let mut chunks = std_lock(&self.chunks);
-        chunks.push_front((piece.clone(), start, bytes.clone()));
-        chunks.truncate(KEPT_CHUNKS);
-        Ok(bytes)
-    }
+    reader: Arc<Reader>,
 }
 
 impl ByteSource for Pieces {
@@ -193,10 +203,9 @@ impl ByteSource for Pieces {
         while bytes.len() < len {
             let at = offset + bytes.len() as u64;
             let piece = &self.pieces[self.pieces.partition_point(|piece| piece.end() <= at)];
-            let within = at - piece.offset;
-            let chunk = self.chunk(piece, within / CHUNK * CHUNK)?;
-            let rest = &chunk[(within % CHUNK) as usize..];
-            bytes.extend_from_slice(&rest[..rest.len().min((end - at) as usize)]);
+            let wanted = at - piece.offset..end - piece.offset;
+            let fetch = |start, len| self.reader.fetch(piece, start, len);
+            self.reader.ahead.read_some(piece, piece.len, wanted, &mut bytes, fetch)?;
         }
         Ok(bytes.into())
     }

@@ -24,7 +24,7 @@ export function offerKeys(status) {
 function value({ type, length, expires_at, rows, cut }) {
   const facts = [
     `${type} of ${count(length, type === 'string' ? 'byte' : 'element')}`,
-    expires_at != null && `expires ${new Date(Math.min(expires_at, 8e15)).toLocaleString()}`,
+    expires_at != null && `expires ${new Date(Math.min(expires_at, 8e15)).toISOString()}`,
     cut && 'only the beginning is shown',
   ];
   return [

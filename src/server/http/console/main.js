@@ -34,7 +34,7 @@ async function refresh() {
     return draw(status);
   }
   document.title = '(!) Esker does not answer';
-  const age = heardAt && `The page shows what it said at ${heardAt.toLocaleTimeString()}, and keeps asking.`;
+  const age = heardAt && `The page shows what it said at ${heardAt.toISOString()}, and keeps asking.`;
   show(part('contact'), note('bad', 'This node does not answer.', age));
 }
 

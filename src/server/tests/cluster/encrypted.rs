@@ -6,10 +6,10 @@ use super::process::{Process, Settings};
 use std::fs;
 use std::path::Path;
 
-/// Writes a key of 32 times `byte` to the directory. Returns the flag that names it.
-pub(super) fn key_flag(directory: &Path, byte: u8) -> String {
-    let path = directory.join(format!("key{byte}"));
-    fs::write(&path, [byte; 32]).unwrap();
+/// Writes a key that is drawn from `seed` to the directory. Returns the flag that names it.
+pub(super) fn key_flag(directory: &Path, seed: u8) -> String {
+    let path = directory.join(format!("key{seed}"));
+    fs::write(&path, esker::random::Random::new(seed.into()).bytes(32)).unwrap();
     format!("--key-file={}", path.display())
 }
 

@@ -2,14 +2,16 @@
 
 use crate::archive::unpack_archive;
 use crate::process::{Ended, Scratch, esker, file_of, picture};
+use esker::random::Random;
 use std::fs;
 
 const SECRET: &str = "a secret value";
 
 /// Runs a command line in which `@name` is a path in the scratch directory. The files `old` and `new` there hold keys.
 fn run(scratch: &Scratch, line: &str) -> Ended {
-    fs::write(scratch.path("old"), "1f".repeat(32) + "\n").unwrap();
-    fs::write(scratch.path("new"), [0xee; 32]).unwrap();
+    let digits: String = Random::new(1).bytes(32).iter().map(|byte| format!("{byte:02x}")).collect();
+    fs::write(scratch.path("old"), digits + "\n").unwrap();
+    fs::write(scratch.path("new"), Random::new(2).bytes(32)).unwrap();
     let word = |word: &str| word.strip_prefix('@').map_or(word.to_owned(), |name| scratch.path(name));
     esker(&Vec::from_iter(Vec::from_iter(line.split(' ').map(word)).iter().map(String::as_str)))
 }

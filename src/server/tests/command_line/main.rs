@@ -8,6 +8,7 @@ mod bench;
 mod cluster;
 mod demo;
 mod encryption;
+mod expiries;
 mod files;
 mod files_of_a_node;
 mod golden;
@@ -22,5 +23,7 @@ mod pairs;
 #[path = "../cluster/ports.rs"]
 mod ports;
 mod process;
+#[cfg(unix)]
+mod protection;
 mod trouble;
 mod usage;

@@ -51,12 +51,17 @@ impl Node {
     }
 
     /// Stops the node with SIGTERM, and waits until it has ended. Windows has no such signal, so there the drop kills it.
-    pub(crate) fn stop(mut self) {
+    pub(crate) fn stop(self) {
         if cfg!(windows) {
             return;
         }
+        assert_eq!(self.terminate(), Some(0));
+    }
+
+    /// Sends SIGTERM, and returns the exit status.
+    pub(crate) fn terminate(mut self) -> Option<i32> {
         signal("TERM", self.child.id());
-        assert!(self.child.wait().unwrap().success());
+        self.child.wait().unwrap().code()
     }
 
     /// The status of the node.

@@ -1,6 +1,7 @@
 //! Asks every node for a [`Checkpoint`], and checks that the checkpoints together contain all data.
 
 use super::description::{Description, newer};
+use crate::backup::LEASE;
 use crate::backup::protocol::{Listing, checksum, state_from_text};
 use crate::cli::cluster::at::encoded;
 use crate::cli::cluster::login::Login;
@@ -10,12 +11,16 @@ use crate::cli::output::say;
 use esker::BackupSource;
 use esker_cluster::{ClusterState, NodeId};
 use indicatif::ProgressBar;
-use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::io;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Mutex, PoisonError};
 
 /// The advice of every refusal that a forced backup overcomes.
 const OR_FORCE: &str = "If that cannot happen, pass --force to save what the nodes have now";
+
+/// So many renewals fall into one lease, so that some may fail.
+const RENEWALS_IN_LEASE: u32 = 4;
 
 /// What a backup may do without.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,6 +54,21 @@ impl Checkpoint {
         Ok(checkpoint)
     }
 
+    /// Renews the lease until the result is dropped. A checkpoint is not read while others are copied or
+    /// checked.
+    fn keep_renewing(&self) -> io::Result<Sender<()>> {
+        let (keeper, dropped) = mpsc::channel();
+        let client = self.remote.client.clone();
+        let path = format!("/backup/bytes?id={}&file=CURRENT&offset=0&length=0", encoded(&self.listing.id));
+        std::thread::Builder::new().spawn(move || {
+            while dropped.recv_timeout(LEASE / RENEWALS_IN_LEASE) == Err(RecvTimeoutError::Timeout) {
+                // If the lease ends, the next read says so.
+                let _ = client.transfer("GET", &path, &[]);
+            }
+        })?;
+        Ok(keeper)
+    }
+
     fn get(&self, what: &str, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let (id, name) = (encoded(&self.listing.id), encoded(name));
         let path = format!("/backup/{what}?id={id}&file={name}&offset={offset}&length={length}");
@@ -57,27 +77,30 @@ impl Checkpoint {
 }
 
 /// Reads a checkpoint, and shows the progress.
-pub(super) struct Download<'a> {
-    checkpoint: &'a Checkpoint,
-    bar: &'a ProgressBar,
-    /// How far each file has been read. A file for a bucket is read twice, and counts once.
-    reached: RefCell<HashMap<String, u64>>,
+pub(super) struct Download {
+    checkpoint: Checkpoint,
+    bar: ProgressBar,
+    /// How far each file has been read. A file for a bucket is read several times, and counts once.
+    reached: Mutex<HashMap<String, u64>>,
+    _renewing: Sender<()>,
 }
 
-impl<'a> Download<'a> {
-    pub(super) fn new(checkpoint: &'a Checkpoint, bar: &'a ProgressBar) -> Download<'a> {
-        Download { checkpoint, bar, reached: RefCell::default() }
+impl Download {
+    pub(super) fn new(checkpoint: Checkpoint, bar: ProgressBar) -> Result<Download, Failure> {
+        let _renewing =
+            checkpoint.keep_renewing().map_err(|error| format!("cannot start a thread: {error}"))?;
+        Ok(Download { checkpoint, bar, reached: Mutex::default(), _renewing })
     }
 
     fn show(&self, name: &str, end: u64) {
-        let mut all = self.reached.borrow_mut();
+        let mut all = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
         let reached = all.entry(name.to_owned()).or_default();
         self.bar.inc(end.saturating_sub(*reached));
         *reached = end.max(*reached);
     }
 }
 
-impl BackupSource for Download<'_> {
+impl BackupSource for Download {
     fn files(&self) -> Vec<(String, u64)> {
         self.checkpoint.listing.files.clone().into_iter().collect()
     }
@@ -141,7 +164,8 @@ pub(super) fn make(
         let or = if leniency == Leniency::Forced { String::new() } else { format!(". {OR_FORCE}") };
         return Err(Failure::new(format!("{missing}. {again}{or}")));
     };
-    let mut cluster = Description { state, is_steady, ready: BTreeSet::new(), unready: BTreeSet::new() };
+    let is_nameless = checkpoints.iter().any(|checkpoint| checkpoint.listing.files.contains_key("KEYS"));
+    let mut cluster = Description { is_steady, is_nameless, ..Description::new(state) };
     for Checkpoint { node, listing, .. } in &checkpoints {
         if listing.lacks_data { &mut cluster.unready } else { &mut cluster.ready }.insert(*node);
     }

@@ -138,7 +138,7 @@ impl Earlier {
         for (node, directory) in self.stores() {
             backup.add_node(node, &Store { directory, files: &self.catalog.nodes[node] })?;
         }
-        let number = description.complete(backup, self.began_millis())?.generation.number;
+        let number = description.complete(backup, self.began_millis())?.0.generation.number;
         say(&format!("note: the backup that an earlier release made is now generation {number}"));
         Ok(true)
     }

@@ -6,9 +6,11 @@
 mod checkpoints;
 mod description;
 mod earlier;
+mod owners;
 
-pub(super) use description::Description;
+pub(super) use description::{Description, Stores};
 pub(super) use earlier::Earlier;
+pub(super) use owners::Owners;
 
 use super::login::Login;
 use super::remote::in_parallel;
@@ -25,6 +27,7 @@ use esker::{BackupReport, ClusterBackup, Generation};
 use esker_tools::size::human_size;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Add a verified generation with all data of a running cluster to a directory of this machine, or to a bucket.
 ///
@@ -60,7 +63,7 @@ impl Backup {
     /// `damaged_collections` counts those of a generation that lack pages.
     pub(crate) fn run(
         &self,
-        damaged_collections: fn(&Path, &Generation, &KeyFiles) -> Result<usize, Failure>,
+        damaged_collections: fn(&Description, &Stores) -> Result<usize, Failure>,
     ) -> RunResult {
         let leniency = match (self.force, self.allow_missing) {
             (true, _) => Leniency::Forced,
@@ -73,18 +76,23 @@ impl Backup {
         let (backup, began_millis) = (ClusterBackup::begin(place.clone())?, now_ms());
         let backup = self.keys.key().into_iter().fold(backup, ClusterBackup::encryption_key);
         let (cluster, checkpoints) = checkpoints::make(members, leniency)?;
-        let report = copy_all(&backup, checkpoints).and_then(|()| cluster.complete(backup, began_millis));
-        let report = report.map_err(|failure| {
+        let completed = copy_all(&backup, checkpoints).and_then(|()| cluster.complete(backup, began_millis));
+        let (report, stores) = completed.map_err(|failure| {
             failure.reworded(|why| {
                 format!("{why}. Earlier generations are kept; run the command again to continue")
             })
         })?;
         let is_verified = self.is_verified(&report.generation);
         let damaged = if is_verified {
-            damaged_collections(&self.destination, &report.generation, &self.keys)?
+            damaged_collections(&cluster, &stores).map_err(|failure| {
+                let number = report.generation.number;
+                failure.reworded(|why| format!("generation {number} is written, but not checked: {why}"))
+            })?
         } else {
             0
         };
+        // They may hold the checkpoints of the nodes.
+        drop(stores);
         if !is_verified {
             say(
                 "note: without --key-file, nothing has checked that the copies of encrypted nodes can be read, so --keep removes nothing",
@@ -142,13 +150,13 @@ fn prepare_directory(directory: &Path) -> Result<(), Failure> {
     Earlier::convert(directory)
 }
 
-/// Downloads the checkpoints, all in parallel, because a checkpoint's lease expires unless reads keep renewing it.
+/// Downloads the checkpoints, all in parallel.
 fn copy_all(backup: &ClusterBackup, checkpoints: Vec<Checkpoint>) -> Result<(), Failure> {
     let total = checkpoints.iter().flat_map(|checkpoint| checkpoint.listing.files.values()).sum();
     let bar = progress::bytes("copying", Some(total));
     let copies = in_parallel(checkpoints, |checkpoint| {
-        let node = &checkpoint.listing.node;
-        let added = backup.add_node(node, &Download::new(&checkpoint, &bar));
+        let node = checkpoint.listing.node.clone();
+        let added = backup.add_lasting_node(&node, Arc::new(Download::new(checkpoint, bar.clone())?));
         added.map_err(|error| {
             Failure::from(error).reworded(|why| format!("the node {node} was not copied: {why}"))
         })

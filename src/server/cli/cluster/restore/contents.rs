@@ -3,7 +3,8 @@
 use super::collections::Collections;
 use super::joined::Joined;
 use super::pairs::{self, Pairs};
-use super::source::{Source, unreadable};
+use super::source::unreadable;
+use crate::cli::cluster::backup::{Description, Owners, Stores};
 use crate::cli::failure::Failure;
 use crate::config::show_conflicts;
 use crate::database::{ExpiryLookup, now_ms};
@@ -17,6 +18,7 @@ use std::sync::Arc;
 /// An open backup.
 pub(super) struct Contents {
     pub(super) state: ClusterState,
+    owners: Option<Owners>,
     /// How many collections have lacked pages so far.
     pub(super) damaged: Cell<usize>,
     replicas: Arc<[(NodeId, Offline)]>,
@@ -43,11 +45,18 @@ struct Plain {
 }
 
 impl Contents {
-    pub(super) fn of(Source { cluster, stores, .. }: &Source) -> Result<Contents, Failure> {
+    pub(super) fn of(cluster: &Description, stores: &Stores) -> Result<Contents, Failure> {
         let (state, ready) = (cluster.state.clone(), cluster.ready.clone());
         let replicas = stores.iter().map(|(node, db)| Offline::of(db).map(|store| (*node, store)));
         let replicas = replicas.collect::<Result<_, _>>().map_err(unreadable)?;
-        let mut contents = Contents { state, ready, replicas, damaged: Cell::new(0), plain: BTreeMap::new() };
+        let mut contents = Contents {
+            state,
+            owners: cluster.owners.clone(),
+            ready,
+            replicas,
+            damaged: Cell::new(0),
+            plain: BTreeMap::new(),
+        };
         for &(node, ref db) in stores {
             let names = db.keyspaces();
             for name in names.iter().filter(|name| !is_internal(name)) {
@@ -102,10 +111,7 @@ impl Contents {
     }
 
     fn replicated<'a>(&'a self, keyspace: &'a KeyspaceDefinition, now: u64) -> Pairs<'a> {
-        pairs::of_replicated(
-            Joined::new(&self.replicas, &self.ready, self.state.ring.as_ref(), keyspace),
-            now,
-        )
+        pairs::of_replicated(Joined::new(&self.replicas, &self.ready, self.owners.as_ref(), keyspace), now)
     }
 }
 

@@ -7,10 +7,11 @@
 //!
 //! A forced backup may have no replica of a key, or only some that lack data. Then every record of the key takes part, wherever it is.
 
+use crate::cli::cluster::backup::Owners;
 use esker::Slice;
 use esker_cluster::NodeId;
 use esker_cluster::causality::SiblingSet;
-use esker_cluster::ring::{Ring, Token};
+use esker_cluster::ring::Token;
 use esker_cluster::store::{KeyspaceDefinition, Offline, Record, StoreFailure};
 use std::collections::BTreeSet;
 
@@ -27,7 +28,7 @@ pub(super) struct Joined<'a> {
     keyspace: &'a KeyspaceDefinition,
     /// The nodes that had all their data.
     ready: &'a BTreeSet<NodeId>,
-    ring: Option<&'a Ring>,
+    owners: Option<&'a Owners>,
     cursors: Vec<Cursor<'a>>,
 }
 
@@ -35,7 +36,7 @@ impl<'a> Joined<'a> {
     pub(super) fn new(
         stores: &'a [(NodeId, Offline)],
         ready: &'a BTreeSet<NodeId>,
-        ring: Option<&'a Ring>,
+        owners: Option<&'a Owners>,
         keyspace: &'a KeyspaceDefinition,
     ) -> Joined<'a> {
         let cursor = |(node, store): &'a (NodeId, Offline)| Cursor {
@@ -44,7 +45,7 @@ impl<'a> Joined<'a> {
             current: None,
             rest: Box::new(store.records(&keyspace.name).fuse()),
         };
-        Joined { keyspace, ready, ring, cursors: stores.iter().map(cursor).collect() }
+        Joined { keyspace, ready, owners, cursors: stores.iter().map(cursor).collect() }
     }
 
     fn next_key(&mut self) -> Result<Option<(Token, Slice)>, StoreFailure> {
@@ -60,8 +61,8 @@ impl<'a> Joined<'a> {
     fn next_record(&mut self) -> Result<Option<Record>, StoreFailure> {
         let Some((token, key)) = self.next_key()? else { return Ok(None) };
         let (mut set, copies) = (SiblingSet::new(), usize::from(self.keyspace.replicas));
-        let mut replicas: Vec<NodeId> = match self.ring {
-            Some(ring) => ring.preference_list(ring.partition_of(token)).take(copies).collect(),
+        let mut replicas: Vec<NodeId> = match self.owners {
+            Some(owners) => owners.of_token(token).take(copies).collect(),
             None => self.ready.iter().copied().collect(),
         };
         replicas.retain(|node| self.ready.contains(node));
@@ -91,7 +92,7 @@ impl Iterator for Joined<'_> {
 mod tests {
     use super::*;
     use esker_cluster::causality::{Actor, ConflictMode, Dot, Sibling, VectorClock};
-    use esker_cluster::ring::RingMember;
+    use esker_cluster::ring::{Ring, RingMember};
     use esker_cluster::store::{
         Continuity, Copy, KeyspaceId, Store, StoreConfig, StoreOperation, StoreOutcome,
     };
@@ -139,7 +140,7 @@ mod tests {
             open.push(store);
         }
         let ready = ring.preference_list(ring.partition_of(Token::of_key(b"k"))).skip(unready).collect();
-        Joined::new(&stores, &ready, Some(&ring), &keyspace)
+        Joined::new(&stores, &ready, Some(&Owners::of(&ring)), &keyspace)
             .map(|record| record.unwrap().set.visible(NOW).count())
             .sum()
     }

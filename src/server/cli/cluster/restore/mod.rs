@@ -12,23 +12,23 @@ mod pairs;
 mod source;
 mod upload;
 
+use super::backup::{Description, Stores};
 use super::login::Login;
 use super::remote::Remote;
 use crate::backup::protocol::Announcement;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::key_files::KeyFiles;
 use crate::cli::output::{finish_with, print_line, say};
-use crate::cli::{generations, progress};
+use crate::cli::progress;
 use crate::database::NEEDS_UPGRADE;
 use crate::server::{ANNOUNCED_WITHIN, ANNOUNCEMENT_POLL};
 use clap::{Args, ValueHint};
 use contents::{Contents, Part};
-use esker::Generation;
 use esker_redis::keyspace::is_page;
 use esker_redis::needs_0_1_3;
 use members::Members;
 use source::Source;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Instant;
 use upload::Upload;
 
@@ -79,7 +79,7 @@ impl Restore {
             }
         };
         introduce(&source);
-        let contents = Contents::of(&source)?;
+        let contents = Contents::of(&source.cluster, &source.stores)?;
         let parts = contents.parts()?;
         if self.dry_run {
             return count(&contents, &parts);
@@ -141,16 +141,9 @@ impl Restore {
 }
 
 /// Reads a generation as a restore would. Names the collections that lack pages, and returns their number.
-pub(super) fn damaged_collections(
-    path: &Path,
-    generation: &Generation,
-    keys: &KeyFiles,
-) -> Result<usize, Failure> {
+pub(super) fn damaged_collections(cluster: &Description, stores: &Stores) -> Result<usize, Failure> {
     let _spinner = progress::spinner("checking collections");
-    // While a cluster is encrypted node by node, some have no key yet.
-    let keys = keys.with_plain_files();
-    let source = Source::of_generation(path, &generations::open(path)?, generation.clone(), &keys)?;
-    let contents = Contents::of(&source)?;
+    let contents = Contents::of(cluster, stores)?;
     for part in contents.parts()? {
         contents.pairs(&part)?.try_for_each(|pair| pair.map(drop))?;
     }
@@ -160,7 +153,7 @@ pub(super) fn damaged_collections(
 /// Whether a backup has collections that releases before 0.1.3 cannot read. Reads all of it.
 fn has_new_collections(source: &Source) -> Result<bool, Failure> {
     let _spinner = progress::spinner("checking collections");
-    let contents = Contents::of(source)?;
+    let contents = Contents::of(&source.cluster, &source.stores)?;
     for part in contents.parts()? {
         for pair in contents.pairs(&part)? {
             let pair = pair?;

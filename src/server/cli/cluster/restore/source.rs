@@ -1,14 +1,16 @@
 //! [`Source`]: chooses the generation to restore, verifies it, and opens the stores of its nodes.
 
 use crate::backup::scheme_of;
-use crate::cli::cluster::backup::{Description, Earlier};
+use crate::cli::cluster::backup::{Description, Earlier, Stores};
 use crate::cli::failure::Failure;
 use crate::cli::generations::{self, plain};
 use crate::cli::key_files::KeyFiles;
+use crate::cli::output::say;
 use crate::cli::progress;
 use crate::cli::time::utc;
+use esker::env::{Env as _, LocalEnv};
 use esker::{Backups, Builder, Db, Generation};
-use esker_cluster::NodeId;
+use esker_tools::size::human_size;
 use std::fs::File;
 use std::path::Path;
 
@@ -21,7 +23,7 @@ pub(super) struct Source {
     pub(super) name: String,
     pub(super) began_millis: u64,
     pub(super) cluster: Description,
-    pub(super) stores: Vec<(NodeId, Db)>,
+    pub(super) stores: Stores,
     /// Holds the lock of such a backup.
     _earlier: Option<Earlier>,
 }
@@ -53,6 +55,7 @@ impl Source {
                 "generation {number} is of a single store; restore it with `esker restore`"
             )));
         }
+        let backups = if scheme_of(path).is_some() { spooled(backups, generation.bytes) } else { backups };
         let problems = backups.verify(Some(number))?.problems;
         if !problems.is_empty() {
             return Ok(Err(problems.iter().map(ToString::to_string).collect()));
@@ -61,7 +64,7 @@ impl Source {
     }
 
     /// Opens a generation that has been verified.
-    pub(super) fn of_generation(
+    fn of_generation(
         path: &Path,
         backups: &Backups,
         generation: Generation,
@@ -72,11 +75,12 @@ impl Source {
             let store = backups.open_node(number, node, reader(keys.builder()));
             Ok((node.parse().map_err(unreadable)?, store.map_err(plain)?))
         };
+        let stores = nodes.iter().map(open).collect::<Result<Stores, Failure>>()?;
         Ok(Source {
             name: format!("generation {number} in {} ({})", path.display(), utc(created_millis)),
             began_millis: created_millis,
-            cluster: Description::decode(&state, &nodes)?,
-            stores: nodes.iter().map(open).collect::<Result<_, Failure>>()?,
+            cluster: Description::decode(&state, &nodes)?.named_by(&stores)?,
+            stores,
             _earlier: None,
         })
     }
@@ -100,6 +104,26 @@ impl Source {
             stores,
             _earlier: Some(earlier),
         }))
+    }
+}
+
+/// Keeps the `bytes` that the verification downloads, in a file without a name, which even a kill removes. It
+/// takes at most half of the free space, because a node may use the same disk.
+fn spooled(backups: Backups, bytes: u64) -> Backups {
+    let dir = std::env::temp_dir();
+    let room = LocalEnv.free_space(&dir).map_or(bytes, |free| free / 2);
+    let file = tempfile::tempfile_in(&dir);
+    if room < bytes || file.is_err() {
+        say(&format!(
+            "note: {} cannot hold the backup, so parts of it are downloaded again; to avoid that, set TMPDIR \
+             to a directory with {} free",
+            dir.display(),
+            human_size(bytes.saturating_mul(2))
+        ));
+    }
+    match file {
+        Ok(file) => backups.with_spool(file, room),
+        Err(_) => backups,
     }
 }
 

@@ -1,0 +1,96 @@
+//! Options for keys and backups: data is never less protected than it seems.
+
+use crate::node::Node;
+use crate::process::{Ended, Scratch, command, esker};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use esker::random::Random;
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+fn with_variable(arguments: &[&str], key_file: &[u8]) -> Ended {
+    Ended::of(command(arguments).env("ESKER_KEY_FILE", OsStr::from_bytes(key_file)).output().unwrap())
+}
+
+/// What a node says that does not start with this `ESKER_KEY_FILE`.
+fn refusal_of_node(scratch: &Scratch, key_file: &[u8]) -> String {
+    let listen = ["--listen-resp=127.0.0.1:0", "--listen-peer=127.0.0.1:0", "--listen-http=127.0.0.1:0"];
+    let ended = with_variable(&[&["serve", "--data", &scratch.db()], &listen[..]].concat(), key_file);
+    ended.sentence(2).to_owned()
+}
+
+#[test]
+fn no_plain_store_is_created_in_silence() {
+    let scratch = Scratch::new();
+    assert!(refusal_of_node(&scratch, b"").contains("is empty"));
+    assert!(refusal_of_node(&scratch, b"\xff").contains("not UTF-8"));
+    let put = ["put", "--db", &scratch.db(), "k", "v"];
+    assert!(esker(&[&put[..], &["--key-file", ""]].concat()).sentence(2).contains("--key-file"));
+    assert!(!Path::new(&scratch.db()).exists());
+    assert!(with_variable(&put, b"key").sentence(0).contains("is not encrypted"));
+    assert_eq!(with_variable(&put, b"key").err, "");
+}
+
+#[test]
+fn a_node_with_unclear_options_starts_and_reports_them() {
+    let scratch = Scratch::with_pairs(b"k\tv\n");
+    let node = Node::start(&scratch.db(), &["--key-file=", "--backup-to=", "--backup-keep=7"]);
+    let status = node.http("GET", "/status");
+    for words in ["option_unclear", "is not encrypted", "no backup is made", "nothing is pruned"] {
+        assert!(status.contains(words), "{status}");
+    }
+}
+
+#[test]
+fn a_key_in_the_place_of_its_file_is_not_shown() {
+    let scratch = Scratch::new();
+    let key = Random::new(1).bytes(32);
+    let get = |key_file: &str| esker(&["get", "--db", &scratch.db(), "--key-file", key_file, "k"]).err;
+    for text in [key.iter().map(|byte| format!("{byte:02x}")).collect(), BASE64_STANDARD.encode(&key)] {
+        for message in [get(&text), refusal_of_node(&scratch, text.as_bytes())] {
+            assert!(message.contains("key-file") && !message.contains(&text[..8]), "{message}");
+        }
+    }
+    let missing = scratch.path("a-volume-that-is-not-mounted/key");
+    assert!(get(&missing).contains(&missing));
+}
+
+#[test]
+fn a_node_whose_last_writes_are_not_backed_up_ends_with_an_error() {
+    let scratch = Scratch::new();
+    let backups = &scratch.path("backups");
+    fs::write(backups, "no directory").unwrap();
+    let node = Node::start(&scratch.db(), &["--backup-to", backups, "--shutdown-timeout=1s"]);
+    assert_eq!(node.ask(&["SET", "k", "v"]), "+OK");
+    assert_eq!(node.terminate(), Some(2));
+
+    fs::remove_file(backups).unwrap();
+    Node::start(&scratch.db(), &["--backup-to", backups]).stop();
+    esker(&["restore", "--db", &scratch.path("restored"), backups]).text(0);
+    assert_eq!(esker(&["get", "--db", &scratch.path("restored"), "k"]).text(0), "v\n");
+}
+
+#[test]
+fn the_catalog_of_an_encrypted_cluster_has_no_names() {
+    let scratch = Scratch::new();
+    let key = &scratch.path("key");
+    let backups = &scratch.path("backups");
+    fs::write(key, Random::new(1).bytes(32)).unwrap();
+    let flags = ["--key-file", key, "--databases=secret-a,secret-b", "--zone=secret-z", "--dc=secret-d"];
+    let node = Node::start(&scratch.db(), &flags);
+    assert_eq!(node.ask(&["SET", "k", "v"]), "+OK");
+    esker(&["cluster", "backup", backups, "--at", &node.http]).text(0);
+
+    let catalog = fs::read_to_string(scratch.path("backups/generations/000001")).unwrap();
+    let decoded = Vec::from_iter(catalog.split('"').flat_map(|text| BASE64_STANDARD.decode(text)).flatten());
+    let all = format!("{catalog}{}", decoded.escape_ascii());
+    assert!(all.contains("#0") && !all.contains("secret") && !all.contains(&node.peer), "{all}");
+    let restore = esker(&["cluster", "restore", backups, "--dry-run", "--key-file", key]);
+    for line in ["secret-a: 1 key", "secret-b: 0 keys"] {
+        assert!(restore.text(0).contains(line), "{}", restore.text(0));
+    }
+    node.stop();
+    esker(&["export", "--to=rocksdb", "--db", &scratch.db(), "--key-file", key, &scratch.path("out")])
+        .text(0);
+}
