@@ -138,8 +138,21 @@ fn own_problems(server: &Server) -> Vec<Problem> {
         problems.push(Problem::new("damaged_table", severity, text.to_owned()));
     }
     problems.extend(stats.backup.as_ref().and_then(backup_behind));
+    problems.extend(stats.backup.as_ref().and_then(rival_history));
     problems.extend(stopped_commands(server));
+    for text in server.config.unclear_options() {
+        problems.push(Problem::new("option_unclear", Severity::Warning, text));
+    }
     problems
+}
+
+fn rival_history(stats: &BackupStats) -> Option<Problem> {
+    let number = stats.rivals.first()?;
+    let text = format!(
+        "`backup-to` has history {number} of another store, whose writes this node lacks; see `esker backup list`, \
+         and then either stop the node and run `esker restore --history {number}`, or remove that history"
+    );
+    Some(Problem::new("rival_history", Severity::Warning, text))
 }
 
 fn backup_behind(BackupStats { seqno, lag, error, .. }: &BackupStats) -> Option<Problem> {
@@ -147,7 +160,7 @@ fn backup_behind(BackupStats { seqno, lag, error, .. }: &BackupStats) -> Option<
         (Some(error), _) => error.as_str(),
         _ if *lag < WORRYING_LAG => return None,
         (None, None) => "its first generation is not complete yet",
-        (None, Some(_)) => "it takes the writes more slowly than they come",
+        (None, Some(_)) => "it does not answer, or takes the writes more slowly than they come",
     };
     let text = format!("the continuous backup is {} s behind: {why}", lag.as_secs());
     Some(Problem::new("backup_behind", Severity::Warning, text))

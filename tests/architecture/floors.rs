@@ -73,7 +73,10 @@ const FLOORS: &[(&str, &str)] = &[
         "locks range_map recent < read_set < expiry_conflicts outside_writes reservations searches",
     ),
     ("src/engine/context", "full_disk < health < store_context"),
-    ("src/engine/encryption", "cipher+nonces < hex pages < master < keyring < keys < table"),
+    (
+        "src/engine/encryption",
+        "secret < cipher+nonces < hex pages < master < keyring master_file < keys < table",
+    ),
     (
         "src/engine/fs",
         "cgroup eviction filename lock_owner polling system < lazy_file quota reserve_file < held_file lending simulated \
@@ -117,10 +120,14 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
-        "bucket digest identity < checksums place < storage < notice pool trail < catalog replay < in_place restore < \
-         generations < moment removal verify < adding < create < cluster continuous",
+        "bucket digest identity warning < checksums listing place < storage < archive notice pool < \
+         catalog read_ahead replay verified < in_place restore timeline < generations < lineage spool sweep \
+         verify < adding history removal < create route < cluster continuous moment",
     ),
-    ("src/engine/tools/backup/continuous", "options signals tail < shipper"),
+    (
+        "src/engine/tools/backup/continuous",
+        "ages options outbox signals tail < backlog < shared < pruner < shipper",
+    ),
     ("src/engine/tools/repair", "knowledge rebuild report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
     ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
@@ -254,7 +261,10 @@ const FLOORS: &[(&str, &str)] = &[
         "src/replicated",
         "env fetched responses < receipt < carried < rounds < connection < assumed pages < linearizable",
     ),
-    ("src/s3", "failure settings < bucket"),
+    (
+        "src/s3",
+        "failure policy < answer progress settings < connection transport < client < multipart < bucket",
+    ),
     ("src/tools", "pairs size < bench"),
     (
         "src/tools/bench",
@@ -272,17 +282,17 @@ const FLOORS: &[(&str, &str)] = &[
          warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
          runtime < cli",
     ),
-    ("src/server/backup", "checkpoints place protocol < mark < target < writing"),
+    ("src/server/backup", "checkpoints place protocol replay < mark < target < writing"),
     (
         "src/server/cli/cluster",
         "at document table < login plan status < adopt drain join keyspace operator remote repair < backup \
          < restore",
     ),
-    ("src/server/cli/cluster/backup", "description < checkpoints earlier"),
+    ("src/server/cli/cluster/backup", "owners < description < checkpoints earlier"),
     ("src/server/cli/cluster/restore", "joined members source < pairs < collections < contents < upload"),
     (
         "src/server/config",
-        "keyspaces memory notifications value < maxmemory < options < reference suggest < sources",
+        "keyspaces memory notifications value < maxmemory retention < options < reference suggest < sources",
     ),
     ("src/server/demo", "client narrator processes < embedded load < scenario"),
     (
@@ -309,7 +319,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/server/cli",
-        "failure key_files progress time < generations kubernetes output < certificates cluster demo inspect serve store < \
+        "failure key_files progress time < generations histories kubernetes output < certificates cluster demo inspect serve store < \
          bench borrowed compact import load pair_source repair restore stats subscriptions verify < backup \
          checkpoint export keys scan < kv",
     ),

@@ -8,9 +8,11 @@ mod checkpoints;
 mod mark;
 mod place;
 pub(crate) mod protocol;
+mod replay;
 pub(crate) mod target;
 pub(crate) mod writing;
 
-pub(crate) use checkpoints::{Checkpoints, ensure_directory};
+pub(crate) use checkpoints::{Checkpoints, LEASE, ensure_directory};
 pub(crate) use mark::{Mark, unfinished_restore};
 pub(crate) use place::{place, scheme_of};
+pub(crate) use replay::for_replay;

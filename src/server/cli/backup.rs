@@ -3,8 +3,9 @@
 use super::borrowed::Server;
 use super::failure::{Failure, Outcome, RunResult};
 use super::generations::{
-    self, Kept, described, listed, open, open_showing, place_showing, plain, sentence_on_others,
+    Kept, described, listed, open, open_showing, place_showing, plain, sentence_on_others,
 };
+use super::histories;
 use super::output::{finish_with, say};
 use super::progress;
 use super::store::{Location, open_for_copying};
@@ -14,6 +15,7 @@ use clap::{Args, Subcommand};
 use esker::{Backups, Error, Generation};
 use esker_tools::size::human_size;
 use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
@@ -32,8 +34,10 @@ pub(crate) struct Backup {
 enum Command {
     /// Add a generation. Only files that the backups lack are copied. The store may be in use.
     Create(Create),
-    /// List the generations. A `+` says that later writes may follow one. Exit status 1 if one cannot be read.
-    List(Directory),
+    /// List the generations, and each history with the spans that can be restored.
+    ///
+    /// A `+` says that later writes may follow a generation. Exit status 1 if one cannot be read.
+    List(List),
     /// Read the files of the generations and compare their checksums. Exit status 1 if something is damaged.
     Verify(Verify),
     /// Remove generations, and the files that no other generation needs.
@@ -60,6 +64,15 @@ struct Create {
 }
 
 #[derive(Args)]
+struct List {
+    #[command(flatten)]
+    directory: Directory,
+    /// Only the histories. Without this, the JSON has only the generations.
+    #[arg(long)]
+    histories: bool,
+}
+
+#[derive(Args)]
 struct Verify {
     #[command(flatten)]
     directory: Directory,
@@ -77,10 +90,13 @@ struct Remove {
         long,
         value_name = "N",
         value_delimiter = ',',
-        required_unless_present = "keep",
+        required_unless_present_any = ["keep", "history"],
         conflicts_with = "keep"
     )]
     generation: Vec<u64>,
+    /// Remove all generations of this history.
+    #[arg(long, value_name = "N", conflicts_with_all = ["generation", "keep"])]
+    history: Option<u64>,
     /// Remove all but the newest N generations of each store and cluster. Those of a continuous backup, or without an identity, stay.
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
@@ -90,7 +106,7 @@ impl Backup {
     pub(crate) fn run(&self) -> RunResult {
         match &self.command {
             Command::Create(create) => self.create(create),
-            Command::List(directory) => self.list(&open(&directory.backups)?),
+            Command::List(List { directory, histories }) => self.list(&open(&directory.backups)?, *histories),
             Command::Verify(Verify { directory, generation }) => self.verify(&directory.backups, *generation),
             Command::Remove(remove) => self.remove(remove),
         }
@@ -126,11 +142,16 @@ impl Backup {
         self.print(&json, text)
     }
 
-    fn list(&self, backups: &Backups) -> RunResult {
+    fn list(&self, backups: &Backups, only_histories: bool) -> RunResult {
+        let histories = backups.histories()?;
+        let of_stores = histories.iter().flat_map(|history| &history.generations);
+        let known = BTreeMap::from_iter(of_stores.map(|generation| (generation.number, generation)));
         let (mut generations, mut outcome) = (Vec::new(), Outcome::Done);
-        for generation in generations::all(backups)? {
-            match generation {
+        for number in backups.numbers()? {
+            match known.get(&number).map_or_else(|| backups.generation(number), |&known| Ok(known.clone())) {
                 Ok(generation) => generations.push(generation),
+                // It has just been removed.
+                Err(Error::Invalid { .. }) => {}
                 Err(error) => {
                     say(&error.to_string());
                     outcome = Outcome::Negative;
@@ -138,11 +159,18 @@ impl Backup {
             }
         }
         let mut text = format!(
-            "{:>10}  {:<23}  {:>10}  {:>12}  identity  store",
+            "{:>10}  {:<27}  {:>10}  {:>12}  identity  store",
             "generation", "made", "size", "last write"
         );
         text.extend(generations.iter().map(row));
-        self.print(&generations.iter().map(described).collect(), text)?;
+        let mut paragraphs = Vec::from_iter(histories.iter().map(histories::paragraph));
+        let json = if only_histories {
+            histories.iter().map(histories::described).collect()
+        } else {
+            paragraphs.insert(0, text);
+            generations.iter().map(described).collect()
+        };
+        self.print(&json, paragraphs.join("\n\n"))?;
         Ok(outcome)
     }
 
@@ -161,11 +189,12 @@ impl Backup {
         Ok(if check.is_intact() { Outcome::Done } else { Outcome::Negative })
     }
 
-    fn remove(&self, Remove { directory, generation, keep }: &Remove) -> RunResult {
+    fn remove(&self, Remove { directory, generation, history, keep }: &Remove) -> RunResult {
         let backups = open(&directory.backups)?;
-        let kept = match keep {
-            Some(keep) => Kept::newest(&backups, *keep),
-            None => remove_all(&backups, generation),
+        let kept = match (keep, history) {
+            (Some(keep), _) => Kept::newest(&backups, *keep),
+            (None, Some(history)) => remove_all(&backups, &generations_of(&backups, *history)?),
+            (None, None) => remove_all(&backups, generation),
         };
         let Kept { removed, others } = kept.map_err(plain)?;
         let text = format!("removed generations: {}{}", listed(&removed), sentence_on_others(&others));
@@ -173,22 +202,17 @@ impl Backup {
     }
 }
 
-/// Removes nothing unless all `numbers` exist. A damaged catalog makes each removal fail, but only after its generation is gone.
+fn generations_of(backups: &Backups, history: u64) -> Result<Vec<u64>, Failure> {
+    let all = backups.histories()?.into_iter();
+    let mut all = all.map(|one| Vec::from_iter(one.generations.iter().map(|generation| generation.number)));
+    all.find(|numbers| numbers.contains(&history))
+        .ok_or_else(|| Failure::new(format!("there is no history {history}; see `esker backup list`")))
+}
+
 fn remove_all(backups: &Backups, numbers: &[u64]) -> esker::Result<Kept> {
-    let (existing, mut removed) = (backups.numbers()?, numbers.to_vec());
-    if let Some(absent) = numbers.iter().find(|number| !existing.contains(number)) {
-        backups.generation(*absent)?;
-    }
-    removed.sort_unstable();
-    removed.dedup();
-    let mut last = Ok(());
-    for number in &removed {
-        last = backups.remove(*number);
-        if last.as_ref().is_err_and(|error| !error.is_corruption()) {
-            break;
-        }
-    }
-    last.map(|()| Kept { removed, others: Vec::new() })
+    backups.remove_many(numbers)?;
+    let removed = BTreeSet::from_iter(numbers).into_iter().copied().collect();
+    Ok(Kept { removed, others: Vec::new() })
 }
 
 /// A line of the list, after a line break.
@@ -202,5 +226,5 @@ fn row(generation: &Generation) -> String {
         (true, _) => (seqno.to_string(), store.display().to_string()),
         (false, partial) => ("-".to_owned(), format!("cluster{partial}: {}", nodes.join(" "))),
     };
-    format!("\n{number:>10}  {made:<23}  {size:>10}  {seqno:>12}  {identity:<8}  {store}")
+    format!("\n{number:>10}  {made:<27}  {size:>10}  {seqno:>12}  {identity:<8}  {store}")
 }

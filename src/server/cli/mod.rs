@@ -15,6 +15,7 @@ mod demo;
 mod export;
 mod failure;
 mod generations;
+mod histories;
 mod import;
 mod inspect;
 mod key_files;

@@ -1,22 +1,24 @@
 //! `esker restore`: makes a store from a backup.
 
-use super::failure::RunResult;
+use super::failure::{Failure, RunResult};
 use super::generations::{described, open_showing, plain};
+use super::histories::choices;
 use super::key_files::KeyFiles;
-use super::output::finish_with;
+use super::output::{finish_with, say};
 use super::progress;
 use super::time::{parse_time, utc};
+use crate::backup::for_replay;
 use clap::Args;
-use esker::Generation;
-use esker::tools::{Restored, Until};
-use esker_cluster::store::DirectoryOptions;
+use esker::tools::{RestoreWarning, Restored, Until};
+use esker::{Backups, Error, Generation};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
 /// Make a store from a backup. The directory of the store must be missing or empty.
 ///
 /// By default the store gets all that the backups have, also the writes of a continuous backup after its last generation. An encrypted
-/// store needs its key only for such writes.
+/// store needs its key only for such writes, but a key that is given is checked first. If the backups have
+/// rival histories, the command names them. If the store may lack something, it warns on standard error.
 #[derive(Args)]
 pub(crate) struct Restore {
     /// The directory of the store.
@@ -25,6 +27,9 @@ pub(crate) struct Restore {
     /// Only this generation, as `esker backup list` shows it. With --until or --until-seqno, begin with it. [default: the newest]
     #[arg(long, value_name = "N")]
     generation: Option<u64>,
+    /// This history, as `esker backup list` shows it. [default: the only one that is not replaced]
+    #[arg(long, value_name = "N", conflicts_with_all = ["generation", "node"])]
+    history: Option<u64>,
     /// Leave out the writes after this time, such as `2027-01-31 14:05:00 UTC`, `2027-01-31T15:05:00+01:00`, `15m ago` or `now`.
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with_all = ["until_seqno", "node"])]
     until: Option<SystemTime>,
@@ -36,35 +41,66 @@ pub(crate) struct Restore {
     node: Option<String>,
     #[command(flatten)]
     keys: KeyFiles,
-    /// Print a JSON object that describes the generation, with `restored_seqno` and `restored_millis`.
+    /// Print a JSON object that describes the generation, with `restored_seqno`, `restored_millis` and `warnings`.
     #[arg(long)]
     json: bool,
     /// The backups: a directory, or s3://BUCKET/PREFIX.
     backups: PathBuf,
 }
 
+/// What has come back: a generation and the writes up to `seqno`, at the time `millis`.
+struct Done {
+    generation: Generation,
+    seqno: u64,
+    millis: u64,
+    warnings: Vec<RestoreWarning>,
+}
+
 impl Restore {
+    fn restore(&self, backups: &Backups) -> esker::Result<Done> {
+        let until = self.until.map(Until::Time).or(self.until_seqno.map(Until::Seqno));
+        if self.node.is_some() || (self.generation.is_some() && until.is_none()) {
+            return self.restore_generation(backups);
+        }
+        let until = until.unwrap_or(Until::End);
+        let builder = for_replay(self.keys.builder());
+        let Restored { generation, seqno, millis, warnings, .. } = match self.history {
+            Some(history) => backups.restore_history(history, until, builder, &self.db)?,
+            None => backups.restore_until(self.generation, until, builder, &self.db)?,
+        };
+        Ok(Done { generation, seqno, millis, warnings })
+    }
+
+    fn restore_generation(&self, backups: &Backups) -> esker::Result<Done> {
+        let mut warnings = Vec::new();
+        if let Some(key) = self.keys.key()
+            && !backups.check_key(self.generation, self.node.as_deref(), &key)?
+        {
+            warnings.push(RestoreWarning::NotEncrypted);
+        }
+        let generation = match &self.node {
+            Some(node) => backups.restore_node(self.generation, node, &self.db)?,
+            None => backups.restore(self.generation, &self.db)?,
+        };
+        Ok(Done { seqno: generation.seqno, millis: generation.created_millis, generation, warnings })
+    }
+
     pub(crate) fn run(&self) -> RunResult {
         let bar = progress::bytes("restoring", None);
-        let (backups, to) = (open_showing(&self.backups, &bar)?, &self.db);
-        let until = self.until.map(Until::Time).or(self.until_seqno.map(Until::Seqno));
-        let alone = |generation: Generation| (generation.seqno, generation.created_millis, generation);
-        let restored = match (&self.node, until.or(self.generation.is_none().then_some(Until::End))) {
-            (Some(node), _) => backups.restore_node(self.generation, node, to).map(alone),
-            (None, None) => backups.restore(self.generation, to).map(alone),
-            (None, Some(until)) => {
-                // The store may be a node's, whose tables need its collectors.
-                let options = DirectoryOptions::default();
-                let builder = self.keys.builder().keyspace_options_by(move |name| options.of_keyspace(name));
-                let restored = backups.restore_until(self.generation, until, builder, to);
-                restored.map(|Restored { seqno, millis, generation, .. }| (seqno, millis, generation))
-            }
-        };
+        let backups = open_showing(&self.backups, &bar)?;
+        let restored = self.restore(&backups);
         bar.finish_and_clear();
-        let (seqno, millis, generation) = restored.map_err(plain)?;
+        if let Err(Error::Invalid { option: "history", .. }) = restored {
+            let choices = choices(&backups.histories()?);
+            return Err(Failure::new(format!("the backups have rival histories; choose one:{choices}")));
+        }
+        let Done { generation, seqno, millis, warnings } = restored.map_err(plain)?;
+        warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
         if self.json {
             let mut json = described(&generation);
-            (json["restored_seqno"], json["restored_millis"]) = (seqno.into(), millis.into());
+            json["restored_seqno"] = seqno.into();
+            json["restored_millis"] = millis.into();
+            json["warnings"] = warnings.iter().map(ToString::to_string).collect();
             return finish_with(json.to_string());
         }
         let later = if seqno > generation.seqno {

@@ -1,15 +1,17 @@
 //! The option `backup-to`: the node backs up its store continuously.
 
-use crate::backup::place;
-use crate::config::Config;
+use crate::backup::{for_replay, place};
+use crate::config::{Config, Retention};
 use crate::tasks;
-use esker::Db;
-use esker::tools::{BackupPlace, ContinuousBackup, ContinuousOptions};
+use esker::encryption::MasterKey;
+use esker::tools::{BackupPlace, ContinuousBackup, ContinuousOptions, Until};
+use esker::{Backups, Builder, Db, Error};
+use jiff::SignedDuration;
 use std::time::Duration;
 
 /// Checks the settings, before the store is opened. A place that is away does not keep the node from starting.
 pub(super) fn place_of(config: &Config) -> Result<Option<BackupPlace>, String> {
-    if config.backup_to.as_os_str().is_empty() {
+    if !config.has_backup() {
         return Ok(None);
     }
     if config.is_cache() {
@@ -21,16 +23,58 @@ pub(super) fn place_of(config: &Config) -> Result<Option<BackupPlace>, String> {
     place(&config.backup_to).map(Some).map_err(|why| format!("`backup-to`: {why}"))
 }
 
+/// The option `backup-restore`. Unless the place is known to have no backups, the node does not start empty.
+pub(super) fn restore_if_empty(
+    place: Option<BackupPlace>,
+    config: &Config,
+    key: Option<MasterKey>,
+) -> Result<(), String> {
+    let place = place.ok_or("`backup-restore` needs `backup-to`")?;
+    if config.data.join("CURRENT").exists() {
+        return Ok(());
+    }
+    let failed = |error: Error| format!("`backup-restore`: {error}");
+    let backups = match Backups::open(place.clone()) {
+        Ok(backups) if !backups.numbers().map_err(failed)?.is_empty() => backups,
+        Ok(_) | Err(Error::Invalid { .. }) => {
+            tracing::info!("{place} has no backups, so the node starts empty");
+            return Ok(());
+        }
+        Err(error) => return Err(failed(error)),
+    };
+    tracing::info!("restoring {} from {place}", config.data.display());
+    let builder = Db::builder().memory_budget(usize::try_from(config.memory_budget).unwrap_or(usize::MAX));
+    let builder = for_replay(key.into_iter().fold(builder, Builder::encryption_key));
+    let restored = backups.restore_until(None, Until::End, builder, &config.data).map_err(failed)?;
+    restored.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    tracing::info!(
+        "restored generation {} and the writes up to {}",
+        restored.generation.number,
+        restored.seqno
+    );
+    Ok(())
+}
+
 pub(super) fn start(db: &Db, place: BackupPlace, config: &Config) -> Result<ContinuousBackup, String> {
-    tracing::info!("backing up continuously to {place}");
-    db.back_up_continuously(place, ContinuousOptions::new().keep_for(config.backup_keep))
+    let kept = match config.backup_keep {
+        Retention::Span(span) => format!("the last {:#}", SignedDuration::try_from(span).unwrap_or_default()),
+        Retention::Unclear(_) => "everything".to_owned(),
+    };
+    tracing::info!("backing up continuously to {place}, and keeping {kept}");
+    db.back_up_continuously(place, ContinuousOptions::new().keep_for(config.backup_keep.span()))
         .map_err(|error| error.to_string())
 }
 
 /// Sends the last writes.
-pub(super) async fn finish(backup: Option<ContinuousBackup>, patience: Duration) {
-    let Some(backup) = backup else { return };
-    if let Ok(Err(error)) = tasks::blocking(move || backup.finish(patience)).await {
-        tracing::warn!("the backup lacks the last writes until the next start: {error}");
-    }
+pub(super) async fn finish(backup: Option<ContinuousBackup>, patience: Duration) -> Result<(), String> {
+    let Some(backup) = backup else { return Ok(()) };
+    let why = match tasks::blocking(move || backup.finish(patience)).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(panic) => panic.to_string(),
+    };
+    Err(format!(
+        "the backup lacks the last writes ({why}); keep the node's directory, and start it again when it can \
+         reach `backup-to`"
+    ))
 }

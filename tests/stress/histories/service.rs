@@ -224,7 +224,7 @@ impl Service {
             self.move_to(env.kill())
         } else {
             let mode = CrashMode::Subset(self.random.next_u64());
-self.move_to(env.power_loss(mode))
+            self.move_to(env.power_loss(mode))
         }
     }
 

@@ -17,7 +17,8 @@ const DEFAULT_ATTEMPTS: u32 = 3;
 /// when it makes no progress.
 ///
 /// These kinds of error say that a call has had no effect: `NotFound` for a missing object, but not for a missing bucket;
-/// `AlreadyExists`; `PermissionDenied`; `InvalidInput`; `StorageFull`; `Unsupported`. No error may show a secret.
+/// `AlreadyExists`; `PermissionDenied`; `InvalidInput`; `ResourceBusy`, as for throttling; `StorageFull`; `Unsupported`.
+/// No error may show a secret.
 pub trait Bucket: Send + Sync + fmt::Debug {
     /// Names the place in messages, such as `s3://backups/shop`.
     fn url(&self) -> String;
@@ -73,8 +74,10 @@ pub struct BucketEntry {
 
 /// Whether a call that has failed so may still take effect.
 pub(super) fn is_in_doubt(error: &io::Error) -> bool {
-    use io::ErrorKind::{AlreadyExists, InvalidInput, NotFound, PermissionDenied, StorageFull, Unsupported};
-    ![AlreadyExists, InvalidInput, NotFound, PermissionDenied, StorageFull, Unsupported]
+    use io::ErrorKind::{
+        AlreadyExists, InvalidInput, NotFound, PermissionDenied, ResourceBusy, StorageFull, Unsupported,
+    };
+    ![AlreadyExists, InvalidInput, NotFound, PermissionDenied, ResourceBusy, StorageFull, Unsupported]
         .contains(&error.kind())
 }
 

@@ -142,7 +142,7 @@ impl Backups {
             }
         }
         let what = "the server ignores conditional puts (If-None-Match), which backups need; the manual's page \
-                    on object storage names the servers that work";
+                    on buckets names the servers that work";
         Err(failed(io::Error::new(io::ErrorKind::Unsupported, what)))
     }
 

@@ -103,6 +103,55 @@ fn a_node_backs_up_continuously_and_a_mistaken_delete_is_undone() {
 }
 
 #[test]
+#[cfg(unix)]
+fn a_node_that_has_lost_its_disk_restores_first_or_reports_a_rival() {
+    let scratch = Scratch::new();
+    let backups = &scratch.path("backups");
+    let restoring = ["--backup-to", backups, "--backup-restore=yes"];
+    for (disk, count) in [("first", ":1"), ("second", ":2"), ("second", ":3")] {
+        let node = Node::start(&scratch.path(disk), &restoring);
+        assert_eq!(node.ask(&["INCR", "orders"]), count);
+        node.stop();
+    }
+    let empty = Node::start(&scratch.path("empty"), &restoring[..2]);
+    empty.until(|status| status.to_string().contains("rival_history"));
+    empty.stop();
+
+    let target = &scratch.path("it's $HOME");
+    let refused = esker(&["restore", "--db", target, backups]);
+    assert_eq!(refused.text(2), "");
+    let commands = Vec::from_iter(refused.err.lines().filter(|line| line.contains("--history")));
+    assert_eq!(commands.len(), 2, "{}", refused.err);
+    assert!(std::process::Command::new("sh").args(["-c", commands[0]]).output().unwrap().status.success());
+    assert_eq!(esker(&["get", "--db", target, "orders"]).text(0), "3\n");
+
+    let histories = esker(&["backup", "list", "--histories", "--json", backups]).json(0);
+    assert!(histories[0]["replaced"] == true && histories[1]["parent"]["history"] == histories[0]["history"]);
+    esker(&["backup", "remove", "--history", &histories[2]["history"].to_string(), backups]).text(0);
+    assert_eq!(esker(&["restore", "--json", "--db", &scratch.db(), backups]).json(0)["warnings"], json!([]));
+}
+
+#[test]
+fn a_restore_checks_its_key_before_it_copies() {
+    let scratch = Scratch::with_pairs(b"a\t1\n");
+    let (db, backups, target) = (&scratch.db(), &scratch.path("backups"), &scratch.path("restored"));
+    let [key, wrong] = &[1, 2].map(|seed| {
+        let path = scratch.path(&format!("key{seed}"));
+        std::fs::write(&path, esker::random::Random::new(seed).bytes(32)).map(|()| path).unwrap()
+    });
+    esker(&["backup", "create", "--db", db, backups]).text(0);
+    esker(&["encrypt", "--db", db, "--key-file", key]).text(0);
+    esker(&["backup", "create", "--db", db, "--key-file", key, backups]).text(0);
+    let restore =
+        |key: &str, choice: &str| esker(&["restore", "--db", target, "--key-file", key, choice, backups]);
+    for choice in ["--until=now", "--generation=2", "--history=2"] {
+        assert!(restore(wrong, choice).sentence(2).contains("does not fit"));
+        assert!(!std::path::Path::new(target).exists());
+    }
+    assert!(restore(key, "--generation=1").sentence(0).contains("was not encrypted"));
+}
+
+#[test]
 fn commands_keep_the_changes_of_a_subscription_until_it_is_released() {
     let scratch = Scratch::new();
     let db = &scratch.db();

@@ -15,12 +15,12 @@ const DOUBTED_PAUSES: usize = 8;
 #[derive(Clone, Debug)]
 pub(super) struct Ages {
     /// The start of the backup, by the monotonic clock and in milliseconds since 1970.
-    started_at: Duration,
+    pub(super) started_at: Duration,
     started_millis: u64,
     /// When the generations since then were complete, by their numbers.
     pub(super) made_at: BTreeMap<u64, Duration>,
     /// The identity with which the store has started. Its count tells the generations of earlier runs.
-    started_as: Option<Identity>,
+    pub(super) started_as: Option<Identity>,
 }
 
 impl Ages {

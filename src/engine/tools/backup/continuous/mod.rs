@@ -30,9 +30,9 @@ use backlog::Backlog;
 use shared::Shared;
 use shipper::Shipper;
 use signals::Signals;
-use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 /// How long [`ContinuousBackup::finish`] begins new attempts after a failure, and how long it pauses before each.
 const LAST_ATTEMPTS: Duration = Duration::from_secs(60);
@@ -128,7 +128,8 @@ impl ContinuousBackup {
         let began = Instant::now();
         let deadline = began.checked_add(timeout);
         while let Err(error) = self.wait(timeout.saturating_sub(began.elapsed())) {
-            let may_pass = matches!(&error, Error::Io { source, .. } if is_in_doubt(source));
+            let Error::Io { source, .. } = &error else { return Err(error) };
+            let may_pass = is_in_doubt(source) || source.kind() == io::ErrorKind::ResourceBusy;
             let has_time = began.elapsed() + 2 * ATTEMPT_PAUSE < timeout.min(LAST_ATTEMPTS);
             if !may_pass || !has_time || self.stepped.is_some() {
                 return Err(error);

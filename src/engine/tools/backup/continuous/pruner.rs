@@ -73,6 +73,14 @@ impl Pruner {
         if is_full || lag.pruning_error.is_some() {
             return shared.has_passed(RETRY_PAUSE, self.began_at);
         }
+        // From then on, all generations of earlier runs are known to be old.
+        let proven_at = self.ages.started_at.saturating_add(shared.options.keep_for);
+        if self.ages.started_as.is_some()
+            && self.began_at.is_some_and(|at| at < proven_at)
+            && shared.now() >= proven_at
+        {
+            return true;
+        }
         (self.has_news || !lag.stats.rivals.is_empty())
             && shared.has_passed(shared.options.generation_interval, self.began_at)
     }
