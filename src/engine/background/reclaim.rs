@@ -64,8 +64,21 @@ pub(super) fn reclaim_wanted(core: &Core) -> Result<()> {
 
 /// Drops the tables that are wholly dead. That needs no space, so it goes on while compactions pause.
 pub(super) fn drop_dead_tables(core: &Core) -> Result<()> {
+    let need = Need { bytes: 1, deletes: false };
+    let has_range_delete = |keyspace: &Arc<KeyspaceState>| keyspace.memtable().range_delete_count() > 0;
+    // Only a flush shows what such a delete covers.
+    if core.all_keyspaces().iter().any(has_range_delete) && !has_seen_all_writes(core, need) {
+        core.reserve.attempts.wanted.fetch_max(need.bytes, Relaxed);
+        reclaim_wanted(core)?;
+    }
     let Some(_running) = std_try_lock(&core.reserve.attempts.running) else { return Ok(()) };
-    Attempt::new(core, Need { bytes: 1, deletes: false }).compact(Effort::Drops)?;
+    let attempt = Attempt::new(core, need);
+    for keyspace in &attempt.keyspaces {
+        if let Some(_all) = keyspace.claims.try_claim_all() {
+            while unless_full(tolerate(keyspace, || attempt.compact_once(keyspace, Effort::Drops)))? {}
+        }
+    }
+    core.remove_replaced();
     core.committer.look_for_space();
     Ok(())
 }
@@ -216,8 +229,9 @@ impl Attempt<'_> {
     }
 
     fn pick(&self, keyspace: &KeyspaceState, effort: Effort) -> Option<Pick> {
-        let (space, keepers) = (self.core.space()?, Keepers::of(self.core, keyspace));
-        let has_room_for = &|merge: &Merge| keepers.leave_room_for(merge, &space, true);
+        let (space, keepers) = (self.core.space(), Keepers::of(self.core, keyspace));
+        let has_room_for =
+            &|merge: &Merge| space.is_some_and(|space| keepers.leave_room_for(merge, &space, true));
         with_pick_context(self.core, keyspace, |version, context| {
             let context =
                 &PickContext { is_disk_full: true, is_filling: false, has_room_for, ..context.clone() };

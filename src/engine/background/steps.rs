@@ -52,8 +52,10 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     let is_paused = || core.store.health.full_disk.is_paused(core.store.env.monotonic());
     if is_paused() {
         drop_dead_tables(core)?;
-    }
-    if !is_paused() {
+        if !is_paused() {
+            return Ok(true);
+        }
+    } else {
         // Some purge may always be due, so a compaction follows in the same step.
         let has_purged = purge_due(core);
         if compact_once(core, duty)? || estimate_idle(core) || has_purged {

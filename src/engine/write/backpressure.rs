@@ -121,15 +121,25 @@ impl Progress {
 
 /// Fails if the keyspace is at a hard limit, and damaged tables or a full disk block its compactions.
 fn check_compactable(keyspace: &KeyspaceState) -> Result<()> {
-    let backlog = &keyspace.backlog;
-    if backlog.l0_runs.load(Ordering::Relaxed) >= backlog.limits().l0_runs.1 {
+    if is_at_hard_limit(keyspace) {
         keyspace.unreadable.check()?;
     }
     check_room(keyspace)
 }
 
 fn check_room(keyspace: &KeyspaceState) -> Result<()> {
+    if !is_at_hard_limit(keyspace) {
+        return Ok(());
+    }
     std_lock(&keyspace.backlog.lack_of_room).clone().map_or(Ok(()), Err)
+}
+
+fn is_at_hard_limit(keyspace: &KeyspaceState) -> bool {
+    keyspace.backlog.l0_runs.load(Ordering::Relaxed) >= keyspace.backlog.limits().l0_runs.1
+}
+
+fn only_deletes(ops: &Ops<'_>) -> bool {
+    ops.iter().all(|op| matches!(op.entry(), Some(Entry::Delete | Entry::RangeDelete { .. })))
 }
 
 impl Backpressure {
@@ -172,14 +182,14 @@ impl Backpressure {
         let keyspace = keyspace.or(busiest.as_deref());
         match self.pace(keyspace) {
             Pace::Free => Ok(()),
-            _ if self.is_way_out(ops) => Ok(()),
+            _ if self.is_way_out(keyspace, ops) => Ok(()),
             Pace::Slow { .. } if no_stall => Ok(()),
             Pace::Slow { nanos_per_byte, why } => {
                 self.delay(nanos_per_byte, ops.byte_len(), MAX_DELAY, why, step)
             }
             Pace::Stop { why } if no_stall => Err(Error::Busy { what: why }),
             Pace::Stop { why } => match self.wait_for_room(keyspace, why, step) {
-                Err(error) if error.is_out_of_space() && self.is_way_out(ops) => Ok(()),
+                Err(error) if error.is_out_of_space() && only_deletes(ops) => Ok(()),
                 waited => waited,
             },
         }
@@ -187,9 +197,9 @@ impl Backpressure {
 
     /// On a full disk, background work may need a delete to go on. So deletes do not wait for it. The disk bounds their size.
     #[cold]
-    fn is_way_out(&self, ops: &Ops<'_>) -> bool {
-        self.store.health.full_disk.is_full()
-            && ops.iter().all(|op| matches!(op.entry(), Some(Entry::Delete | Entry::RangeDelete { .. })))
+    fn is_way_out(&self, keyspace: Option<&KeyspaceState>, ops: &Ops<'_>) -> bool {
+        only_deletes(ops)
+            && (self.store.health.full_disk.is_full() || self.for_each_written(keyspace, check_room).is_err())
     }
 
     /// If writers are slowed, waits for the delay that a write of `bytes` bytes would get. Returns at once if writers are
