@@ -116,7 +116,8 @@ impl Client {
         request: impl FnOnce(AmazonS3) -> F + Clone,
     ) -> Result<T, Failure> {
         let mut failures = 0;
-        let mut stalls = 0;
+        // The engine repeats a request that is in doubt, so its timeout cannot grow here.
+        let mut stalls = if repeat == Repeat::UnlessInDoubt { u32::MAX } else { 0 };
         // Counted from the first failure, so that a long transfer which breaks at its end is repeated too.
         let mut failing_since = None;
         loop {
@@ -138,7 +139,7 @@ impl Client {
                 return Err(failure);
             }
             failures += 1;
-            stalls += u32::from(failure.kind == io::ErrorKind::TimedOut);
+            stalls = stalls.saturating_add(u32::from(failure.kind == io::ErrorKind::TimedOut));
             if !self.wait_to_retry(failures, *failing_since.get_or_insert_with(Instant::now)) {
                 return Err(failure);
             }

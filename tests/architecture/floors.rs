@@ -120,13 +120,13 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
-        "bucket digest identity warning < checksums listing place < storage < archive notice pool < \
+        "bucket descent digest warning < checksums identity listing place < storage < archive notice pool < \
          catalog read_ahead replay verified < in_place restore timeline < generations < lineage spool sweep \
          verify < adding history removal < create route < cluster continuous moment",
     ),
     (
         "src/engine/tools/backup/continuous",
-        "ages options outbox signals tail < backlog < shared < pruner < shipper",
+        "ages options outbox signals tail < backlog < job < pruner < shipper",
     ),
     ("src/engine/tools/repair", "knowledge rebuild report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),

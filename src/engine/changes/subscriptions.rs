@@ -1,7 +1,6 @@
 //! [`Subscription`]: a named position from which a store keeps its changes, even across restarts.
 
 use super::advance::reserve_numbers;
-use super::feed::Changes;
 use crate::api::Db;
 use crate::error::{Error, Result};
 use crate::retention::{Anchor, Retention, Standing};
@@ -67,38 +66,6 @@ impl Db {
         }
         let core = self.core();
         find_or_subscribe(core, name).inspect(|&since| wait_for_earlier(core, since))
-    }
-
-    /// Like [`changes`](Db::changes), for a `position` that the reader of the subscription `name` has stored. It
-    /// creates no subscription. So it fails unless the position is of this very store, and nothing was missed: a
-    /// copy, a restored store and a new one have lost the subscription, or never had it.
-    ///
-    /// # Errors
-    /// `ChangesGone` if the subscription is missing, has lost its changes, or is beyond the position. Those of
-    /// [`changes`](Db::changes).
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// let db = esker::Db::open(dir.path())?;
-    /// let position = db.keep_changes("mirror")?;
-    /// db.put("k", "v")?;
-    /// assert!(db.resume_changes("mirror", position)?.try_next()?.is_some());
-    /// db.release_changes("mirror")?;
-    /// assert!(db.resume_changes("mirror", position).is_err());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn resume_changes(&self, name: &str, position: u64) -> Result<Changes> {
-        let core = self.core();
-        let found = lock_open(core)?.ledger.subscriptions.get(name).copied();
-        let why = match found.map(|found| intact(core, name, found)).transpose()? {
-            Some(anchor) if anchor.since <= position => return self.changes(position),
-            Some(_) => "was confirmed beyond them, or was released and made again",
-            None => "was released, or this store is new or restored from before it",
-        };
-        let what = format!(
-            "the subscription `{name}` {why}; subscribe with `keep_changes`, and read the store anew"
-        );
-        Err(Error::ChangesGone { path: core.store.dir.clone(), since: position, what })
     }
 
     /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it. An earlier

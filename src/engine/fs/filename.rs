@@ -18,6 +18,7 @@
 //!   CHECKSUMS         the checksums of tables that a backup has read
 //!   ESKER-RESERVE     allocated space without data, for the way out of a full disk
 //!   STORE-ID          the identity under which the store is backed up
+//!   STORE-ORIGIN      where a restored or copied store came from
 //! ```
 //!
 //! All numbers come from one counter and have at least six digits.
@@ -43,6 +44,8 @@ pub(crate) const UNSENT: &str = "unsent-";
 pub(crate) const CHECKSUMS: &str = "CHECKSUMS";
 /// The file with the identity under which the store is backed up.
 pub(crate) const STORE_ID: &str = "STORE-ID";
+/// The file that says where a restored or copied store came from.
+pub(crate) const STORE_ORIGIN: &str = "STORE-ORIGIN";
 /// The file that holds the reserve. Its content is not checked, so it has a name that no file of a user has.
 pub(crate) const RESERVE: &str = "ESKER-RESERVE";
 
@@ -50,7 +53,8 @@ pub(crate) const RESERVE: &str = "ESKER-RESERVE";
 pub(crate) fn is_side_file(name: &str) -> bool {
     [LOST, KEPT_LOG, RESERVE].contains(&name)
         || is_key_file(name)
-        || [BYPASSED, CHANGES, CHECKSUMS, STORE_ID].contains(&name.strip_suffix(".tmp").unwrap_or(name))
+        || [BYPASSED, CHANGES, CHECKSUMS, STORE_ID, STORE_ORIGIN]
+            .contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }
 
 /// Whether a file of this name holds the keys of a store, or is written to replace one that does.

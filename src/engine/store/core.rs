@@ -85,7 +85,8 @@ pub(crate) struct Locks {
     pub(crate) copying: Mutex<()>,
     /// Held by the thread of a continuous backup. Otherwise the last generation of an earlier one could hide those of the next.
     pub(crate) shipping: Mutex<()>,
-    /// Held while a backup changes the file with the identity of the store. Says whether one has since the opening.
+    /// Held while a backup changes the file with the identity of the store.
+    /// Says whether this opening was compared with the log archive.
     pub(crate) identity: Mutex<bool>,
     /// Held while the store is being closed.
     pub(crate) closing: Mutex<()>,

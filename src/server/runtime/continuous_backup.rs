@@ -33,6 +33,14 @@ pub(super) fn restore_if_empty(
     if config.data.join("CURRENT").exists() {
         return Ok(());
     }
+    if !config.join.is_empty() {
+        return Err("a node that joins gets its data from the cluster; leave out `backup-restore`".to_owned());
+    }
+    if place.directory().is_some_and(|dir| !dir.is_dir()) {
+        return Err(format!(
+            "`backup-restore`: {place} is missing; mount it, or create it for a first start"
+        ));
+    }
     let failed = |error: Error| format!("`backup-restore`: {error}");
     let backups = match Backups::open(place.clone()) {
         Ok(backups) if !backups.numbers().map_err(failed)?.is_empty() => backups,

@@ -79,8 +79,10 @@ fn a_disk_that_is_rolled_back_makes_a_rival_even_if_its_store_gets_further() {
     first.put("waited for").unwrap();
     let second = Backed::start(snapshot, &first.bucket, ContinuousOptions::new());
     (0..5).for_each(|key| second.db.put([key], "v").unwrap());
-    second.wait();
-    assert!(has_rivals(&second));
+    let third = Backed::start(second.env.kill(), &first.bucket, ContinuousOptions::new());
+    third.db.backup("elsewhere").unwrap();
+    third.wait();
+    assert!(third.db.seqno() == 6 && has_rivals(&third));
 }
 
 #[test]

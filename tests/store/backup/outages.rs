@@ -82,3 +82,21 @@ fn the_log_is_saved_while_a_request_hangs() {
     next.put("later").unwrap();
     assert_eq!([1, 2].map(|seqno| next.at(Until::Seqno(seqno)).unwrap().len()), [1, 2]);
 }
+
+#[test]
+fn the_latest_writes_do_not_wait_for_a_long_backlog() {
+    let env = SimEnv::new();
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    let clock = env.clone();
+    let place = bucket.place_with(move |_| clock.advance(Duration::from_millis(50)));
+    let backup = db.back_up_continuously(place, ContinuousOptions::new()).unwrap();
+    let backed = Backed { env, db, bucket, backup };
+    backed.wait();
+    backed.bucket.set_weather(Weather::Away);
+    (0..400).for_each(|_| assert!(backed.put("k").is_err()));
+    backed.bucket.set_weather(Weather::Calm);
+    (0..2).for_each(|_| backed.put("latest").unwrap());
+    assert!(backed.report(Until::End).unwrap().seqno == 402 && backed.bucket.objects("trails/").len() < 50);
+    (0..20).for_each(|_| backed.wait());
+    assert_eq!(backed.backups().histories().unwrap()[0].spans[0].seqnos, 0..=402);
+}

@@ -113,3 +113,14 @@ fn a_pruning_that_hangs_delays_neither_log_nor_generations() {
     meeting.wait();
     backup.finish(PATIENCE).unwrap();
 }
+
+#[test]
+fn nothing_is_removed_if_what_was_to_stay_has_gone_meanwhile() {
+    let env = SimEnv::new();
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    (0..2).for_each(|_| drop(db.backup(bucket.place()).unwrap()));
+    let (once, other) = (Once::new(), opened(&env, &bucket));
+    let place = bucket.place().on_progress(move |_| once.call_once(|| other.remove(2).unwrap()));
+    assert!(esker::Backups::open_in(Arc::new(env.clone()), place).unwrap().keep_newest(1).is_err());
+    assert_eq!(opened(&env, &bucket).verify(None).unwrap().intact, [1]);
+}

@@ -27,8 +27,15 @@ const OWN_DESCRIPTORS: u64 = 4;
 const OPEN_SEGMENTS: u64 = 64;
 
 /// A failure may leave these small files. Their next writing replaces them.
-const SIDE_FILES: [&str; 6] =
-    ["KEYS.tmp", "KEYS.copy.tmp", "BYPASSED.tmp", "CHANGES.tmp", "CHECKSUMS.tmp", "STORE-ID.tmp"];
+const SIDE_FILES: [&str; 7] = [
+    "KEYS.tmp",
+    "KEYS.copy.tmp",
+    "BYPASSED.tmp",
+    "CHANGES.tmp",
+    "CHECKSUMS.tmp",
+    "STORE-ID.tmp",
+    "STORE-ORIGIN.tmp",
+];
 
 fn tables(stats: &KeyspaceStats) -> u64 {
     stats.levels.iter().map(|level| level.tables).sum::<u64>() + stats.value_tables

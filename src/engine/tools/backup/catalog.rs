@@ -1,6 +1,7 @@
 //! [`Catalog`]: the list of the files of a [`Generation`].
 
-use super::identity::{Identity, Parent};
+use super::descent::Parent;
+use super::identity::Identity;
 use super::pool::Stored;
 use super::storage::Storage;
 use super::warning::RestoreWarning;

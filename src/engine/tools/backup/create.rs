@@ -146,7 +146,11 @@ pub(super) fn backup(
     let archive = continued.map(|continued| continued.archive);
     let identity_file =
         IdentityFile { env, dir: origin, lock: &core.locks.identity, opened_with: core.opened.1 };
-    let (identity, parent) = identity_file.next(remembers, |id| last_count(core, &new.backups, id))?;
+    let (identity, parent) =
+        identity_file.next(remembers, |id| last_count(core, &identity_file, &new.backups, id))?;
+    if continued.is_some() {
+        identity_file.note_compared();
+    }
     let (known, found) = (Checksums::read(env, origin), Checksums::default());
     let scratch = MemoryEnv::within(core.store.env.clone());
     let (files, room_checked_in) = Default::default();
@@ -181,10 +185,13 @@ pub(super) fn backup(
 
 /// Like [`Backups::last_count`], but beyond any count if the store was opened without writes that it had archived.
 /// It has then been rolled back, and uses their sequence numbers again.
-fn last_count(core: &Core, backups: &Backups, id: u128) -> Result<u64> {
-    let is_first = || !core.read_only && !*std_lock(&core.locks.identity);
-    // Another backup of this opening may have archived its first writes meanwhile.
-    if is_first() && backups.last_archived(id)? > core.opened.1 && is_first() {
+fn last_count(core: &Core, file: &IdentityFile<'_>, backups: &Backups, id: u128) -> Result<u64> {
+    // The last test is for a continuous backup of this opening that has archived its first writes meanwhile.
+    if !core.read_only
+        && let Some(most) = file.most_archived()
+        && backups.last_archived(id)? > most
+        && file.most_archived().is_some()
+    {
         return Ok(u64::MAX);
     }
     backups.last_count(id)
@@ -313,6 +320,9 @@ impl Run<'_> {
         let (keep, dir) = (KeepLog::new(self.core), &self.core.store.dir);
         let Moment { state, segments, seqno, keys } = Moment::of(self.core)?;
         let millis = self.env.now_millis();
+        // Otherwise a power loss could undo writes that the backup has, and give their numbers to others. A store
+        // whose device fails needs the backup all the more.
+        let _ = self.core.committer.sync_under_locks(self.core.committer.log_end().0);
         let numbers: Vec<u64> = segments.iter().map(|(number, _)| *number).collect();
         wal::replay(
             self.core.store.log_files(),

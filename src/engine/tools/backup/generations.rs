@@ -210,12 +210,17 @@ impl Backups {
 
     /// The first result of `find` for the readable catalogs with this identity, from the newest on.
     fn find_in_own<T>(&self, id: u128, find: impl Fn(Catalog) -> Option<T>) -> Result<Option<T>> {
-        for number in self.numbers()?.into_iter().rev() {
-            let catalog = match self.catalog(number) {
-                Err(error @ Error::Io { .. }) if self.storage.bucket().is_some() => return Err(error),
-                read => read.ok().filter(|catalog| catalog.generation.identity == Some(id)),
-            };
-            if let Some(found) = catalog.and_then(&find) {
+        let read = |&number: &u64| match self.catalog(number) {
+            Err(error @ Error::Io { .. }) if self.storage.bucket().is_some() => Err(error),
+            read => Ok(read.ok().filter(|catalog| catalog.generation.identity == Some(id))),
+        };
+        let numbers = self.numbers()?;
+        // It is mostly the newest.
+        let (older, newest) = numbers.split_at(numbers.len().saturating_sub(1));
+        for some in [newest].into_iter().chain(older.rchunks(TRANSFERS)) {
+            if let Some(found) =
+                self.storage.for_each(some, read)?.into_iter().rev().flatten().find_map(&find)
+            {
                 return Ok(Some(found));
             }
         }

@@ -5,8 +5,8 @@
 
 use super::archive::{self, Chunk, Chunks};
 use super::catalog::{Catalog, GENERATIONS, Generation, NO_NODE};
+use super::descent::Parent;
 use super::generations::Backups;
-use super::identity::Parent;
 use super::timeline::{Entry, Timeline};
 use crate::error::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! Restores a store as it was at a moment.
 
 use super::catalog::{Generation, NO_NODE};
+use super::descent::Parent;
 use super::generations::Backups;
-use super::identity::Parent;
 use super::lineage::Lineage;
 use super::replay::replay;
 use super::restore::{Ending, restore};

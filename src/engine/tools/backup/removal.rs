@@ -1,6 +1,6 @@
 //! Chooses the generations to remove, and checks those that stay.
 
-use super::catalog::{Catalog, Generation};
+use super::catalog::{self, Catalog, Generation};
 use super::generations::Backups;
 use super::pool::Stored;
 use super::sweep::Turn;
@@ -9,6 +9,7 @@ use crate::error::{Error, Result};
 use crate::fs::LockMode;
 use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
 /// What a removal by rule takes, and what it leaves.
 #[derive(Default)]
@@ -21,6 +22,16 @@ struct Plan {
     kept: BTreeSet<Stored>,
     /// Those of them that take the place of the old ones.
     successors: BTreeSet<Stored>,
+    /// The newest generation of each store that loses one. While it exists, no old number is given out again.
+    newest: BTreeMap<u64, Generation>,
+}
+
+/// Which of the files that stay are read.
+#[derive(Clone, Copy)]
+enum Reading<'a> {
+    All,
+    /// Those that no earlier removal has read, until this function says to give up.
+    New(&'a (dyn Fn() -> bool + Sync)),
 }
 
 impl Backups {
@@ -72,7 +83,8 @@ impl Backups {
         // For each identity, how many newer generations there are, and how many of them are whole.
         let mut newer = BTreeMap::<u128, (usize, usize)>::new();
         let _lock = self.lock(LockMode::Exclusive)?;
-        let plan = self.plan(self.storage.bucket().is_some(), |catalog| {
+        let reading = if self.storage.bucket().is_some() { Reading::New(&|| false) } else { Reading::All };
+        let plan = self.plan(reading, |catalog| {
             let Generation { identity, is_partial, is_continued, .. } = catalog.generation;
             let Some(identity) = identity.filter(|_| !is_continued) else { return false };
             let (all, whole) = newer.entry(identity).or_default();
@@ -81,28 +93,48 @@ impl Backups {
             *whole += usize::from(!is_partial);
             replacing >= count
         })?;
-        self.delete(&plan.old, &plan.archives, None).map(|()| plan.old)
+        self.carry_out(&plan, None).map(|()| plan.old)
     }
 
     /// Removes the generations of a continuous backup that `is_old` chooses, from the newest to the oldest. The
     /// long part needs no lock, so new generations go on meanwhile.
-    pub(super) fn prune(&self, is_old: impl FnMut(&Catalog) -> bool, mut turn: Turn<'_>) -> Result<()> {
-        let plan = self.plan(true, is_old)?;
+    pub(super) fn prune(
+        &self,
+        is_old: impl FnMut(&Catalog) -> bool,
+        gives_up: &(dyn Fn() -> bool + Sync),
+        mut turn: Turn<'_>,
+    ) -> Result<()> {
+        let plan = self.plan(Reading::New(gives_up), is_old)?;
         let _turn = turn.take_if(|_| self.storage.bucket().is_none()).map(std_lock);
         let _lock = self.lock(LockMode::Exclusive)?;
+        self.carry_out(&plan, turn)
+    }
+
+    /// The check may have taken hours, in which somebody may have removed what was to stay.
+    fn carry_out(&self, plan: &Plan, turn: Turn<'_>) -> Result<()> {
+        for (&number, newest) in &plan.newest {
+            if Catalog::read(&self.storage, number)?.is_none_or(|catalog| catalog.generation != *newest) {
+                let cause =
+                    io::Error::new(io::ErrorKind::WouldBlock, "another removal has taken it; try again");
+                return Err(self.storage.failed(&catalog::full_name(number), "keep")(cause));
+            }
+        }
         self.delete(&plan.old, &plan.archives, turn)
     }
 
-    /// Asks `is_old` about each generation, from the newest to the oldest, and checks the others. If it
-    /// `trusts_earlier` checks, it reads only the files that are new since.
-    fn plan(&self, trusts_earlier: bool, mut is_old: impl FnMut(&Catalog) -> bool) -> Result<Plan> {
+    /// Asks `is_old` about each generation, from the newest to the oldest, and checks the others.
+    fn plan(&self, reading: Reading<'_>, mut is_old: impl FnMut(&Catalog) -> bool) -> Result<Plan> {
         self.mark_ends()?;
         let mut plan = Plan::default();
         let mut unread = BTreeMap::<Option<u128>, BTreeSet<Stored>>::new();
+        let mut newest = BTreeMap::new();
         self.for_each_catalog(|catalog| {
             let generation = &catalog.generation;
             let of_store = unread.entry(generation.identity).or_default();
+            let kind = (generation.identity, generation.is_continued);
+            let newest: &Generation = newest.entry(kind).or_insert_with(|| generation.clone());
             if is_old(&catalog) {
+                plan.newest.insert(newest.number, newest.clone());
                 plan.old.push(generation.number);
                 plan.archives.extend(catalog.archive);
                 plan.successors.extend(std::mem::take(of_store));
@@ -110,13 +142,13 @@ impl Backups {
             }
             plan.kept.extend(catalog.pieces().cloned());
             // The backup of a cluster reads its new files, unless it lacks their key.
-            if !trusts_earlier || generation.nodes.is_empty() || generation.is_encrypted {
+            if matches!(reading, Reading::All) || generation.nodes.is_empty() || generation.is_encrypted {
                 of_store.extend(catalog.pieces().cloned());
             }
         })?;
         plan.old.reverse();
         loop {
-            let Err(error) = self.check(&plan, trusts_earlier) else { return Ok(plan) };
+            let Err(error) = self.check(&plan, reading) else { return Ok(plan) };
             if !error.is_corruption() {
                 return Err(error);
             }
@@ -130,14 +162,14 @@ impl Backups {
         }
     }
 
-    fn check(&self, plan: &Plan, trusts_earlier: bool) -> Result<()> {
+    fn check(&self, plan: &Plan, reading: Reading<'_>) -> Result<()> {
         let pool = self.pool();
         let listing = pool.list()?;
         plan.kept.iter().try_for_each(|file| pool.check_len(&listing, file))?;
-        if trusts_earlier && !plan.successors.is_empty() {
-            verify_once(&pool, &plan.successors, &plan.kept)
-        } else {
-            verify(&pool, &plan.successors)
+        match reading {
+            _ if plan.successors.is_empty() => Ok(()),
+            Reading::All => verify(&pool, &plan.successors),
+            Reading::New(gives_up) => verify_once(&pool, &plan.successors, &plan.kept, gives_up),
         }
     }
 }

@@ -7,11 +7,11 @@
 //! A store that gets later writes must be opened for that. So it is built in a folder of the target, and then moved up.
 
 use super::catalog::Files;
+use super::descent::Parent;
 use super::digest::Content;
-use super::identity::Parent;
 use super::pool::{Pool, Stored, is_file_name};
 use crate::error::{Error, Result};
-use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK, STORE_ID};
+use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK, STORE_ORIGIN};
 use crate::fs::{self, Env, LockMode, foreign};
 use crate::manifest::Bypassed;
 use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
@@ -146,7 +146,7 @@ fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     names.retain(|name| name != LOCK && name != UNFINISHED_RESTORE);
     let is_restored = |name: &str| {
         let stem = name.trim_end_matches(".tmp");
-        FileName::parse(name).is_some() || is_file_name(stem) || stem == STORE_ID || name == REPLAYING
+        FileName::parse(name).is_some() || is_file_name(stem) || stem == STORE_ORIGIN || name == REPLAYING
     };
     match names.iter().find(|name| !is_ours || !is_restored(name)) {
         None => Ok(names),

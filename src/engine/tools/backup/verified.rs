@@ -3,27 +3,42 @@
 
 use super::pool::{Pool, Stored};
 use super::storage::Storage;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::record::text::TextFormat;
+use crate::sync::std_lock;
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 
 const VERIFIED: &str = "VERIFIED";
 
 const FORMAT: TextFormat = TextFormat { name: "esker-verified", version: 1, advice: "remove it" };
 
 /// Reads those of `files` that no earlier call has found intact. Forgets all that are not `kept`.
-pub(super) fn verify_once(pool: &Pool, files: &BTreeSet<Stored>, kept: &BTreeSet<Stored>) -> Result<()> {
+/// Fails with `Closed` once it `gives_up`. The next call goes on after any failure.
+pub(super) fn verify_once(
+    pool: &Pool,
+    files: &BTreeSet<Stored>,
+    kept: &BTreeSet<Stored>,
+    gives_up: &(dyn Fn() -> bool + Sync),
+) -> Result<()> {
     let known = read(&pool.storage)?;
-    let is_known = |file: &Stored| known.contains(&file.full_name());
-    verify(pool, files.iter().filter(|file| !is_known(file)))?;
-    let intact = kept.iter().filter(|file| is_known(file) || files.contains(file));
+    let unread = Vec::from_iter(files.iter().filter(|file| !known.contains(&file.full_name())));
+    let known = Mutex::new(known);
+    let outcome = pool.storage.for_each(&unread, |file| {
+        if gives_up() {
+            return Err(Error::Closed);
+        }
+        pool.read(file, |_, _| Ok(()))?;
+        Ok(std_lock(&known).insert(file.full_name()))
+    });
+    let intact = kept.iter().map(Stored::full_name).filter(|name| std_lock(&known).contains(name));
     // The place may be full. The next removal then reads these files again.
-    let _ = write(&pool.storage, intact.map(|file| format!("file {}", file.full_name())));
-    Ok(())
+    let _ = write(&pool.storage, intact.map(|name| format!("file {name}")));
+    outcome.map(drop)
 }
 
 /// Reads files, and compares their checksums.
-pub(super) fn verify<'a>(pool: &Pool, files: impl IntoIterator<Item = &'a Stored>) -> Result<()> {
+pub(super) fn verify(pool: &Pool, files: &BTreeSet<Stored>) -> Result<()> {
     pool.storage.for_each(&Vec::from_iter(files), |file| pool.read(file, |_, _| Ok(()))).map(drop)
 }
 

@@ -107,6 +107,7 @@ fn a_node_backs_up_continuously_and_a_mistaken_delete_is_undone() {
 fn a_node_that_has_lost_its_disk_restores_first_or_reports_a_rival() {
     let scratch = Scratch::new();
     let backups = &scratch.path("backups");
+    std::fs::create_dir(backups).unwrap();
     let restoring = ["--backup-to", backups, "--backup-restore=yes"];
     for (disk, count) in [("first", ":1"), ("second", ":2"), ("second", ":3")] {
         let node = Node::start(&scratch.path(disk), &restoring);

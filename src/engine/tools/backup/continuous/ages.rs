@@ -34,9 +34,12 @@ impl Ages {
         let mut longest = BinaryHeap::new();
         let mut later_millis = self.started_millis;
         move |number, identity, millis| {
+            if let Some(at) = self.made_at.get(&number) {
+                return now.saturating_sub(*at);
+            }
             // One that is not known has just come, or has arrived after its attempt seemed to fail.
             if self.started_as.is_none_or(|first| first.id != identity.id || identity.count > first.count) {
-                return self.made_at.get(&number).map_or(Duration::ZERO, |at| now.saturating_sub(*at));
+                return Duration::ZERO;
             }
             longest.push(Reverse(later_millis.saturating_sub(millis)));
             if longest.len() > DOUBTED_PAUSES {

@@ -19,6 +19,9 @@ const REQUESTS_PER_SYNC_POINT: u32 = 8;
 /// The backlog is saved once a round has taken this long.
 const SAVE_AFTER: Duration = Duration::from_secs(2);
 
+/// With this many chunks in the way, a new generation brings the latest writes sooner.
+const LONG_BACKLOG: usize = 300;
+
 /// See the head of this file. Times are those of the monotonic clock.
 pub(super) struct Backlog {
     core: Arc<Core>,
@@ -62,14 +65,14 @@ impl Backlog {
     pub(super) fn begin_archive(&mut self) -> Result<u128> {
         self.check_open()?;
         self.has_base = false;
+        self.outbox.drop_unsaved();
         self.tail = None;
         Ok(self.tail.insert(Tail::begin(&self.core, self.options.max_kept_bytes)).archive)
     }
 
-    /// Takes note that the archive has a generation. Returns whether chunks wait.
-    pub(super) fn note_base(&mut self) -> bool {
+    /// Takes note that the archive has a generation.
+    pub(super) fn note_base(&mut self) {
         self.has_base = true;
-        self.outbox.front().is_some()
     }
 
     /// Lets go of the log if the archive is broken. Returns whether it goes on.
@@ -93,22 +96,36 @@ impl Backlog {
         self.tail.as_mut().map_or(Ok(None), Tail::add_sync_point)
     }
 
-    /// Whether the current archive has the write `last`, and nothing earlier waits.
+    /// Whether the current archive has the write `last`.
     pub(super) fn has_sent(&self, last: SeqNo) -> bool {
         self.tail.as_ref().is_some_and(|tail| {
-            let is_later = |chunk: Chunk| chunk.archive == tail.archive && chunk.first > last;
-            tail.has_read(last) && self.outbox.front().is_none_or(is_later)
+            tail.has_read(last) && self.outbox.front(tail.archive).is_none_or(|chunk| chunk.first > last)
         })
     }
 
-    /// The chunk to send next. It stays until it [has arrived](Backlog::note_sent).
-    pub(super) fn front(&mut self) -> Result<Option<(Chunk, Slice)>> {
-        self.check_open()?;
-        if self.outbox.front().is_none() {
+    /// The next chunk of the current archive. It stays until it [has arrived](Backlog::note_sent).
+    pub(super) fn next_current(&mut self) -> Result<Option<(Chunk, Slice)>> {
+        let Some(archive) = self.current() else { return Ok(None) };
+        if self.outbox.front(archive).is_none() {
             self.cut_chunk()?;
         }
-        let Some(chunk) = self.outbox.front() else { return Ok(None) };
-        let bytes = self.outbox.read_front().inspect_err(|_| self.discard(chunk.archive))?;
+        self.front(archive)
+    }
+
+    /// The same for the archives that have ended.
+    pub(super) fn next_earlier(&mut self) -> Result<Option<(Chunk, Slice)>> {
+        let earlier = self.outbox.oldest_archive().filter(|&archive| Some(archive) != self.current());
+        earlier.map_or(Ok(None), |archive| self.front(archive))
+    }
+
+    fn current(&self) -> Option<u128> {
+        self.tail.as_ref().map(|tail| tail.archive)
+    }
+
+    fn front(&mut self, archive: u128) -> Result<Option<(Chunk, Slice)>> {
+        self.check_open()?;
+        let Some(chunk) = self.outbox.front(archive) else { return Ok(None) };
+        let bytes = self.outbox.read_front(archive).inspect_err(|_| self.discard(archive))?;
         Ok(Some((chunk, bytes)))
     }
 
@@ -121,12 +138,16 @@ impl Backlog {
         Ok(())
     }
 
-    pub(super) fn note_sent(&mut self, took: Duration) -> Result<()> {
+    pub(super) fn note_sent(&mut self, archive: u128, took: Duration) -> Result<()> {
         self.check_open()?;
-        self.outbox.pop();
+        self.outbox.pop(archive);
         self.share_limit();
         self.request_times = [took, self.request_times[0]];
         self.tend();
+        if self.current() == Some(archive) && self.outbox.saved_chunks(archive) >= LONG_BACKLOG {
+            self.save();
+            self.tail.take_if(|_| self.has_base && self.outbox.unsaved_bytes().is_none());
+        }
         Ok(())
     }
 

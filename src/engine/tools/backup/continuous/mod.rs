@@ -7,10 +7,10 @@
 
 mod ages;
 mod backlog;
+mod job;
 mod options;
 mod outbox;
 mod pruner;
-mod shared;
 mod shipper;
 mod signals;
 mod tail;
@@ -27,7 +27,7 @@ use crate::fs::Background;
 use crate::store::{BackupLag, BackupStats};
 use crate::sync::std_lock;
 use backlog::Backlog;
-use shared::Shared;
+use job::Job;
 use shipper::Shipper;
 use signals::Signals;
 use std::sync::{Arc, Mutex, Weak};
@@ -45,7 +45,7 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 pub struct ContinuousBackup {
     signals: Arc<Signals>,
     /// Weak, so that the memory of a closed store is freed.
-    shared: Weak<Shared>,
+    job: Weak<Job>,
     /// The store shows it in its statistics while this exists.
     _lag: Arc<Mutex<BackupLag>>,
     /// Set if the environment has no threads. The caller of `wait` then does the work.
@@ -83,7 +83,7 @@ impl Db {
         }
         *shown = Arc::downgrade(&lag);
         drop(shown);
-        let shared = Arc::new(Shared {
+        let job = Arc::new(Job {
             core: core.clone(),
             backlog: Mutex::new(Backlog::open(core.clone(), &storage.place, options.clone())),
             storage,
@@ -92,18 +92,19 @@ impl Db {
             turn: Mutex::default(),
             lag: Arc::downgrade(&lag),
         });
-        let shipper = Shipper::new(shared.clone());
+        job.identity_file().note_opening();
+        let shipper = Shipper::new(job.clone());
         let mut stepped = None;
         if env.background() == Background::Stepped {
             stepped = Some(Mutex::new(shipper));
         } else {
-            let tender = shared.clone();
+            let tender = job.clone();
             env.spawn("esker-backlog", Box::new(move || tender.tend_backlog()))
                 .and_then(|_| env.spawn("esker-backup", Box::new(move || shipper.run())))
                 .map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?;
         }
-        let shared = Arc::downgrade(&shared);
-        Ok(ContinuousBackup { signals, shared, _lag: lag, stepped, origin: Origin::default() })
+        let job = Arc::downgrade(&job);
+        Ok(ContinuousBackup { signals, job, _lag: lag, stepped, origin: Origin::default() })
     }
 }
 
@@ -151,8 +152,8 @@ impl Drop for ContinuousBackup {
             return;
         }
         // The shipper may hang in a request until the process ends.
-        if let Some(shared) = self.shared.upgrade() {
-            std_lock(&shared.backlog).close();
+        if let Some(job) = self.job.upgrade() {
+            std_lock(&job.backlog).close();
         }
         self.signals.stop();
     }

@@ -1,4 +1,5 @@
-//! [`Outbox`]: the chunks that wait to be sent, in order. Those that wait long are saved in files of the store,
+//! [`Outbox`]: the chunks that wait to be sent, in order for each archive.
+//! Those that wait long are saved in files of the store,
 //! so that they survive a restart. A chunk is always sent as it was made, so sending it twice does no harm.
 
 use crate::context::StoreContext;
@@ -31,10 +32,12 @@ pub(super) struct Outbox {
     /// Each header's checksum covers this name, so that no chunk goes to another place.
     place: String,
     saved: VecDeque<Saved>,
-    /// The chunk after those.
+    /// The chunk after those. It is of the current archive.
     unsaved: Option<(Chunk, Slice)>,
     /// The length of each file, by its number.
     files: BTreeMap<u64, u64>,
+    /// The highest number that a file has had.
+    last_file: u64,
     /// The last file, while it takes chunks.
     open: Option<(u64, Box<dyn WritableFile>)>,
 }
@@ -42,19 +45,30 @@ pub(super) struct Outbox {
 impl Outbox {
     pub(super) fn new(store: Arc<StoreContext>, place: &BackupPlace) -> Outbox {
         let place = place.to_string();
-        Outbox { store, place, saved: VecDeque::new(), unsaved: None, files: BTreeMap::new(), open: None }
+        Outbox {
+            store,
+            place,
+            saved: VecDeque::new(),
+            unsaved: None,
+            files: BTreeMap::new(),
+            last_file: 0,
+            open: None,
+        }
     }
 
-    /// Takes over what earlier backups have left. What cannot be read becomes a gap, of which restores warn.
+    /// Takes over what earlier backups have left. What is damaged becomes a gap, of which restores warn.
     pub(super) fn load(&mut self) {
         let env = self.store.env.clone();
         let names = env.read_dir(&self.folder()).unwrap_or_default();
         let mut numbers =
             Vec::from_iter(names.iter().filter_map(|name| name.strip_prefix(UNSENT)?.parse().ok()));
         numbers.sort_unstable();
+        self.last_file = numbers.last().copied().unwrap_or(0);
         for file in numbers {
             let bytes = env.open(&self.path(file)).and_then(|source| source.read(0, source.len() as usize));
-            let bytes = bytes.unwrap_or_default();
+            // The next start may be able to read it, and then sends the later ones too.
+            let report = |error| self.store.events.report(&Error::io(&self.path(file), "read", error));
+            let Ok(bytes) = bytes.map_err(report) else { break };
             self.files.insert(file, bytes.len() as u64);
             let mut start = 0;
             while let Some(saved) = self.parse(file, &bytes, start) {
@@ -111,13 +125,37 @@ impl Outbox {
         self.unsaved = Some((chunk, bytes));
     }
 
-    pub(super) fn front(&self) -> Option<Chunk> {
-        self.saved.front().map(|saved| saved.chunk).or(self.unsaved.as_ref().map(|(chunk, _)| *chunk))
+    /// Forgets the chunk that is only in memory.
+    pub(super) fn drop_unsaved(&mut self) {
+        self.unsaved = None;
     }
 
-    /// The bytes of the first chunk.
-    pub(super) fn read_front(&self) -> Result<Slice> {
-        let Some(&Saved { chunk, file, offset, len }) = self.saved.front() else {
+    /// The index of the first saved chunk of the oldest archive, or of the newest one.
+    fn start_of(&self, archive: u128) -> usize {
+        if self.oldest_archive() == Some(archive) {
+            return 0;
+        }
+        self.saved.partition_point(|saved| saved.chunk.archive != archive)
+    }
+
+    pub(super) fn oldest_archive(&self) -> Option<u128> {
+        self.saved.front().map(|saved| saved.chunk.archive)
+    }
+
+    /// How many chunks of the newest archive are saved.
+    pub(super) fn saved_chunks(&self, archive: u128) -> usize {
+        self.saved.len() - self.start_of(archive)
+    }
+
+    /// The first chunk of the oldest archive, or of the newest one.
+    pub(super) fn front(&self, archive: u128) -> Option<Chunk> {
+        let saved = self.saved.get(self.start_of(archive)).map(|saved| saved.chunk);
+        saved.or(self.unsaved.as_ref().map(|(chunk, _)| *chunk))
+    }
+
+    /// The bytes of that chunk.
+    pub(super) fn read_front(&self, archive: u128) -> Result<Slice> {
+        let Some(&Saved { chunk, file, offset, len }) = self.saved.get(self.start_of(archive)) else {
             return Ok(self.unsaved.as_ref().map(|(_, bytes)| bytes.clone()).unwrap_or_default());
         };
         let path = self.path(file);
@@ -133,8 +171,8 @@ impl Outbox {
         Ok(bytes)
     }
 
-    pub(super) fn pop(&mut self) {
-        if self.saved.pop_front().is_none() {
+    pub(super) fn pop(&mut self, archive: u128) {
+        if self.saved.remove(self.start_of(archive)).is_none() {
             self.unsaved = None;
         }
         self.remove_sent();
@@ -185,7 +223,8 @@ impl Outbox {
 
     fn create(&mut self) -> Result<(u64, Box<dyn WritableFile>)> {
         let env = &*self.store.env;
-        let file = self.files.last_key_value().map_or(1, |(last, _)| last.saturating_add(1));
+        self.last_file = self.last_file.saturating_add(1);
+        let file = self.last_file;
         let path = self.path(file);
         create_dir(env, &self.folder())?;
         let writer = env.create(&path).and_then(|writer| env.sync_dir(&self.folder()).map(|()| writer));

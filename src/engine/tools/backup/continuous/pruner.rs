@@ -2,8 +2,8 @@
 //! catalogs, so it runs beside the shipping.
 
 use super::ages::Ages;
-use super::shared::Shared;
-use crate::error::Result;
+use super::job::Job;
+use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::sync::std_lock;
 use crate::tools::backup::catalog::Catalog;
@@ -17,9 +17,12 @@ use std::time::Duration;
 /// The pause after a failure, or while the place is full.
 const RETRY_PAUSE: Duration = Duration::from_secs(300);
 
+/// The end of the backup interrupts a pruning only after this time, so that a program that runs briefly gets on.
+const MIN_CHECK: Duration = Duration::from_secs(5);
+
 /// See the head of this file. Times are those of the monotonic clock.
 pub(super) struct Pruner {
-    shared: Arc<Shared>,
+    job: Arc<Job>,
     ages: Ages,
     /// When the last pruning began.
     began_at: Option<Duration>,
@@ -29,18 +32,18 @@ pub(super) struct Pruner {
 }
 
 impl Pruner {
-    pub(super) fn new(shared: Arc<Shared>) -> Pruner {
-        let ages = Ages::new(shared.now(), shared.storage.env.now_millis(), shared.identity_file().saved());
-        Pruner { shared, ages, began_at: None, has_news: false, thread: None }
+    pub(super) fn new(job: Arc<Job>) -> Pruner {
+        let ages = Ages::new(job.now(), job.storage.env.now_millis(), job.identity_file().saved());
+        Pruner { job, ages, began_at: None, has_news: false, thread: None }
     }
 
     pub(super) fn note_generation(&mut self, number: u64) {
         let made_at = &mut self.ages.made_at;
         // Higher numbers are of removed generations.
         made_at.split_off(&number);
-        made_at.insert(number, self.shared.now());
+        made_at.insert(number, self.job.now());
         // Only the newest of the old ones decides anything.
-        let is_old = |at: &Duration| self.shared.has_passed(self.shared.options.keep_for, Some(*at));
+        let is_old = |at: &Duration| self.job.has_passed(self.job.options.keep_for, Some(*at));
         while made_at.values().nth(1).is_some_and(is_old) {
             made_at.pop_first();
         }
@@ -52,37 +55,36 @@ impl Pruner {
         if self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) || !self.is_due(is_full) {
             return;
         }
-        self.began_at = Some(self.shared.now());
+        self.began_at = Some(self.job.now());
         self.has_news = false;
-        let shared = self.shared.clone();
+        let job = self.job.clone();
         let ages = self.ages.clone();
-        let env = &self.shared.storage.env;
+        let env = &self.job.storage.env;
         let has_threads = env.background() != Background::Stepped;
-        self.thread = has_threads
-            .then(|| env.spawn("esker-prune", Box::new(move || run(&shared, &ages))).ok())
-            .flatten();
+        self.thread =
+            has_threads.then(|| env.spawn("esker-prune", Box::new(move || run(&job, &ages))).ok()).flatten();
         if self.thread.is_none() {
-            run(&self.shared, &self.ages);
+            run(&self.job, &self.ages);
         }
     }
 
     fn is_due(&self, is_full: bool) -> bool {
-        let shared = &self.shared;
-        let Some(lag) = shared.lag.upgrade() else { return false };
+        let job = &self.job;
+        let Some(lag) = job.lag.upgrade() else { return false };
         let lag = std_lock(&lag);
         if is_full || lag.pruning_error.is_some() {
-            return shared.has_passed(RETRY_PAUSE, self.began_at);
+            return job.has_passed(RETRY_PAUSE, self.began_at);
         }
         // From then on, all generations of earlier runs are known to be old.
-        let proven_at = self.ages.started_at.saturating_add(shared.options.keep_for);
+        let proven_at = self.ages.started_at.saturating_add(job.options.keep_for);
         if self.ages.started_as.is_some()
             && self.began_at.is_some_and(|at| at < proven_at)
-            && shared.now() >= proven_at
+            && job.now() >= proven_at
         {
             return true;
         }
         (self.has_news || !lag.stats.rivals.is_empty())
-            && shared.has_passed(shared.options.generation_interval, self.began_at)
+            && job.has_passed(job.options.generation_interval, self.began_at)
     }
 
     /// Waits for a pruning that is running.
@@ -94,18 +96,19 @@ impl Pruner {
 }
 
 /// A failure loses nothing, but lets the place grow without bound.
-fn run(shared: &Shared, ages: &Ages) {
-    let failure = prune(shared, ages).err().map(|error| format!("old backups were not removed: {error}"));
-    failure.iter().for_each(|text| shared.core.store.events.report(text));
-    shared.show(|lag| lag.pruning_error = failure);
+fn run(job: &Job, ages: &Ages) {
+    let failure = prune(job, ages).err().filter(|error| !matches!(error, Error::Closed));
+    let failure = failure.map(|error| format!("old backups were not removed: {error}"));
+    failure.iter().for_each(|text| job.core.store.events.report(text));
+    job.show(|lag| lag.pruning_error = failure);
 }
 
-fn prune(shared: &Shared, ages: &Ages) -> Result<()> {
-    let backups = Backups::open_in(shared.storage.env.clone(), shared.storage.place.clone())?;
-    let (Some(own), _) = shared.identity_file().next(false, |id| backups.last_count(id))? else {
+fn prune(job: &Job, ages: &Ages) -> Result<()> {
+    let backups = Backups::open_in(job.storage.env.clone(), job.storage.place.clone())?;
+    let (Some(own), _) = job.identity_file().next(false, |id| backups.last_count(id))? else {
         return Ok(());
     };
-    let mut age_of = ages.at(shared.now());
+    let mut age_of = ages.at(job.now());
     let mut stores = BTreeSet::new();
     // The count of the generation with which the oldest moment that must stay begins.
     let mut first_needed = None;
@@ -116,7 +119,7 @@ fn prune(shared: &Shared, ages: &Ages) -> Result<()> {
             return false;
         };
         if first_needed.is_none()
-            && age_of(generation.number, identity, generation.created_millis) >= shared.options.keep_for
+            && age_of(generation.number, identity, generation.created_millis) >= job.options.keep_for
         {
             first_needed = Some(identity.count);
             return false;
@@ -124,24 +127,26 @@ fn prune(shared: &Shared, ages: &Ages) -> Result<()> {
         // A catalog may arrive after that of a later backup.
         first_needed.is_some_and(|count| identity.count <= count)
     };
-    let pruned = backups.prune(is_old, Some(&shared.turn));
+    let began_at = job.now();
+    let gives_up = || job.signals.is_stopped() && job.has_passed(MIN_CHECK, Some(began_at));
+    let pruned = backups.prune(is_old, &gives_up, Some(&job.turn));
     if stores.len() > 1 {
-        note_rivals(shared, &Lineage::read(&backups)?, own.id);
+        note_rivals(job, &Lineage::read(&backups)?, own.id);
     } else if pruned.is_ok() {
-        shared.show(|lag| lag.stats.rivals.clear());
+        job.show(|lag| lag.stats.rivals.clear());
     }
     pruned
 }
 
-fn note_rivals(shared: &Shared, lineage: &Lineage, own: u128) {
+fn note_rivals(job: &Job, lineage: &Lineage, own: u128) {
     let tips = lineage.tips().into_iter().map(|tip| &lineage.timelines[tip]);
     let others = tips.filter(|tip| tip.entries[0].generation.identity != Some(own));
     let rivals = Vec::from_iter(others.map(|tip| tip.number()));
-    let before = shared.show(|lag| std::mem::replace(&mut lag.stats.rivals, rivals.clone()));
+    let before = job.show(|lag| std::mem::replace(&mut lag.stats.rivals, rivals.clone()));
     if !rivals.is_empty() && before.is_none_or(|before| before.is_empty()) {
-        shared.core.store.events.report(&format_args!(
+        job.core.store.events.report(&format_args!(
             "{} has the history of another store, whose writes this one lacks; see `esker backup list`",
-            shared.storage.place
+            job.storage.place
         ));
     }
 }

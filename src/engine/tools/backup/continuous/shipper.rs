@@ -6,11 +6,12 @@
 //!       └────────────┴───────────────────┘ the archive breaks, or its generation is removed
 //! ```
 
+use super::job::Job;
 use super::pruner::Pruner;
-use super::shared::Shared;
 use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::sync::std_lock;
+use crate::tools::backup::archive::Chunk;
 use crate::tools::backup::catalog::{self, Catalog, Generation};
 use crate::tools::backup::create::{Continued, backup};
 use crate::tools::backup::storage::Storage;
@@ -31,7 +32,10 @@ const LONG_PAUSE: Duration = Duration::from_secs(300);
 /// How often a check of the generation reads its whole catalog, which finds damage too.
 const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
 
-/// In each state, the chunks of earlier archives are sent first.
+/// How long each round sends the chunks of earlier archives. They hold only moments, and no write that is missing.
+const FOR_EARLIER_ARCHIVES: Duration = Duration::from_secs(1);
+
+/// Whether a restore can use the log that is sent now.
 enum State {
     /// The store keeps no log for the backup. Only a generation can bring its writes there.
     NoArchive,
@@ -76,7 +80,7 @@ struct Round {
 
 /// See the head of this file. Times are those of the monotonic clock.
 pub(super) struct Shipper {
-    shared: Arc<Shared>,
+    job: Arc<Job>,
     state: State,
     pruner: Pruner,
     started_at: Duration,
@@ -86,58 +90,59 @@ pub(super) struct Shipper {
 }
 
 impl Shipper {
-    pub(super) fn new(shared: Arc<Shared>) -> Shipper {
+    pub(super) fn new(job: Arc<Job>) -> Shipper {
         Shipper {
             state: State::NoArchive,
-            pruner: Pruner::new(shared.clone()),
-            started_at: shared.now(),
+            pruner: Pruner::new(job.clone()),
+            started_at: job.now(),
             attempted_at: None,
             attempt_error: None,
-            shared,
+            job,
         }
     }
 
     /// Works until the backup is stopped or the store is closed.
     pub(super) fn run(mut self) {
-        let shared = self.shared.clone();
-        let _alone = std_lock(&shared.core.locks.shipping);
-        while shared.core.store.health.check_open().is_ok() && !shared.signals.is_stopped() {
-            let deadline = shared.after_interval();
-            let seen = shared.signals.last_ticket();
+        let job = self.job.clone();
+        let _alone = std_lock(&job.core.locks.shipping);
+        while job.core.store.health.check_open().is_ok() && !job.signals.is_stopped() {
+            let deadline = job.after_interval();
+            let seen = job.signals.last_ticket();
             self.step();
-            shared.signals.sleep(deadline, seen, || false);
+            job.signals.sleep(deadline, seen, || false);
         }
         self.pruner.join();
     }
 
     fn round(&self) -> Round {
-        Round { ticket: self.shared.signals.last_ticket(), began_at: self.shared.now() }
+        Round { ticket: self.job.signals.last_ticket(), began_at: self.job.now() }
     }
 
     /// Sends all writes so far, by a generation if one is needed and due.
     pub(super) fn step(&mut self) {
-        // The latest writes must not wait for the backlog of an earlier archive.
-        let is_urgent = matches!(self.state, State::NoArchive) && self.is_generation_due();
-        let mut outcome = if is_urgent { Ok(()) } else { self.ship() };
+        let mut outcome = self.ship();
         // Also after a failure, whose cause may lie in the old generation.
         if self.is_generation_due() {
             outcome = self.add_generation();
-            self.attempted_at = Some(self.shared.now());
+            self.attempted_at = Some(self.job.now());
             self.attempt_error = outcome.as_ref().err().map(Error::to_string);
         }
         let is_full = outcome.as_ref().is_err_and(Error::is_out_of_space);
         if let Err(error) = outcome {
             self.note_failure(error);
         }
-        self.pruner.step(is_full);
+        // It would remove the files of a failed generation, which the next attempt needs.
+        if is_full || self.attempt_error.is_none() {
+            self.pruner.step(is_full);
+        }
     }
 
     /// Sends the log, and saves what it could not send.
     fn ship(&mut self) -> Result<()> {
         let round = self.round();
-        std_lock(&self.shared.backlog).round_began_at = Some(round.began_at);
+        std_lock(&self.job.backlog).round_began_at = Some(round.began_at);
         let outcome = self.send_log().and_then(|sent| sent.map_or(Ok(()), |last| self.confirm(round, last)));
-        let mut backlog = std_lock(&self.shared.backlog);
+        let mut backlog = std_lock(&self.job.backlog);
         backlog.round_began_at = None;
         if outcome.is_err() {
             backlog.save();
@@ -150,23 +155,35 @@ impl Shipper {
 
     /// Returns the last write, unless the archive breaks before it.
     fn send_log(&self) -> Result<Option<SeqNo>> {
-        let Shared { backlog, storage, .. } = &*self.shared;
+        let backlog = &self.job.backlog;
         let goal = std_lock(backlog).add_sync_point()?;
+        let began_at = self.job.now();
+        while !self.job.has_passed(FOR_EARLIER_ARCHIVES, Some(began_at)) {
+            let Some((chunk, bytes)) = std_lock(backlog).next_earlier()? else { break };
+            self.send(chunk, &bytes)?;
+        }
         while !goal.is_some_and(|last| std_lock(backlog).has_sent(last)) {
-            let Some((chunk, bytes)) = std_lock(backlog).front()? else { return Ok(None) };
-            let began_at = self.shared.now();
-            match chunk.write(storage, &bytes) {
-                // Somebody has removed the archive from its directory.
-                Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-                    std_lock(backlog).discard(chunk.archive);
-                    continue;
-                }
-                written => written?,
-            }
-            std_lock(backlog).note_sent(self.shared.now().saturating_sub(began_at))?;
-            self.shared.show(|lag| lag.stats.shipped_bytes += bytes.len() as u64);
+            let Some((chunk, bytes)) = std_lock(backlog).next_current()? else { return Ok(None) };
+            self.send(chunk, &bytes)?;
         }
         Ok(goal)
+    }
+
+    fn send(&self, chunk: Chunk, bytes: &[u8]) -> Result<()> {
+        let job = &self.job;
+        let began_at = job.now();
+        match chunk.write(&job.storage, bytes) {
+            Ok(()) => {
+                job.show(|lag| lag.stats.shipped_bytes += bytes.len() as u64);
+                std_lock(&job.backlog).note_sent(chunk.archive, job.now().saturating_sub(began_at))
+            }
+            // Somebody has removed the archive from its directory.
+            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                std_lock(&job.backlog).discard(chunk.archive);
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Takes note that the archive has the write `last`.
@@ -176,13 +193,13 @@ impl Shipper {
             State::FirstGeneration { sent } => *sent = Some((round, last)),
             State::Archiving(base) => {
                 // Anybody may remove a generation, and an archive is worthless without one.
-                let is_new_promise = last > base.seen_with || self.shared.signals.is_awaited();
-                if is_new_promise && !base.is_there(&self.shared.storage)? {
-                    std_lock(&self.shared.backlog).discard(base.archive);
-                    self.shared.show(|lag| lag.stats.seqno = None);
+                let is_new_promise = last > base.seen_with || self.job.signals.is_awaited();
+                if is_new_promise && !base.is_there(&self.job.storage)? {
+                    std_lock(&self.job.backlog).discard(base.archive);
+                    self.job.show(|lag| lag.stats.seqno = None);
                     let what =
                         "the generation of the continuous backup is removed or damaged; a new one follows";
-                    self.shared.core.store.events.report(&what);
+                    self.job.core.store.events.report(&what);
                 } else {
                     base.seen_with = last;
                     self.note_success(round, last);
@@ -193,39 +210,39 @@ impl Shipper {
     }
 
     fn is_generation_due(&self) -> bool {
-        let shared = &self.shared;
-        let interval = shared.options.generation_interval;
-        let has_paused = |pause: Duration| shared.has_passed(pause.min(interval), self.attempted_at);
+        let job = &self.job;
+        let interval = job.options.generation_interval;
+        let has_paused = |pause: Duration| job.has_passed(pause.min(interval), self.attempted_at);
         if let State::Archiving(base) = &self.state {
             return has_paused(LONG_PAUSE)
-                && shared.has_passed(interval, Some(base.began_at))
-                && shared.core.seqno() > base.generation.seqno;
+                && job.has_passed(interval, Some(base.began_at))
+                && job.core.seqno() > base.generation.seqno;
         }
         // A program often makes its keyspaces just after the start. So the first pauses are shorter.
         let age = self.attempted_at.unwrap_or_default().saturating_sub(self.started_at);
-        has_paused(GENERATION_PAUSE.min(age)) || shared.signals.is_awaited()
+        has_paused(GENERATION_PAUSE.min(age)) || job.signals.is_awaited()
     }
 
     fn add_generation(&mut self) -> Result<()> {
-        let shared = self.shared.clone();
+        let job = self.job.clone();
         let archive = if let State::Archiving(base) = &self.state {
             base.archive
         } else {
-            let archive = std_lock(&shared.backlog).begin_archive()?;
+            let archive = std_lock(&job.backlog).begin_archive()?;
             self.state = State::FirstGeneration { sent: None };
             archive
         };
         let is_first = matches!(self.state, State::FirstGeneration { .. });
-        let is_stopped = &|| shared.signals.is_stopped();
+        let is_stopped = &|| job.signals.is_stopped();
         let continued = Continued { archive, is_ready: AtomicBool::new(!is_first), is_stopped };
         let make = || {
-            let _turn = std_lock(&shared.turn);
-            backup(&shared.core, shared.storage.place.clone(), &shared.core.store.dir, true, Some(&continued))
+            let _turn = std_lock(&job.turn);
+            backup(&job.core, job.storage.place.clone(), &job.core.store.dir, true, Some(&continued))
         };
         let round = self.round();
         let made = self.ship_beside(&make, &continued.is_ready);
         if made.is_err() && is_first {
-            std_lock(&shared.backlog).discard(archive);
+            std_lock(&job.backlog).discard(archive);
             self.state = State::NoArchive;
         }
         self.note_generation(archive, made?.generation, round);
@@ -236,14 +253,10 @@ impl Shipper {
         let seqno = generation.seqno;
         self.pruner.note_generation(generation.number);
         self.attempt_error = None;
-        let read_whole_at = self.shared.now();
+        let read_whole_at = self.job.now();
         let base = Base { archive, generation, began_at: round.began_at, seen_with: seqno, read_whole_at };
         let before = std::mem::replace(&mut self.state, State::Archiving(Box::new(base)));
-        let has_earlier_chunks = std_lock(&self.shared.backlog).note_base();
-        // A program that runs briefly would otherwise never send them. The next round reports a failure.
-        if has_earlier_chunks {
-            let _ = self.ship();
-        }
+        std_lock(&self.job.backlog).note_base();
         self.note_success(round, seqno);
         if let State::FirstGeneration { sent: Some((round, last)) } = before {
             self.note_success(round, last);
@@ -252,26 +265,26 @@ impl Shipper {
 
     /// Goes on sending the log, once the place `is_ready`, while another thread calls `work`, which may take hours.
     fn ship_beside<T: Send>(&mut self, work: &(impl Fn() -> T + Sync), is_ready: &AtomicBool) -> T {
-        let shared = self.shared.clone();
-        if shared.storage.env.background() == Background::Stepped {
+        let job = self.job.clone();
+        if job.storage.env.background() == Background::Stepped {
             return work();
         }
         let is_done = AtomicBool::new(false);
         let work_and_tell = || {
             let result = work();
             is_done.store(true, SeqCst);
-            shared.signals.wake();
+            job.signals.wake();
             result
         };
         thread::scope(|scope| {
             let builder = thread::Builder::new().name("esker-backup".to_owned());
             let Ok(worker) = builder.spawn_scoped(scope, work_and_tell) else { return work() };
             let is_over = || is_done.load(SeqCst) || worker.is_finished();
-            let mut deadline = shared.after_interval();
-            let mut seen = shared.signals.last_ticket();
-            while shared.signals.sleep(deadline, seen, is_over) && !is_over() {
-                deadline = shared.after_interval();
-                seen = shared.signals.last_ticket();
+            let mut deadline = job.after_interval();
+            let mut seen = job.signals.last_ticket();
+            while job.signals.sleep(deadline, seen, is_over) && !is_over() {
+                deadline = job.after_interval();
+                seen = job.signals.last_ticket();
                 // A first generation may still bring what the callers wait for.
                 if is_ready.load(SeqCst)
                     && let Err(error) = self.ship()
@@ -285,39 +298,39 @@ impl Shipper {
     }
 
     fn note_success(&self, round: Round, last: SeqNo) {
-        self.shared.show(|lag| {
+        self.job.show(|lag| {
             lag.stats.seqno = lag.stats.seqno.max(Some(last));
             lag.stats.error.clone_from(&self.attempt_error);
             lag.complete_at = round.began_at.max(lag.complete_at);
         });
-        self.shared.signals.answer(round.ticket);
+        self.job.signals.answer(round.ticket);
     }
 
     fn note_failure(&self, error: Error) {
-        let is_first = self.shared.show(|lag| lag.stats.error.replace(error.to_string()).is_none());
+        let is_first = self.job.show(|lag| lag.stats.error.replace(error.to_string()).is_none());
         if is_first == Some(true) && !matches!(error, Error::Closed) {
-            let events = &self.shared.core.store.events;
+            let events = &self.job.core.store.events;
             events.report(&format_args!("the continuous backup has failed, and keeps trying: {error}"));
         }
-        self.shared.signals.fail(error);
+        self.job.signals.fail(error);
     }
 }
 
 impl Drop for Shipper {
     fn drop(&mut self) {
-        let shared = &self.shared;
-        if shared.core.is_inherited() {
+        let job = &self.job;
+        if job.core.is_inherited() {
             return;
         }
         if let State::Archiving(base) = &self.state
             && base.seen_with > base.generation.seqno
-            && shared.core.store.health.check_open().is_ok()
+            && job.core.store.health.check_open().is_ok()
         {
-            let millis = shared.storage.env.now_millis();
-            shared.identity_file().note_reached(base.generation.as_parent(base.seen_with, millis));
+            let millis = job.storage.env.now_millis();
+            job.identity_file().note_reached(base.generation.as_parent(base.seen_with, millis));
         }
-        std_lock(&shared.backlog).close();
-        shared.signals.stop();
-        shared.signals.end();
+        std_lock(&job.backlog).close();
+        job.signals.stop();
+        job.signals.end();
     }
 }

@@ -103,7 +103,7 @@ impl Tail {
             return Ok(None);
         }
         if last >= self.sync_points.back().map_or(self.next, |point| point.last + 1) {
-            committer.sync_to_device(lsn)?;
+            committer.sync_under_locks(lsn)?;
             self.sync_points.push_back(SyncPoint { end, last, millis });
         }
         Ok(Some(last))

@@ -143,6 +143,9 @@ fn newest(backups: &Backups, path: &Path) -> Result<Generation, Failure> {
         )));
     };
     let older = Vec::from_iter(of_clusters);
+    for error in older.iter().filter_map(|read| read.as_ref().err()) {
+        say(&format!("warning: an older generation may be of another cluster: {error}"));
+    }
     refuse_rivals(&newest, older.iter().flatten())?;
     match Description::decode(&newest.state, &newest.nodes)?.losses().first() {
         Some(loss) if !older.is_empty() => Err(Failure::new(format!(
@@ -172,7 +175,9 @@ fn refuse_rivals<'a>(
         format!("`--generation {number}` for the one with {size} on {} nodes as of {time}", nodes.len())
     };
     let choices = Vec::from_iter(rivals.into_iter().map(choice)).join(", or ");
-    Err(Failure::new(format!("the backups are of several clusters; add {choices}")))
+    Err(Failure::new(format!(
+        "the backups are of several clusters; add {choices}; or remove those of the others"
+    )))
 }
 
 pub(super) fn unreadable(why: impl std::fmt::Display) -> Failure {

@@ -1,4 +1,4 @@
-//! [`Shared`]: what the threads of a continuous backup have in common.
+//! [`Job`]: what the threads of a continuous backup have in common.
 
 use super::backlog::Backlog;
 use super::options::ContinuousOptions;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 /// See the head of this file.
-pub(super) struct Shared {
+pub(super) struct Job {
     pub(super) core: Arc<Core>,
     pub(super) storage: Storage,
     pub(super) options: ContinuousOptions,
@@ -22,7 +22,7 @@ pub(super) struct Shared {
     pub(super) lag: Weak<Mutex<BackupLag>>,
 }
 
-impl Shared {
+impl Job {
     /// The time of the monotonic clock.
     pub(super) fn now(&self) -> Duration {
         self.storage.env.monotonic()

@@ -1,0 +1,80 @@
+//! [`Descent`]: what a store remembers of where it came from, in the file `STORE-ORIGIN`.
+
+use crate::error::Result;
+use crate::fs::Env;
+use crate::fs::filename::STORE_ORIGIN;
+use crate::record::text::{TextFormat, numbers};
+use std::path::Path;
+
+const FORMAT: TextFormat = TextFormat { name: "esker-store-origin", version: 1, advice: "remove it" };
+
+/// The store and the moment that a restored or copied store came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Parent {
+    /// The [identity](crate::Generation::identity) of that store.
+    pub identity: Option<u128>,
+    /// The generation of that store which the restore began with, or which preceded the copy.
+    pub generation: u64,
+    /// The last write that both stores are known to share.
+    pub seqno: u64,
+    /// No shared write is later than this, in milliseconds since 1970.
+    pub millis: u64,
+    /// The last write that the backups had of that store then. Above `seqno` if the restore left writes out.
+    pub known_seqno: u64,
+}
+
+impl Parent {
+    pub(super) fn encode(self) -> String {
+        let Parent { identity, generation, seqno, millis, known_seqno } = self;
+        let id = identity.map_or_else(|| "unknown".to_owned(), |id| format!("{id:032x}"));
+        format!("{generation} {seqno} {millis} {known_seqno} {id}")
+    }
+
+    pub(super) fn decode(text: &str) -> Option<Parent> {
+        let ([generation, seqno, millis, known_seqno], id) = numbers(text)?;
+        let identity = if id == "unknown" { None } else { Some(u128::from_str_radix(id, 16).ok()?) };
+        Some(Parent { identity, generation, seqno, millis, known_seqno })
+    }
+
+    /// Makes this the parent of the store that is being restored in `dir`.
+    pub(super) fn save(self, env: &dyn Env, dir: &Path) -> Result<()> {
+        Descent { parent: Some(self), ..Descent::default() }.write(env, dir)
+    }
+}
+
+/// The content of the file.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Descent {
+    pub(super) parent: Option<Parent>,
+    /// How far the store was backed up. This becomes the parent of a copy.
+    pub(super) reached: Option<Parent>,
+    /// The last write at the first opening that was not compared with the log archive yet.
+    pub(super) opened_with: Option<u64>,
+}
+
+impl Descent {
+    /// A file that cannot be read counts as empty. The store is then a rival of its parent.
+    pub(super) fn read(env: &dyn Env, dir: &Path) -> Descent {
+        let mut descent = Descent::default();
+        let read = FORMAT.read(env, &dir.join(STORE_ORIGIN), |word, rest| {
+            match word {
+                "parent" => descent.parent = Some(Parent::decode(rest)?),
+                "reached" => descent.reached = Some(Parent::decode(rest)?),
+                "opened" => descent.opened_with = Some(rest.parse().ok()?),
+                _ => return None,
+            }
+            Some(())
+        });
+        if read.is_ok() { descent } else { Descent::default() }
+    }
+
+    pub(super) fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {
+        let lines = [
+            self.parent.map(|parent| format!("parent {}", parent.encode())),
+            self.reached.map(|reached| format!("reached {}", reached.encode())),
+            self.opened_with.map(|seqno| format!("opened {seqno}")),
+        ];
+        FORMAT.write(env, dir, STORE_ORIGIN, lines.into_iter().flatten())
+    }
+}
