@@ -137,8 +137,7 @@ fn own_problems(server: &Server) -> Vec<Problem> {
         let severity = if is_alone { Severity::Warning } else { Severity::UnsafeToStop };
         problems.push(Problem::new("damaged_table", severity, text.to_owned()));
     }
-    problems.extend(stats.backup.as_ref().and_then(backup_behind));
-    problems.extend(stats.backup.as_ref().and_then(rival_history));
+    problems.extend(stats.backup.iter().flat_map(backup_problems));
     problems.extend(stopped_commands(server));
     for text in server.config.unclear_options() {
         problems.push(Problem::new("option_unclear", Severity::Warning, text));
@@ -146,11 +145,17 @@ fn own_problems(server: &Server) -> Vec<Problem> {
     problems
 }
 
+/// What is wrong with the node's continuous backup.
+pub(crate) fn backup_problems(stats: &BackupStats) -> impl Iterator<Item = Problem> {
+    [backup_behind(stats), rival_history(stats)].into_iter().flatten()
+}
+
 fn rival_history(stats: &BackupStats) -> Option<Problem> {
     let number = stats.rivals.first()?;
     let text = format!(
-        "`backup-to` has history {number} of another store, whose writes this node lacks; see `esker backup list`, \
-         and then either stop the node and run `esker restore --history {number}`, or remove that history"
+        "at the last hourly check, `backup-to` had history {number} of another store, so a restore cannot tell \
+         which is meant; compare them by `esker backup list`. If this node has the wrong data, stop it, move its \
+         directory away, and restore. Then remove the history that is not wanted"
     );
     Some(Problem::new("rival_history", Severity::Warning, text))
 }

@@ -174,7 +174,7 @@ def assert_same(store, restored):
 def generations(prefix):
     """Looks into MinIO's folder, because a listing would be counted."""
     folder = f"data/backups/{prefix}/generations"
-    return set(os.listdir(folder)) if os.path.isdir(folder) else set()
+    return set(filter(str.isdigit, os.listdir(folder))) if os.path.isdir(folder) else set()
 
 
 def check_refusals():

@@ -94,7 +94,7 @@ struct Remove {
         conflicts_with = "keep"
     )]
     generation: Vec<u64>,
-    /// Remove all generations of this history.
+    /// Remove all generations of this history, which must be replaced or have a rival.
     #[arg(long, value_name = "N", conflicts_with_all = ["generation", "keep"])]
     history: Option<u64>,
     /// Remove all but the newest N generations of each store and cluster. Those of a continuous backup, or without an identity, stay.
@@ -202,11 +202,18 @@ impl Backup {
     }
 }
 
-fn generations_of(backups: &Backups, history: u64) -> Result<Vec<u64>, Failure> {
-    let all = backups.histories()?.into_iter();
-    let mut all = all.map(|one| Vec::from_iter(one.generations.iter().map(|generation| generation.number)));
-    all.find(|numbers| numbers.contains(&history))
-        .ok_or_else(|| Failure::new(format!("there is no history {history}; see `esker backup list`")))
+/// A later backup may get the number of a removed history. So a repeated command must not take the last one.
+fn generations_of(backups: &Backups, number: u64) -> Result<Vec<u64>, Failure> {
+    let all = backups.histories()?;
+    let history = all.iter().find(|one| one.generations.iter().any(|generation| generation.number == number));
+    let history = history.ok_or_else(|| format!("there is no history {number}; see `esker backup list`"))?;
+    if !history.is_replaced && all.iter().filter(|one| !one.is_replaced).count() == 1 {
+        return Err(Failure::new(format!(
+            "history {number} is the one that a restore takes, and has no rival; if it should go all the same, \
+             name its generations with --generation"
+        )));
+    }
+    Ok(history.generations.iter().map(|generation| generation.number).collect())
 }
 
 fn remove_all(backups: &Backups, numbers: &[u64]) -> esker::Result<Kept> {

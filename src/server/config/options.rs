@@ -339,7 +339,7 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     OptionInfo {
         name: "shutdown-timeout",
         kind: "time",
-        what: "How long a stopping node waits for clients to read their answers.",
+        what: "How long a stopping node waits for clients to read their answers, and then for its backup.",
         set: |c, v| value::duration(v.text()?).map(|d| c.shutdown_timeout = d),
         show: |c| value::show_duration(c.shutdown_timeout),
     },

@@ -41,10 +41,22 @@ pub(super) fn restore_if_empty(
             "`backup-restore`: {place} is missing; mount it, or create it for a first start"
         ));
     }
-    let failed = |error: Error| format!("`backup-restore`: {error}");
+    let failed = |error: Error| match error {
+        Error::Invalid { option: "history", .. } => format!(
+            "`backup-restore`: {place} has rival histories; run `esker restore` into the node's directory, which \
+             names them"
+        ),
+        _ => format!("`backup-restore`: {error}"),
+    };
     let backups = match Backups::open(place.clone()) {
-        Ok(backups) if !backups.numbers().map_err(failed)?.is_empty() => backups,
-        Ok(_) | Err(Error::Invalid { .. }) => {
+        Ok(backups) if backups.numbers().map_err(failed)?.is_empty() => {
+            return Err(format!(
+                "`backup-restore`: {place} was used for backups, but has no generation; bring its folder \
+                 `generations` back, or start once without this option"
+            ));
+        }
+        Ok(backups) => backups,
+        Err(Error::Invalid { .. }) => {
             tracing::info!("{place} has no backups, so the node starts empty");
             return Ok(());
         }
@@ -78,6 +90,7 @@ pub(super) async fn finish(backup: Option<ContinuousBackup>, patience: Duration)
     let Some(backup) = backup else { return Ok(()) };
     let why = match tasks::blocking(move || backup.finish(patience)).await {
         Ok(Ok(())) => return Ok(()),
+        Ok(Err(Error::Busy { .. })) => "they were not sent within `shutdown-timeout`".to_owned(),
         Ok(Err(error)) => error.to_string(),
         Err(panic) => panic.to_string(),
     };

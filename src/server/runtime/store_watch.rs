@@ -1,7 +1,9 @@
-//! Watches the store while the server runs. Logs damaged tables, and when the store begins to refuse writes or accepts them
-//! again.
+//! Watches the store while the server runs. Logs damaged tables, problems of the backup, and when the store begins
+//! to refuse writes or accepts them again.
 
+use crate::health::backup_problems;
 use crate::server::{Server, why_no_writes};
+use esker_cluster::Problem;
 use std::time::Duration;
 
 /// How often the store is checked.
@@ -11,12 +13,14 @@ const EVERY: Duration = Duration::from_secs(1);
 /// accepts writes again, tells the node to accept them too. Runs until the future is dropped.
 pub(super) async fn watch_store(server: &Server) {
     let (mut refused, mut damaged) = (None, Vec::new());
+    let mut of_backup = Vec::new();
     loop {
         tokio::time::sleep(EVERY).await;
         let stats = server.db.stats();
         if stats.unreadable_tables > 0 || !damaged.is_empty() {
             log_damaged_tables(server, &mut damaged);
         }
+        log_changes(&mut of_backup, stats.backup.iter().flat_map(backup_problems).collect());
         let reason = why_no_writes(&stats);
         if reason != refused {
             match &reason {
@@ -53,6 +57,18 @@ fn log_damaged_tables(server: &Server, known: &mut Vec<u64>) {
     let now: Vec<u64> = tables.iter().map(|table| table.number).collect();
     for number in known.iter().filter(|number| !now.contains(number)) {
         tracing::info!("the damaged table {number} is gone");
+    }
+    *known = now;
+}
+
+/// Logs the problems that have begun or ended since those that are `known`.
+fn log_changes(known: &mut Vec<Problem>, now: Vec<Problem>) {
+    let lacks = |all: &[Problem], one: &Problem| all.iter().all(|other| other.code != one.code);
+    for problem in now.iter().filter(|problem| lacks(known, problem)) {
+        tracing::warn!("{}", problem.text);
+    }
+    for problem in known.iter().filter(|problem| lacks(&now, problem)) {
+        tracing::info!("the problem `{}` has ended", problem.code);
     }
     *known = now;
 }

@@ -58,7 +58,8 @@ fn a_restored_store_replaces_its_parent_until_that_writes_on() {
     let child = child_of(&parent, Until::End);
     child.put("own").unwrap();
     assert_eq!(result(&child, Until::End), (4, vec![]));
-    assert_eq!(result(&child, Until::Seqno(2)), (2, vec![RestoreWarning::BeginsLater { history: 2 }]));
+    assert_eq!(result(&child, Until::Seqno(2)), (2, vec![]));
+    assert_eq!(result(&child, parent.now()), (3, vec![RestoreWarning::BeginsLater { history: 2 }]));
     assert!(child.db.stats().backup.unwrap().rivals.is_empty());
     parent.put("later").unwrap();
     assert!(has_rivals(&child));
@@ -187,4 +188,49 @@ fn a_reader_of_changes_learns_that_its_position_is_of_another_history() {
     }
     db.release_changes("search").and_then(|_| db.keep_changes("search")).unwrap();
     assert!(is_gone(&db, first));
+}
+
+#[test]
+fn a_repaired_store_does_not_take_the_place_of_its_backups() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let run = |key| {
+        let db = Db::open(path("store")).unwrap();
+        let backup = db.back_up_continuously(path("backups"), ContinuousOptions::new()).unwrap();
+        db.put(key, "v").and_then(|()| db.flush()).and_then(|()| backup.finish(HOUR)).unwrap();
+    };
+    run("lost");
+    let files = std::fs::read_dir(path("store")).unwrap().map(|file| file.unwrap().path());
+    files
+        .filter(|file| file.extension().is_some_and(|kind| kind == "sst"))
+        .try_for_each(std::fs::remove_file)
+        .unwrap();
+    esker::repair(path("store"), esker::RepairOptions::new()).unwrap();
+    run("later");
+    run("last");
+    let histories = Backups::open(path("backups")).unwrap().histories().unwrap();
+    assert!(histories.len() == 2 && !histories[0].is_replaced, "{histories:?}");
+}
+
+#[test]
+fn files_whose_catalogs_are_missing_outlast_the_start_of_another_store() {
+    let lost = with_writes(3);
+    let (name, catalog) = lost.bucket.objects("generations/").pop_first().unwrap();
+    lost.bucket.delete(&name).unwrap();
+    let empty = Backed::start(SimEnv::new(), &lost.bucket, ContinuousOptions::new());
+    empty.env.advance(HOUR);
+    empty.wait();
+    assert_eq!(result(&empty, Until::End), (0, vec![RestoreWarning::LogWithoutGeneration { last: 3 }]));
+    lost.bucket.put(&name, catalog.len() as u64, &mut &catalog[..]).unwrap();
+    assert_eq!(result(&lost, Until::End), (3, vec![]));
+}
+
+#[test]
+fn a_restored_store_whose_clock_is_behind_its_parent_is_named() {
+    let parent = with_writes(1);
+    parent.env.advance(2 * HOUR);
+    let before = parent.now();
+    parent.put("mistake").unwrap();
+    child_of(&parent, Until::End);
+    assert_eq!(result(&parent, before), (2, vec![RestoreWarning::ClockJumped { last: 2 }]));
 }

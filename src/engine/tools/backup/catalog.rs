@@ -17,7 +17,7 @@ pub(super) const GENERATIONS: &str = "generations";
 const FORMAT: TextFormat = TextFormat {
     name: "esker-backup",
     version: 4,
-    advice: "this generation cannot be restored: remove it, and use another",
+    advice: "this generation cannot be restored: use another; removing this one may also remove the log after it",
 };
 
 /// The lines of a catalog up to its archive have fewer bytes than this, besides the path of the store.

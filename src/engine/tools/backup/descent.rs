@@ -51,6 +51,8 @@ pub(super) struct Descent {
     pub(super) reached: Option<Parent>,
     /// The last write at the first opening that was not compared with the log archive yet.
     pub(super) opened_with: Option<u64>,
+    /// The [last repair](crate::RecoveryReport::repaired) before the last start of a continuous backup.
+    pub(super) repaired: Option<u64>,
 }
 
 impl Descent {
@@ -62,6 +64,7 @@ impl Descent {
                 "parent" => descent.parent = Some(Parent::decode(rest)?),
                 "reached" => descent.reached = Some(Parent::decode(rest)?),
                 "opened" => descent.opened_with = Some(rest.parse().ok()?),
+                "repaired" => descent.repaired = Some(rest.parse().ok()?),
                 _ => return None,
             }
             Some(())
@@ -74,6 +77,7 @@ impl Descent {
             self.parent.map(|parent| format!("parent {}", parent.encode())),
             self.reached.map(|reached| format!("reached {}", reached.encode())),
             self.opened_with.map(|seqno| format!("opened {seqno}")),
+            self.repaired.map(|repaired| format!("repaired {repaired}")),
         ];
         FORMAT.write(env, dir, STORE_ORIGIN, lines.into_iter().flatten())
     }

@@ -199,13 +199,14 @@ impl Backups {
         Ok(count.unwrap_or(0))
     }
 
-    /// The last write in the newest log archive of this identity, or 0.
+    /// The last write that the newest continuous backup of this identity has, or 0.
     pub(super) fn last_archived(&self, id: u128) -> Result<u64> {
         if archive::list(&self.storage)?.is_empty() {
             return Ok(0);
         }
-        let Some(archive) = self.find_in_own(id, |catalog| catalog.archive)? else { return Ok(0) };
-        Ok(Chunk::list(&self.storage, archive)?.last().map_or(0, |chunk| chunk.last))
+        let newest = self.find_in_own(id, |catalog| Some((catalog.archive?, catalog.generation.seqno)))?;
+        let Some((archive, seqno)) = newest else { return Ok(0) };
+        Ok(Chunk::list(&self.storage, archive)?.last().map_or(seqno, |chunk| chunk.last.max(seqno)))
     }
 
     /// The first result of `find` for the readable catalogs with this identity, from the newest on.

@@ -72,7 +72,10 @@ impl IdentityFile<'_> {
     fn parent_of(&self, id: u128, descent: Descent) -> Option<Parent> {
         let original = descent.reached.filter(|reached| reached.identity != Some(id));
         original
-            .map(|original| Parent { seqno: original.seqno.min(self.opened_with), ..original })
+            .map(|original| {
+                let seqno = original.seqno.min(self.opened_with);
+                Parent { seqno, known_seqno: seqno, ..original }
+            })
             .or(descent.parent)
     }
 
@@ -90,9 +93,14 @@ impl IdentityFile<'_> {
         });
     }
 
-    /// Remembers this opening, in case the place stays away until the next one.
-    pub(super) fn note_opening(&self) {
+    /// Remembers this opening, in case the place stays away until the next one. After a new repair, the store
+    /// may lack any write, so it goes on from no backup.
+    pub(super) fn note_opening(&self, repaired: u64) {
         self.amend(|descent, is_compared| {
+            if descent.repaired.is_some_and(|before| before != repaired) {
+                *descent = Descent { opened_with: Some(0), ..Descent::default() };
+            }
+            descent.repaired = Some(repaired);
             if !*is_compared && self.saved().is_some() {
                 descent.opened_with.get_or_insert(self.opened_with);
             }

@@ -98,13 +98,20 @@ impl Backups {
 
     /// Removes the generations of a continuous backup that `is_old` chooses, from the newest to the oldest. The
     /// long part needs no lock, so new generations go on meanwhile.
+    ///
+    /// Files without a catalog may be those of an unfinished copy of the place. So they stay until a generation is
+    /// old, or the place `is_full`.
     pub(super) fn prune(
         &self,
         is_old: impl FnMut(&Catalog) -> bool,
         gives_up: &(dyn Fn() -> bool + Sync),
+        is_full: bool,
         mut turn: Turn<'_>,
     ) -> Result<()> {
         let plan = self.plan(Reading::New(gives_up), is_old)?;
+        if plan.old.is_empty() && !is_full {
+            return Ok(());
+        }
         let _turn = turn.take_if(|_| self.storage.bucket().is_none()).map(std_lock);
         let _lock = self.lock(LockMode::Exclusive)?;
         self.carry_out(&plan, turn)

@@ -126,8 +126,12 @@ impl Search<'_> {
         let (index, state) = self.state_along(tip).ok_or_else(too_early)?;
         let mut route = self.route_to(&timelines[index], &state)?;
         route.warnings = self.doubts(&timelines[index], &state);
-        if index != tip {
+        if !self.is_before_forks(tip, index, &state) {
             route.warnings.push(RestoreWarning::BeginsLater { history: timelines[tip].number() });
+        }
+        if self.lineage.ancestors(index).any(|link| self.limit.is_before(link.parent.millis)) {
+            route.warnings.push(RestoreWarning::ClockJumped { last: timelines[index].last_seqno() });
+            route.warnings.dedup();
         }
         for link in self.lineage.ancestors(index) {
             let history = timelines[link.index].number();
@@ -139,6 +143,19 @@ impl Search<'_> {
             }
         }
         Ok(route)
+    }
+
+    /// Whether the `state` of the timeline `index` is surely the moment that the line up to `tip` had.
+    fn is_before_forks(&self, mut tip: usize, index: usize, state: &Point) -> bool {
+        while let Some(link) = self.lineage.links[tip].filter(|_| tip != index) {
+            // If the child's first generations are pruned, its clock may have shown this time too.
+            let is_whole = self.lineage.timelines[tip].entries[0].count <= 1;
+            if self.limit.seqno > link.parent.seqno && !(is_whole && state.last < link.parent.seqno) {
+                return false;
+            }
+            tip = link.index;
+        }
+        true
     }
 
     fn after_generation(&self, number: u64) -> Result<Route> {
@@ -187,8 +204,9 @@ impl Search<'_> {
             let gap = || RestoreWarning::Gap { first: state.last + 1, last: seqno };
             return Vec::from_iter((state.last < seqno).then(gap));
         }
-        let is_missed =
-            |chunk: &&Chunk| chunk.last > state.last && (state.millis..=millis).contains(&chunk.millis);
+        // The restore that made a store has warned of older log.
+        let since = timeline.entries[0].generation.parent.map_or(0, |_| state.millis);
+        let is_missed = |chunk: &&Chunk| chunk.last > state.last && (since..=millis).contains(&chunk.millis);
         let missed = self.lineage.orphans.iter().filter(is_missed).map(|chunk| chunk.last).max();
         let missed = missed.map(|last| RestoreWarning::LogWithoutGeneration { last });
         timeline.doubt_time(state, self.limit).into_iter().chain(missed).collect()

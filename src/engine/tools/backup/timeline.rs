@@ -49,6 +49,11 @@ pub(super) struct Limit {
 }
 
 impl Limit {
+    /// Whether it lies before a time that has passed.
+    pub(super) fn is_before(self, millis: u64) -> bool {
+        self.millis < millis && millis <= self.now_millis
+    }
+
     fn is_future(self, point: &Point) -> bool {
         point.millis > self.now_millis.saturating_add(CLOCK_SLACK_MILLIS)
     }

@@ -129,6 +129,8 @@ fn a_node_that_has_lost_its_disk_restores_first_or_reports_a_rival() {
     let histories = esker(&["backup", "list", "--histories", "--json", backups]).json(0);
     assert!(histories[0]["replaced"] == true && histories[1]["parent"]["history"] == histories[0]["history"]);
     esker(&["backup", "remove", "--history", &histories[2]["history"].to_string(), backups]).text(0);
+    let last = esker(&["backup", "remove", "--history", &histories[1]["history"].to_string(), backups]);
+    assert!(last.sentence(2).contains("no rival"));
     assert_eq!(esker(&["restore", "--json", "--db", &scratch.db(), backups]).json(0)["warnings"], json!([]));
 }
 

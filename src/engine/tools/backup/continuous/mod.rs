@@ -92,7 +92,7 @@ impl Db {
             turn: Mutex::default(),
             lag: Arc::downgrade(&lag),
         });
-        job.identity_file().note_opening();
+        job.identity_file().note_opening(core.recovery.repaired);
         let shipper = Shipper::new(job.clone());
         let mut stepped = None;
         if env.background() == Background::Stepped {

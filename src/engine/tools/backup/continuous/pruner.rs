@@ -61,10 +61,11 @@ impl Pruner {
         let ages = self.ages.clone();
         let env = &self.job.storage.env;
         let has_threads = env.background() != Background::Stepped;
-        self.thread =
-            has_threads.then(|| env.spawn("esker-prune", Box::new(move || run(&job, &ages))).ok()).flatten();
+        self.thread = has_threads
+            .then(|| env.spawn("esker-prune", Box::new(move || run(&job, &ages, is_full))).ok())
+            .flatten();
         if self.thread.is_none() {
-            run(&self.job, &self.ages);
+            run(&self.job, &self.ages, is_full);
         }
     }
 
@@ -96,14 +97,14 @@ impl Pruner {
 }
 
 /// A failure loses nothing, but lets the place grow without bound.
-fn run(job: &Job, ages: &Ages) {
-    let failure = prune(job, ages).err().filter(|error| !matches!(error, Error::Closed));
+fn run(job: &Job, ages: &Ages, is_full: bool) {
+    let failure = prune(job, ages, is_full).err().filter(|error| !matches!(error, Error::Closed));
     let failure = failure.map(|error| format!("old backups were not removed: {error}"));
     failure.iter().for_each(|text| job.core.store.events.report(text));
     job.show(|lag| lag.pruning_error = failure);
 }
 
-fn prune(job: &Job, ages: &Ages) -> Result<()> {
+fn prune(job: &Job, ages: &Ages, is_full: bool) -> Result<()> {
     let backups = Backups::open_in(job.storage.env.clone(), job.storage.place.clone())?;
     let (Some(own), _) = job.identity_file().next(false, |id| backups.last_count(id))? else {
         return Ok(());
@@ -129,7 +130,7 @@ fn prune(job: &Job, ages: &Ages) -> Result<()> {
     };
     let began_at = job.now();
     let gives_up = || job.signals.is_stopped() && job.has_passed(MIN_CHECK, Some(began_at));
-    let pruned = backups.prune(is_old, &gives_up, Some(&job.turn));
+    let pruned = backups.prune(is_old, &gives_up, is_full, Some(&job.turn));
     if stores.len() > 1 {
         note_rivals(job, &Lineage::read(&backups)?, own.id);
     } else if pruned.is_ok() {

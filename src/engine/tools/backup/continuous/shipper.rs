@@ -26,7 +26,8 @@ use std::{io, thread};
 /// about twenty requests.
 const GENERATION_PAUSE: Duration = Duration::from_secs(10);
 
-/// The same while the archive is whole, so that no write depends on the generation.
+/// The same while the archive is whole, so that no write depends on the generation. An idle backup also
+/// checks its generation this often.
 const LONG_PAUSE: Duration = Duration::from_secs(300);
 
 /// How often a check of the generation reads its whole catalog, which finds damage too.
@@ -194,7 +195,8 @@ impl Shipper {
             State::Archiving(base) => {
                 // Anybody may remove a generation, and an archive is worthless without one.
                 let is_new_promise = last > base.seen_with || self.job.signals.is_awaited();
-                if is_new_promise && !base.is_there(&self.job.storage)? {
+                let is_due = is_new_promise || self.job.has_passed(LONG_PAUSE, Some(base.read_whole_at));
+                if is_due && !base.is_there(&self.job.storage)? {
                     std_lock(&self.job.backlog).discard(base.archive);
                     self.job.show(|lag| lag.stats.seqno = None);
                     let what =
