@@ -63,12 +63,12 @@ fn log_damaged_tables(server: &Server, known: &mut Vec<u64>) {
 
 /// Logs the problems that have begun or ended since those that are `known`.
 fn log_changes(known: &mut Vec<Problem>, now: Vec<Problem>) {
-    let lacks = |all: &[Problem], one: &Problem| all.iter().all(|other| other.code != one.code);
+    let lacks = |all: &[Problem], one: &Problem| all.iter().all(|other| other.kind != one.kind);
     for problem in now.iter().filter(|problem| lacks(known, problem)) {
         tracing::warn!("{}", problem.text);
     }
     for problem in known.iter().filter(|problem| lacks(&now, problem)) {
-        tracing::info!("the problem `{}` has ended", problem.code);
+        tracing::info!("the problem `{}` has ended", problem.kind);
     }
     *known = now;
 }
