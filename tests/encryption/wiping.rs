@@ -44,7 +44,7 @@ fn last_key_in(encrypted: &[u8], secret: &Key, context: &[&[u8]]) -> Key {
 }
 
 fn current_data_key(env: &SimEnv, master: &Key) -> Key {
-    let text = String::from_utf8(env.read_file(&format!("{DIR}/KEYS")).unwrap()).unwrap();
+    let text = String::from_utf8(env.read_file(format!("{DIR}/KEYS")).unwrap()).unwrap();
     let field = |word: &str| -> Vec<u8> {
         let digits = text.lines().find_map(|line| line.strip_prefix(word)).unwrap();
         (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
