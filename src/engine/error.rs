@@ -19,8 +19,8 @@ pub(crate) const DISK_FULL: &str = "the disk is full";
 /// `Display` looks it up here.
 static LOCKED_BY: Mutex<Option<(PathBuf, String)>> = Mutex::new(None);
 
-/// What the latest errors of a full disk say besides. `Io` has no field for it, and a wrapped source would lose its
-/// `raw_os_error`, which programs test.
+/// What the latest errors of a full disk say besides. `Io` has no field for it, and a wrapped source would
+/// lose its `raw_os_error`, which programs test.
 static REMARKS: Mutex<VecDeque<(Weak<io::Error>, String)>> = Mutex::new(VecDeque::new());
 
 /// A program that keeps more errors than this finds the older ones without their remarks.

@@ -45,7 +45,8 @@ fn write(db: &Db, random: &mut Random) -> u64 {
     u64::from_be_bytes(count)
 }
 
-/// Restores a generation with its archive, checks that it has a prefix of the writes, and returns their number.
+/// Restores a generation with its archive, checks that it has a prefix of the writes, and returns their
+/// number.
 fn restore(env: &SimEnv, backups: &Backups, generation: u64) -> u64 {
     backups.restore_until(Some(generation), Until::End, builder(env), "restored").unwrap();
     let db = builder(env).open("restored").unwrap();

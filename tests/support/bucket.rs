@@ -29,7 +29,8 @@ pub enum Weather {
     Rough(u64),
     /// The same, but each failure takes as long as the client waits.
     Hanging(u64),
-    /// Every request is refused for so long. The client waits for that, except where [`Bucket`] leaves it to Esker.
+    /// Every request is refused for so long. The client waits for that, except where [`Bucket`] leaves it to
+    /// Esker.
     Throttled(Duration),
     /// One listing in so many ends early, or is empty.
     BadListings(u64),

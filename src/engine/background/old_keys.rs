@@ -144,7 +144,8 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
     Ok(needed)
 }
 
-/// The unsent log of a backup may be plain, or have an old key. A running backup sends and removes it by itself.
+/// The unsent log of a backup may be plain, or have an old key. A running backup sends and removes it by
+/// itself.
 fn remove_unsent_log(core: &Core) -> Result<()> {
     let backup = std_lock(&core.backup_lag);
     let kept = core.store.dir.join(KEPT_LOG);

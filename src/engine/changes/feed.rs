@@ -108,13 +108,13 @@ impl Db {
         Ok(Changes::new(core, &mut retention, anchor))
     }
 
-    /// Like [`changes`](Db::changes), for a `position` that the reader of the subscription `name` has stored. It
-    /// creates no subscription. So it fails unless the position is of this very store, and nothing was missed: a
-    /// copy, a restored store and a new one have lost the subscription, or never had it.
+    /// Like [`changes`](Db::changes), for a `position` that the reader of the subscription `name` has stored.
+    /// It creates no subscription. So it fails unless the position is of this very store, and nothing was
+    /// missed: a copy, a restored store and a new one have lost the subscription, or never had it.
     ///
     /// # Errors
-    /// `ChangesGone` if the subscription is missing, has lost its changes, or is beyond the position. Those of
-    /// [`changes`](Db::changes).
+    /// `ChangesGone` if the subscription is missing, has lost its changes, or is beyond the position. Those
+    /// of [`changes`](Db::changes).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -28,8 +28,8 @@ pub(crate) struct Backlog {
     /// before the first such merge.
     merge_rate: AtomicU64,
     measured: Mutex<Measured>,
-    /// Set by the scheduler if the disk has no room for the compaction that writers wait for. Space may return at
-    /// any time, so a writer clears this before it waits, and heeds only a new verdict.
+    /// Set by the scheduler if the disk has no room for the compaction that writers wait for. Space may
+    /// return at any time, so a writer clears this before it waits, and heeds only a new verdict.
     pub(crate) lack_of_room: Mutex<Option<Error>>,
 }
 

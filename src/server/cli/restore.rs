@@ -41,7 +41,8 @@ pub(crate) struct Restore {
     node: Option<String>,
     #[command(flatten)]
     keys: KeyFiles,
-    /// Print a JSON object that describes the generation, with `restored_seqno`, `restored_millis` and `warnings`.
+    /// Print a JSON object that describes the generation, with `restored_seqno`, `restored_millis` and
+    /// `warnings`.
     #[arg(long)]
     json: bool,
     /// The backups: a directory, or s3://BUCKET/PREFIX.

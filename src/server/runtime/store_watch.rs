@@ -1,5 +1,5 @@
-//! Watches the store while the server runs. Logs damaged tables, problems of the backup, and when the store begins
-//! to refuse writes or accepts them again.
+//! Watches the store while the server runs. Logs damaged tables, problems of the backup, and when the store
+//! begins to refuse writes or accepts them again.
 
 use crate::health::backup_problems;
 use crate::server::{Server, why_no_writes};

@@ -1,6 +1,6 @@
-//! A service backs up to one bucket while its machine is restarted, killed, wiped, rolled back and restored. The
-//! bucket misbehaves, and the clock jumps. No restore may report plain success while it lacks a write that was
-//! waited for, no moment may be pruned early, and shipping must always resume.
+//! A service backs up to one bucket while its machine is restarted, killed, wiped, rolled back and restored.
+//! The bucket misbehaves, and the clock jumps. No restore may report plain success while it lacks a write
+//! that was waited for, no moment may be pruned early, and shipping must always resume.
 
 mod checks;
 mod machine;

@@ -16,7 +16,8 @@ use std::time::Duration;
 /// After this many steps, background work must be done.
 const MANY_STEPS: usize = 20_000;
 
-/// A slow compaction takes this much longer. Otherwise those of a small store in memory would end within any run.
+/// A slow compaction takes this much longer. Otherwise those of a small store in memory would end within any
+/// run.
 const SLOWNESS: Duration = Duration::from_millis(25);
 
 /// How long the rows live that expire.

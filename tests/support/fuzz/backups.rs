@@ -179,8 +179,9 @@ pub fn backup_catalog(data: &[u8]) {
     let _ = backups.remove(1).inspect_err(damage);
 }
 
-/// Restores a generation and one file of its archive. If the first byte is odd, the others are commits, which are framed. Otherwise they
-/// are the bits in which the file differs from the intact one, and it ends with them. The first byte also limits the restore.
+/// Restores a generation and one file of its archive. If the first byte is odd, the others are commits, which
+/// are framed. Otherwise they are the bits in which the file differs from the intact one, and it ends with
+/// them. The first byte also limits the restore.
 pub fn archived_log(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
     let chunk = if mode.is_multiple_of(2) {

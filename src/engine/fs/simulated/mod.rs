@@ -256,8 +256,8 @@ impl SimEnv {
         }
     }
 
-    /// Sets the time of day so many milliseconds ahead of the true time, or behind it, until the next call, kill or
-    /// power loss. The monotonic clock does not jump.
+    /// Sets the time of day so many milliseconds ahead of the true time, or behind it, until the next call,
+    /// kill or power loss. The monotonic clock does not jump.
     pub fn set_clock_error(&self, millis: i64) {
         self.state().clock_error = millis;
     }

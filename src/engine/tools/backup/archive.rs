@@ -1,7 +1,8 @@
-//! The *log archive* of a continuous backup: the commits after a generation, without a gap, in [chunks](Chunk) of about a second.
+//! The *log archive* of a continuous backup: the commits after a generation, without a gap, in
+//! [chunks](Chunk) of about a second.
 //!
-//! Each archive has a random id and one writer. So no two writers share a name, and a restored store cannot touch the history that it came
-//! from. Several generations may lie in one archive.
+//! Each archive has a random id and one writer. So no two writers share a name, and a restored store cannot
+//! touch the history that it came from. Several generations may lie in one archive.
 
 use super::digest::Output;
 use super::storage::Storage;

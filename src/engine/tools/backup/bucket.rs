@@ -13,12 +13,12 @@ const DEFAULT_ATTEMPTS: u32 = 3;
 /// Each call must see the effects of all calls that have returned. A call that fails may still take effect, up to 15 minutes later.
 /// [`put_if_absent`](Bucket::put_if_absent) and [`delete`](Bucket::delete) must not repeat a request that
 /// may have had an effect, because Esker has to know of every request that may still arrive. It repeats them
-/// itself, as [`wait_to_retry`](Bucket::wait_to_retry) says. The other calls should retry. Every call must end
-/// when it makes no progress.
+/// itself, as [`wait_to_retry`](Bucket::wait_to_retry) says. The other calls should retry. Every call must
+/// end when it makes no progress.
 ///
 /// These kinds of error say that a call has had no effect: `NotFound` for a missing object, but not for a missing bucket;
-/// `AlreadyExists`; `PermissionDenied`; `InvalidInput`; `ResourceBusy`, as for throttling; `StorageFull`; `Unsupported`.
-/// No error may show a secret.
+/// `AlreadyExists`; `PermissionDenied`; `InvalidInput`; `ResourceBusy`, as for throttling; `StorageFull`;
+/// `Unsupported`. No error may show a secret.
 pub trait Bucket: Send + Sync + fmt::Debug {
     /// Names the place in messages, such as `s3://backups/shop`.
     fn url(&self) -> String;

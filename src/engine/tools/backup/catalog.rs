@@ -55,12 +55,14 @@ pub struct Generation {
     pub files: u64,
     /// Their size in bytes, including the files that it shares with other generations.
     pub bytes: u64,
-    /// In the result of [`Backups::restore`](crate::Backups::restore): what the store may lack. Otherwise empty.
+    /// In the result of [`Backups::restore`](crate::Backups::restore): what the store may lack. Otherwise
+    /// empty.
     pub warnings: Vec<RestoreWarning>,
 }
 
 impl Generation {
-    /// The parent of a store that has this generation, and its later writes up to `seqno` at the time `millis`.
+    /// The parent of a store that has this generation, and its later writes up to `seqno` at the time
+    /// `millis`.
     pub(super) fn as_parent(&self, seqno: u64, millis: u64) -> Parent {
         Parent { identity: self.identity, generation: self.number, seqno, millis, known_seqno: seqno }
     }

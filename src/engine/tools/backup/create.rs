@@ -183,8 +183,8 @@ pub(super) fn backup(
     Ok(report)
 }
 
-/// Like [`Backups::last_count`], but beyond any count if the store was opened without writes that it had archived.
-/// It has then been rolled back, and uses their sequence numbers again.
+/// Like [`Backups::last_count`], but beyond any count if the store was opened without writes that it had
+/// archived. It has then been rolled back, and uses their sequence numbers again.
 fn last_count(core: &Core, file: &IdentityFile<'_>, backups: &Backups, id: u128) -> Result<u64> {
     // The last test is for a continuous backup of this opening that has archived its first writes meanwhile.
     if !core.read_only
@@ -320,8 +320,8 @@ impl Run<'_> {
         let (keep, dir) = (KeepLog::new(self.core), &self.core.store.dir);
         let Moment { state, segments, seqno, keys } = Moment::of(self.core)?;
         let millis = self.env.now_millis();
-        // Otherwise a power loss could undo writes that the backup has, and give their numbers to others. A store
-        // whose device fails needs the backup all the more.
+        // Otherwise a power loss could undo writes that the backup has, and give their numbers to others. A
+        // store whose device fails needs the backup all the more.
         let _ = self.core.committer.sync_under_locks(self.core.committer.log_end().0);
         let numbers: Vec<u64> = segments.iter().map(|(number, _)| *number).collect();
         wal::replay(

@@ -273,7 +273,8 @@ impl Backups {
     }
 
     /// Checks that `key` opens a generation, or the store of one `node` in it. The default is the newest one
-    /// that has such a store. Reads only its catalog and its data keys. Returns `false` if it is not encrypted.
+    /// that has such a store. Reads only its catalog and its data keys. Returns `false` if it is not
+    /// encrypted.
     ///
     /// # Errors
     /// `WrongKey`. `Invalid` if there is no such generation or node. `Corruption`, `Unsupported`, `Io`.

@@ -8,8 +8,8 @@ use super::timeline::{Source, Timeline};
 use crate::error::Result;
 use std::ops::RangeInclusive;
 
-/// The backups of one store. A store that is restored, copied or begun anew has a history of its own. So has one
-/// that has lost writes, from then on.
+/// The backups of one store. A store that is restored, copied or begun anew has a history of its own. So has
+/// one that has lost writes, from then on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct History {
@@ -23,7 +23,8 @@ pub struct History {
     pub bytes: u64,
     /// The history that its store came from, and the last write that both share.
     pub parent: Option<(u64, u64)>,
-    /// Whether another history goes on from it. Those that are not replaced are *rivals*, if there are several.
+    /// Whether another history goes on from it. Those that are not replaced are *rivals*, if there are
+    /// several.
     pub is_replaced: bool,
 }
 
@@ -38,8 +39,8 @@ pub struct Span {
 }
 
 impl Backups {
-    /// The histories of all stores, from the oldest to the newest. Leaves out clusters, and generations that cannot
-    /// be read. Reads each catalog, and lists each log archive.
+    /// The histories of all stores, from the oldest to the newest. Leaves out clusters, and generations that
+    /// cannot be read. Reads each catalog, and lists each log archive.
     ///
     /// # Errors
     /// `Io`.

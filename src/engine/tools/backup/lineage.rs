@@ -1,7 +1,8 @@
 //! [`Lineage`]: the [timelines](Timeline) of all stores in a place, and which descends from which.
 //!
-//! A child *replaces* its parent if the backups have got nothing from the parent since the child was restored.
-//! Timelines that none replaces are *tips*. Several tips are rivals, and only the user can choose among them.
+//! A child *replaces* its parent if the backups have got nothing from the parent since the child was
+//! restored. Timelines that none replaces are *tips*. Several tips are rivals, and only the user can choose
+//! among them.
 
 use super::archive::{self, Chunk, Chunks};
 use super::catalog::{Catalog, GENERATIONS, Generation, NO_NODE};

@@ -1,7 +1,9 @@
-//! Listings that are known to be complete. Restores and removals act on what a folder lacks, so they need such.
+//! Listings that are known to be complete. Restores and removals act on what a folder lacks, so they need
+//! such.
 //!
-//! A server lists names in ascending order, page by page, and a bad answer looks like an early end. So a folder has
-//! an *end mark*: an empty object whose name sorts last. A listing without it is incomplete if the mark can be read.
+//! A server lists names in ascending order, page by page, and a bad answer looks like an early end. So a
+//! folder has an *end mark*: an empty object whose name sorts last. A listing without it is incomplete if the
+//! mark can be read.
 
 use super::bucket::{Bucket, BucketEntry};
 use std::collections::BTreeMap;

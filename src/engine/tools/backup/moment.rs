@@ -59,16 +59,18 @@ impl Until {
 impl Backups {
     /// Restores `generation` as a store in `to`, which must be missing or empty. `None` stands for the newest state of a store, which
     /// includes the writes of a [continuous backup](Db::back_up_continuously) after its last generation. Every byte is checked. The store
-    /// is durable when the call returns. The generation has the [warnings](Generation::warnings) of the restore.
+    /// is durable when the call returns. The generation has the [warnings](Generation::warnings) of the
+    /// restore.
     ///
     /// After a crash, `to` is complete, or still empty, or cannot be opened. Repeat the call to start an unfinished restore again. It
     /// keeps the files that have come from a bucket. The subscriptions of the restored store have [lost their changes](Db::keep_changes).
     ///
     /// # Errors
-    /// `Invalid` for the option `history` if the place has rival [histories](Backups::histories), and none is chosen.
-    /// `Invalid` if there is no such generation, or it is of a cluster. `NotEmpty` if `to` has files, unless an interrupted restore
-    /// left them. `Locked` if another restore writes there. `Corruption` if the generation is damaged: no older one is tried. `WrongKey`
-    /// if encrypted writes follow it: use [`restore_until`](Backups::restore_until). `Unsupported`, `Io`.
+    /// `Invalid` for the option `history` if the place has rival [histories](Backups::histories), and none is
+    /// chosen. `Invalid` if there is no such generation, or it is of a cluster. `NotEmpty` if `to` has files,
+    /// unless an interrupted restore left them. `Locked` if another restore writes there. `Corruption` if the
+    /// generation is damaged: no older one is tried. `WrongKey` if encrypted writes follow it: use
+    /// [`restore_until`](Backups::restore_until). `Unsupported`, `Io`.
     pub fn restore(&self, generation: Option<u64>, to: impl AsRef<Path>) -> Result<Generation> {
         let Some(number) = generation else {
             let Restored { generation, warnings, .. } =
@@ -125,8 +127,9 @@ impl Backups {
         self.restore_from(generation.map_or(Start::OnlyLine, Start::Generation), until, builder, to.as_ref())
     }
 
-    /// Like [`restore_until`](Backups::restore_until), for one of several [histories](Backups::histories). `history`
-    /// is the number of any of its generations. An earlier moment comes from the history that its store came from.
+    /// Like [`restore_until`](Backups::restore_until), for one of several [histories](Backups::histories).
+    /// `history` is the number of any of its generations. An earlier moment comes from the history that its
+    /// store came from.
     ///
     /// # Errors
     /// Those of [`restore_until`](Backups::restore_until).

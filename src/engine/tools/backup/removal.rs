@@ -68,7 +68,8 @@ impl Backups {
     /// [partial](Generation::is_partial) generation never takes the place of a whole one.
     /// [Continued](Generation::is_continued) generations stay and do not count: their continuous backup removes them by age.
     ///
-    /// Before a store loses a generation, its other ones are read and checked. In a bucket, no file is read twice.
+    /// Before a store loses a generation, its other ones are read and checked. In a bucket, no file is read
+    /// twice.
     ///
     /// # Errors
     /// `Invalid` if `count` is 0. `Corruption` if a catalog is damaged, or if a file of a generation that would stay is missing or
@@ -96,11 +97,11 @@ impl Backups {
         self.carry_out(&plan, None).map(|()| plan.old)
     }
 
-    /// Removes the generations of a continuous backup that `is_old` chooses, from the newest to the oldest. The
-    /// long part needs no lock, so new generations go on meanwhile.
+    /// Removes the generations of a continuous backup that `is_old` chooses, from the newest to the oldest.
+    /// The long part needs no lock, so new generations go on meanwhile.
     ///
-    /// Files without a catalog may be those of an unfinished copy of the place. So they stay until a generation is
-    /// old, or the place `is_full`.
+    /// Files without a catalog may be those of an unfinished copy of the place. So they stay until a
+    /// generation is old, or the place `is_full`.
     pub(super) fn prune(
         &self,
         is_old: impl FnMut(&Catalog) -> bool,

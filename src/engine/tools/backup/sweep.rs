@@ -13,15 +13,15 @@ use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-/// Held by a continuous backup while it makes a generation. Its pruning looks for backups only in between, and
-/// so need not give way to them.
+/// Held by a continuous backup while it makes a generation. Its pruning looks for backups only in between,
+/// and so need not give way to them.
 pub(super) type Turn<'a> = Option<&'a Mutex<()>>;
 
 impl Backups {
     /// `archives` are those of the generations. The caller must hold the exclusive lock of a directory.
     pub(super) fn delete(&self, numbers: &[u64], archives: &BTreeSet<u128>, turn: Turn<'_>) -> Result<()> {
-        // A killed backup may have left a catalog whose directory entry is not durable. Sync the directory before removing
-        // older catalogs.
+        // A killed backup may have left a catalog whose directory entry is not durable. Sync the directory
+        // before removing older catalogs.
         self.storage.sync(GENERATIONS)?;
         let names = Vec::from_iter(numbers.iter().map(|&number| catalog::full_name(number)));
         let notice = Notice::of_removal(&self.storage, &names)?;
@@ -35,8 +35,9 @@ impl Backups {
         self.sweep(None, archives, turn)
     }
 
-    /// Removes the files that neither a generation nor `unfinished` needs. Of the archives with generations, it looks only at `shortened`.
-    /// The caller must hold the exclusive lock of a directory, and must have synced its catalogs.
+    /// Removes the files that neither a generation nor `unfinished` needs. Of the archives with generations,
+    /// it looks only at `shortened`. The caller must hold the exclusive lock of a directory, and must have
+    /// synced its catalogs.
     pub(super) fn sweep(
         &self,
         unfinished: Option<&Catalog>,

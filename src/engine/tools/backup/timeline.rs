@@ -1,4 +1,5 @@
-//! [`Timeline`]: the states of one store that its generations and log archives hold, in the order of its writes.
+//! [`Timeline`]: the states of one store that its generations and log archives hold, in the order of its
+//! writes.
 
 use super::archive::{CLOCK_SLACK_MILLIS, Chunk, Chunks};
 use super::catalog::Generation;
@@ -25,7 +26,8 @@ pub(super) struct Point {
     pub(super) source: Source,
 }
 
-/// Of two states with the same last write, the greater is the later: a change of keyspaces has no sequence number.
+/// Of two states with the same last write, the greater is the later: a change of keyspaces has no sequence
+/// number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
     Archive(u128),

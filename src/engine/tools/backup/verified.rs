@@ -1,5 +1,5 @@
-//! Reads the files that will stay, before a removal takes what could replace them. The file `VERIFIED` lists those
-//! that were read, so that a bucket is downloaded only once.
+//! Reads the files that will stay, before a removal takes what could replace them. The file `VERIFIED` lists
+//! those that were read, so that a bucket is downloaded only once.
 
 use super::pool::{Pool, Stored};
 use super::storage::Storage;

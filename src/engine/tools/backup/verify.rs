@@ -101,7 +101,8 @@ impl Backups {
         Ok(catalog.pieces().all(|file| checked[file]))
     }
 
-    /// Reads the archive after a generation, unless an earlier one has. `archives` has the last write of each that is damaged or missing.
+    /// Reads the archive after a generation, unless an earlier one has. `archives` has the last write of each
+    /// that is damaged or missing.
     fn verify_archive(
         &self,
         catalog: &Catalog,

@@ -14,12 +14,14 @@ pub enum RestoreWarning {
         /// The last.
         last: u64,
     },
-    /// The times near the moment are out of order, or in the future. The store may have too few or too many writes.
+    /// The times near the moment are out of order, or in the future. The store may have too few or too many
+    /// writes.
     ClockJumped {
         /// The last write that the history has.
         last: u64,
     },
-    /// A history has later writes. They were left out by an earlier restore, or by the choice of a generation.
+    /// A history has later writes. They were left out by an earlier restore, or by the choice of a
+    /// generation.
     LeftOut {
         /// That history.
         history: u64,

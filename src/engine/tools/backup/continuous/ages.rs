@@ -1,7 +1,7 @@
 //! [`Ages`]: how old generations are at least, even if the clock has jumped.
 //!
-//! The monotonic clock measures the time since the backup started. Before that there are only the dates of the
-//! generations. A jump looks like a long pause between two of them, so the longest pauses do not count.
+//! The monotonic clock measures the time since the backup started. Before that there are only the dates of
+//! the generations. A jump looks like a long pause between two of them, so the longest pauses do not count.
 
 use crate::tools::backup::identity::Identity;
 use std::cmp::Reverse;
@@ -28,8 +28,8 @@ impl Ages {
         Ages { started_at, started_millis, made_at: BTreeMap::new(), started_as }
     }
 
-    /// Returns a function from the number, the identity and the date of a generation to its least age `now`. It must
-    /// get the generations of the store from the newest to the oldest.
+    /// Returns a function from the number, the identity and the date of a generation to its least age `now`.
+    /// It must get the generations of the store from the newest to the oldest.
     pub(super) fn at(&self, now: Duration) -> impl FnMut(u64, Identity, u64) -> Duration {
         let mut longest = BinaryHeap::new();
         let mut later_millis = self.started_millis;

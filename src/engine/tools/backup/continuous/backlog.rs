@@ -1,5 +1,5 @@
-//! [`Backlog`]: all that a continuous backup has yet to send. It is never locked during a request. So the log gets
-//! its sync points, and is saved, even while a request hangs.
+//! [`Backlog`]: all that a continuous backup has yet to send. It is never locked during a request. So the log
+//! gets its sync points, and is saved, even while a request hangs.
 
 use super::options::ContinuousOptions;
 use super::outbox::Outbox;
@@ -12,8 +12,8 @@ use esker_table::{SeqNo, Slice};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Each sync point costs a request. While the backup is behind, one comes in the time of this many, so that the
-/// backlog shrinks.
+/// Each sync point costs a request. While the backup is behind, one comes in the time of this many, so that
+/// the backlog shrinks.
 const REQUESTS_PER_SYNC_POINT: u32 = 8;
 
 /// The backlog is saved once a round has taken this long.

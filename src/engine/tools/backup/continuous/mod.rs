@@ -1,9 +1,10 @@
 //! [`ContinuousBackup`]: sends the writes of a store to a place of backups as they come.
 //!
-//! The [shipper] makes a generation, and then adds the log to its [archive](super::archive). Whatever the log does
-//! not show *breaks* the archive: a sequence number without a record, other keyspaces or options, another key, or a
-//! clock that is set back. A new archive then begins with a new generation. So does each start, because a clone of
-//! the store may start too. A restore never crosses a break. The store keeps only the [backlog] of the backup.
+//! The [shipper] makes a generation, and then adds the log to its [archive](super::archive). Whatever the log
+//! does not show *breaks* the archive: a sequence number without a record, other keyspaces or options,
+//! another key, or a clock that is set back. A new archive then begins with a new generation. So does each
+//! start, because a clone of the store may start too. A restore never crosses a break. The store keeps only
+//! the [backlog] of the backup.
 
 mod ages;
 mod backlog;
@@ -34,7 +35,8 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-/// How long [`ContinuousBackup::finish`] begins new attempts after a failure, and how long it pauses before each.
+/// How long [`ContinuousBackup::finish`] begins new attempts after a failure, and how long it pauses before
+/// each.
 const LAST_ATTEMPTS: Duration = Duration::from_secs(60);
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
@@ -58,8 +60,8 @@ impl Db {
     /// syncs the log and sends its new part once a second. It sends nothing while the store is idle. See
     /// [`restore_until`](crate::Backups::restore_until) for an example.
     ///
-    /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new generation.
-    /// Those are up to ten seconds apart, unless somebody [waits](ContinuousBackup::wait).
+    /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new
+    /// generation. Those are up to ten seconds apart, unless somebody [waits](ContinuousBackup::wait).
     ///
     /// The call does not reach out to `to`. Failures never stop writes. They show in [`Stats::backup`](crate::Stats::backup), as events,
     /// and to those who wait. The backup tries again by itself.

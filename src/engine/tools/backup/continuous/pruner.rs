@@ -1,5 +1,5 @@
-//! [`Pruner`]: removes what is older than a continuous backup keeps, and looks for rival histories. It reads all
-//! catalogs, so it runs beside the shipping.
+//! [`Pruner`]: removes what is older than a continuous backup keeps, and looks for rival histories. It reads
+//! all catalogs, so it runs beside the shipping.
 
 use super::ages::Ages;
 use super::job::Job;
@@ -17,7 +17,8 @@ use std::time::Duration;
 /// The pause after a failure, or while the place is full.
 const RETRY_PAUSE: Duration = Duration::from_secs(300);
 
-/// The end of the backup interrupts a pruning only after this time, so that a program that runs briefly gets on.
+/// The end of the backup interrupts a pruning only after this time, so that a program that runs briefly gets
+/// on.
 const MIN_CHECK: Duration = Duration::from_secs(5);
 
 /// See the head of this file. Times are those of the monotonic clock.

@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 use std::{io, thread};
 
-/// The least time between two attempts at a generation, unless somebody waits. Each pauses the writers, and costs
-/// about twenty requests.
+/// The least time between two attempts at a generation, unless somebody waits. Each pauses the writers, and
+/// costs about twenty requests.
 const GENERATION_PAUSE: Duration = Duration::from_secs(10);
 
 /// The same while the archive is whole, so that no write depends on the generation. An idle backup also
@@ -33,7 +33,8 @@ const LONG_PAUSE: Duration = Duration::from_secs(300);
 /// How often a check of the generation reads its whole catalog, which finds damage too.
 const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
 
-/// How long each round sends the chunks of earlier archives. They hold only moments, and no write that is missing.
+/// How long each round sends the chunks of earlier archives. They hold only moments, and no write that is
+/// missing.
 const FOR_EARLIER_ARCHIVES: Duration = Duration::from_secs(1);
 
 /// Whether a restore can use the log that is sent now.
@@ -265,7 +266,8 @@ impl Shipper {
         }
     }
 
-    /// Goes on sending the log, once the place `is_ready`, while another thread calls `work`, which may take hours.
+    /// Goes on sending the log, once the place `is_ready`, while another thread calls `work`, which may take
+    /// hours.
     fn ship_beside<T: Send>(&mut self, work: &(impl Fn() -> T + Sync), is_ready: &AtomicBool) -> T {
         let job = self.job.clone();
         if job.storage.env.background() == Background::Stepped {

@@ -1,7 +1,7 @@
 //! [`Signals`]: what the callers of a continuous backup and its thread tell each other.
 //!
-//! A caller that waits draws a *ticket*. The thread notes the last ticket before a sync point. Once the backup has that,
-//! that ticket and all earlier ones are answered.
+//! A caller that waits draws a *ticket*. The thread notes the last ticket before a sync point. Once the
+//! backup has that, that ticket and all earlier ones are answered.
 
 use crate::error::{Error, Result};
 use crate::sync::std_lock;
