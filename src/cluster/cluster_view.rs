@@ -99,8 +99,6 @@ pub(crate) struct ClusterView {
     pub(crate) address_mismatch: bool,
     /// Whether this node creates no new versions, because it is leaving the cluster. The replicas that stay create them.
     pub(crate) retires: bool,
-    /// How far this node's clock is ahead of most others, in milliseconds, if it is too far.
-    pub(crate) clock_lead: Option<u64>,
     pub(crate) ring: Option<Ring>,
     /// See [`ClusterState::other_ring`](crate::ClusterState::other_ring).
     pub(crate) other_ring: Option<Ring>,

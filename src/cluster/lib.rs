@@ -19,6 +19,7 @@
 //! | [`store`] | the records of a node, on top of the engine |
 //! | `handoff` | hinted handoff |
 //! | `anti_entropy` | compares replicas, and exchanges the keys that differ |
+//! | `clocks` | the time of day that most members show, and the time of writes |
 //! | `settling` | finds the period up to which all members have all writes, so that old tombstones can be removed |
 //! | `rebuild` | copies data from other replicas into a store that lost some, joins, or gains partitions |
 //! | [`message`] | the messages between nodes, and their encoding |
@@ -29,6 +30,7 @@
 mod anti_entropy;
 mod bytes;
 pub mod causality;
+mod clocks;
 mod cluster_view;
 mod component;
 mod config;
@@ -53,6 +55,7 @@ pub mod store;
 mod tree;
 
 pub use anti_entropy::{AntiEntropyCounters, RepairStatus};
+pub use clocks::TimeOfDay;
 pub use config::NodeConfig;
 #[cfg(feature = "testing")]
 pub use config::Protection;

@@ -21,6 +21,8 @@ pub(crate) struct Sender {
     /// Messages to the node itself.
     pub(crate) local: VecDeque<Message>,
     pub(crate) last_number: u64,
+    /// How far the time of writes is ahead of the time of day in this step, in milliseconds.
+    pub(crate) ahead_millis: u64,
     /// Why the node has stopped.
     pub(crate) stopped: Option<String>,
 }
@@ -33,6 +35,7 @@ impl Sender {
             reply_to: reply_to.into(),
             local: VecDeque::new(),
             last_number: 0,
+            ahead_millis: 0,
             stopped: None,
         }
     }
@@ -54,12 +57,18 @@ impl Sender {
 
 /// Collects the effects of one step.
 pub(crate) struct Outbox<'a> {
+    /// With the time of day that the members agree on.
     pub(crate) now: Moment,
     pub(crate) sender: &'a mut Sender,
     effects: &'a mut Vec<Effect>,
 }
 
 impl Outbox<'_> {
+    /// The time of writes, for counters, ballots and periods; see `clocks`.
+    pub(crate) fn write_millis(&self) -> u64 {
+        self.now.wall_millis + self.sender.ahead_millis
+    }
+
     /// A number that this node has never used before, not even before a restart.
     fn number(&mut self, component: Component) -> u64 {
         self.sender.last_number += 1;

@@ -144,7 +144,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster",
         "component id random tree < bytes < causality ring < config consensus membership < store < request \
-         state < cluster_view message < event < outbox < formation handoff rebuild replica < anti_entropy \
+         state < cluster_view message < event < clocks outbox < formation handoff rebuild replica < anti_entropy \
          coordinator < settling < node",
     ),
     (
@@ -153,7 +153,8 @@ const FLOORS: &[(&str, &str)] = &[
          data stored strangers < queue report ring_change < messages operator",
     ),
     ("src/cluster/anti_entropy", "given_up transfers verification < comparison"),
-    ("src/cluster/causality", "dot hybrid_clock < period sibling vector_clock < context < sibling_set"),
+    ("src/cluster/causality", "dot hybrid_clock < period sibling vector_clock < context lead < sibling_set"),
+    ("src/cluster/clocks", "note time_of_day write_time"),
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",

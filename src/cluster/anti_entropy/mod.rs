@@ -385,7 +385,7 @@ impl AntiEntropy {
         out: &mut Outbox<'_>,
     ) -> Vec<DamagedRecord> {
         if let StoreOutcome::Removed { oldest, unreadable, more } = outcome {
-            self.oldest_delete = oldest;
+            self.oldest_delete = oldest.map(|millis| millis.saturating_sub(out.sender.ahead_millis));
             self.next_removal = more.then(|| out.now.monotonic + REMOVAL_PAUSE);
             let here = |(keyspace, key)| DamagedRecord { keyspace, key, node: view.me };
             return unreadable.into_iter().map(here).collect();
@@ -469,7 +469,7 @@ impl AntiEntropy {
 
 /// Requests the next [`StoreOperation::RemoveEnded`].
 fn remove_ended(out: &mut Outbox<'_>) {
-    let wall_millis = out.now.wall_millis;
+    let wall_millis = out.write_millis();
     out.store(Component::AntiEntropy, StoreOperation::RemoveEnded { wall_millis });
 }
 

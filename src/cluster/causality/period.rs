@@ -7,6 +7,12 @@ use super::hybrid_clock::{MILLIS_SHIFT, millis_of};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Period(pub u32);
 
+impl Period {
+    pub(crate) fn next(self) -> Period {
+        Period(self.0.saturating_add(1))
+    }
+}
+
 /// The length of the periods. All nodes of a cluster must use the same length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Periods {

@@ -122,7 +122,7 @@ impl Handoff {
         config: &NodeConfig,
         out: &mut Outbox<'_>,
     ) {
-        let (key, wall_millis) = (key.clone(), out.now.wall_millis);
+        let (key, wall_millis) = (key.clone(), out.write_millis());
         let operation = if protected!(config, MergedHints) {
             StoreOperation::KeepMarker { target, keyspace, key, wall_millis }
         } else {

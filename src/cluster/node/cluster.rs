@@ -3,9 +3,10 @@
 
 use super::absence::Absence;
 use super::peers::Peers;
+use crate::clocks::Clocks;
 use crate::cluster_view::{ClusterView, MemberView, SUPPORTS_CLEAR};
 use crate::config::{NodeConfig, protected};
-use crate::event::{Moment, Notice};
+use crate::event::Notice;
 use crate::formation::Formation;
 use crate::id::{Address, NodeId};
 use crate::membership::{Gossip, MemberInfo, Status, Target, Vote};
@@ -25,6 +26,9 @@ pub(super) struct Cluster {
     pub(super) formation: Formation,
     pub(super) peers: Peers,
     pub(super) absence: Absence,
+    pub(super) clocks: Clocks,
+    /// Whether the log says that this node's clock is wrong.
+    pub(super) has_warned_of_clock: bool,
     pub(super) view: ClusterView,
 }
 
@@ -51,9 +55,32 @@ impl Cluster {
     }
 
     /// The time of the slowest wall clock of all members, in milliseconds since 1970. 0 if a member has not been heard from.
-    pub(super) fn reached_millis(&self, now: Moment) -> u64 {
+    pub(super) fn reached_millis(&self) -> u64 {
         let of = |node| self.peers.info(node).map_or(0, |info| info.wall_ms);
-        self.view.others().map(of).fold(now.wall_millis, u64::min)
+        self.view.others().map(of).fold(self.clocks.walls.own_millis, u64::min)
+    }
+
+    /// A message for the operator about the clock of `node`, or this node's own, which is `error` ms ahead.
+    pub(super) fn clock_text(&self, (node, error): (Option<NodeId>, i64)) -> String {
+        let whose = node.map_or_else(|| "this node".to_owned(), |node| self.name(node));
+        let span = match (error.unsigned_abs() + 500) / 1000 {
+            seconds @ 0..120 => format!("{seconds} seconds"),
+            seconds @ 120..7200 => format!("{} minutes", seconds / 60),
+            seconds @ 7200..259_200 => format!("{} hours", seconds / 3600),
+            seconds => format!("{} days", seconds / 86_400),
+        };
+        if error > 0 {
+            format!("the clock of {whose} is {span} ahead of the cluster's time. Set the clock")
+        } else {
+            format!(
+                "the clock of {whose} is {span} behind the cluster's time, so deleted data stays longer. Set the clock"
+            )
+        }
+    }
+
+    /// What is wrong with this node's own clock.
+    pub(super) fn own_clock_text(&self) -> Option<String> {
+        self.clocks.walls.wrong().find(|(node, _)| node.is_none()).map(|wrong| self.clock_text(wrong))
     }
 
     /// Why this node belongs to no cluster yet.
@@ -96,7 +123,7 @@ impl Cluster {
         }
     }
 
-    /// Sends gossip, with this node's clear digest added.
+    /// Sends gossip, with this node's clear digest and its note on clocks added.
     pub(super) fn send_gossip(
         &self,
         gossip: Vec<(Target, Gossip)>,
@@ -110,6 +137,7 @@ impl Cluster {
             None => SUPPORTS_CLEAR,
         };
         for (target, mut gossip) in gossip {
+            gossip.marks.splice(..0, self.clocks.marks(out.now.monotonic));
             gossip.marks.insert(0, (NodeId::default(), said));
             let address = match target {
                 Target::Address(address) => Some(Address::from(address.as_str())),
@@ -166,13 +194,13 @@ impl Cluster {
 
     /// Compares this node's clock with the others, checks whether a majority can be reached, and finds the absent members.
     pub(super) fn tick(&mut self, out: &mut Outbox<'_>) {
-        let lead = self.peers.clock_lead();
-        if let Some(lead) = lead
-            && self.view.clock_lead.is_none()
+        self.clocks.walls.retain(|node| self.view.members.contains_key(&node) && !self.peers.is_down(node));
+        let wrong_clock = self.own_clock_text();
+        if !std::mem::replace(&mut self.has_warned_of_clock, wrong_clock.is_some())
+            && let Some(text) = wrong_clock
         {
-            out.notice(Notice::Warning(wrong_clock(lead)));
+            out.notice(Notice::Warning(text));
         }
-        self.view.clock_lead = lead;
         if !self.peers.had_majority && self.formation.is_open() {
             let reachable = self.view.members.keys().filter(|node| self.view.is_reachable(**node)).count();
             let heard = self.peers.heard_from.len() + 1;
@@ -204,13 +232,4 @@ impl Cluster {
             out.stop(why);
         }
     }
-}
-
-/// A message for the operator about a clock that is ahead.
-pub(super) fn wrong_clock(lead_millis: u64) -> String {
-    format!(
-        "the clock of this node is {} hours ahead of those of the others: it hands writes to them and gives none a time of its own. Set the \
-         clock",
-        lead_millis / 3_600_000
-    )
 }

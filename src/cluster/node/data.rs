@@ -44,8 +44,7 @@ impl Data {
             && replica.read_only.is_none()
             && !view.retires
             && self.settling.knows_settled(view)
-            && !view.address_mismatch
-            && view.clock_lead.is_none();
+            && !view.address_mismatch;
         work(
             &mut self.coordinator,
             &mut NodeEnv { config, view, replica, handoff, may_create_versions, out },
@@ -74,14 +73,16 @@ impl Data {
     }
 
     /// Runs the timers of all parts but `copying`. A node that `stops` neither settles nor compares.
-    pub(super) fn tick(&mut self, stops: bool, cluster: &Cluster, out: &mut Outbox<'_>) {
-        let Cluster { config, view, .. } = cluster;
+    pub(super) fn tick(&mut self, stops: bool, cluster: &mut Cluster, out: &mut Outbox<'_>) {
+        let (config, view) = (&cluster.config, &cluster.view);
         self.coordinate(cluster, out, Coordinator::tick);
         self.replica.tick(out);
         self.handoff.tick(view, out);
         self.handoff.report_delivered(out);
         if !stops && self.settles(cluster) {
-            self.settling.tick(cluster.reached_millis(out.now), config, &mut self.anti_entropy, view, out);
+            if self.settling.tick_clocks(&mut cluster.clocks, view, out) {
+                self.settling.tick(cluster.reached_millis(), config, &mut self.anti_entropy, view, out);
+            }
             if self.compares(cluster) {
                 self.anti_entropy.tick(view, out);
             }
@@ -172,7 +173,7 @@ impl Data {
                 self.heal(unreadable, cluster, out);
             }
             Component::Settling => {
-                for target in self.settling.on_store_outcome(ticket, outcome) {
+                for target in self.settling.on_store_outcome(ticket, outcome, &mut cluster.clocks, out.now) {
                     self.handoff.expect_hints(target);
                 }
                 (cluster.view.settled, cluster.view.watermark) = self.settling.settled();

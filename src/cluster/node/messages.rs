@@ -194,11 +194,15 @@ impl Node {
     fn on_gossip(&mut self, now: Moment, gossip: &Gossip, effects: &mut Vec<Effect>) {
         let (Some(list), info) = (&mut self.cluster.peers.list, &gossip.from.info) else { return };
         let mut answers = Vec::new();
-        let received = list.receive(now.monotonic, now.wall_millis, gossip, &mut answers);
+        let received =
+            list.receive(now.monotonic, self.cluster.clocks.walls.own_millis, gossip, &mut answers);
         if let Some(member) = self.cluster.view.members.get_mut(&info.id) {
             let note = list.note(info.id);
             member.periods = note.and_then(|note| note.periods);
             member.empty = !member.ready && note.is_none_or(|note| note.empty);
+        }
+        if received.is_ok() && info.id != self.cluster.view.me {
+            self.cluster.clocks.on_gossip(gossip, now);
         }
         match received {
             Ok(changes) => self.on_round(now, answers, changes, effects),
@@ -257,7 +261,7 @@ impl Node {
         list.tell(note);
         list.tell_traits(cluster.peers.drivers_traits | MENDS | if awaits_loss { AWAITS_LOSS } else { 0 });
         let mut gossip = Vec::new();
-        let changes = list.tick(now.monotonic, now.wall_millis, &mut gossip);
+        let changes = list.tick(now.monotonic, cluster.clocks.walls.own_millis, &mut gossip);
         self.on_round(now, gossip, changes, effects);
         if let Some(entry) = self.cluster.view.members.get_mut(&self.sender.me) {
             (entry.ready, entry.writable) = (ready, writable);
@@ -270,7 +274,7 @@ impl Node {
         self.tick_gossip(now, effects);
         let Some(list) = &mut self.cluster.peers.list else { return };
         let mut gossip = Vec::new();
-        list.tell_all(now.monotonic, now.wall_millis, &mut gossip);
+        list.tell_all(now.monotonic, self.cluster.clocks.walls.own_millis, &mut gossip);
         self.on_round(now, gossip, Vec::new(), effects);
     }
 

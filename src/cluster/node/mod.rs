@@ -30,6 +30,8 @@ mod tests;
 
 pub use report::{MemberStatus, NodeStatus, Problem, Remedy, Severity};
 
+use crate::causality::Lead;
+use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::component::{Component, component_of};
 use crate::config::NodeConfig;
@@ -42,6 +44,7 @@ use crate::message::WantedChange;
 use crate::outbox::Sender;
 use crate::replica::Replica;
 use crate::request::Response;
+use crate::settling::Settling;
 use crate::state::ClusterState;
 use crate::store::Identity;
 use absence::Absence;
@@ -93,7 +96,7 @@ impl Node {
         identity: Identity,
         kept: Option<StoredState>,
         hints: BTreeMap<NodeId, u64>,
-        marks: Vec<(NodeId, u64)>,
+        mut marks: Vec<(NodeId, u64)>,
         seed: u64,
         now: Moment,
     ) -> Node {
@@ -104,6 +107,9 @@ impl Node {
         sender.begin_generation(identity.generation);
         let replica = Replica::new(identity::is_ready(&identity, &config));
         let verify_until = now.monotonic + config.settle_after;
+        let lead = marks.iter().find_map(Lead::of_mark).unwrap_or_default();
+        marks.retain(|mark| Lead::of_mark(mark).is_none());
+        let (handoff, settling) = (Handoff::resumed(hints), Settling::new(lead));
         let mut node = Node {
             sender,
             cluster: Cluster {
@@ -111,10 +117,12 @@ impl Node {
                 formation: Formation::new(state, confirmed, &identity, seed),
                 peers: Peers { changed_at: now.monotonic, ..Peers::default() },
                 absence: Absence::default(),
+                clocks: Clocks::new(lead),
+                has_warned_of_clock: false,
                 view: ClusterView { me: identity.node, ..ClusterView::default() },
             },
             identity: OwnIdentity::new(identity, seed, verify_until),
-            data: Data { replica, handoff: Handoff::resumed(hints), ..Data::default() },
+            data: Data { replica, handoff, settling, ..Data::default() },
             queue: Queue::default(),
             forwarded: ForwardedWrites::default(),
             departure: Departure::default(),
@@ -168,6 +176,7 @@ impl Node {
     /// Handles an event and appends the resulting effects to `effects`.
     pub fn step(&mut self, now: Moment, event: Event, effects: &mut Vec<Effect>) {
         effects.append(&mut self.initial_effects);
+        let now = self.read_clocks(now);
         if let Some(why) = &self.sender.stopped {
             if let Event::Request { id, .. } = event {
                 effects.push(Effect::Respond { id, response: Response::not_ready(why) });
@@ -186,6 +195,16 @@ impl Node {
             self.tick(now, effects);
             self.run_local(now, effects);
         }
+    }
+
+    /// Sets the time of writes for a step, and returns `now` with the time of day.
+    fn read_clocks(&mut self, now: Moment) -> Moment {
+        let Cluster { clocks, view, .. } = &mut self.cluster;
+        let now = clocks.walls.read(now);
+        // The driver of the only member also writes to the store directly, by its wall clock.
+        let is_alone = view.members.len() < 2;
+        self.sender.ahead_millis = if is_alone { 0 } else { clocks.writes.at(now) - now.wall_millis };
+        now
     }
 
     fn handle(&mut self, now: Moment, event: Event, effects: &mut Vec<Effect>) {

@@ -5,6 +5,7 @@ use super::forget::{cost_of_forgetting, forget};
 use super::peers::DRIVER_SHIFT;
 use super::report::{self, NodeStatus, NodeView, Problem};
 use crate::causality::ConflictMode;
+use crate::clocks::TimeOfDay;
 use crate::id::NodeId;
 use crate::message::WantedChange;
 use crate::request::Level;
@@ -29,6 +30,11 @@ impl Node {
     /// This looks at every partition, so do not call it for each request.
     pub fn problems(&self, level: Level) -> Vec<Problem> {
         report::problems(&self.seen(), level)
+    }
+
+    /// The time by which this node judges expiries. A driver should set them by the same.
+    pub fn time_of_day(&self) -> TimeOfDay {
+        self.cluster.clocks.walls.time_of_day()
     }
 
     /// The cluster state, once this node is a member.

@@ -13,9 +13,6 @@ pub(super) const AWAITS_LOSS: u64 = 2;
 /// The traits below this bit are the node's own. The others are [its driver's](crate::Node::announce).
 pub(super) const DRIVER_SHIFT: u32 = 16;
 
-/// A node creates no versions while its clock is ahead of most others by more than this.
-const LEAD_MILLIS: u64 = 24 * 60 * 60 * 1000;
-
 /// What a node has heard from the members, and about them.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
@@ -62,18 +59,5 @@ impl Peers {
     /// Whether `node` is known to have the trait [`MENDS`].
     pub(super) fn mends(&self, node: NodeId) -> bool {
         self.traits(node).is_some_and(|traits| traits & MENDS != 0)
-    }
-
-    /// Returns how far this node's clock is ahead of most other members, in milliseconds. `None` unless that exceeds
-    /// `LEAD_MILLIS`.
-    pub(super) fn clock_lead(&self) -> Option<u64> {
-        let membership = self.list.as_ref()?;
-        let others = membership
-            .members()
-            .filter(|member| member.info().id != membership.me().id && member.liveness() == Liveness::Alive);
-        let skews: Vec<i64> = others.filter_map(|member| member.skew_ms()).collect();
-        let leads = skews.iter().filter(|skew| **skew < 0).map(|skew| skew.unsigned_abs());
-        let wrong: Vec<u64> = leads.filter(|lead| *lead > LEAD_MILLIS).collect();
-        wrong.iter().min().copied().filter(|_| wrong.len() * 2 > skews.len())
     }
 }

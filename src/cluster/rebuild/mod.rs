@@ -320,7 +320,7 @@ impl Rebuild {
                 set,
                 copy: Copy::Own,
                 durability: Durability::Synced,
-                wall_millis: out.now.wall_millis,
+                wall_millis: out.write_millis(),
             };
             let ticket = out.store(Component::Rebuild, operation);
             self.tickets.insert(ticket, node);

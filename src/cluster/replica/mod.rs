@@ -90,7 +90,7 @@ impl Replica {
 
     pub(crate) fn create_version(&mut self, version: NewVersion, out: &mut Outbox<'_>) {
         let NewVersion { question, keyspace, key, change, seen, copy, durability } = version;
-        let (kind, wall_millis) = (OperationKind::NewVersion((keyspace, key.clone())), out.now.wall_millis);
+        let (kind, wall_millis) = (OperationKind::NewVersion((keyspace, key.clone())), out.write_millis());
         let operation = StoreOperation::Mint { keyspace, key, change, seen, copy, durability, wall_millis };
         self.begin(operation, PendingOperation::new(out.sender.reply_to.clone(), question, kind), out);
     }

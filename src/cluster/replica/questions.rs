@@ -45,7 +45,7 @@ impl Replica {
         refusal: Option<Refusal>,
         out: &mut Outbox<'_>,
     ) {
-        if let Some((question, (kind, operation))) = work_for(message, out.now.wall_millis) {
+        if let Some((question, (kind, operation))) = work_for(message, out.write_millis()) {
             self.admit(operation, PendingOperation::new(reply_to, question, kind), refusal, out);
         }
     }

@@ -9,7 +9,7 @@
 //! 3. When all members have verified a period, it is *settled*.
 //!
 //! In its gossip, each member reports its last prepared, verified and settled period. There is no leader. While a member is
-//! absent, no further period is settled.
+//! absent, no further period is settled. Periods count in the [time of writes](crate::clocks).
 //!
 //! [`crate::store::Settlement`] says what the store does with a settled period.
 
@@ -17,11 +17,13 @@
 mod model;
 
 use crate::anti_entropy::AntiEntropy;
-use crate::causality::{Period, PeriodReport, Periods};
+use crate::causality::{Lead, Period, PeriodReport, Periods, millis_of};
+use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::config::{NodeConfig, protected};
-use crate::event::Ticket;
+use crate::consensus::Ballot;
+use crate::event::{Moment, Ticket};
 use crate::id::NodeId;
 use crate::outbox::Outbox;
 use crate::store::{Settlement, StoreOperation, StoreOutcome};
@@ -42,9 +44,18 @@ pub(crate) struct Settling {
     /// had no hints left. This field is not persisted.
     prepared: Period,
     next_operation: Duration,
+    /// The lead that the store keeps, and the last one that it was asked to keep.
+    lead: Lead,
+    asked_lead: Lead,
+    /// When to ask the store for its highest counter again.
+    next_look: Duration,
 }
 
 impl Settling {
+    pub(crate) fn new(lead: Lead) -> Settling {
+        Settling { lead, ..Settling::default() }
+    }
+
     /// The progress that this node reports in its gossip.
     pub(crate) fn report(&self) -> PeriodReport {
         let Settlement { verified, settled, .. } = self.stored;
@@ -78,9 +89,36 @@ impl Settling {
         is_behind.then_some(node)
     }
 
-    /// Promises, verifies and settles periods as far as the members' reports allow. `reached_millis` is a time that the wall
-    /// clocks of all members have reached. The node promises periods by that time, because its own clock may be ahead of the
-    /// others.
+    /// Keeps the clocks and the store in step. Returns whether a [`tick`](Self::tick) is due. None is before the
+    /// store has the latest lead, because the members' reports may rest on that.
+    pub(crate) fn tick_clocks(
+        &mut self,
+        clocks: &mut Clocks,
+        view: &ClusterView,
+        out: &mut Outbox<'_>,
+    ) -> bool {
+        if view.members.len() < 2 {
+            return false;
+        }
+        if out.now.monotonic >= self.next_look {
+            self.next_look = out.now.monotonic + PAUSE;
+            // This promises nothing. Its outcome is the highest counter.
+            out.store(Component::Settling, StoreOperation::PromiseAll(Ballot::default()));
+        }
+        let lead = self.periods.map_or(self.lead, |periods| clocks.tick_lead(periods, view, out.now));
+        if self.storing.is_some() || out.now.monotonic < self.next_operation {
+            return false;
+        }
+        if lead != self.lead {
+            self.asked_lead = lead;
+            self.ask(StoreOperation::KeepMarks(vec![lead.to_mark()]), out);
+        }
+        lead == self.lead
+    }
+
+    /// Promises, verifies and settles periods as far as the members' reports allow. `reached_millis` is a time
+    /// that the wall clocks of all members have reached. A settled period ends expired values for good, so the
+    /// node goes no further than that time plus the lead.
     pub(crate) fn tick(
         &mut self,
         reached_millis: u64,
@@ -89,10 +127,6 @@ impl Settling {
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) {
-        let is_early = out.now.monotonic < self.next_operation;
-        if self.storing.is_some() || is_early || view.members.len() < 2 {
-            return;
-        }
         let Some(periods) = self.periods else { return self.store(Settlement::default(), out) };
         let reports = || view.reports().filter_map(|(_, report)| report);
         let mut next = self.stored;
@@ -100,16 +134,19 @@ impl Settling {
         // Promise and verify only if every member has sent a report. A member without a report may run 0.1.0, which
         // does not support watermarks.
         if reports().count() == view.others().count() {
-            let prepared = reports().map(|other| other.prepared).fold(self.prepared, Period::min);
+            let reached = reached_millis.saturating_add(self.lead.millis(periods));
+            let present = periods.at(reached.min(out.write_millis()));
+            let prepared =
+                reports().map(|other| other.prepared).fold(self.prepared.min(present), Period::min);
             if !protected!(config, Verification) {
                 next.verified = next.verified.max(prepared);
             } else if prepared > next.verified {
                 anti_entropy.verify(prepared, periods.watermark(prepared));
             }
-            next.promised = next.promised.max(periods.at(reached_millis));
+            next.promised = next.promised.max(present);
             next.verified = next.verified.max(anti_entropy.verified());
             let verified = reports().map(|other| other.verified).fold(self.stored.verified, Period::min);
-            next.settled = next.settled.max(verified);
+            next.settled = next.settled.max(verified.min(present));
         }
         // A promised period counts as prepared once this node's store has no hints left. The node learns that only from the
         // outcome of `StoreOperation::Settle`, so it repeats the operation until the hints are gone.
@@ -119,22 +156,36 @@ impl Settling {
     }
 
     fn store(&mut self, settlement: Settlement, out: &mut Outbox<'_>) {
-        let operation = StoreOperation::Settle { settlement, wall_millis: out.now.wall_millis };
+        self.ask(StoreOperation::Settle { settlement, wall_millis: out.write_millis() }, out);
+    }
+
+    fn ask(&mut self, operation: StoreOperation, out: &mut Outbox<'_>) {
         self.storing = Some(out.store(Component::Settling, operation));
         self.next_operation = out.now.monotonic + PAUSE;
     }
 
-    /// Handles the outcome of [`StoreOperation::Settle`]. If it failed, a later tick tries again. Returns the nodes for which the
-    /// store still keeps hints.
-    pub(crate) fn on_store_outcome(&mut self, ticket: Ticket, outcome: StoreOutcome) -> Vec<NodeId> {
-        if self.storing.take_if(|expected| *expected == ticket).is_some()
-            && let StoreOutcome::Settled { settlement, periods, hinted } = outcome
-        {
-            (self.stored, self.periods) = (settlement, Some(periods));
-            if hinted.is_empty() {
-                self.prepared = settlement.promised;
+    /// Handles an outcome of the store. After a failure, a later tick tries again. Returns the nodes for which
+    /// the store still keeps hints.
+    pub(crate) fn on_store_outcome(
+        &mut self,
+        ticket: Ticket,
+        outcome: StoreOutcome,
+        clocks: &mut Clocks,
+        now: Moment,
+    ) -> Vec<NodeId> {
+        let is_expected = self.storing.take_if(|expected| *expected == ticket).is_some();
+        match outcome {
+            StoreOutcome::Promised(Ballot(highest)) => clocks.writes.pass(millis_of(highest), now),
+            StoreOutcome::Done if is_expected => self.lead = self.asked_lead,
+            StoreOutcome::Settled { settlement, periods, hinted } if is_expected => {
+                (self.stored, self.periods) = (settlement, Some(periods));
+                clocks.writes.pass(millis_of(settlement.counter_floor(periods)), now);
+                if hinted.is_empty() {
+                    self.prepared = settlement.promised;
+                }
+                return hinted;
             }
-            return hinted;
+            _ => {}
         }
         Vec::new()
     }

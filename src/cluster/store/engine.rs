@@ -41,7 +41,7 @@ impl Engine {
 pub(crate) fn load<T>(
     node: &Keyspace,
     key: &str,
-    decode: fn(&[u8]) -> Option<T>,
+    decode: impl FnOnce(&[u8]) -> Option<T>,
 ) -> Result<Option<T>, OpenError> {
     let damaged = || OpenError::Damaged { entry: format!("`{key}`") };
     node.get(key)?.map(|bytes| decode(&bytes).ok_or_else(damaged)).transpose()

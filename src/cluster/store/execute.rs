@@ -5,6 +5,8 @@ use super::failure::{self, StoreFailure};
 use super::identity::left;
 use super::operation::{Copy, Executed, HintKey, StoreOperation, StoreOutcome};
 use super::store::Store;
+use crate::causality::Lead;
+use crate::consensus::Ballot;
 use esker::Commit;
 
 impl Store {
@@ -81,7 +83,10 @@ impl Store {
                 StoreOutcome::Tidied { next: placement.remove_leaves(keyspace, &leaves, &from)? }
             }
             StoreOperation::Vote { keyspace, vote } => return self.acceptor.vote(keyspace, vote),
-            StoreOperation::PromiseAll(ballot) => self.acceptor.promise_all(ballot)?,
+            StoreOperation::PromiseAll(ballot) => {
+                let written = Ballot(progress.watermark.newest_counter());
+                StoreOutcome::Promised(self.acceptor.promise_all(ballot)?.max(written))
+            }
             StoreOperation::KeepMarker { target, keyspace, key, wall_millis } => {
                 hints.keep_marker(&HintKey { target, keyspace, key }, wall_millis)?
             }
@@ -93,6 +98,11 @@ impl Store {
             }
             StoreOperation::KeepLeft => left::keep(&records.engine.node).map(done)?,
             StoreOperation::KeepMarks(marks) => {
+                if let [mark] = &marks[..]
+                    && let Some(lead) = Lead::of_mark(mark)
+                {
+                    return progress.adopt_lead(lead).map(|()| (StoreOutcome::Done, None));
+                }
                 let (number, commit) = self.marks.keep(marks, self.identity().base)?;
                 return Ok((StoreOutcome::Mark(number), Some(commit)));
             }

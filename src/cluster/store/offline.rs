@@ -35,7 +35,9 @@ impl Offline {
         if !node.contains_key(KEYSPACES_KEY)? {
             return Ok(offline);
         }
-        let watermark = Arc::new(Watermark::new(Periods::default(), Settlement::load(&node)?));
+        let (settlement, ends) = Settlement::load(&node, Periods::default())?;
+        let watermark = Arc::new(Watermark::new(ends.periods, settlement));
+        watermark.set_ends(ends);
         for definition in Registry::load(&node)? {
             let heads = existing(db, &layout::heads_of(&definition.name))?;
             let bodies = existing(db, &layout::bodies_of(&definition.name))?;
@@ -115,10 +117,12 @@ impl DirectoryOptions {
     /// If the engine cannot be read, or an entry is damaged.
     pub fn load(&self, db: &Db) -> Result<(), OpenError> {
         let Some(node) = existing(db, layout::NODE)? else { return Ok(()) };
+        let (settlement, ends) = Settlement::load(&node, Periods::default())?;
+        self.0.set_ends(ends);
         let noted = node.get(CONDITION_KEY)?.and_then(|bytes| DirectoryInfo::decode(&bytes));
         if noted.is_some_and(|noted| noted.repaired >= db.recovery().repaired) {
             self.0.set_gained(Gained::load(&node)?);
-            self.0.set(Settlement::load(&node)?);
+            self.0.set(settlement);
         }
         Ok(())
     }

@@ -124,7 +124,7 @@ pub enum StoreOperation {
         copy: Copy,
         /// The requested durability.
         durability: Durability,
-        /// The wall clock, in milliseconds since 1970.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Joins a sibling set from another store into this store's copy. The outcome is [`StoreOutcome::Joined`].
@@ -139,7 +139,7 @@ pub enum StoreOperation {
         copy: Copy,
         /// The requested durability.
         durability: Durability,
-        /// The wall clock, in milliseconds since 1970.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Heals a key: joins the merged record of enough other replicas into this store's record, and replaces any unreadable part.
@@ -151,7 +151,7 @@ pub enum StoreOperation {
         key: Slice,
         /// The merged sibling set of the other replicas, with the bytes of every value.
         set: SiblingSet,
-        /// The wall clock, in milliseconds since 1970.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Runs an acceptor step of Paxos for keys of a linearizable keyspace. Each variant of [`Vote`] documents its outcome.
@@ -206,7 +206,7 @@ pub enum StoreOperation {
         keyspace: KeyspaceId,
         /// The clock that covers the writes to delete.
         clock: VectorClock,
-        /// The wall clock, in milliseconds since 1970.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Removes from a range of records the writes that [`Clear`](StoreOperation::Clear) deleted. The outcome is
@@ -254,13 +254,13 @@ pub enum StoreOperation {
     Settle {
         /// The progress.
         settlement: Settlement,
-        /// The wall clock, in milliseconds since 1970.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Removes a batch of records whose separate values expired before the settled period. Then runs the next step of replacing
     /// each damaged table. The outcome is [`StoreOutcome::Removed`].
     RemoveEnded {
-        /// The wall clock, in milliseconds since 1970.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Removes keys of partitions that this node gave up. The outcome is [`StoreOutcome::Tidied`].
@@ -285,7 +285,7 @@ pub enum StoreOperation {
         keyspace: KeyspaceId,
         /// The user key.
         key: Slice,
-        /// The wall clock, in milliseconds since 1970.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Lists hints for a replica, each with the sibling set to send. The outcome is [`StoreOutcome::Hints`].
@@ -320,6 +320,9 @@ pub enum StoreOperation {
     KeepLeft,
     /// Stores the known marks of the members, and reads the mark of this store: a number that grows with each write. The
     /// outcome is [`StoreOutcome::Mark`]. The marks become durable later.
+    ///
+    /// A mark with a reserved id comes alone, and says how far the time of writes is ahead of the time of day.
+    /// Its outcome is [`StoreOutcome::Done`].
     KeepMarks(Vec<(NodeId, u64)>),
     /// Replaces the identity of the store. The outcome is [`StoreOutcome::Done`], once it is durable.
     Adopt(super::Identity),
@@ -466,7 +469,7 @@ pub enum StoreOutcome {
     },
     /// The mark of this store: a number that grows with each write.
     Mark(u64),
-    /// A ballot that is at least as high as every promise of the store.
+    /// A ballot that is at least as high as every promise of the store, and every counter that it has written.
     Promised(Ballot),
     /// The writes of a proposal are stored, but not durable yet.
     Accepted,

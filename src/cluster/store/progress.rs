@@ -10,7 +10,7 @@ use super::lock::locked;
 use super::operation::StoreOutcome;
 use super::replicated::ReplicatedKeyspace;
 use super::watermark::{SETTLEMENT_KEY, Settlement, Watermark};
-use crate::causality::Period;
+use crate::causality::{Ends, Era, Lead, Period};
 use esker::{Durability, Slice};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -95,9 +95,28 @@ impl Progress {
         self.keep(stored, Settlement { verified: Period::default(), ..*stored })
     }
 
-    fn keep(&self, stored: &mut Settlement, new: Settlement) -> Result<()> {
+    /// Begins a new era, unless the store has this lead or a later one. That is durable when this returns.
+    pub(crate) fn adopt_lead(&self, lead: Lead) -> Result<()> {
+        let (stored, ends) = (locked(&self.settlement), self.watermark.ends());
+        if ends.lead() >= Some(lead) {
+            return Ok(());
+        }
+        let Settlement { promised, settled, .. } = *stored;
+        let ends = ends.followed_by(Era { lead, settled: settled.min(promised), promised });
+        self.write(*stored, &ends)?;
+        self.watermark.set_ends(ends);
+        // The digests keep their sums by end. A recount waits for the writes that still use the old ends.
+        self.records.keyspaces.all().values().for_each(|replicated| replicated.digests.count_all_again());
+        Ok(())
+    }
+
+    fn write(&self, settlement: Settlement, ends: &Ends) -> Result<()> {
         let (node, options) = (&self.records.engine.node, unlimited(Durability::Synced));
-        node.put_with(SETTLEMENT_KEY, new.encode(), options).map_err(failure::of_write)?;
+        node.put_with(SETTLEMENT_KEY, settlement.encode(ends), options).map_err(failure::of_write)
+    }
+
+    fn keep(&self, stored: &mut Settlement, new: Settlement) -> Result<()> {
+        self.write(new, &self.watermark.ends())?;
         *stored = new;
         self.watermark.set(new);
         Ok(())

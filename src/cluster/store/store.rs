@@ -19,6 +19,7 @@ use super::replicated::size::{self, DataSize};
 use super::replicated::{ReplicatedKeyspace, options, pages};
 use super::votes::Acceptor;
 use super::watermark::{Gained, Settlement, Watermark};
+use crate::causality::Lead;
 use crate::id::NodeId;
 use crate::random::Random;
 use crate::ring::Partition;
@@ -91,11 +92,13 @@ impl Store {
         }
         let engine = Engine { db, node, config };
         let ids = Random::new(entropy ^ wall_millis.rotate_left(32));
-        let (author, settlement) = Author::open(&engine, continuity, seqno, ids)?;
+        let (author, settlement, ends) = Author::open(&engine, continuity, seqno, ids)?;
         // Set the gained leaves before the watermark, because they are exempt from it. Compaction may remove records as soon as
         // there is a watermark.
         watermark.set_gained(Gained::load(&engine.node)?);
+        watermark.set_ends(ends);
         watermark.set(settlement);
+        watermark.note_counter(author.last_dot().map_or(0, |dot| dot.counter));
         let records = Arc::new(Records::new(engine.clone(), author));
         let progress = Arc::new(Progress::new(records.clone(), watermark.clone(), settlement));
         let placement = Placement::open(records.clone(), progress.clone())?;
@@ -144,9 +147,10 @@ impl Store {
         self.joins_again
     }
 
-    /// The stored marks, by member.
+    /// The stored marks, by member; see [`KeepMarks`](super::StoreOperation::KeepMarks).
     pub fn marks(&self) -> Vec<(NodeId, u64)> {
-        self.marks.stored()
+        let lead = self.progress.watermark.ends().lead().map(Lead::to_mark);
+        lead.into_iter().chain(self.marks.stored()).collect()
     }
 
     /// The progress that was stored last.

@@ -53,7 +53,7 @@ impl EarlyPromiseTask {
         }
         let quoted = env.shared.proposer.early.question_to_quote(proposer)?;
         let mut round = Round::new(intent, env).ok().filter(|round| round.quota.is_met(&[me, proposer]))?;
-        let ballot = Ballot::at(env.out.now.wall_millis);
+        let ballot = Ballot::at(env.out.write_millis());
         round.ask(me, Vote::Prepare { ballot: Some(ballot), keys: intent.keys_to_read() }, env);
         let (intent, candidates) = (intent.clone(), candidates.to_vec());
         Some(EarlyPromiseTask { intent, candidates, round, ballot, quoted, forward_at: now + GRACE })

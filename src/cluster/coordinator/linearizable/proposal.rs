@@ -120,7 +120,7 @@ impl ProposalTask {
             Ok(round) => round,
             Err(rejection) => return self.give_up(rejection, env),
         };
-        self.highest = Ballot::at(env.out.now.wall_millis).max(self.highest.next());
+        self.highest = Ballot::at(env.out.write_millis()).max(self.highest.next());
         round.prepare(Some(self.highest), keys, env);
         self.phase = Phase::Preparing(Box::new(round), self.highest);
         self.wait_for_round(env)

@@ -52,8 +52,7 @@ impl NodeStatus {
                     .to_owned(),
             );
         }
-        let own = [&self.away, &self.clock].into_iter().flatten().next();
-        own.map_or(Ok(()), |why| Err(why.clone()))?;
+        self.away.clone().map_or(Ok(()), Err)?;
         if !self.sealed {
             return Ok("nothing is written yet".to_owned());
         }

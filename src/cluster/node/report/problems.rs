@@ -5,7 +5,7 @@ use super::view::NodeView;
 use crate::cluster_view::KeyReplicas;
 use crate::id::NodeId;
 use crate::node::address::mismatch_reason;
-use crate::node::cluster::{Cluster, wrong_clock};
+use crate::node::cluster::Cluster;
 use crate::node::forget::cost_of_forgetting;
 use crate::node::peers::AWAITS_LOSS;
 use crate::rebuild::Obstacle;
@@ -80,7 +80,6 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
     let own = [
         of("no_cluster", NotReady, waits.or_else(|| seen.sender.stopped.clone())),
         of("other_address", UnsafeToStop, mismatch_reason(seen.cluster)),
-        of("clock", UnsafeToStop, seen.view.clock_lead.map(wrong_clock)),
         of("other_cluster", NotReady, seen.strangers.claim_text(seen.sender.cluster, seen.now)),
         of("other_cluster", Warning, seen.strangers.foreign_join_text(seen.sender.cluster)),
     ];
@@ -90,6 +89,7 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
     {
         problems.extend(failing_requests(seen, level));
         problems.extend(unheard(seen));
+        problems.extend(wrong_clocks(seen.cluster));
         // A joining node may only wait for its answer, which takes a majority. So it is not advised to forget it with the others.
         problems.extend(down_members(seen, state, state.voters()));
         problems.extend(down_members(seen, state, state.joining().into_iter()));
@@ -105,6 +105,14 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
 pub(in crate::node) fn traits_of_others(cluster: &Cluster) -> impl Iterator<Item = (NodeId, u64)> {
     let others = cluster.view.others().filter(|node| !cluster.peers.is_down(*node));
     others.filter_map(|node| Some((node, cluster.peers.traits(node)?)))
+}
+
+fn wrong_clocks(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+    cluster
+        .clocks
+        .walls
+        .wrong()
+        .map(|wrong| Problem::new("clock", Severity::Warning, cluster.clock_text(wrong)))
 }
 
 fn names(seen: &NodeView<'_>, nodes: &[NodeId]) -> String {

@@ -8,7 +8,6 @@ use crate::coordinator::Counters;
 use crate::id::NodeId;
 use crate::membership::{CopyProgress, Liveness};
 use crate::node::address::mismatch_reason;
-use crate::node::cluster::wrong_clock;
 use crate::rebuild::Rebuild;
 use crate::replica::CopiedCounters;
 use crate::request::Level;
@@ -166,7 +165,7 @@ pub(in crate::node) fn status(seen: &NodeView<'_>) -> NodeStatus {
         obstacle: obstacle_text(seen),
         waits: seen.cluster.waiting_reason(seen.now),
         away: mismatch_reason(seen.cluster),
-        clock: seen.view.clock_lead.map(wrong_clock),
+        clock: seen.cluster.own_clock_text(),
         minority: minority(Level::Quorum),
         local_minority: minority(Level::LocalQuorum),
         had_majority: seen.cluster.peers.had_majority,

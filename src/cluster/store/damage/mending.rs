@@ -170,7 +170,8 @@ impl Mender {
                 replicated.keep_clears_again(&self.records.engine)?;
             }
             let bodies = mending.bodies.entry(id).or_insert_with(|| DamagedBodies::new(table));
-            if wall_millis >= bodies.next_millis {
+            // A clock that was set back does not prolong the pause.
+            if !(1..=PAUSE_MILLIS).contains(&bodies.next_millis.saturating_sub(wall_millis)) {
                 self.read_bodies(replicated, table, bodies, wall_millis, mended);
             }
         }

@@ -24,12 +24,15 @@
 //! The period length is stored as the binary logarithm of its milliseconds. Flag 1 says that some entries are not included,
 //! because they could not be read or are deletes of the engine.
 //!
-//! A store that meets another version or period length recomputes the digests from its records. So the layout can change without
-//! a new name for the collector.
+//! Flag 2 says that the store has had a lead, which moves the ends. Eight bytes then follow the period length:
+//! the [tag](Ends::tag) of its eras.
+//!
+//! A store that meets another version, period length or tag recomputes the digests from its records. So the
+//! layout can change without a new name for the collector.
 
 use super::tree::share_of;
 use crate::bytes::{Reader, put_varint};
-use crate::causality::{Period, Periods};
+use crate::causality::{Ends, Period, Periods, millis_of};
 use crate::store::layout::{LEAVES, leaf_of};
 use crate::store::record::{RecordDot, newest};
 use crate::store::watermark::Watermark;
@@ -43,6 +46,8 @@ pub const DIGEST_COLLECTOR_NAME: &str = "esker.digests/1";
 const VERSION: u8 = 3;
 /// Set if some entries are not included.
 const INCOMPLETE: u8 = 1;
+/// Set if the header has a tag.
+const TAGGED: u8 = 2;
 
 /// Creates the collectors for tables of records, and uses the collected digests to check compactions.
 pub(crate) struct TableDigests {
@@ -61,6 +66,7 @@ impl TableDigests {
     /// table lacks its sums.
     fn differing(&self, read: &[&[u8]], written: &[&[u8]]) -> Option<Vec<u16>> {
         let (mut lasting, mut ending) = (vec![0u64; LEAVES as usize], BTreeMap::new());
+        let ends = self.watermark.ends();
         let mut add = |properties: &[&[u8]], sign: fn(u64) -> u64| {
             let mut visit = |leaf: u16, end: Option<Period>, sum: u64| {
                 let total = match end {
@@ -69,7 +75,7 @@ impl TableDigests {
                 };
                 *total = total.wrapping_add(sign(sum));
             };
-            properties.iter().all(|property| each_sum(property, self.watermark.periods(), &mut visit))
+            properties.iter().all(|property| each_sum(property, &ends, &mut visit))
         };
         if !add(read, |sum| sum) || !add(written, u64::wrapping_neg) {
             return None;
@@ -87,7 +93,8 @@ impl CollectorFactory for TableDigests {
     }
 
     fn collector(&self) -> Box<dyn Collector> {
-        Box::new(TableDigest { periods: self.watermark.periods(), ..TableDigest::default() })
+        let (watermark, ends) = (self.watermark.clone(), self.watermark.ends());
+        Box::new(TableDigest { watermark, ends, ..TableDigest::default() })
     }
 
     fn droppable(&self, collected: &[u8]) -> Option<EntryCount> {
@@ -102,9 +109,12 @@ impl CollectorFactory for TableDigests {
     }
 
     /// Returns whether a table's sums are missing or unusable. Tables of 0.1.0 have none. Sums in another format
-    /// version or for another period length are unusable.
+    /// version, for another period length or for earlier eras are unusable.
     fn is_outdated(&self, collected: Option<&[u8]>) -> bool {
-        collected.is_none_or(|property| header(property, self.watermark.periods()).is_none())
+        let header = collected.and_then(|property| header(property, self.watermark.periods()));
+        // A store that is being opened does not know its eras yet.
+        let tag = self.watermark.ends().tag();
+        header.is_none_or(|header| tag.is_some() && header.tag != tag)
     }
 
     /// Checks that a compaction did not change the sums. A first mismatch is an error, so that the compaction is repeated. If the
@@ -129,7 +139,8 @@ impl CollectorFactory for TableDigests {
 /// The collector for one table. It holds the digests of the entries added so far.
 #[derive(Default)]
 struct TableDigest {
-    periods: Periods,
+    watermark: Arc<Watermark>,
+    ends: Ends,
     items: Vec<u8>,
     flags: u8,
     /// The leaf of the last item.
@@ -138,7 +149,7 @@ struct TableDigest {
     leaf: u16,
     sums: Vec<(Option<Period>, u64)>,
     /// For each period, the number of records that compaction can drop from that period on.
-    ends: BTreeMap<Period, u64>,
+    droppable: BTreeMap<Period, u64>,
 }
 
 impl TableDigest {
@@ -160,11 +171,11 @@ impl Collector for TableDigest {
             self.end_leaf();
             self.leaf = leaf;
         }
-        let (sums, periods) = (&mut self.sums, self.periods);
+        let (sums, ends) = (&mut self.sums, &self.ends);
         // The first period after all siblings were deleted or have expired. `None` if a value never expires.
         let mut last_end = Some(Period::default());
         let add = |dot| {
-            let (end, share) = share_of(dot, periods);
+            let (end, share) = share_of(dot, ends);
             if let RecordDot::Held(_) = dot {
                 last_end = last_end.zip(end).map(|(last, end)| last.max(end));
             }
@@ -177,18 +188,22 @@ impl Collector for TableDigest {
             self.flags |= INCOMPLETE;
             return;
         }
-        if let (Some(head), Some(last_end)) = (head, last_end)
-            && let Ok(covered) = newest::covered_from(head, periods)
-        {
-            *self.ends.entry(last_end.max(covered)).or_default() += 1;
+        let Some(Ok(counter)) = head.map(newest::max_counter) else { return };
+        self.watermark.note_counter(counter);
+        if let Some(last_end) = last_end {
+            let covered = ends.periods.at(millis_of(counter)).next();
+            *self.droppable.entry(last_end.max(covered)).or_default() += 1;
         }
     }
 
     fn finish(mut self: Box<Self>) -> Vec<u8> {
         self.end_leaf();
-        let mut property = vec![VERSION, self.flags, self.periods.log2_millis];
-        put_varint(&mut property, self.ends.len() as u64);
-        for (end, records) in &self.ends {
+        let tag = self.ends.tag();
+        let flags = if tag.is_some() { self.flags | TAGGED } else { self.flags };
+        let mut property = vec![VERSION, flags, self.ends.periods.log2_millis];
+        property.extend(tag.into_iter().flat_map(u64::to_le_bytes));
+        put_varint(&mut property, self.droppable.len() as u64);
+        for (end, records) in &self.droppable {
             put_varint(&mut property, u64::from(end.0));
             put_varint(&mut property, *records);
         }
@@ -200,6 +215,7 @@ impl Collector for TableDigest {
 /// The decoded header of a table's digest property. `items` holds the rest, which is not decoded yet.
 struct Header<'a> {
     flags: u8,
+    tag: Option<u64>,
     /// Periods, each with the number of records that can be dropped from then on.
     ends: Vec<(Period, u64)>,
     items: Reader<'a>,
@@ -212,17 +228,19 @@ fn header(property: &[u8], periods: Periods) -> Option<Header<'_>> {
         return None;
     }
     let mut items = Reader::new(rest);
+    let tag = if flags & TAGGED != 0 { Some(items.u64()?) } else { None };
     let ends = items.list(usize::MAX, 2, |items| Some((Period(items.number()?), items.varint()?)))?;
-    Some(Header { flags: *flags, ends, items })
+    Some(Header { flags: flags & !TAGGED, tag, ends, items })
 }
 
 /// Calls `visit` with the sums of a table. Returns `false` if the property does not include all entries, or cannot be read.
 pub(crate) fn each_sum(
     property: &[u8],
-    periods: Periods,
+    ends: &Ends,
     mut visit: impl FnMut(u16, Option<Period>, u64),
 ) -> bool {
-    let Some(Header { flags, items: mut reader, .. }) = header(property, periods) else { return false };
+    let header = header(property, ends.periods).filter(|header| header.tag == ends.tag());
+    let Some(Header { flags, items: mut reader, .. }) = header else { return false };
     let mut leaf = 0u16;
     let mut item = |reader: &mut Reader<'_>| {
         leaf = leaf.checked_add(reader.number()?)?;
@@ -267,7 +285,7 @@ mod tests {
     fn sums(property: &[u8]) -> (BTreeMap<(u16, Option<Period>), u64>, bool) {
         let mut found = BTreeMap::new();
         let insert = |leaf, end, sum| assert_eq!(found.insert((leaf, end), sum), None);
-        let complete = each_sum(property, Periods::default(), insert);
+        let complete = each_sum(property, &Ends::default(), insert);
         (found, complete)
     }
 

@@ -34,7 +34,7 @@ pub use key_list::{KeyDigest, KeyList, LISTED_KEYS};
 pub(crate) use tree::{DigestChange, hash_of};
 pub use tree::{DigestRange, FANOUT, LAST_DEPTH, Parts};
 
-use crate::causality::{Period, Periods};
+use crate::causality::{Ends, Period};
 use crate::store::engine::Engine;
 use crate::store::failure::Result;
 use crate::store::layout::leaf_of;
@@ -68,16 +68,11 @@ impl RangeDigests {
     ///
     /// `doubtful` also marks all digests. It means that records were removed instead of overwritten. The sums in tables may then
     /// be wrong: compaction may have merged an engine delete into a newer record, while older records of the key remain.
-    pub(crate) fn of(
-        heads: &Keyspace,
-        doubtful: bool,
-        settlement: Settlement,
-        periods: Periods,
-    ) -> RangeDigests {
+    pub(crate) fn of(heads: &Keyspace, doubtful: bool, settlement: Settlement, ends: &Ends) -> RangeDigests {
         let digests = RangeDigests::default();
         digests.sums.settle(settlement.settled);
         digests.sums.merge_old(settlement.promised);
-        if !heads.view().is_ok_and(|view| digests.add_view(&view, periods)) || doubtful {
+        if !heads.view().is_ok_and(|view| digests.add_view(&view, ends)) || doubtful {
             digests.count_all_again();
         }
         digests.files_agree.store(doubtful, Ordering::Relaxed);
@@ -85,17 +80,17 @@ impl RangeDigests {
     }
 
     /// Adds the digests of all entries. Returns `false` if some are unknown.
-    fn add_view(&self, view: &View, periods: Periods) -> bool {
+    fn add_view(&self, view: &View, ends: &Ends) -> bool {
         let mut complete = true;
         for table in view.tables() {
             let add = |leaf, end, by| self.sums.add(leaf, end, by);
             let collected = table.collected.as_deref();
-            complete &= collected.is_some_and(|bytes| collector::each_sum(bytes, periods, add));
+            complete &= collected.is_some_and(|bytes| collector::each_sum(bytes, ends, add));
         }
         for entry in view.unflushed() {
             let leaf = leaf_of(&entry.key);
             let add = |dot| {
-                let (end, by) = share_of(dot, periods);
+                let (end, by) = share_of(dot, ends);
                 self.sums.add(leaf, end, by);
             };
             complete &= entry.value.is_some_and(|head| newest::each_dot(&head, add).is_ok());
@@ -121,7 +116,7 @@ impl RangeDigests {
         locked(&self.uncounted).chunks.extend(chunk(*leaves.start())..=chunk(*leaves.end()));
     }
 
-    fn count_all_again(&self) {
+    pub(crate) fn count_all_again(&self) {
         locked(&self.uncounted).chunks.extend(0..=u8::MAX);
     }
 
@@ -135,6 +130,7 @@ impl RangeDigests {
         &self,
         engine: &Engine,
         heads: &Keyspace,
+        ends: &Ends,
         stop_writes: impl FnOnce() -> Guard,
         complete: impl FnOnce() -> Result<()>,
     ) -> Result<bool> {
@@ -147,7 +143,7 @@ impl RangeDigests {
             *count = Some(ChunkCount::begin(chunk, &self.sums, engine.db.snapshot()));
         }
         if let Some(chunk) = &mut *count
-            && chunk.step(&self.sums, heads, engine.config.periods)
+            && chunk.step(&self.sums, heads, ends)
         {
             chunk.correct(&self.sums, || self.doubt_files());
             *count = None;

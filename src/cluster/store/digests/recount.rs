@@ -2,7 +2,7 @@
 
 use super::sums::{ChunkSums, Sums};
 use super::tree::{CHUNK, share_of, tokens_of};
-use crate::causality::Periods;
+use crate::causality::Ends;
 use crate::store::layout::{self, leaf_of};
 use crate::store::record::{RecordDot, each_record, newest};
 use esker::{Keyspace, Snapshot};
@@ -49,7 +49,7 @@ impl ChunkCount {
     }
 
     /// Adds the next records to `counted`. Returns `true` at the end.
-    pub(super) fn step(&mut self, sums: &Sums, heads: &Keyspace, periods: Periods) -> bool {
+    pub(super) fn step(&mut self, sums: &Sums, heads: &Keyspace, ends: &Ends) -> bool {
         let (mut seen, last) = (0, tokens_of(self.first + (CHUNK as u16 - 1)).1);
         let counted = &mut self.counted;
         let start = std::mem::take(&mut self.from);
@@ -63,7 +63,7 @@ impl ChunkCount {
             let mut held = Vec::new();
             let is_readable = newest::each_dot(head, |dot| {
                 if let RecordDot::Held(_) = dot {
-                    held.push(share_of(dot, periods));
+                    held.push(share_of(dot, ends));
                 }
             });
             for (end, hash) in held.into_iter().filter(|_| is_readable.is_ok()) {

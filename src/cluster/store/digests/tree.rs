@@ -1,6 +1,6 @@
 //! The tree of digests: its ranges, and what each dot adds to its leaf.
 
-use crate::causality::{Dot, Period, Periods, SiblingSet};
+use crate::causality::{Dot, Ends, Period, SiblingSet};
 use crate::ring::Token;
 use crate::store::layout::{LEAVES, leaf_of};
 use crate::store::record::{RecordDot, ReplacedDot};
@@ -67,13 +67,13 @@ pub(crate) fn hash_of(dot: Dot) -> u64 {
 
 /// Returns which sum `dot` belongs to, and the amount to add to that sum. The sum is identified by the first period after the
 /// sibling's delete or expiry, or by `None` for a value that never expires. The amount is negated for a replaced dot.
-pub(super) fn share_of(dot: RecordDot, periods: Periods) -> (Option<Period>, u64) {
+pub(super) fn share_of(dot: RecordDot, ends: &Ends) -> (Option<Period>, u64) {
     let (replaced, is_held) = match dot {
         RecordDot::Held(held) => (held, true),
         RecordDot::Replaced(replaced) => (replaced, false),
     };
     let hash = hash_of(replaced.dot);
-    (replaced.end(periods), if is_held { hash } else { hash.wrapping_neg() })
+    (replaced.end(ends), if is_held { hash } else { hash.wrapping_neg() })
 }
 
 /// The amounts by which writing one record changes the digest sums of its leaf.
@@ -92,16 +92,16 @@ impl DigestChange {
         storage_key: &[u8],
         before: &[ReplacedDot],
         after: &SiblingSet,
-        periods: Periods,
+        ends: &Ends,
     ) -> DigestChange {
         let mut change = DigestChange { leaf: leaf_of(storage_key), ..DigestChange::default() };
-        after.siblings().iter().for_each(|held| change.add(RecordDot::Held(held.into()), periods));
-        before.iter().for_each(|replaced| change.add(RecordDot::Replaced(*replaced), periods));
+        after.siblings().iter().for_each(|held| change.add(RecordDot::Held(held.into()), ends));
+        before.iter().for_each(|replaced| change.add(RecordDot::Replaced(*replaced), ends));
         change
     }
 
-    fn add(&mut self, dot: RecordDot, periods: Periods) {
-        match share_of(dot, periods) {
+    fn add(&mut self, dot: RecordDot, ends: &Ends) {
+        match share_of(dot, ends) {
             (None, by) => self.lasting = self.lasting.wrapping_add(by),
             (Some(end), by) => self.ending.push((end, by)),
         }

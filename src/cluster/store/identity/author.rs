@@ -4,7 +4,8 @@ use super::directory_info::{CONDITION_KEY, DirectoryInfo};
 use super::left::FORMER_KEY;
 use super::{Continuity, Identity, next_id};
 use crate::causality::{
-    Actor, ConflictMode, Dot, HybridClock, Period, SiblingSet, VectorClock, is_of_wrong_clock, millis_of,
+    Actor, ConflictMode, Dot, Ends, HybridClock, Period, SiblingSet, VectorClock, is_of_wrong_clock,
+    millis_of,
 };
 use crate::random::Random;
 use crate::store::engine::{Engine, Submit, load, no_stall, unlimited};
@@ -75,13 +76,13 @@ impl Author {
         continuity: Continuity,
         seqno: u64,
         mut ids: Random,
-    ) -> Result<(Author, Settlement), OpenError> {
+    ) -> Result<(Author, Settlement, Ends), OpenError> {
         let Engine { db, node, config } = engine;
         let mut directory_info =
             DirectoryInfo { born: config.born, repaired: db.recovery().repaired, empty: false };
         // Esker 0.1.0 did not write this entry, and its repairs left no trace.
         let noted = load(node, CONDITION_KEY, DirectoryInfo::decode)?.unwrap_or_default();
-        let mut settlement = Settlement::load(node)?;
+        let (mut settlement, ends) = Settlement::load(node, config.periods)?;
         if noted.repaired < directory_info.repaired {
             // The repair may have lost writes that other replicas have.
             settlement.verified = Period::default();
@@ -102,7 +103,7 @@ impl Author {
         };
         directory_info.empty = identity.empty;
         let mut batch = batch_with(node, &identity, directory_info, lease);
-        node.put_to(&mut batch, SETTLEMENT_KEY, settlement.encode());
+        node.put_to(&mut batch, SETTLEMENT_KEY, settlement.encode(&ends));
         db.write_with(&batch, unlimited(Durability::Synced))?;
         let state = IdentityState {
             directory_info,
@@ -115,7 +116,7 @@ impl Author {
             future_clock: None,
             counter_floor: settlement.counter_floor(config.periods),
         };
-        Ok((Author { engine: engine.clone(), state: Mutex::new(state) }, settlement))
+        Ok((Author { engine: engine.clone(), state: Mutex::new(state) }, settlement, ends))
     }
 
     /// Records that the store was closed properly, and closes the engine. The caller must hold all stripes.
@@ -159,6 +160,7 @@ impl Author {
     pub(crate) fn change_actor(&self) -> Result<()> {
         let mut state = locked(&self.state);
         let (before, last, directory_info) = (state.identity.actor, state.clock.last(), state.directory_info);
+        state.future_clock = None;
         if state.actor_since == Some(last) {
             return Ok(());
         }

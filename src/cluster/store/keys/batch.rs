@@ -121,7 +121,8 @@ impl RecordBatch {
                 replicated.bodies.delete_to(batch, layout::body_key(storage_key, *dot));
             }
         }
-        self.digests.push(DigestChange::new(storage_key, &before.prev, set, replicated.watermark.periods()));
+        self.digests.push(DigestChange::new(storage_key, &before.prev, set, &replicated.watermark.ends()));
+        replicated.watermark.note_counter(set.clock().max_counter());
     }
 
     fn count(

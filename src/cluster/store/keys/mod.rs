@@ -217,7 +217,8 @@ impl Records {
             return Ok(false);
         }
         let trust_files = || replicated.trust_files(&self.engine);
-        replicated.digests.recount(&self.engine, &replicated.heads, || self.stripes.lock_all(), trust_files)
+        let (heads, ends) = (&replicated.heads, replicated.watermark.ends());
+        replicated.digests.recount(&self.engine, heads, &ends, || self.stripes.lock_all(), trust_files)
     }
 
     /// Runs one step of building a clock that covers every write that this store has as a replica. Reads up to `records` records,

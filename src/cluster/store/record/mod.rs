@@ -9,7 +9,7 @@ pub(crate) use newest::{Leftover, Newest, RecordDot};
 pub(crate) use scan::{each_intact, each_record, each_record_noting};
 
 use crate::bytes::{Reader, put_varint};
-use crate::causality::{Actor, Body, Content, Dot, Period, Periods, Sibling, SiblingSet, VectorClock};
+use crate::causality::{Actor, Body, Content, Dot, Ends, Period, Sibling, SiblingSet, VectorClock};
 use crate::store::failure::StoreFailure;
 use esker::Slice;
 use esker::encryption::shown;
@@ -36,9 +36,9 @@ impl ReplacedDot {
         (!self.tombstone).then_some(self.expires_at.unwrap_or(u64::MAX))
     }
 
-    /// The first period that begins after the sibling has ended; see [`Periods::first_after_end`].
-    pub(crate) fn end(&self, periods: Periods) -> Option<Period> {
-        periods.first_after_end(self.dot, self.tombstone, self.expires_at)
+    /// The first period that begins after the sibling has ended; see [`Ends::of`].
+    pub(crate) fn end(&self, ends: &Ends) -> Option<Period> {
+        ends.of(self.dot, self.tombstone, self.expires_at)
     }
 }
 

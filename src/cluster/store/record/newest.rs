@@ -3,7 +3,7 @@
 
 use super::{EXPIRES, RecordError, ReplacedDot, SEPARATE, TOMBSTONE, VERSION, after_version};
 use crate::bytes::Reader;
-use crate::causality::{Actor, Dot, Period, Periods, VectorClock};
+use crate::causality::{Actor, Dot, VectorClock};
 use esker::Slice;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -108,15 +108,11 @@ pub(crate) fn leftover(
     })
 }
 
-/// The first period whose watermark covers the clock of a record.
-pub(crate) fn covered_from(record: &[u8], periods: Periods) -> Result<Period, RecordError> {
-    let mut from = Period::default();
-    parse(record, |reader| {
-        // A write is covered by the watermark of the first period that begins after it. To get that period, pass the write to
-        // `first_after_end` as if it were a tombstone.
-        header(reader, |dot| from = from.max(periods.first_after_end(dot, true, None).unwrap_or(from)))
-    })?;
-    Ok(from)
+/// The highest counter in the clock of a record, or 0.
+pub(crate) fn max_counter(record: &[u8]) -> Result<u64, RecordError> {
+    let mut highest = 0;
+    parse(record, |reader| header(reader, |dot| highest = highest.max(dot.counter)))?;
+    Ok(highest)
 }
 
 /// A dot in a record.

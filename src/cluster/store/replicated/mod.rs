@@ -82,7 +82,7 @@ impl ReplicatedKeyspace {
         let bodies = options::open_or_create(db, &layout::bodies_of(&definition.name), watermark)?;
         let open = ReplicatedKeyspace::new(db, definition, (heads, bodies), watermark)?;
         let is_doubtful = open.distrusts_files()?;
-        let digests = Arc::new(RangeDigests::of(&open.heads, is_doubtful, settlement, watermark.periods()));
+        let digests = Arc::new(RangeDigests::of(&open.heads, is_doubtful, settlement, &watermark.ends()));
         open.set_trust(!is_doubtful);
         Ok(ReplicatedKeyspace { digests, ..open })
     }
@@ -255,8 +255,8 @@ impl ReplicatedKeyspace {
     /// Lists the keys in `leaves`, without the writes that are cleared or that the digests no longer count; see [`KeyList::read`].
     pub(crate) fn list_keys(&self, db: &Db, leaves: &[u16], from: Token, limit: usize) -> KeyList {
         let (snapshot, spares) = (db.snapshot(), self.cleared.spares());
-        let (settled, periods) = (self.digests.settled(), self.watermark.periods());
-        let counts = |dot: ReplacedDot| spares(dot.dot) && dot.end(periods).is_none_or(|end| end > settled);
+        let (settled, ends) = (self.digests.settled(), self.watermark.ends());
+        let counts = |dot: ReplacedDot| spares(dot.dot) && dot.end(&ends).is_none_or(|end| end > settled);
         KeyList::read(&self.heads, &snapshot, leaves, from, limit, counts)
     }
 

@@ -144,11 +144,13 @@ impl Acceptor {
     }
 
     /// Promises for all keys to refuse ballots below `ballot`. Returns the store's highest promise.
-    pub(crate) fn promise_all(&self, ballot: Ballot) -> Result<StoreOutcome> {
+    pub(crate) fn promise_all(&self, ballot: Ballot) -> Result<Ballot> {
         let mut promises = locked(&self.promises);
-        self.raise_ceiling(&mut promises, ballot)?;
-        promises.promise_all(ballot);
-        Ok(StoreOutcome::Promised(promises.highest()))
+        if ballot > Ballot::default() {
+            self.raise_ceiling(&mut promises, ballot)?;
+            promises.promise_all(ballot);
+        }
+        Ok(promises.highest())
     }
 
     /// Raises the stored ceiling (the upper bound of all promises) if it is below `ballot`. The new ceiling is durable when this

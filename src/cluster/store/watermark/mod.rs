@@ -26,14 +26,14 @@ pub use gained::{KeyspaceLeaves, add_leaves};
 pub(crate) use settlement::SETTLEMENT_KEY;
 pub use settlement::Settlement;
 
-use crate::causality::{Dot, Period, Periods, SiblingSet};
+use crate::causality::{Dot, Ends, Period, Periods, SiblingSet, millis_of};
 use crate::config::protected;
 use crate::store::config::StoreConfig;
 use crate::store::layout::leaf_of;
 use crate::store::lock::{locked, read_locked, write_locked};
 use crate::store::record::ReplacedDot;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 use trust::DigestTrust;
 
@@ -52,6 +52,10 @@ pub(crate) struct Watermark {
     /// Whether gained leaves are exempt from the watermark. Only tests switch that off.
     excepts_gained: bool,
     periods: Periods,
+    ends: RwLock<Ends>,
+    has_lead: AtomicBool,
+    /// The highest counter that a write or a compaction has met, to the millisecond.
+    newest: AtomicU64,
     period: AtomicU32,
     /// The highest value that `period` had.
     highest: AtomicU32,
@@ -77,6 +81,9 @@ impl Watermark {
             keeps_prev: true,
             excepts_gained: true,
             periods,
+            ends: RwLock::new(Ends::new(periods)),
+            has_lead: AtomicBool::new(false),
+            newest: AtomicU64::new(0),
             period: AtomicU32::new(period),
             highest: AtomicU32::new(period),
             ended: Mutex::default(),
@@ -99,6 +106,33 @@ impl Watermark {
 
     pub(crate) fn periods(&self) -> Periods {
         self.periods
+    }
+
+    pub(crate) fn ends(&self) -> Ends {
+        if self.has_lead.load(Ordering::Acquire) {
+            read_locked(&self.ends).clone()
+        } else {
+            Ends::new(self.periods)
+        }
+    }
+
+    /// This must come before a settlement that was reached under `ends`.
+    pub(crate) fn set_ends(&self, ends: Ends) {
+        let mut now = write_locked(&self.ends);
+        self.has_lead.store(ends.lead().is_some(), Ordering::Release);
+        *now = ends;
+    }
+
+    /// Notes a counter that the store holds. The time of writes must pass it, or the watermark never would.
+    pub(crate) fn note_counter(&self, counter: u64) {
+        // Most writers only read the cache line.
+        if millis_of(counter) > millis_of(self.newest_counter()) {
+            self.newest.fetch_max(counter, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn newest_counter(&self) -> u64 {
+        self.newest.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set(&self, settlement: Settlement) {
@@ -154,7 +188,9 @@ impl Watermark {
     /// Returns whether `sibling` is no longer needed: it is a tombstone that was written before the watermark, or a value that
     /// expired before the watermark.
     fn has_ended(&self, sibling: &ReplacedDot) -> bool {
-        sibling.end(self.periods).is_some_and(|end| self.has_passed(end))
+        // The period comes first: a later one may belong to another lead.
+        let passed = Period(self.period.load(Ordering::Acquire));
+        sibling.end(&self.ends()).is_some_and(|end| end <= passed)
     }
 
     /// Whether the watermark covers everything from before a period.
