@@ -4,7 +4,7 @@
 //! cannot hide. The suite `cluster` runs the same load on real processes.
 
 use crate::history::{Loss, MachineId};
-use crate::plan::{Focus, MachinePlan, NetworkPlan, Plan};
+use crate::plan::Plan;
 use crate::trace::TraceMode;
 use crate::workload::KEYSPACE;
 use crate::world::World;
@@ -49,24 +49,10 @@ struct Seen {
 
 impl Trial {
     fn new(seed: u64, machines: usize) -> Trial {
-        let machine =
-            MachinePlan { dc: "dc1".into(), zone: "z0".into(), weight: 1, skew_millis: 0, slowness: 1 };
-        let network = NetworkPlan {
-            fastest: Duration::from_micros(100),
-            slowest: Duration::from_millis(1),
-            late: 0,
-            lost: 0,
-            twice: 0,
-            damaged: 0,
-        };
         let plan = Plan {
-            machines: vec![machine; machines],
-            replicas: 3,
             mode: [ConflictMode::Causal, ConflictMode::LastWriteWins][seed as usize % 2],
-            network,
             hot_keys: KEYS,
-            cold_keys: 0,
-            ..Plan::with(seed, Focus::Everything, None)
+            ..Plan::calm(seed, machines)
         };
         let mut trial =
             Trial { world: World::new(plan, TraceMode::Nothing), victim: seed as usize % machines };

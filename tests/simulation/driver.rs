@@ -395,7 +395,7 @@ struct Subject {
     own: bool,
     created_versions: bool,
     synced: bool,
-    expires: bool,
+    expires: Option<u64>,
     /// The hash of the value that is written.
     value: Option<u64>,
     seen: Option<Context>,
@@ -432,7 +432,7 @@ impl Subject {
                 own: true,
                 created_versions: false,
                 synced: false,
-                expires: false,
+                expires: None,
                 value: None,
                 seen: None,
                 joined: None,
@@ -443,8 +443,8 @@ impl Subject {
             StoreOperation::Read { keyspace, key, .. } => blank(*keyspace, key),
             StoreOperation::Mint { keyspace, key, change, seen, copy, durability, .. } => {
                 let (value, expires) = match change {
-                    Change::Put { value, expires_at } => (Some(value_hash(value)), expires_at.is_some()),
-                    Change::Delete => (None, false),
+                    Change::Put { value, expires_at } => (Some(value_hash(value)), *expires_at),
+                    Change::Delete => (None, None),
                 };
                 let subject = blank(*keyspace, key)?;
                 let synced = *durability == Durability::Synced;

@@ -121,16 +121,8 @@ impl World {
                 *skew = (*skew + jump).clamp(-3_600_000, 3_600_000);
             }
             FaultKind::WrongClock => {
-                let machines: Vec<MachineId> = if self.random.chance(500) {
-                    (0..self.plan.machines.len()).collect()
-                } else {
-                    vec![target]
-                };
-                let ahead = 50 * 3_600_000;
-                self.most_ahead_millis = ahead;
-                machines.iter().for_each(|id| self.machines[*id].ahead_millis = ahead);
                 let while_ = self.short_while();
-                self.after(while_, ScheduledEvent::FaultEnd(FaultEnd::Clocks(machines)));
+                self.wrong_clocks(target, while_);
             }
             FaultKind::Repair if self.budget.may_destroy(target) => self.repair(target),
             FaultKind::NextDisk if !self.replaces_disks => {

@@ -164,8 +164,8 @@ pub(crate) struct CreatedVersion {
     /// The write that created it. If that was a delete, all deletes that it may have been.
     pub(crate) writes: Vec<OpId>,
     pub(crate) dot: Dot,
-    /// Whether the value expires.
-    pub(crate) expires: bool,
+    /// When the value expires.
+    pub(crate) expires: Option<u64>,
     /// What the store knew of the key before and after.
     pub(crate) before: Known,
     pub(crate) after: Known,
@@ -224,6 +224,8 @@ pub(crate) struct Violation {
 /// Everything in a schedule that checkers need.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
+    /// Values that expire later than this must not have been removed.
+    pub(crate) shown_millis: u64,
     /// The history of a linearizable keyspace. Its writes are recorded only here.
     pub(crate) atomic: Option<crate::atomic::AtomicClients>,
     /// The commands on collections.

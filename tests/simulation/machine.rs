@@ -12,6 +12,7 @@ use esker_cluster::ring::Token;
 use esker_cluster::store::{Continuity, Identity, Store, StoreConfig, StoreOperation, StoreOutcome};
 use esker_cluster::{Address, Moment, Ticket};
 use esker_cluster::{Node, NodeConfig, Protection};
+use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,6 +70,8 @@ pub(crate) struct Machine {
     pub(crate) born: u64,
     /// How far its wall clock is ahead, in milliseconds, until somebody corrects it.
     pub(crate) ahead_millis: i64,
+    /// The latest time that its wall clock has shown.
+    pub(crate) shown_millis: Cell<u64>,
     /// Its previous addresses.
     pub(crate) former: Vec<Address>,
     /// Grows with each start and each end of a process. Events for an earlier process are ignored.
@@ -128,6 +131,7 @@ impl Machine {
             continuity: Continuity { fingerprint: random.next(), boot: random.next() },
             born: random.next(),
             ahead_millis: 0,
+            shown_millis: Cell::new(0),
             former: Vec::new(),
             life: 0,
             process: None,
@@ -154,7 +158,15 @@ impl Machine {
         // Machines were switched on at different times.
         let monotonic = now + self.switched_on_before();
         let wall = BEGINNING + now.as_millis() as i64 + self.plan.skew_millis + self.ahead_millis;
-        Moment { monotonic, wall_millis: wall.max(0) as u64 }
+        let wall_millis = wall.max(0) as u64;
+        self.shown_millis.set(self.shown_millis.get().max(wall_millis));
+        Moment { monotonic, wall_millis }
+    }
+
+    /// The time by which a server would set expiries.
+    pub(crate) fn time_of_day(&self, now: Duration) -> u64 {
+        let agreed = self.process.as_ref().map(|process| process.node.time_of_day());
+        agreed.unwrap_or_default().at(self.moment(now))
     }
 
     /// How far its monotonic clock is ahead of the schedule's time.

@@ -12,6 +12,7 @@ mod atomic;
 mod availability;
 mod budget;
 mod checkers;
+mod clocks;
 mod collections;
 mod copies;
 mod driver;

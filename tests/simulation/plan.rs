@@ -114,7 +114,7 @@ pub(crate) enum FaultKind {
     Twin,
     /// The wall clock jumps.
     ClockJump,
-    /// The wall clocks of all machines, or of one, are days ahead for some time.
+    /// The wall clocks of one machine, of most or of all are seconds to decades off for some time.
     WrongClock,
     /// Files of the store are lost, and it is repaired.
     Repair,
@@ -165,6 +165,7 @@ const HARMLESS: &[FaultKind] = &[
     FaultKind::Pause,
     FaultKind::SlowDisk,
     FaultKind::ClockJump,
+    FaultKind::WrongClock,
     FaultKind::LossyNetwork,
 ];
 
@@ -308,6 +309,22 @@ impl Plan {
             }
         }
         self
+    }
+
+    /// A plan with equal machines, right clocks, and a network that loses nothing.
+    pub(crate) fn calm(seed: u64, machines: usize) -> Plan {
+        let machine =
+            MachinePlan { dc: "dc1".into(), zone: "z0".into(), weight: 1, skew_millis: 0, slowness: 1 };
+        let network = NetworkPlan {
+            fastest: Duration::from_micros(100),
+            slowest: Duration::from_millis(1),
+            late: 0,
+            lost: 0,
+            twice: 0,
+            damaged: 0,
+        };
+        let machines = vec![machine; machines];
+        Plan { machines, replicas: 3, network, cold_keys: 0, ..Plan::with(seed, Focus::Everything, None) }
     }
 
     /// The plan for a seed.

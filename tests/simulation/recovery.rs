@@ -183,7 +183,7 @@ impl World {
         self.after(while_, ScheduledEvent::Recovery(Step::Return(machine)));
     }
 
-    fn problems_at(&self, machine: MachineId) -> Vec<Problem> {
+    pub(crate) fn problems_at(&self, machine: MachineId) -> Vec<Problem> {
         let process = self.machines[machine].process.as_ref();
         process.map_or_else(Vec::new, |process| process.node.problems(Level::Quorum))
     }

@@ -70,7 +70,7 @@ impl World {
             return self.next_command(client, &running);
         }
         let machine = running[self.clients.prefers(client, running.len())];
-        let wall_millis = self.machines[machine].moment(self.now).wall_millis;
+        let wall_millis = self.machines[machine].time_of_day(self.now);
         let wanted = self.next_operation(client, machine, wall_millis);
         self.ask(Some(client), wanted.op, wanted.key, machine, wanted.request);
     }

@@ -9,6 +9,7 @@ use crate::world::{ScheduledEvent, World};
 use crate::{checkers, history::OpId};
 use checkers::equal_copies;
 use esker::{Durability, Slice};
+use esker_cluster::causality::{Period, millis_of};
 use esker_cluster::request::{Level, Operation, Request};
 use esker_cluster::ring::Token;
 use esker_cluster::store::{DigestRange, KeyspaceDefinition, Parts, StoreOperation, StoreOutcome};
@@ -27,8 +28,8 @@ pub(crate) struct ScheduleResult {
 /// How long the cluster has for each change that it must complete by itself, in simulated time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Clocks that differ by more milliseconds than this count as wrong.
-const WRONG_CLOCKS: u64 = 5_000;
+/// The kinds of problems that a plan brings about on purpose.
+const OF_SETTINGS: [&str; 3] = ["few_copies", "few_local_copies", "option_differs"];
 
 pub(crate) const COMES_BACK: &str = "a healed cluster comes back";
 const CONVERGES: &str = "replicas become equal without reads";
@@ -42,11 +43,13 @@ pub(crate) fn run(plan: Plan, keep: TraceMode) -> ScheduleResult {
         world.work();
         world.heal();
         if (world.plan.focus != Focus::Recovery || world.recover()) && world.settle() {
+            world.correct_clocks();
             if world.plan.has_collections {
                 world.read_collections()
             } else {
                 world.end_deletes()
             }
+            world.end_problems();
             world.look();
         }
     }
@@ -255,17 +258,16 @@ impl World {
         let count = self.plan.machines.len();
         let is_damaged = |machine: &Machine| machine.damaged_table.is_some();
         let damaged = self.machines[..count].iter().any(is_damaged);
-        if self.plan.focus != Focus::Deletes && !self.plan.seed.is_multiple_of(4) && !damaged {
+        if !matches!(self.plan.focus, Focus::Deletes | Focus::Clocks)
+            && !self.plan.seed.is_multiple_of(4)
+            && !damaged
+        {
             return;
         }
-        self.reach_promised_time();
-        let walls = self.machines[..count].iter().map(|machine| machine.moment(self.now).wall_millis);
-        let (first, last) = (walls.clone().min().unwrap_or(0), walls.max().unwrap_or(0));
-        if last - first > WRONG_CLOCKS {
-            // The writes of the fastest clock are settled only when the slowest one has caught up.
-            return;
-        }
-        let written = self.last_period();
+        let counters =
+            self.copies().into_iter().filter_map(|copy| Some(copy.known.ok()?.clock.max_counter()));
+        let Period(newest) = PERIODS.at(millis_of(counters.max().unwrap_or(0)));
+        let written = self.last_period().max(Period(newest + 1));
         let end = self.now + PATIENCE;
         if !self.run_until(end, |world| world.has_settled(written)) {
             let settlements: Vec<_> = self.machines[..count]
@@ -308,15 +310,17 @@ impl World {
         }
     }
 
-    /// If all clocks were ahead and were set back, later writes carry the time that they showed. Such writes are settled only
-    /// when that time has come, so this skips to it.
-    fn reach_promised_time(&mut self) {
-        let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let promised = processes.map(|process| process.store.settlement().promised).max().unwrap_or_default();
-        let lead = PERIODS.begin_of(promised).saturating_sub(PERIODS.begin_of(self.last_period()));
-        // No store may promise a time that no clock has shown.
-        let lead = (lead as i64).min(self.most_ahead_millis);
-        self.machines.iter_mut().for_each(|machine| machine.ahead_millis += lead);
+    /// Waits until no node reports a problem, except with the settings that the plan has chosen.
+    pub(crate) fn end_problems(&mut self) {
+        let end = self.now + PATIENCE;
+        loop {
+            let mut problems = (0..self.plan.machines.len()).flat_map(|machine| self.problems_at(machine));
+            let Some(problem) = problems.find(|problem| !OF_SETTINGS.contains(&problem.kind)) else { return };
+            if self.now >= end {
+                return self.violated("problems end with their causes", format!("{problem:?}"));
+            }
+            self.run_until(self.now + Duration::from_secs(1), |_| false);
+        }
     }
 
     /// Waits until every damaged table is replaced. Compactions find the damage.
@@ -528,5 +532,6 @@ impl World {
             }
         }
         self.history.copies = self.copies();
+        self.history.shown_millis = self.shown_by_two();
     }
 }

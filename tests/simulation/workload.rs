@@ -108,7 +108,9 @@ impl Clients {
             let change = if random.chance(plan.deletes) {
                 Change::Delete
             } else {
-                let expires_at = random.chance(60).then(|| wall_millis + 200 + random.below(8_000));
+                // Half of the values that expire outlive the schedule.
+                let shortest = if op.is_multiple_of(2) { 200 } else { 2 * 3_600_000 };
+                let expires_at = random.chance(100).then(|| wall_millis + shortest + random.below(8_000));
                 Change::Put { value: value(op, random), expires_at }
             };
             Operation::Write { key: self.keys[key].clone(), change, context }

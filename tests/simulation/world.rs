@@ -124,8 +124,6 @@ pub(crate) struct World {
     pub(crate) trace: Trace,
     /// Whether an operator replaces all disks, one after another.
     pub(crate) replaces_disks: bool,
-    /// How far wrong clocks have been ahead.
-    pub(crate) most_ahead_millis: i64,
     /// The machines that were told to leave the cluster, with the process that was told.
     pub(crate) left: BTreeMap<MachineId, u64>,
     /// The machine that is gone for good, and its node.
@@ -171,7 +169,6 @@ impl World {
             history: History { keys, atomic, ..History::default() },
             trace: Trace::new(keep),
             replaces_disks: false,
-            most_ahead_millis: 0,
             left: BTreeMap::new(),
             gone_for_good: None,
             outage: None,

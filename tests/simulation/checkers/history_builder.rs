@@ -76,7 +76,7 @@ impl HistoryBuilder {
             key: 0,
             writes: vec![id],
             dot: new,
-            expires: false,
+            expires: None,
             before,
             after,
         };

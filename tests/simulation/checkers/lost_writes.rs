@@ -14,7 +14,7 @@
 //! have ended before A began. Clocks differ, and the mode allows this.
 //!
 //! A clear may remove any write that began before the clear ended. A tombstone or an expired value may be gone if nothing
-//! that it replaced is left.
+//! that it replaced is left. A value has expired only if two clocks have shown its time.
 //!
 //! Exceptions: what happened after a write was sent may excuse its loss.
 //! - A replica of the key was destroyed, and the write had fewer than two acknowledgements.
@@ -60,7 +60,8 @@ fn in_copies(history: &History, write: &Write, dots: &[Dot], found: &mut Vec<Str
     }
     let mut clock = VectorClock::new();
     copies.iter().for_each(|copy| clock.join(&copy.clock));
-    let may_end = write.value.is_none() || expires(history, write, dots);
+    let may_end =
+        write.value.is_none() || expiry(history, write, dots).is_some_and(|at| at <= history.shown_millis);
     let has_returned = |created: &CreatedVersion| {
         let mut held = copies.iter().flat_map(|copy| &copy.siblings);
         // If a delete cannot be distinguished from other deletes, it is unknown what its writer had seen.
@@ -80,7 +81,7 @@ fn in_copies(history: &History, write: &Write, dots: &[Dot], found: &mut Vec<Str
 /// Reports reads that know of the write and show neither it nor what replaced it.
 fn in_reads(history: &History, write: &Write, dots: &[Dot], found: &mut Vec<String>) {
     let Some((hash, _)) = write.value else { return };
-    if expires(history, write, dots) {
+    if expiry(history, write, dots).is_some() {
         return;
     }
     for read in history.reads.iter().filter(|read| read.key == write.key) {
@@ -97,8 +98,8 @@ fn in_reads(history: &History, write: &Write, dots: &[Dot], found: &mut Vec<Stri
     }
 }
 
-fn expires(history: &History, write: &Write, dots: &[Dot]) -> bool {
-    history.created_versions_of(write.key).any(|created| created.expires && dots.contains(&created.dot))
+fn expiry(history: &History, write: &Write, dots: &[Dot]) -> Option<u64> {
+    history.created_versions_of(write.key).find(|created| dots.contains(&created.dot))?.expires
 }
 
 /// Whether a write that `clock` covers validly replaced this one.
