@@ -153,8 +153,8 @@ const FLOORS: &[(&str, &str)] = &[
          data stored strangers < queue report ring_change < messages operator",
     ),
     ("src/cluster/anti_entropy", "given_up transfers verification < comparison"),
-    ("src/cluster/causality", "dot hybrid_clock < period sibling vector_clock < context lead < sibling_set"),
-    ("src/cluster/clocks", "note time_of_day write_time"),
+    ("src/cluster/causality", "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set"),
+    ("src/cluster/clocks", "note < time_of_day write_time"),
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",

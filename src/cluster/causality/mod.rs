@@ -14,8 +14,8 @@
 mod context;
 mod dot;
 mod hybrid_clock;
-mod lead;
 mod period;
+mod shift;
 mod sibling;
 mod sibling_set;
 #[cfg(test)]
@@ -26,8 +26,8 @@ pub use context::{Context, ContextKey, MalformedContext};
 pub use dot::{Actor, Dot};
 pub(crate) use hybrid_clock::is_of_wrong_clock;
 pub use hybrid_clock::{HybridClock, LEASE_MILLIS, MILLIS_SHIFT, millis_of};
-pub(crate) use lead::{Ends, Era, Lead};
 pub use period::{Period, PeriodReport, Periods};
+pub(crate) use shift::{Ends, Era, Shift};
 pub use sibling::{Body, Content, Sibling};
 pub use sibling_set::{ConflictMode, SiblingSet};
 pub use vector_clock::VectorClock;

@@ -7,7 +7,7 @@
 //!
 //! The two are equal until a counter comes from a clock that is ahead, or clocks are set back. From then on
 //! the time of writes runs ahead, at the pace of real time. So later writes still win, and periods are still
-//! settled. The members agree on that [`Lead`], and add it to expiry times before they remove a value.
+//! settled. The members agree on that [`Shift`], and add it to expiry times before they remove a value.
 
 mod note;
 mod time_of_day;
@@ -15,20 +15,19 @@ mod write_time;
 
 pub use time_of_day::TimeOfDay;
 
-use crate::causality::{Lead, Periods};
-use crate::cluster_view::ClusterView;
+use crate::causality::{Periods, Shift};
 use crate::event::Moment;
 use crate::id::NodeId;
-use crate::membership::Gossip;
+use crate::membership::{Gossip, Target};
 use note::ClockNote;
 use std::time::Duration;
 use time_of_day::WallClocks;
 use write_time::WriteTime;
 
-/// How long a lead must be wrong before the node proposes another. Each one costs a recount of the digests.
+/// How long a shift must be wrong before the node proposes another. Each one costs a recount of the digests.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A lead is wrong if it is off by more than a period and this. Clocks that agree differ by less.
+/// A shift is wrong if it is off by more than a period and this. Clocks that agree differ by less.
 const MARGIN_MILLIS: u64 = 10_000;
 
 /// What a node knows of time.
@@ -36,49 +35,76 @@ const MARGIN_MILLIS: u64 = 10_000;
 pub(crate) struct Clocks {
     pub(crate) walls: WallClocks,
     pub(crate) writes: WriteTime,
-    /// The latest lead that this node has stored, heard or proposed.
-    lead: Lead,
-    /// Since when that lead is wrong.
+    /// The latest shift that this node has stored, heard or proposed.
+    shift: Shift,
+    /// Whether no member is known to write by its wall clock alone. Its later writes would lose.
+    runs_ahead: bool,
+    /// Since when that shift is wrong.
     wrong_since: Option<Duration>,
 }
 
 impl Clocks {
-    pub(crate) fn new(lead: Lead) -> Clocks {
-        Clocks { lead, ..Clocks::default() }
+    pub(crate) fn new(shift: Shift) -> Clocks {
+        Clocks { shift, ..Clocks::default() }
     }
 
-    /// The marks that tell other members of this node's clocks.
-    pub(crate) fn marks(&self, now: Duration) -> [(NodeId, u64); 3] {
-        ClockNote { lead: self.lead, floor_millis: self.writes.floor(now), jumps: self.walls.jumps() }
-            .to_marks()
+    /// Takes the number of members, and whether each node is up. That is `None` for one that is no member.
+    pub(crate) fn follow(&mut self, members: usize, is_up: impl Fn(NodeId) -> Option<bool>) {
+        self.walls.follow(members, is_up);
+        // The driver of the only member also writes to the store directly, by its wall clock.
+        self.runs_ahead = members > 1 && (self.shift.periods > 0 || self.walls.older().next().is_none());
+    }
+
+    /// How far the time of writes is ahead of the time of day `now`, in milliseconds.
+    pub(crate) fn ahead_millis(&self, now: Moment) -> u64 {
+        if self.runs_ahead { self.writes.at(now) - now.wall_millis } else { 0 }
+    }
+
+    /// The members whose release cannot follow the cluster's shift.
+    pub(crate) fn left_behind(&self) -> impl Iterator<Item = NodeId> {
+        self.walls.older().filter(|_| self.shift.periods > 0)
+    }
+
+    /// The marks that tell `target` of this node's clocks.
+    pub(crate) fn marks(&self, target: &Target, now: Duration) -> impl Iterator<Item = (NodeId, u64)> {
+        let note = ClockNote {
+            shift: self.shift,
+            floor_millis: self.writes.floor(now),
+            monotonic_millis: now.as_millis() as u64,
+            is_confirmed: self.walls.is_confirmed(),
+            echo_millis: match target {
+                Target::Node(node) => self.walls.echo(*node, now),
+                Target::Address(_) => None,
+            },
+        };
+        note.to_marks()
     }
 
     pub(crate) fn on_gossip(&mut self, gossip: &Gossip, now: Moment) {
         let (info, note) = (&gossip.from.info, ClockNote::among(&gossip.marks));
-        let setting = note.map(|note| (info.generation, note.jumps));
-        self.walls.hear(info.id, Moment { wall_millis: info.wall_ms, ..now }, setting);
+        self.walls.hear(info.id, Moment { wall_millis: info.wall_ms, ..now }, note);
         if let Some(note) = note {
-            self.lead = self.lead.max(note.lead);
+            self.shift = self.shift.max(note.shift);
             self.writes.hear(note.floor_millis, now);
         }
     }
 
-    /// Returns the lead that the store should have. Proposes a new one if the last has been wrong for a while.
-    pub(crate) fn tick_lead(&mut self, periods: Periods, view: &ClusterView, now: Moment) -> Lead {
-        self.writes.lead_millis = self.lead.millis(periods);
+    /// Returns the shift that the store should have. Proposes a new one if the last has been wrong for a while.
+    pub(crate) fn tick_shift(&mut self, periods: Periods, now: Moment) -> Shift {
+        self.writes.shift_millis = self.shift.millis(periods);
         let (write_millis, period_millis) = (self.writes.at(now), 1 << periods.log2_millis);
         let actual = write_millis - now.wall_millis;
-        let is_wrong = actual.abs_diff(self.writes.lead_millis) > period_millis + MARGIN_MILLIS;
+        let is_wrong = actual.abs_diff(self.writes.shift_millis) > period_millis + MARGIN_MILLIS;
         // Members with different times of day would outbid each other for ever.
-        let is_common =
-            || self.walls.wrong().next().is_none() && view.others().all(|node| self.walls.knows_leads(node));
+        let walls = &self.walls;
+        let is_common = || walls.has_majority() && walls.has_heard_all() && walls.older().next().is_none();
         if !is_wrong || !is_common() {
             self.wrong_since = None;
         } else if now.monotonic >= *self.wrong_since.get_or_insert(now.monotonic) + PATIENCE {
-            let since = periods.at(write_millis).max(self.lead.since.next());
-            self.lead = Lead { since, periods: periods.at(actual.next_multiple_of(period_millis)).0 };
+            let since = periods.at(write_millis).max(self.shift.since.next());
+            self.shift = Shift { since, periods: periods.at(actual.next_multiple_of(period_millis)).0 };
             self.wrong_since = None;
         }
-        self.lead
+        self.shift
     }
 }

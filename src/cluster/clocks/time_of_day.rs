@@ -2,9 +2,14 @@
 //!
 //! Each clock is kept as an *offset* from this node's monotonic clock. So if the node's own wall clock jumps,
 //! the others stay where they are, and outvote it at once.
+//!
+//! Late gossip must not make a clock look slow. So gossip echoes the receiver's monotonic clock, as in NTP, and
+//! a clock counts as right if the round trip can explain its error.
 
+use super::note::ClockNote;
 use crate::event::Moment;
 use crate::id::NodeId;
+use crate::request::majority;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,9 +18,6 @@ const TOLERANCE_MILLIS: u64 = 3000;
 
 /// A clock has jumped if its offset has changed by more than this.
 const JUMP_MILLIS: u64 = 250;
-
-/// A clock that has not jumped loses at most one part in this many. If it seems to lose more, its gossip is late.
-const DRIFT: i64 = 100;
 
 /// The time of day that most members agree on; see [`Node::time_of_day`](crate::Node::time_of_day).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,7 +31,7 @@ impl TimeOfDay {
     /// wall clock, unless that is off by more than three seconds.
     pub fn at(self, now: Moment) -> u64 {
         match self.offset {
-            Some(offset) if offset.abs_diff(offset_of(now)) > TOLERANCE_MILLIS => {
+            Some(offset) if !agree(offset, offset_of(now)) => {
                 (now.monotonic.as_millis() as u64).saturating_add_signed(offset)
             }
             _ => now.wall_millis,
@@ -37,28 +39,29 @@ impl TimeOfDay {
     }
 }
 
-/// A node's generation, and how often its clock has jumped. Releases before 0.1.4 do not tell.
-type Setting = Option<(u64, u64)>;
-
-/// The best reading of another member's clock.
+/// The last reading of another member's clocks.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     offset: i64,
-    at: Duration,
-    setting: Setting,
+    arrived: Duration,
+    note: Option<ClockNote>,
+    /// The clock of a member that is down has no vote. It may have been corrected meanwhile.
+    is_up: bool,
 }
 
-/// The wall clocks of the members that are up.
+/// The wall clocks of the members.
 #[derive(Debug, Default)]
 pub(crate) struct WallClocks {
     /// The last reading of this node's wall clock.
     pub(crate) own_millis: u64,
     /// Its offset after its last jump.
     own: i64,
-    jumps: u64,
     others: BTreeMap<NodeId, Reading>,
+    members: usize,
     /// The offset of the time of day.
     agreed: i64,
+    /// The last offset that a majority of the members has shown.
+    confirmed: Option<i64>,
 }
 
 impl WallClocks {
@@ -66,63 +69,95 @@ impl WallClocks {
     pub(crate) fn read(&mut self, now: Moment) -> Moment {
         self.own_millis = now.wall_millis;
         if self.own.abs_diff(offset_of(now)) > JUMP_MILLIS {
-            (self.own, self.jumps) = (offset_of(now), self.jumps + 1);
+            self.own = offset_of(now);
             self.vote();
         }
         Moment { wall_millis: self.time_of_day().at(now), ..now }
     }
 
     pub(crate) fn time_of_day(&self) -> TimeOfDay {
-        TimeOfDay { offset: (!self.others.is_empty()).then_some(self.agreed) }
+        TimeOfDay { offset: self.others.values().any(|other| other.is_up).then_some(self.agreed) }
     }
 
-    pub(super) fn jumps(&self) -> u64 {
-        self.jumps
+    /// Whether a majority has shown the time of this node's own clock.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.confirmed.is_some_and(|confirmed| agree(confirmed, self.own))
+    }
+
+    /// The least that the monotonic clock of `node` shows now, in milliseconds.
+    pub(super) fn echo(&self, node: NodeId, now: Duration) -> Option<u64> {
+        let Reading { arrived, note, .. } = *self.others.get(&node)?;
+        Some(note?.monotonic_millis.saturating_add(now.saturating_sub(arrived).as_millis() as u64))
     }
 
     /// Notes what the wall clock of `node` showed, and when that news arrived.
-    pub(super) fn hear(&mut self, node: NodeId, shown: Moment, setting: Setting) {
-        let new = Reading { offset: offset_of(shown), at: shown.monotonic, setting };
-        let is_late = self.others.get(&node).is_some_and(|known| {
-            let drift = new.at.saturating_sub(known.at).as_millis() as i64 / DRIFT;
-            setting.is_some() && setting == known.setting && new.offset < known.offset - drift
-        });
-        if !is_late {
-            self.others.insert(node, new);
+    pub(super) fn hear(&mut self, node: NodeId, shown: Moment, note: Option<ClockNote>) {
+        let (least, arrived) = (offset_of(shown), shown.monotonic);
+        let echo = note.and_then(|note| note.echo_millis);
+        let round_trip = echo.map_or(0, |echo| (arrived.as_millis() as u64).saturating_sub(echo));
+        let offset = self.agreed.clamp(least, least.saturating_add_unsigned(round_trip));
+        self.others.insert(node, Reading { offset, arrived, note, is_up: true });
+        self.vote();
+    }
+
+    /// Takes the number of members, and whether each node is up. That is `None` for one that is no member.
+    pub(crate) fn follow(&mut self, members: usize, is_up: impl Fn(NodeId) -> Option<bool>) {
+        let before = (self.members, self.offsets().count());
+        self.members = members;
+        self.others.retain(|node, _| is_up(*node).is_some());
+        for (node, other) in &mut self.others {
+            other.is_up &= is_up(*node) == Some(true);
+        }
+        if (members, self.offsets().count()) != before {
             self.vote();
         }
     }
 
-    /// Forgets the clocks of all nodes but those that `is_up`. Another one may have been corrected meanwhile.
-    pub(crate) fn retain(&mut self, is_up: impl Fn(NodeId) -> bool) {
-        let before = self.others.len();
-        self.others.retain(|node, _| is_up(*node));
-        if self.others.len() < before {
-            self.vote();
-        }
+    /// The clocks that have a vote. `None` stands for this node.
+    fn offsets(&self) -> impl Iterator<Item = (Option<NodeId>, i64)> {
+        let up = self.others.iter().filter(|(_, other)| other.is_up);
+        [(None, self.own)].into_iter().chain(up.map(|(node, other)| (Some(*node), other.offset)))
     }
 
-    /// Takes the median. An even number of clocks has two, and then the time of day moves as little as it can.
+    /// Takes the median. An even number of clocks has two. Then the last time that had a majority decides, here
+    /// or at another member. If there was none, the earlier clock holds, because it ends no value early.
     fn vote(&mut self) {
-        let mut offsets: Vec<i64> =
-            self.others.values().map(|other| other.offset).chain([self.own]).collect();
+        let mut offsets: Vec<i64> = self.offsets().map(|(_, offset)| offset).collect();
         offsets.sort_unstable();
-        self.agreed = self.agreed.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
+        let (earlier, later) = (offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
+        let is_confirmed = |other: &&Reading| other.is_up && other.note.is_some_and(|note| note.is_confirmed);
+        let confirmed = self.confirmed.or_else(|| Some(self.others.values().find(is_confirmed)?.offset));
+        self.agreed = confirmed.map_or(earlier, |confirmed| confirmed.clamp(earlier, later));
+        if self.has_majority() {
+            self.confirmed = Some(self.agreed);
+        }
+    }
+
+    /// Whether the clocks of most members show the time of day.
+    pub(super) fn has_majority(&self) -> bool {
+        let agreeing = self.offsets().filter(|(_, offset)| agree(*offset, self.agreed)).count();
+        self.members > 0 && agreeing >= majority(self.members)
     }
 
     /// The clocks that disagree with the time of day, and how many milliseconds each is ahead. `None` stands for
     /// this node.
     pub(crate) fn wrong(&self) -> impl Iterator<Item = (Option<NodeId>, i64)> {
-        let others = self.others.iter().map(|(node, other)| (Some(*node), other.offset));
-        let all = [(None, self.own)].into_iter().chain(others);
-        let errors = all.map(|(node, offset)| (node, offset.saturating_sub(self.agreed)));
-        errors.filter(|(_, error)| error.unsigned_abs() > TOLERANCE_MILLIS)
+        let wrong = self.offsets().filter(|(_, offset)| !agree(*offset, self.agreed));
+        wrong.map(|(node, offset)| (node, offset.saturating_sub(self.agreed)))
     }
 
-    /// Whether `node` is up, and its release knows leads.
-    pub(super) fn knows_leads(&self, node: NodeId) -> bool {
-        self.others.get(&node).is_some_and(|other| other.setting.is_some())
+    /// The members that are known to run a release without shifts.
+    pub(super) fn older(&self) -> impl Iterator<Item = NodeId> {
+        self.others.iter().filter(|(_, other)| other.note.is_none()).map(|(node, _)| *node)
     }
+
+    pub(super) fn has_heard_all(&self) -> bool {
+        self.others.len() + 1 == self.members
+    }
+}
+
+fn agree(one: i64, other: i64) -> bool {
+    one.abs_diff(other) <= TOLERANCE_MILLIS
 }
 
 fn offset_of(now: Moment) -> i64 {
@@ -144,7 +179,8 @@ mod tests {
     fn beside(others: u64) -> WallClocks {
         let mut clocks = WallClocks::default();
         clocks.read(shows(0, 0));
-        (0..others).for_each(|node| clocks.hear(NodeId(node), shows(0, 0), Some((1, 1))));
+        clocks.follow(others as usize + 1, |_| Some(true));
+        (0..others).for_each(|node| clocks.hear(NodeId(node), shows(0, 0), None));
         clocks
     }
 
@@ -160,11 +196,23 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_starts_with_a_wrong_clock_yields_in_a_tie() {
+        for (error, is_confirmed) in [(HOUR, true), (-HOUR, true), (HOUR, false)] {
+            let mut clocks = WallClocks::default();
+            clocks.read(shows(0, error));
+            clocks.follow(3, |_| Some(true));
+            clocks.hear(NodeId(1), shows(0, 0), Some(ClockNote { is_confirmed, ..ClockNote::default() }));
+            assert_eq!(clocks.read(shows(1, error)), shows(1, 0));
+        }
+    }
+
+    #[test]
     fn late_gossip_is_not_taken_for_a_jump() {
         let mut clocks = beside(2);
-        (0..2).for_each(|node| clocks.hear(NodeId(node), shows(30, -20_000), Some((1, 1))));
+        let echoes = |millis| Some(ClockNote { echo_millis: Some(millis), ..ClockNote::default() });
+        (0..2).for_each(|node| clocks.hear(NodeId(node), shows(30, -20_000), echoes(9_990)));
         assert_eq!(clocks.read(shows(30, 0)), shows(30, 0));
-        (0..2).for_each(|node| clocks.hear(NodeId(node), shows(30, -20_000), Some((1, 2))));
+        (0..2).for_each(|node| clocks.hear(NodeId(node), shows(30, -20_000), echoes(30_000)));
         assert_eq!(clocks.read(shows(30, 0)), shows(30, -20_000));
     }
 }

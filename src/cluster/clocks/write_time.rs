@@ -1,6 +1,6 @@
 //! [`WriteTime`]: the time that new writes carry.
 //!
-//! It is the time of day plus the lead, but never less than the *floor*. The floor is the highest counter that
+//! It is the time of day plus the shift, but never less than the *floor*. The floor is the highest counter that
 //! any member has stored, plus the monotonic time since.
 
 use crate::event::Moment;
@@ -12,13 +12,13 @@ const SLACK_MILLIS: u64 = 1000;
 /// What the floor loses from node to node. Otherwise errors of rounding would add up as it goes round.
 const HOP_MILLIS: u64 = 20;
 
-/// The floor is slower than real time by one part in this many, so a fast quartz builds up no lead.
+/// The floor is slower than real time by one part in this many, so a fast quartz builds up no shift.
 const SLOWNESS: u64 = 1000;
 
 /// A counter that leads by more, about 1,100 years, is not followed. So room is left for later ones.
 const MOST_LEAD_MILLIS: u64 = 1 << 45;
 
-/// A longer step of the time of day shortens the lead, and does not move the time of writes. Otherwise clocks
+/// A longer step of the time of day shortens the shift, and does not move the time of writes. Otherwise clocks
 /// that show 1970 after each start would add decades each time.
 const MOST_STEP_MILLIS: u64 = 30 * 24 * 3_600_000;
 
@@ -27,15 +27,15 @@ const MOST_STEP_MILLIS: u64 = 30 * 24 * 3_600_000;
 pub(crate) struct WriteTime {
     /// The floor when it was last raised.
     raised: Option<Moment>,
-    pub(super) lead_millis: u64,
+    pub(super) shift_millis: u64,
 }
 
 impl WriteTime {
     /// The time of writes at the time of day `now`. It is never less than that.
     pub(crate) fn at(&self, now: Moment) -> u64 {
-        let (floor, led) = (self.floor(now.monotonic), now.wall_millis.saturating_add(self.lead_millis));
-        if led.saturating_sub(floor) <= MOST_STEP_MILLIS {
-            led.max(floor)
+        let (floor, shifted) = (self.floor(now.monotonic), now.wall_millis.saturating_add(self.shift_millis));
+        if shifted.saturating_sub(floor) <= MOST_STEP_MILLIS {
+            shifted.max(floor)
         } else {
             now.wall_millis.max(floor)
         }

@@ -137,7 +137,7 @@ impl Cluster {
             None => SUPPORTS_CLEAR,
         };
         for (target, mut gossip) in gossip {
-            gossip.marks.splice(..0, self.clocks.marks(out.now.monotonic));
+            gossip.marks.splice(..0, self.clocks.marks(&target, out.now.monotonic));
             gossip.marks.insert(0, (NodeId::default(), said));
             let address = match target {
                 Target::Address(address) => Some(Address::from(address.as_str())),
@@ -194,7 +194,9 @@ impl Cluster {
 
     /// Compares this node's clock with the others, checks whether a majority can be reached, and finds the absent members.
     pub(super) fn tick(&mut self, out: &mut Outbox<'_>) {
-        self.clocks.walls.retain(|node| self.view.members.contains_key(&node) && !self.peers.is_down(node));
+        let members = &self.view.members;
+        self.clocks
+            .follow(members.len(), |node| members.contains_key(&node).then(|| !self.peers.is_down(node)));
         let wrong_clock = self.own_clock_text();
         if !std::mem::replace(&mut self.has_warned_of_clock, wrong_clock.is_some())
             && let Some(text) = wrong_clock

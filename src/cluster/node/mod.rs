@@ -30,7 +30,7 @@ mod tests;
 
 pub use report::{MemberStatus, NodeStatus, Problem, Remedy, Severity};
 
-use crate::causality::Lead;
+use crate::causality::Shift;
 use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::component::{Component, component_of};
@@ -107,9 +107,9 @@ impl Node {
         sender.begin_generation(identity.generation);
         let replica = Replica::new(identity::is_ready(&identity, &config));
         let verify_until = now.monotonic + config.settle_after;
-        let lead = marks.iter().find_map(Lead::of_mark).unwrap_or_default();
-        marks.retain(|mark| Lead::of_mark(mark).is_none());
-        let (handoff, settling) = (Handoff::resumed(hints), Settling::new(lead));
+        let shift = marks.iter().find_map(Shift::of_mark).unwrap_or_default();
+        marks.retain(|mark| Shift::of_mark(mark).is_none());
+        let (handoff, settling) = (Handoff::resumed(hints), Settling::new(shift));
         let mut node = Node {
             sender,
             cluster: Cluster {
@@ -117,7 +117,7 @@ impl Node {
                 formation: Formation::new(state, confirmed, &identity, seed),
                 peers: Peers { changed_at: now.monotonic, ..Peers::default() },
                 absence: Absence::default(),
-                clocks: Clocks::new(lead),
+                clocks: Clocks::new(shift),
                 has_warned_of_clock: false,
                 view: ClusterView { me: identity.node, ..ClusterView::default() },
             },
@@ -176,7 +176,8 @@ impl Node {
     /// Handles an event and appends the resulting effects to `effects`.
     pub fn step(&mut self, now: Moment, event: Event, effects: &mut Vec<Effect>) {
         effects.append(&mut self.initial_effects);
-        let now = self.read_clocks(now);
+        let now = self.cluster.clocks.walls.read(now);
+        self.sender.ahead_millis = self.cluster.clocks.ahead_millis(now);
         if let Some(why) = &self.sender.stopped {
             if let Event::Request { id, .. } = event {
                 effects.push(Effect::Respond { id, response: Response::not_ready(why) });
@@ -195,16 +196,6 @@ impl Node {
             self.tick(now, effects);
             self.run_local(now, effects);
         }
-    }
-
-    /// Sets the time of writes for a step, and returns `now` with the time of day.
-    fn read_clocks(&mut self, now: Moment) -> Moment {
-        let Cluster { clocks, view, .. } = &mut self.cluster;
-        let now = clocks.walls.read(now);
-        // The driver of the only member also writes to the store directly, by its wall clock.
-        let is_alone = view.members.len() < 2;
-        self.sender.ahead_millis = if is_alone { 0 } else { clocks.writes.at(now) - now.wall_millis };
-        now
     }
 
     fn handle(&mut self, now: Moment, event: Event, effects: &mut Vec<Effect>) {

@@ -17,7 +17,7 @@
 mod model;
 
 use crate::anti_entropy::AntiEntropy;
-use crate::causality::{Lead, Period, PeriodReport, Periods, millis_of};
+use crate::causality::{Period, PeriodReport, Periods, Shift, millis_of};
 use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -44,16 +44,16 @@ pub(crate) struct Settling {
     /// had no hints left. This field is not persisted.
     prepared: Period,
     next_operation: Duration,
-    /// The lead that the store keeps, and the last one that it was asked to keep.
-    lead: Lead,
-    asked_lead: Lead,
+    /// The shift that the store keeps, and the last one that it was asked to keep.
+    shift: Shift,
+    asked_shift: Shift,
     /// When to ask the store for its highest counter again.
     next_look: Duration,
 }
 
 impl Settling {
-    pub(crate) fn new(lead: Lead) -> Settling {
-        Settling { lead, ..Settling::default() }
+    pub(crate) fn new(shift: Shift) -> Settling {
+        Settling { shift, ..Settling::default() }
     }
 
     /// The progress that this node reports in its gossip.
@@ -90,7 +90,7 @@ impl Settling {
     }
 
     /// Keeps the clocks and the store in step. Returns whether a [`tick`](Self::tick) is due. None is before the
-    /// store has the latest lead, because the members' reports may rest on that.
+    /// store has the latest shift, because the members' reports may rest on that.
     pub(crate) fn tick_clocks(
         &mut self,
         clocks: &mut Clocks,
@@ -105,20 +105,20 @@ impl Settling {
             // This promises nothing. Its outcome is the highest counter.
             out.store(Component::Settling, StoreOperation::PromiseAll(Ballot::default()));
         }
-        let lead = self.periods.map_or(self.lead, |periods| clocks.tick_lead(periods, view, out.now));
+        let shift = self.periods.map_or(self.shift, |periods| clocks.tick_shift(periods, out.now));
         if self.storing.is_some() || out.now.monotonic < self.next_operation {
             return false;
         }
-        if lead != self.lead {
-            self.asked_lead = lead;
-            self.ask(StoreOperation::KeepMarks(vec![lead.to_mark()]), out);
+        if shift != self.shift {
+            self.asked_shift = shift;
+            self.ask(StoreOperation::KeepMarks(vec![shift.to_mark()]), out);
         }
-        lead == self.lead
+        shift == self.shift
     }
 
     /// Promises, verifies and settles periods as far as the members' reports allow. `reached_millis` is a time
     /// that the wall clocks of all members have reached. A settled period ends expired values for good, so the
-    /// node goes no further than that time plus the lead.
+    /// node goes no further than that time plus the shift.
     pub(crate) fn tick(
         &mut self,
         reached_millis: u64,
@@ -134,7 +134,7 @@ impl Settling {
         // Promise and verify only if every member has sent a report. A member without a report may run 0.1.0, which
         // does not support watermarks.
         if reports().count() == view.others().count() {
-            let reached = reached_millis.saturating_add(self.lead.millis(periods));
+            let reached = reached_millis.saturating_add(self.shift.millis(periods));
             let present = periods.at(reached.min(out.write_millis()));
             let prepared =
                 reports().map(|other| other.prepared).fold(self.prepared.min(present), Period::min);
@@ -176,7 +176,7 @@ impl Settling {
         let is_expected = self.storing.take_if(|expected| *expected == ticket).is_some();
         match outcome {
             StoreOutcome::Promised(Ballot(highest)) => clocks.writes.pass(millis_of(highest), now),
-            StoreOutcome::Done if is_expected => self.lead = self.asked_lead,
+            StoreOutcome::Done if is_expected => self.shift = self.asked_shift,
             StoreOutcome::Settled { settlement, periods, hinted } if is_expected => {
                 (self.stored, self.periods) = (settlement, Some(periods));
                 clocks.writes.pass(millis_of(settlement.counter_floor(periods)), now);

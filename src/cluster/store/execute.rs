@@ -5,7 +5,7 @@ use super::failure::{self, StoreFailure};
 use super::identity::left;
 use super::operation::{Copy, Executed, HintKey, StoreOperation, StoreOutcome};
 use super::store::Store;
-use crate::causality::Lead;
+use crate::causality::Shift;
 use crate::consensus::Ballot;
 use esker::Commit;
 
@@ -99,9 +99,9 @@ impl Store {
             StoreOperation::KeepLeft => left::keep(&records.engine.node).map(done)?,
             StoreOperation::KeepMarks(marks) => {
                 if let [mark] = &marks[..]
-                    && let Some(lead) = Lead::of_mark(mark)
+                    && let Some(shift) = Shift::of_mark(mark)
                 {
-                    return progress.adopt_lead(lead).map(|()| (StoreOutcome::Done, None));
+                    return progress.adopt_shift(shift).map(|()| (StoreOutcome::Done, None));
                 }
                 let (number, commit) = self.marks.keep(marks, self.identity().base)?;
                 return Ok((StoreOutcome::Mark(number), Some(commit)));

@@ -10,7 +10,7 @@ use super::lock::locked;
 use super::operation::StoreOutcome;
 use super::replicated::ReplicatedKeyspace;
 use super::watermark::{SETTLEMENT_KEY, Settlement, Watermark};
-use crate::causality::{Ends, Era, Lead, Period};
+use crate::causality::{Ends, Era, Period, Shift};
 use esker::{Durability, Slice};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -95,14 +95,14 @@ impl Progress {
         self.keep(stored, Settlement { verified: Period::default(), ..*stored })
     }
 
-    /// Begins a new era, unless the store has this lead or a later one. That is durable when this returns.
-    pub(crate) fn adopt_lead(&self, lead: Lead) -> Result<()> {
+    /// Begins a new era, unless the store has this shift or a later one. That is durable when this returns.
+    pub(crate) fn adopt_shift(&self, shift: Shift) -> Result<()> {
         let (stored, ends) = (locked(&self.settlement), self.watermark.ends());
-        if ends.lead() >= Some(lead) {
+        if ends.shift() >= Some(shift) {
             return Ok(());
         }
         let Settlement { promised, settled, .. } = *stored;
-        let ends = ends.followed_by(Era { lead, settled: settled.min(promised), promised });
+        let ends = ends.followed_by(Era { shift, settled: settled.min(promised), promised });
         self.write(*stored, &ends)?;
         self.watermark.set_ends(ends);
         // The digests keep their sums by end. A recount waits for the writes that still use the old ends.

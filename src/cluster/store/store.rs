@@ -19,7 +19,7 @@ use super::replicated::size::{self, DataSize};
 use super::replicated::{ReplicatedKeyspace, options, pages};
 use super::votes::Acceptor;
 use super::watermark::{Gained, Settlement, Watermark};
-use crate::causality::Lead;
+use crate::causality::Shift;
 use crate::id::NodeId;
 use crate::random::Random;
 use crate::ring::Partition;
@@ -149,8 +149,8 @@ impl Store {
 
     /// The stored marks, by member; see [`KeepMarks`](super::StoreOperation::KeepMarks).
     pub fn marks(&self) -> Vec<(NodeId, u64)> {
-        let lead = self.progress.watermark.ends().lead().map(Lead::to_mark);
-        lead.into_iter().chain(self.marks.stored()).collect()
+        let shift = self.progress.watermark.ends().shift().map(Shift::to_mark);
+        shift.into_iter().chain(self.marks.stored()).collect()
     }
 
     /// The progress that was stored last.

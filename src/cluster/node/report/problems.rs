@@ -108,11 +108,15 @@ pub(in crate::node) fn traits_of_others(cluster: &Cluster) -> impl Iterator<Item
 }
 
 fn wrong_clocks(cluster: &Cluster) -> impl Iterator<Item = Problem> {
-    cluster
-        .clocks
-        .walls
-        .wrong()
-        .map(|wrong| Problem::new("clock", Severity::Warning, cluster.clock_text(wrong)))
+    let wrong = cluster.clocks.walls.wrong().map(|wrong| cluster.clock_text(wrong));
+    let older = cluster.clocks.left_behind().map(|node| {
+        format!(
+            "clocks of this cluster were once wrong, and {} runs a release that cannot make up for that. Its \
+             writes may lose to older ones, and deleted data stays. Upgrade it",
+            cluster.name(node)
+        )
+    });
+    wrong.chain(older).map(|text| Problem::new("clock", Severity::Warning, text))
 }
 
 fn names(seen: &NodeView<'_>, nodes: &[NodeId]) -> String {

@@ -24,7 +24,7 @@
 //! The period length is stored as the binary logarithm of its milliseconds. Flag 1 says that some entries are not included,
 //! because they could not be read or are deletes of the engine.
 //!
-//! Flag 2 says that the store has had a lead, which moves the ends. Eight bytes then follow the period length:
+//! Flag 2 says that the store has had a shift, which moves the ends. Eight bytes then follow the period length:
 //! the [tag](Ends::tag) of its eras.
 //!
 //! A store that meets another version, period length or tag recomputes the digests from its records. So the

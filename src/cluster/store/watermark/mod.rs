@@ -53,7 +53,7 @@ pub(crate) struct Watermark {
     excepts_gained: bool,
     periods: Periods,
     ends: RwLock<Ends>,
-    has_lead: AtomicBool,
+    has_shift: AtomicBool,
     /// The highest counter that a write or a compaction has met, to the millisecond.
     newest: AtomicU64,
     period: AtomicU32,
@@ -82,7 +82,7 @@ impl Watermark {
             excepts_gained: true,
             periods,
             ends: RwLock::new(Ends::new(periods)),
-            has_lead: AtomicBool::new(false),
+            has_shift: AtomicBool::new(false),
             newest: AtomicU64::new(0),
             period: AtomicU32::new(period),
             highest: AtomicU32::new(period),
@@ -109,7 +109,7 @@ impl Watermark {
     }
 
     pub(crate) fn ends(&self) -> Ends {
-        if self.has_lead.load(Ordering::Acquire) {
+        if self.has_shift.load(Ordering::Acquire) {
             read_locked(&self.ends).clone()
         } else {
             Ends::new(self.periods)
@@ -119,7 +119,7 @@ impl Watermark {
     /// This must come before a settlement that was reached under `ends`.
     pub(crate) fn set_ends(&self, ends: Ends) {
         let mut now = write_locked(&self.ends);
-        self.has_lead.store(ends.lead().is_some(), Ordering::Release);
+        self.has_shift.store(ends.shift().is_some(), Ordering::Release);
         *now = ends;
     }
 
@@ -188,7 +188,7 @@ impl Watermark {
     /// Returns whether `sibling` is no longer needed: it is a tombstone that was written before the watermark, or a value that
     /// expired before the watermark.
     fn has_ended(&self, sibling: &ReplacedDot) -> bool {
-        // The period comes first: a later one may belong to another lead.
+        // The period comes first: a later one may belong to another shift.
         let passed = Period(self.period.load(Ordering::Acquire));
         sibling.end(&self.ends()).is_some_and(|end| end <= passed)
     }

@@ -5,7 +5,7 @@
 //! │ version 1 │ promised 4 │ verified 4 │ settled 4 │   numbers of periods, little-endian
 //! └───────────┴────────────┴────────────┴───────────┘
 //! ```
-//! A store that has had a lead writes version 2, and appends its [eras](Ends::encode). Older releases refuse
+//! A store that has had a shift writes version 2, and appends its [eras](Ends::encode). Older releases refuse
 //! that. They would remove values before they expire.
 
 use crate::bytes::Reader;
@@ -31,7 +31,7 @@ pub struct Settlement {
 
 impl Settlement {
     pub(crate) fn encode(self, ends: &Ends) -> Vec<u8> {
-        let mut out = vec![if ends.lead().is_some() { VERSION_WITH_ERAS } else { VERSION }];
+        let mut out = vec![if ends.shift().is_some() { VERSION_WITH_ERAS } else { VERSION }];
         for Period(number) in [self.promised, self.verified, self.settled] {
             out.extend_from_slice(&number.to_le_bytes());
         }
