@@ -1,13 +1,17 @@
 //! [`Network`]: decides what happens to each message between two machines.
 //!
 //! Messages of a connection arrive in order, except late and duplicated ones. A random number decides for each message whether it
-//! is lost, late, duplicated or damaged. Each direction of a connection can be blocked separately.
+//! is lost, late, duplicated or damaged. Each direction of a connection can be blocked or throttled
+//! separately.
 
 use crate::history::MachineId;
 use crate::plan::NetworkPlan;
 use crate::random::Random;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// A throttled connection drops a message that would wait longer than this, as a full queue does.
+const LONGEST_BACKLOG: Duration = Duration::from_secs(5);
 
 /// One delivery of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +27,8 @@ pub(crate) struct Network {
     plan: NetworkPlan,
     random: Random,
     cut: BTreeSet<(MachineId, MachineId)>,
+    /// The bytes a second of each throttled connection, and when it will have sent what it has taken.
+    throttled: BTreeMap<(MachineId, MachineId), (u32, Duration)>,
     /// The latest arrival on each connection.
     latest: BTreeMap<(MachineId, MachineId), Duration>,
     /// How many of 1000 messages are lost in addition to those of the plan.
@@ -32,12 +38,14 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(plan: NetworkPlan, random: Random) -> Network {
-        Network { plan, random, cut: BTreeSet::new(), latest: BTreeMap::new(), lossy: 0, calm: false }
+        let (cut, throttled, latest) = Default::default();
+        Network { plan, random, cut, throttled, latest, lossy: 0, calm: false }
     }
 
     /// Ends all faults of the network.
     pub(crate) fn heal(&mut self) {
         self.cut.clear();
+        self.throttled.clear();
         self.lossy = 0;
         self.calm = true;
     }
@@ -47,9 +55,15 @@ impl Network {
         self.cut.insert((from, to));
     }
 
-    /// Unblocks that connection.
+    /// Limits the bytes that this connection carries in a second.
+    pub(crate) fn throttle(&mut self, from: MachineId, to: MachineId, rate: u32) {
+        self.throttled.entry((from, to)).or_default().0 = rate;
+    }
+
+    /// Unblocks that connection, and lifts its limit.
     pub(crate) fn mend(&mut self, from: MachineId, to: MachineId) {
         self.cut.remove(&(from, to));
+        self.throttled.remove(&(from, to));
     }
 
     /// Whether that connection is blocked.
@@ -68,8 +82,16 @@ impl Network {
         if self.is_cut(from, to) {
             return Vec::new();
         }
+        let sent_at = match self.throttled.get_mut(&(from, to)) {
+            Some((_, free_at)) if *free_at > now + LONGEST_BACKLOG => return Vec::new(),
+            Some((rate, free_at)) => {
+                *free_at = now.max(*free_at) + Duration::from_secs(bytes.len() as u64) / *rate;
+                *free_at
+            }
+            None => now,
+        };
         let (fastest, slowest) = (self.plan.fastest, self.plan.slowest);
-        let at = now + self.random.time(fastest, slowest.max(fastest));
+        let at = sent_at + self.random.time(fastest, slowest.max(fastest));
         if self.calm {
             return vec![Arrival { at: self.in_order(from, to, at), bytes, damaged: false }];
         }

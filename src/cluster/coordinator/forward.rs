@@ -8,7 +8,7 @@ use super::Reply;
 use super::task::{Begun, Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use crate::message::Message;
-use crate::request::{Rejection, Request, Response};
+use crate::request::{Operation, Rejection, Request, Response};
 use std::time::Duration;
 
 /// A write that another node coordinates.
@@ -19,11 +19,15 @@ pub(super) struct ForwardTask {
     remaining: Vec<NodeId>,
     /// The replica that has the request now.
     asked: Option<NodeId>,
+    probe_at: Duration,
     deadline: Duration,
 }
 
 /// Subtracted from the client's timeout, so that the other node's answer arrives in time.
 const MARGIN: Duration = Duration::from_millis(20);
+
+/// How often the replicas are probed while a request waits for its answer.
+const PROBE_EVERY: Duration = Duration::from_millis(500);
 
 impl ForwardTask {
     /// Forwards the request to the first of these nodes that accepts it. This node may be one of them. The client waits
@@ -35,13 +39,31 @@ impl ForwardTask {
         env: &mut TaskEnv<'_, '_>,
     ) -> Begun {
         remaining.reverse();
-        let mut task = ForwardTask { request, remaining, asked: None, deadline };
+        let probe_at = env.now() + PROBE_EVERY;
+        let mut task = ForwardTask { request, remaining, asked: None, probe_at, deadline };
+        if task.remaining.iter().any(|node| env.shared.slow_nodes.contains(*node)) {
+            task.probe(env);
+        }
         env.shared.counters.forwarded += 1;
         if !task.forward_next(env) {
             let what = "no replica of the key can be reached that takes writes and has been heard of";
             return Err(Rejection::NotReady(what.to_owned()));
         }
         Ok(Box::new(task))
+    }
+
+    /// Finds out whether a replica is slow, or still is. This node may send them nothing but forwarded
+    /// requests, and those do not tell: they also wait in the queue of a busy key.
+    fn probe(&self, env: &mut TaskEnv<'_, '_>) {
+        let key = match &self.request.operation {
+            Operation::Get { key, .. } | Operation::Write { key, .. } => Some(key),
+            Operation::Atomic { keys, .. } => keys.first().map(|first| &first.key),
+            Operation::Scan { .. } | Operation::Clear => None,
+        };
+        let Some(key) = key else { return };
+        for &node in self.remaining.iter().chain(&self.asked) {
+            env.probe(node, self.request.keyspace, key);
+        }
     }
 
     /// Forwards the request to the next replica. Returns whether there was one.
@@ -65,7 +87,7 @@ impl ForwardTask {
 
 impl Task for ForwardTask {
     fn next_timer(&self) -> Duration {
-        self.deadline
+        self.deadline.min(self.probe_at)
     }
 
     fn on_reply(&mut self, _node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
@@ -99,6 +121,11 @@ impl Task for ForwardTask {
     }
 
     fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        if env.now() < self.deadline {
+            self.probe_at = env.now() + PROBE_EVERY;
+            self.probe(env);
+            return Progress::Waiting;
+        }
         if let Some(node) = self.asked {
             env.shared.latencies.record_overdue(node);
         }

@@ -14,6 +14,8 @@
 //! - Clearing a keyspace asks all readable nodes what they have, and then tells the nodes to delete it (`clear`).
 //! - Reads and writes of linearizable keyspaces use consensus instead (`linearizable`). What outlives such a task is in
 //!   `proposer`.
+//!
+//! Where a task has a choice of nodes, it takes those last that answer far later than others (`slow_nodes`).
 
 mod catch_up;
 mod clear;
@@ -25,6 +27,7 @@ mod linearizable;
 mod proposer;
 mod read;
 mod scan;
+mod slow_nodes;
 mod task;
 mod task_id;
 #[cfg(test)]
@@ -150,6 +153,11 @@ impl Coordinator {
         &mut self.shared.proposer.early
     }
 
+    /// The nodes that requests have avoided for several seconds, because they answer late.
+    pub(crate) fn slow_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.shared.slow_nodes.lasting()
+    }
+
     /// The number of requests without an answer.
     pub(crate) fn open(&self) -> usize {
         self.shared.open
@@ -273,6 +281,7 @@ impl Coordinator {
             Message::PageAnswer { question, result, .. } => (question, Reply::Page(result)),
             _ => return,
         };
+        self.shared.slow_nodes.on_answer(question, node_env.out.now.monotonic);
         let Some(asked) = self.shared.questions.remove(&question) else { return };
         // Only key reads measure a replica's response time. A write also waits for the disk, a forwarded request waits for other
         // nodes, and clearing a keyspace reads all records.
@@ -321,6 +330,7 @@ impl Coordinator {
 
     /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, node_env: &mut NodeEnv<'_, '_>) {
+        self.shared.slow_nodes.tick(node_env.view, node_env.out.now.monotonic);
         while let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= node_env.out.now.monotonic) {
             self.step_task(id, node_env, |task, env| task.on_timer(env));
             self.wake_proposals(node_env);

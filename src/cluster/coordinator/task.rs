@@ -2,6 +2,7 @@
 
 use super::latency::Latencies;
 use super::proposer::Proposer;
+use super::slow_nodes::SlowNodes;
 use super::task_id::TaskId;
 use super::{Counters, Reply};
 use crate::cluster_view::ClusterView;
@@ -108,6 +109,7 @@ pub(super) struct Shared {
     pub(super) open: usize,
     pub(super) questions: BTreeMap<QuestionId, OpenQuestion>,
     pub(super) latencies: Latencies,
+    pub(super) slow_nodes: SlowNodes,
     pub(super) counters: Counters,
     /// Unreadable records for which no healing has begun.
     pub(super) damaged: Vec<DamagedRecord>,
@@ -181,8 +183,27 @@ impl TaskEnv<'_, '_> {
         let view = self.view;
         let Some(address) = view.address(node) else { return false };
         let question = self.question(node);
-        self.out.send(address, message(question));
+        let message = message(question);
+        // Other questions take long on a sound node too: they wait for further nodes, or read many records.
+        if node != view.me
+            && matches!(message, Message::Read { .. } | Message::Write { .. } | Message::Vote { .. })
+        {
+            self.shared.slow_nodes.on_asked(node, question, self.out.now.monotonic);
+        }
+        self.out.send(address, message);
         true
+    }
+
+    /// Reads `key` from `node` only to time the answer, unless another question to it is being timed.
+    pub(super) fn probe(&mut self, node: NodeId, keyspace: KeyspaceId, key: &Slice) {
+        if node != self.me()
+            && !self.shared.slow_nodes.is_timing(node)
+            && let Some(address) = self.view.address(node)
+        {
+            let question = self.out.question(Component::Coordinator);
+            self.shared.slow_nodes.on_asked(node, question, self.out.now.monotonic);
+            self.out.send(address, Message::Read { question, keyspace, key: key.clone(), bodies: false });
+        }
     }
 
     /// Asks `node` for its record of a key. Without `bodies`, it leaves out long values.
@@ -215,11 +236,13 @@ impl TaskEnv<'_, '_> {
     }
 
     /// Sorts nodes by preference: this node first, then its data centre, then by response time.
+    /// Slow nodes come last.
     pub(super) fn by_preference(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
         let my_dc = self.view.my_dc();
         nodes.sort_by_cached_key(|&node| {
             let is_far = self.view.members.get(&node).is_none_or(|entry| entry.dc != my_dc);
-            (node != self.me(), is_far, self.shared.latencies.response_time(node))
+            let is_slow = self.shared.slow_nodes.contains(node);
+            (node != self.me(), is_slow, is_far, self.shared.latencies.response_time(node))
         });
         nodes
     }

@@ -44,6 +44,8 @@ fn propose(intent: Intent, env: &mut TaskEnv<'_, '_>) -> Begun {
             env.may_forward() && env.view.is_readable(node) && env.view.is_writable(node)
         }
     });
+    // The sort is stable, so all nodes that avoid the same replica choose the same proposer.
+    candidates.sort_by_key(|node| env.shared.slow_nodes.contains(*node));
     if *candidates.first().ok_or_else(cannot_propose)? == me {
         return Ok(Box::new(ProposalTask::begin(intent, env)));
     }
