@@ -17,6 +17,9 @@ pub(crate) const DISK_ERRORS: u64 = 4;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const LOOK_CLOSELY: Duration = Duration::from_millis(3);
 
+/// The bytes a second of a slow link.
+const SLOW_RATES: [u32; 4] = [1_000, 3_000, 10_000, 30_000];
+
 /// The end of a fault.
 #[derive(Clone, Debug)]
 pub(crate) enum FaultEnd {
@@ -65,7 +68,7 @@ impl World {
         }
         let runs = self.machines[target].process.is_some();
         match kind {
-            FaultKind::CutOneWay | FaultKind::Isolate | FaultKind::LossyNetwork => {
+            FaultKind::CutOneWay | FaultKind::Isolate | FaultKind::SlowLinks | FaultKind::LossyNetwork => {
                 self.network_fault(kind, target)
             }
             FaultKind::Kill if runs => {
@@ -210,7 +213,7 @@ impl World {
         let while_ = self.short_while();
         let ways: Vec<(MachineId, MachineId)> = match kind {
             FaultKind::CutOneWay => vec![(target, other)],
-            FaultKind::Isolate => {
+            FaultKind::Isolate | FaultKind::SlowLinks => {
                 let outward = self.random.chance(700);
                 let inward = !outward || self.random.chance(700);
                 let others = (0..count).filter(|id| *id != target);
@@ -225,7 +228,12 @@ impl World {
                 return;
             }
         };
-        ways.iter().for_each(|(from, to)| self.network.cut(*from, *to));
+        if kind == FaultKind::SlowLinks {
+            let rate = SLOW_RATES[self.random.index(SLOW_RATES.len())];
+            ways.iter().for_each(|(from, to)| self.network.throttle(*from, *to, rate));
+        } else {
+            ways.iter().for_each(|(from, to)| self.network.cut(*from, *to));
+        }
         self.after(while_, ScheduledEvent::FaultEnd(FaultEnd::Mend(ways)));
     }
 

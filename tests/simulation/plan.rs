@@ -82,6 +82,8 @@ pub(crate) enum FaultKind {
     CutOneWay,
     /// A machine is cut off from all others, in one direction or in both.
     Isolate,
+    /// The connections of a machine carry few bytes a second, in one direction or in both.
+    SlowLinks,
     /// The process is killed.
     Kill,
     /// The power of a machine fails.
@@ -130,6 +132,7 @@ pub(crate) enum FaultKind {
 const EVERYTHING: &[(FaultKind, u32)] = &[
     (FaultKind::CutOneWay, 4),
     (FaultKind::Isolate, 3),
+    (FaultKind::SlowLinks, 3),
     (FaultKind::Kill, 4),
     (FaultKind::PowerLoss, 3),
     (FaultKind::PowerLossOfAll, 1),
@@ -158,6 +161,7 @@ const EVERYTHING: &[(FaultKind, u32)] = &[
 const HARMLESS: &[FaultKind] = &[
     FaultKind::CutOneWay,
     FaultKind::Isolate,
+    FaultKind::SlowLinks,
     FaultKind::Kill,
     FaultKind::PowerLoss,
     FaultKind::PowerLossOfAll,

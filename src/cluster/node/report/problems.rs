@@ -93,6 +93,7 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
         // A joining node may only wait for its answer, which takes a majority. So it is not advised to forget it with the others.
         problems.extend(down_members(seen, state, state.voters()));
         problems.extend(down_members(seen, state, state.joining().into_iter()));
+        problems.extend(slow_members(seen));
         problems.extend(losses(seen));
         problems.extend(waiting_change(seen));
         problems.extend(few_copies(seen, state, level));
@@ -218,6 +219,18 @@ fn down_members(
         Problem::new("node_down", severity, text)
             .mended_by(Remedy::StartOrForget { nodes, force: !risks.is_empty() }),
     )
+}
+
+/// Only a warning, so that the slow node itself may be stopped.
+fn slow_members(seen: &NodeView<'_>) -> impl Iterator<Item = Problem> {
+    let slow = seen.data.coordinator.slow_nodes().filter(|node| !seen.cluster.peers.is_down(*node));
+    slow.map(|node| {
+        let text = format!(
+            "{} answers far later than the others, so requests avoid it: check its network, disk and load",
+            seen.cluster.name(node)
+        );
+        Problem::new("node_slow", Severity::Warning, text)
+    })
 }
 
 /// Tells the operator why a rebuild is stuck, and what to do about it.
