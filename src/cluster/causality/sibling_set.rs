@@ -186,8 +186,14 @@ impl SiblingSet {
     ///
     /// Only the coordinator of a write may truncate. If joins did, their result would depend on their order.
     pub fn truncate_clock(&mut self, limit: usize) -> usize {
-        let siblings = &self.siblings;
-        self.clock.truncate(limit, |actor| siblings.iter().any(|sibling| sibling.dot.actor == actor))
+        self.shorten_clock(limit, |_| true)
+    }
+
+    /// Like [`truncate_clock`](Self::truncate_clock), but drops only entries for which `is_spare` holds.
+    pub(crate) fn shorten_clock(&mut self, limit: usize, is_spare: impl Fn(Dot) -> bool) -> usize {
+        let needed = self.clock.entries().iter().copied().filter(|entry| !is_spare(*entry));
+        let kept: VectorClock = needed.chain(self.siblings.iter().map(|sibling| sibling.dot)).collect();
+        self.clock.truncate(limit, |actor| kept.entry(actor) > 0)
     }
 
     /// The highest counter of this actor that is known.

@@ -112,8 +112,8 @@ impl VectorClock {
     /// Drops the oldest entries until `limit` are left, except the watermark and those of actors for which `keep` is true.
     /// Returns how many were dropped.
     ///
-    /// Dropping an actor's entry is safe. Known writes of that actor may then count as concurrent, but unknown writes never count
-    /// as known.
+    /// Unknown writes never count as known afterwards. But replaced writes of a dropped actor may count as
+    /// concurrent, and so come back.
     pub fn truncate(&mut self, limit: usize, keep: impl Fn(Actor) -> bool) -> usize {
         let before = self.entries.len();
         while self.entries.len() > limit {

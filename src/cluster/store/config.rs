@@ -12,8 +12,8 @@ pub struct StoreConfig {
     /// The largest number of siblings of a key. The store refuses a write that would exceed it. A key can still get more siblings
     /// when replicas merge their versions. Default 32.
     pub max_siblings: usize,
-    /// The largest number of entries in a record's version vector after a write. The watermark and the entries of siblings
-    /// always stay. Default 32.
+    /// The number of entries to which a write shortens a record's version vector. Entries that another
+    /// replica may need always stay. Default 32.
     pub max_clock_entries: usize,
     /// Values up to this size are stored in the record itself. Default 256 bytes.
     pub inline_bytes: usize,

@@ -274,8 +274,13 @@ impl Store {
                 self.records.remove(&replicated, stripe, &before, options.no_stall(true))?
             }
             Some(change) => {
-                let mode = replicated.definition.mode;
-                self.records.replace_all(&mut set, change, mode, wall_millis, Engine::submit_or_wait)?;
+                self.records.replace_all(
+                    &replicated,
+                    &mut set,
+                    change,
+                    wall_millis,
+                    Engine::submit_or_wait,
+                )?;
                 stripe.batch.clear().put(&replicated, &stripe.storage_key, &before, &set);
                 stripe.batch.submit_or_wait(&self.engine, &replicated, options.no_stall(true))?
             }
@@ -338,8 +343,7 @@ impl Store {
             let Some(change) = update.change_of(&seen.value).filter(|_| written.insert(*key)) else {
                 continue;
             };
-            let mode = replicated.definition.mode;
-            self.records.replace_all(&mut set, change, mode, wall_millis, Engine::submit_or_wait)?;
+            self.records.replace_all(&replicated, &mut set, change, wall_millis, Engine::submit_or_wait)?;
             layout::storage_key(&mut storage_key, Token::of_key(key), key);
             batch.put(&replicated, &storage_key, &replaced, &set);
         }
@@ -383,8 +387,7 @@ impl Store {
             layout::storage_key(&mut storage_key, token, &pair.key);
             let (before, mut set) = replicated.read_previous(&storage_key)?;
             let change = Change::Put { value: pair.value.clone(), expires_at: pair.expires_at };
-            let mode = replicated.definition.mode;
-            self.records.replace_all(&mut set, change, mode, wall_millis, Engine::submit_or_wait)?;
+            self.records.replace_all(&replicated, &mut set, change, wall_millis, Engine::submit_or_wait)?;
             batch.put(&replicated, &storage_key, &before, &set);
         }
         self.submit_any(&replicated, &batch, deferred(durability))

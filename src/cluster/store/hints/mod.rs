@@ -148,7 +148,8 @@ impl Hints {
         durability: Durability,
         wall_millis: u64,
     ) -> Executed {
-        let mode = self.records.keyspaces.for_key(id.keyspace, &id.key)?.definition.mode;
+        let replicated = self.records.keyspaces.for_key(id.keyspace, &id.key)?;
+        let mode = replicated.definition.mode;
         seen.map_or(Ok(()), |seen| self.records.author.check_clock_lead(seen.clock(), wall_millis))?;
         let stripe = self.records.stripes.lock_key(&id.key);
         let mut stored = self.read(id, &stripe.storage_key)?;
@@ -167,7 +168,7 @@ impl Hints {
         let dot = Dot { actor: writer.actor, counter };
         set.put(seen, sibling_of(change, dot), mode);
         let context = set.context_after_write(dot);
-        let truncated = set.truncate_clock(self.engine.config.max_clock_entries);
+        let truncated = self.records.bound_clock(&replicated, set)?;
         let set = set.clone();
         let commit = self.write(id, stored, durability, wall_millis)?.ok_or_else(|| no_room(id.target))?;
         Ok((StoreOutcome::Minted { set, context, truncated }, Some(commit)))

@@ -76,7 +76,8 @@ impl Records {
         let mode = replicated.definition.mode;
         let (truncated, context) = match seen {
             None => {
-                let truncated = self.replace_all(&mut set, change, mode, wall_millis, Engine::submit)?;
+                let truncated =
+                    self.replace_all(&replicated, &mut set, change, wall_millis, Engine::submit)?;
                 (truncated, Context::from(set.clock().clone()))
             }
             Some(seen) => {
@@ -89,7 +90,7 @@ impl Records {
                 let dot = self.author.dot_after(&set, seen.clock(), mode, wall_millis, Engine::submit)?;
                 set.put(seen, sibling_of(change, dot), mode);
                 let context = set.context_after_write(dot);
-                (set.truncate_clock(self.engine.config.max_clock_entries), context)
+                (self.bound_clock(&replicated, &mut set)?, context)
             }
         };
         let commit = self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?;
@@ -100,16 +101,39 @@ impl Records {
     /// from the clock.
     pub(crate) fn replace_all(
         &self,
+        replicated: &ReplicatedKeyspace,
         set: &mut SiblingSet,
         change: Change,
-        mode: ConflictMode,
         wall_millis: u64,
         submit: Submit,
     ) -> Result<usize> {
-        let known = Context::from(set.clock().clone());
+        let (known, mode) = (Context::from(set.clock().clone()), replicated.definition.mode);
         let dot = self.author.dot_after(&SiblingSet::new(), known.clock(), mode, wall_millis, submit)?;
         set.put(&known, sibling_of(change, dot), mode);
-        Ok(set.truncate_clock(self.engine.config.max_clock_entries))
+        self.bound_clock(replicated, set)
+    }
+
+    /// Shortens the clock of a set with a new version, and returns the number of dropped entries. An entry
+    /// stays if another replica could otherwise bring back a write that it covers. Fails if no context can
+    /// hold the rest.
+    pub(crate) fn bound_clock(&self, replicated: &ReplicatedKeyspace, set: &mut SiblingSet) -> Result<usize> {
+        let limit = self.engine.config.max_clock_entries;
+        if set.clock().len() <= limit {
+            return Ok(0);
+        }
+        let (watermark, cleared) = (set.clock().watermark(), replicated.cleared.get());
+        let is_cleared = |entry| cleared.as_ref().is_some_and(|cleared| cleared.clock().covers(entry));
+        let is_alone = self.author.identity().alone;
+        let dropped =
+            set.shorten_clock(limit, |entry| is_alone || entry.counter <= watermark || is_cleared(entry));
+        let most = limit.max(Context::MAX_ENTRIES);
+        if set.clock().len() > most {
+            return Err(StoreFailure::TooLong(format!(
+                "the version vector of the key is full, with {most} entries. They are freed some minutes after all \
+                 nodes have its writes: start or forget the nodes that are down"
+            )));
+        }
+        Ok(dropped)
     }
 
     /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many siblings. Also fails if

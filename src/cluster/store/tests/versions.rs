@@ -179,6 +179,35 @@ fn puts_truncate_clocks_and_count_it() {
 }
 
 #[test]
+fn beside_other_replicas_a_long_clock_brings_nothing_back_and_a_full_one_refuses_writes() {
+    let store = open(&SimEnv::new(), 1);
+    store.execute(StoreOperation::Adopt(Identity { alone: false, ..store.identity() }));
+    let dot = |actor| Dot { actor: Actor(actor), counter: actor };
+    let after = |actors| {
+        let value = Sibling::value(dot(actors), "v".into(), None);
+        SiblingSet::from_parts((1..=actors).map(dot).collect(), vec![value])
+    };
+    join(&store, "k", &after(100));
+    create_version(&store, "k", Change::Delete, None);
+    join(&store, "k", &after(1));
+    assert_eq!(values(&read(&store, "k")), ["-"]);
+
+    let mut full = after(Context::MAX_ENTRIES as u64);
+    join(&store, "full", &full);
+    for (seen, copy) in
+        [(None, Copy::Own), (Some(context(&full)), Copy::Own), (Some(context(&full)), Copy::For(TARGET))]
+    {
+        let refused = failure_of(try_mint(&store, CAUSAL, "full", put("w"), seen, copy).0);
+        assert!(refused.to_string().contains("is full"), "{refused}");
+    }
+    assert_eq!(read(&store, "full"), full);
+    full.raise_watermark(250, |_| false);
+    let settled = create_version(&store, "full", put("w"), Some(Context::from(full.clock().clone())));
+    assert_eq!(settled.clock().len(), StoreConfig::default().max_clock_entries);
+    assert!(settled.clock().covers_all(full.clock()));
+}
+
+#[test]
 fn long_keys_and_unknown_keyspaces_are_refused() {
     let store = open(&SimEnv::new(), 1);
     let key = "k".repeat(MAX_USER_KEY_LEN);
