@@ -4,6 +4,10 @@
 //! then starts the cluster, once all the others have asked it to let them join. Only a node without a cluster sends such a request.
 //! So the requests prove that no node in the list already belongs to a cluster.
 //!
+//! A node that knows no other address has no such proof. It may be a founder that has lost its directory, so
+//! it listens for a moment first. The members of its cluster claim its address as soon as they can connect to
+//! it.
+//!
 //! A node that was ever a member of a cluster with others starts none. And no node joins a cluster while another one, which has
 //! data, answers too: the first may have begun by mistake a moment ago, on a disk that was lost.
 
@@ -36,6 +40,8 @@ pub(super) struct Bootstrap {
     say_at: Duration,
     /// Whether this node was a member of a cluster with others.
     was_member: bool,
+    /// Until when a node that knows no other address listens for a claim.
+    listens_until: Option<Duration>,
     /// The address of a node that takes this one for a member. It is asked like those in `join`.
     inviter: Option<String>,
     /// The clusters with data that have answered: when, from which address, and what they wait for.
@@ -46,6 +52,13 @@ impl Formation {
     /// Starts a new cluster if this node should, and otherwise asks to join one.
     pub(super) fn start_or_join(&mut self, mine: &MemberInfo, config: &NodeConfig, out: &mut Outbox<'_>) {
         if self.bootstrap.should_start_cluster(config, out.now.monotonic) {
+            if self.bootstrap.addresses(config).next().is_none() {
+                self.next_try =
+                    *self.bootstrap.listens_until.get_or_insert(out.now.monotonic + config.found_after);
+                if out.now.monotonic < self.next_try {
+                    return;
+                }
+            }
             self.queue.push_back(StateChange::Found);
         } else if out.now.monotonic >= self.next_try {
             self.next_try = out.now.monotonic + RETRY_INTERVAL;
@@ -87,7 +100,10 @@ impl Formation {
     }
 
     /// Records that the node at `address` takes this one for a member of its cluster. A former member asks it to join.
-    pub(crate) fn on_invited(&mut self, address: &str) {
+    /// So does a node that was about to start a cluster alone.
+    pub(crate) fn on_invited(&mut self, address: &str, config: &NodeConfig) {
+        let knows_nobody = self.bootstrap.addresses(config).next().is_none();
+        self.bootstrap.was_member |= knows_nobody;
         if self.bootstrap.was_member {
             self.bootstrap.inviter = Some(address.to_owned());
         }
@@ -153,6 +169,9 @@ impl Bootstrap {
             [(_, one, _), (_, other, _), ..] => {
                 return format!("`join` names two clusters, at {one} and at {other}: name nodes of only one");
             }
+        }
+        if self.listens_until.is_some() && !self.was_member {
+            return "this node is about to start a cluster".to_owned();
         }
         let said = self.addresses(config).map(|other| {
             let what = if self.also_waits(other, now) {

@@ -68,8 +68,13 @@ impl Formation {
             change => !changes_ring(change),
         };
         self.queue.retain(is_current);
-        if !known.may_grow || self.pending.as_ref().is_some_and(|pending| changes_ring(&pending.change)) {
+        if self.pending.as_ref().is_some_and(|pending| changes_ring(&pending.change)) {
             return;
+        }
+        let resize = resizing::Step::next(state, known).map(StateChange::Resize);
+        if !known.may_grow {
+            // Only a pause is given up without all members.
+            return self.queue.extend(resize);
         }
         let leaver = known.drained.filter(|_| state.can_shrink() && known.absent.is_empty());
         let admit = known.has_copied.then_some(StateChange::Admit);
@@ -78,7 +83,6 @@ impl Formation {
         let is_open =
             |step: &Step| !matches!(step, Step::Begin(node) if self.blocked.has(*node, state, known));
         let shrink = Step::next(state, known).filter(is_open).map(StateChange::Shrink);
-        let resize = resizing::Step::next(state, known).map(StateChange::Resize);
         self.queue.extend(admit.or(end).or(shrink).or(resize).or(leaver.map(StateChange::Release)));
     }
 }

@@ -22,6 +22,8 @@ pub(crate) struct OtherStates {
     pub(crate) address_mismatch: bool,
     /// The members that are down.
     pub(crate) down: Vec<NodeId>,
+    /// Whether a voter has been down for longer than a restart takes.
+    pub(crate) has_long_down: bool,
     /// The member that handles changes of the cluster: the leader, or the member that should replace it.
     pub(crate) acting: Option<NodeId>,
     /// This node's status as a voter on cluster states.

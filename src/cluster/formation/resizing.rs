@@ -18,7 +18,7 @@
 //! A change to or from linearizable also goes through the second state. In that state the keyspace *pauses*: nodes queue the
 //! requests for it. Each node compares its data only after its earlier requests have ended. So no request of the old mode overlaps
 //! one of the new mode, and the new mode begins on replicas that have every acknowledged write. Asking for the previous mode
-//! cancels the change.
+//! cancels the change. So does the leader if a member stays down, because the pause could not end without it.
 
 use super::other_states::OtherStates;
 use crate::causality::ConflictMode;
@@ -33,11 +33,16 @@ pub(super) enum Step {
     Move,
     /// The change ends: from now on, only the new number of copies applies.
     End,
+    /// The pause ends, and the keyspace keeps its mode.
+    Resume,
 }
 
 impl Step {
     /// The step that is possible now.
     pub(super) fn next(state: &ClusterState, known: &OtherStates) -> Option<Step> {
+        if state.resize?.is_pause() && known.has_long_down {
+            return Some(Step::Resume);
+        }
         let resize = state.resize.filter(|_| known.may_resize && known.has_moved)?;
         Some(if resize.is_copying { Step::Move } else { Step::End })
     }
@@ -45,7 +50,8 @@ impl Step {
     /// Applies this step. Returns the new state and a message for the operator, or `None` if the step is not possible.
     pub(super) fn apply(self, mut state: ClusterState) -> Option<(ClusterState, String)> {
         let resize = state.resize.as_mut().filter(|resize| resize.is_copying == (self == Step::Move))?;
-        let keyspace = state.keyspaces.iter_mut().find(|keyspace| keyspace.id == resize.keyspace)?;
+        let at = state.keyspaces.iter().position(|keyspace| keyspace.id == resize.keyspace)?;
+        let keyspace = &mut state.keyspaces[at];
         let name = &keyspace.name;
         let what = match self {
             Step::Move => {
@@ -61,6 +67,10 @@ impl Step {
                 }
                 end(&mut state)?;
                 what
+            }
+            Step::Resume => {
+                let mode = keyspace.mode;
+                set_mode(&mut state, at, mode) + ", because a member is down"
             }
         };
         Some((state, what))

@@ -1,8 +1,9 @@
 //! [`Strangers`]: what a node does about nodes of another cluster.
 //!
-//! A founder that loses its directory and has no `join` starts a second cluster, and new nodes may join that one. The members of
-//! the first cluster still send gossip to the founder's address: they *claim* it. A cluster without data then dissolves, and its
-//! nodes join the first one. A cluster with data never does: its claimed node is not ready, and takes no new node.
+//! A founder that loses its directory and has no `join` is still a member, so the others send messages to its
+//! address: they *claim* it. If a claim comes at its start, it joins them again. Otherwise it starts a second
+//! cluster, and new nodes may join that one. At a claim, a cluster without data dissolves, and its nodes join
+//! the first one. A cluster with data never does: its claimed node is not ready, and takes no new node.
 //!
 //! A node of a cluster with data answers strangers with a *notice*: a sentence that says why they get nothing else. It travels as
 //! the answer to a forwarded request with the number 0, which 0.1.0 and 0.1.1 ignore.
@@ -51,7 +52,9 @@ impl Strangers {
         match (out.sender.cluster, message) {
             (_, Message::Join(_)) if theirs == 0 => return Some(envelope),
             (0, Message::Joined(_)) => return Some(envelope),
-            (0, Message::Gossip(_)) => cluster.formation.on_invited(reply_to),
+            (0, Message::Gossip(_) | Message::StateKept { .. }) => {
+                cluster.formation.on_invited(reply_to, &cluster.config)
+            }
             (
                 0,
                 Message::ForwardAnswer {
@@ -167,8 +170,16 @@ impl Strangers {
 
     /// Returns what the node knows of strangers once it has begun anew, and makes it ask the cluster that it is to join.
     pub(super) fn after_dissolving(self, cluster: &mut Cluster) -> Strangers {
-        self.dissolves.iter().for_each(|address| cluster.formation.on_invited(address));
+        self.dissolves.iter().for_each(|address| cluster.formation.on_invited(address, &cluster.config));
         Strangers { has_dissolved: true, ..Strangers::default() }
+    }
+}
+
+/// Claims `address`, which takes connections again, if it is a member's. A founder without its directory
+/// listens only for a moment, and the next gossip would come too late.
+pub(super) fn claim(address: &Address, cluster: &Cluster, out: &mut Outbox<'_>) {
+    if cluster.view.members.values().any(|member| member.address == *address) {
+        out.send(address, Message::StateKept { epoch: cluster.formation.epoch() });
     }
 }
 

@@ -24,10 +24,12 @@ use esker_cluster::message::encoding::encode;
 use esker_cluster::{Address, Event};
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -48,6 +50,10 @@ const BACK_OFF_FIRST: Duration = Duration::from_millis(50);
 const BACK_OFF_LAST: Duration = Duration::from_secs(2);
 /// How long a task with nothing to send waits before it connects to a lost node again. This comes on top of the back-off.
 const RETRY: Duration = Duration::from_secs(1);
+/// How often a closed port is tried meanwhile.
+const KNOCK_EVERY: Duration = Duration::from_millis(50);
+/// How long a new node without `join` gives a cluster to find its port open, and to claim it as a member.
+pub(super) const FOUND_AFTER: Duration = KNOCK_EVERY.saturating_mul(5);
 /// A task without a connection and without messages ends after this time.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// If a connection breaks earlier than this, it counts as refused, so the back-off continues to grow.
@@ -293,8 +299,7 @@ impl Peer {
     async fn run(self) {
         let (mut failures, mut used) = (0u32, Instant::now());
         loop {
-            let wait = if failures == 0 { IDLE_LIMIT } else { RETRY };
-            if timeout(wait, self.queue.ready()).await.is_ok() {
+            if self.pause(failures).await {
                 used = Instant::now();
             } else if used.elapsed() >= IDLE_LIMIT {
                 return;
@@ -314,9 +319,38 @@ impl Peer {
             count(&self.shared.traffic.disconnects, 1);
             count(&self.shared.traffic.frames_dropped, self.queue.clear());
             self.shared.inbox.tell(Event::PeerLost(self.address.clone()));
+        }
+    }
+
+    /// Waits until the next connection is due. Returns whether that is because there is something to send.
+    async fn pause(&self, failures: u32) -> bool {
+        if failures == 0 {
+            return timeout(IDLE_LIMIT, self.queue.ready()).await.is_ok();
+        }
+        let back_off = async {
             let doubled = BACK_OFF_FIRST * (1 << (failures - 1).min(10));
             // A message from the other node ends this wait early. After a restart, that node sends first and waits for a reply.
             let _ = timeout(doubled.min(BACK_OFF_LAST), self.queue.heard.notified()).await;
+            timeout(RETRY, self.queue.ready()).await.is_ok()
+        };
+        tokio::select! {
+            has_messages = back_off => has_messages,
+            Some(()) = self.port_opens(failures) => false,
+        }
+    }
+
+    /// Waits until the port takes connections. `None` if the name has no address, or if connections keep
+    /// failing although the port is open.
+    async fn port_opens(&self, failures: u32) -> Option<()> {
+        let addresses: Vec<SocketAddr> = lookup_host(&*self.address).await.ok()?.collect();
+        if failures > 1 && is_open(&addresses).await {
+            return None;
+        }
+        loop {
+            sleep(KNOCK_EVERY).await;
+            if is_open(&addresses).await {
+                return Some(());
+            }
         }
     }
 
@@ -350,6 +384,10 @@ impl Peer {
         }
         since.elapsed()
     }
+}
+
+async fn is_open(addresses: &[SocketAddr]) -> bool {
+    matches!(timeout(FOUND_AFTER / 2, TcpStream::connect(addresses)).await, Ok(Ok(_)))
 }
 
 async fn connect(address: &str, tls: Option<&Arc<Tls>>) -> Result<Channel, tonic::transport::Error> {
