@@ -15,6 +15,9 @@ pub struct NodeConfig {
     /// The peer addresses of a cluster to join. Empty for a node that starts a new cluster. You can also give every node the same
     /// list of all nodes. Then the node with the smallest address starts the cluster.
     pub join: Vec<String>,
+    /// How long a new node with no other address in `join` listens before it starts a cluster. If a cluster
+    /// has a member at its address and says so in this time, the node joins that one instead. Default 0.
+    pub found_after: Duration,
     /// The node's zone: machines that fail together, such as a rack.
     pub zone: String,
     /// The data centre of the zone.
@@ -119,6 +122,7 @@ impl NodeConfig {
             resp_address: String::new(),
             http_address: String::new(),
             join: Vec::new(),
+            found_after: Duration::ZERO,
             zone: "z1".to_owned(),
             dc: "dc1".to_owned(),
             weight: 1,

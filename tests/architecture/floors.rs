@@ -149,7 +149,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/cluster/node",
-        "forwarded peers < absence other_states < cluster < address copying departure forget identity < \
+        "forwarded journals peers < absence other_states < cluster < address copying departure forget identity < \
          data stored strangers < queue report ring_change < messages operator",
     ),
     ("src/cluster/anti_entropy", "given_up transfers verification < comparison"),
@@ -158,7 +158,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",
-        "latency task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan \
+        "latency slow_nodes task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan \
          write",
     ),
     ("src/cluster/coordinator/linearizable", "round < early proposal read"),
@@ -192,7 +192,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/cluster/store",
         "config keyspace lock < failure < engine layout < record < watermark < digests identity < operation \
          < replicated < keys offline < hints votes < progress < damage placement < store < execute \
-         single_copy",
+         single_copy < journals",
     ),
     ("src/cluster/store/record", "scan < newest"),
     ("src/cluster/store/watermark", "gained settlement trust < fold"),

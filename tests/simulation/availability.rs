@@ -1,4 +1,5 @@
-//! Bounds what clients notice when a node dies or stops under a steady load, in counts and in simulated time.
+//! Bounds what clients notice when a node dies, stops or is slow under a steady load, in counts and in
+//! simulated time.
 //!
 //! Requests go to the other nodes at fixed times, whatever has become of earlier ones, and none is repeated. So a failure or a wait
 //! cannot hide. The suite `cluster` runs the same load on real processes.
@@ -9,6 +10,7 @@ use crate::trace::TraceMode;
 use crate::workload::KEYSPACE;
 use crate::world::World;
 use esker::Durability;
+use esker_cluster::Event;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::request::{Level, Operation, Request};
 use esker_cluster::store::Change;
@@ -38,6 +40,7 @@ const MAX_FAILURES: usize = 1;
 struct Trial {
     world: World,
     victim: MachineId,
+    interval: Duration,
 }
 
 /// What became of the requests from some time on.
@@ -49,13 +52,18 @@ struct Seen {
 
 impl Trial {
     fn new(seed: u64, machines: usize) -> Trial {
-        let plan = Plan {
-            mode: [ConflictMode::Causal, ConflictMode::LastWriteWins][seed as usize % 2],
-            hot_keys: KEYS,
-            ..Plan::calm(seed, machines)
+        Trial::in_mode(seed, machines, [ConflictMode::Causal, ConflictMode::LastWriteWins][seed as usize % 2])
+    }
+
+    fn in_mode(seed: u64, machines: usize, mode: ConflictMode) -> Trial {
+        let plan = Plan { mode, hot_keys: KEYS, ..Plan::calm(seed, machines) };
+        let mut trial = Trial {
+            world: World::new(plan, TraceMode::Nothing),
+            victim: seed as usize % machines,
+            interval: INTERVAL,
         };
-        let mut trial =
-            Trial { world: World::new(plan, TraceMode::Nothing), victim: seed as usize % machines };
+        // The plain history has the time and the outcome of each request, in every mode.
+        trial.world.history.atomic = None;
         assert!(trial.world.form(), "seed {seed}: no cluster forms");
         trial.load(BEFORE, true);
         trial
@@ -67,7 +75,7 @@ impl Trial {
         let began = world.now;
         let others = Vec::from_iter((0..world.machines.len()).filter(|machine| *machine != self.victim));
         while world.now < began + lasting {
-            world.run_until(world.now + INTERVAL, |_| false);
+            world.run_until(world.now + self.interval, |_| false);
             let op = world.clients.extra_op();
             let index = world.random.index(KEYS);
             let key = world.clients.keys()[index].clone();
@@ -89,6 +97,19 @@ impl Trial {
             world.ask(None, op, index, machine, request);
         }
         began
+    }
+
+    /// The problems that the other machines report.
+    fn problems(&self) -> Vec<&'static str> {
+        let others = self.world.machines.iter().filter(|machine| machine.id != self.victim);
+        let problems =
+            others.flat_map(|machine| machine.process.as_ref().unwrap().node.problems(Level::Quorum));
+        problems.map(|problem| problem.kind).collect()
+    }
+
+    /// The number of requests that were forwarded to the victim.
+    fn victims_requests(&self) -> u64 {
+        self.world.machines[self.victim].process.as_ref().unwrap().node.status().counters.requests
     }
 
     /// Waits for all answers.
@@ -160,5 +181,52 @@ fn a_stopped_node_fails_no_read_and_delays_few() {
         let beside = trial.seen_since(stopped).latency(99);
         println!("seed {seed}: p99 {healthy:?} before, {beside:?} after");
         assert!(beside <= 2 * healthy, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_slow_node_is_avoided_and_reported_until_it_has_recovered() {
+    /// Less than gossip and the load need. Only links to the victim are slow, so it never counts as down.
+    const RATE: u32 = 1_000;
+    /// The time in which the backlog builds up and all nodes notice it.
+    const NOTICED_WITHIN: Duration = Duration::from_secs(5);
+    /// The writes that the victim gets in four seconds: a third of 25 a second.
+    const MAX_EARLY_FAILURES: usize = 33;
+
+    let kinds = [(3, ConflictMode::Linearizable), (5, ConflictMode::Causal), (5, ConflictMode::Linearizable)];
+    for (seed, (machines, mode)) in (0..by_depth(2, 6)).zip(kinds.into_iter().cycle()) {
+        let mut trial = Trial { interval: 4 * INTERVAL, ..Trial::in_mode(seed, machines, mode) };
+        (0..machines).for_each(|other| trial.world.network.throttle(other, trial.victim, RATE));
+        let slowed = trial.load(NOTICED_WITHIN, true);
+        let noticed = trial.load(AFTER, true);
+        assert_eq!(trial.problems(), vec!["node_slow"; machines - 1], "seed {seed}");
+
+        trial.world.network.heal();
+        trial.load(AFTER, true);
+        let forwarded = trial.victims_requests();
+        trial.load(AFTER, true);
+        assert_eq!(trial.problems(), [""; 0], "seed {seed}");
+        // In other modes, a node takes whichever replica has answered fastest.
+        assert!(mode != ConflictMode::Linearizable || trial.victims_requests() > forwarded, "seed {seed}");
+        trial.seen_since(noticed).check(seed, 0);
+        let failed = trial.seen_since(slowed).failures.len();
+        assert!(failed <= MAX_EARLY_FAILURES, "seed {seed}: {failed} requests failed");
+    }
+}
+
+#[test]
+fn a_switch_of_mode_is_taken_back_if_a_node_stays_down() {
+    // The victim is the leader in the first run.
+    for seed in 0..2 {
+        let mut trial = Trial::in_mode(seed, 3, ConflictMode::Causal);
+        let (world, mode) = (&mut trial.world, Some(ConflictMode::Linearizable));
+        let is_paused = |world: &World| world.known_at(2).unwrap().1.resize.is_some();
+        world.command(2, Event::ChangeKeyspace { name: "default".to_owned(), mode, replicas: None });
+        assert!(world.run_until(world.now + AFTER, is_paused));
+        world.crash(trial.victim, Loss::Process);
+        assert!(world.run_until(world.now + 2 * AFTER, |world| !is_paused(world)), "seed {seed}");
+        assert_eq!(world.known_at(2).unwrap().1.keyspaces[0].mode, ConflictMode::Causal);
+        let began = trial.load(BEFORE, true);
+        trial.seen_since(began).check(seed, 0);
     }
 }

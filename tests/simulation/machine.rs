@@ -220,6 +220,7 @@ impl Machine {
         config.weight = self.plan.weight;
         config.replicas = plan.replicas;
         config.partitions = 16;
+        config.found_after = Duration::from_millis(250);
         config.mode = plan.first_mode.unwrap_or(plan.mode);
         config.unprotected = plan.unprotected;
         self.trusts_itself = plan.unprotected == Some(Protection::Incarnations);

@@ -39,6 +39,10 @@ impl Absence {
         if state.has_running_change() { absent.clone() } else { self.long_down.clone() }
     }
 
+    pub(super) fn has_long_down(&self) -> bool {
+        !self.long_down.is_empty()
+    }
+
     /// Updates `ClusterView::absent`.
     pub(super) fn tick(
         &mut self,

@@ -3,11 +3,12 @@
 
 use super::cluster::Cluster;
 use super::copying::Copying;
+use super::journals::JournalSweep;
 use crate::anti_entropy::AntiEntropy;
 use crate::cluster_view::{ClusterView, SUPPORTS_CLEAR};
 use crate::component::{Component, component_of};
 use crate::config::protected;
-use crate::coordinator::{Coordinator, NodeEnv};
+use crate::coordinator::{Coordinator, NodeEnv, Requester};
 use crate::event::Ticket;
 use crate::handoff::Handoff;
 use crate::id::{Address, NodeId};
@@ -28,6 +29,7 @@ pub(super) struct Data {
     pub(super) anti_entropy: AntiEntropy,
     pub(super) settling: Settling,
     pub(super) copying: Copying,
+    pub(super) journals: Option<JournalSweep>,
 }
 
 impl Data {
@@ -49,6 +51,26 @@ impl Data {
             &mut self.coordinator,
             &mut NodeEnv { config, view, replica, handoff, may_create_versions, out },
         );
+    }
+
+    /// Completes the transactions of a keyspace that stops being linearizable. Returns whether none is left.
+    /// `may_begin` says that all members have paused it, and that this node's earlier requests have ended.
+    pub(super) fn sweep_journals(
+        &mut self,
+        may_begin: bool,
+        cluster: &Cluster,
+        out: &mut Outbox<'_>,
+    ) -> bool {
+        let (view, may_run) = (&cluster.view, may_begin && self.replica.answers_reads());
+        self.journals.take_if(|sweep| sweep.epoch != view.epoch || !may_run);
+        let pause = view.resize.filter(|resize| resize.is_pause() && view.is_linearizable(resize.keyspace));
+        let Some(pause) = pause.filter(|_| may_run) else { return pause.is_none() };
+        let sweep = self.journals.get_or_insert_with(|| JournalSweep::new(pause.keyspace, view.epoch));
+        let Some((question, read)) = sweep.tick(out) else { return sweep.is_done() };
+        // A peer's request is not forwarded. The other replicas would reject it during the pause.
+        let requester = Requester::Peer { address: out.sender.reply_to.clone(), question };
+        self.coordinate(cluster, out, |coordinator, env| coordinator.request(requester, read, env));
+        false
     }
 
     fn heal(&mut self, records: Vec<DamagedRecord>, cluster: &Cluster, out: &mut Outbox<'_>) {
@@ -115,6 +137,11 @@ impl Data {
                 let result = if taken { Ok(()) } else { Err(Refusal::NotReady) };
                 self.handoff.on_answer(question, result, out);
             }
+            (Some(Component::Formation), Message::ForwardAnswer { question, response }, _) => {
+                if let Some(sweep) = &mut self.journals {
+                    sweep.on_read(question, &response, out.now.monotonic);
+                }
+            }
             (Some(Component::Rebuild), Message::PageAnswer { question, ready, result }, Some(rebuild)) => {
                 rebuild.on_page(question, ready, result, out);
             }
@@ -178,7 +205,12 @@ impl Data {
                 }
                 (cluster.view.settled, cluster.view.watermark) = self.settling.settled();
             }
-            Component::Coordinator | Component::Formation | Component::Marks => {}
+            Component::Coordinator => {
+                if let Some(sweep) = &mut self.journals {
+                    sweep.on_page(ticket, outcome, view, out.now.monotonic);
+                }
+            }
+            Component::Formation | Component::Marks => {}
         }
     }
 

@@ -16,6 +16,7 @@ mod departure;
 mod forget;
 mod forwarded;
 mod identity;
+mod journals;
 mod messages;
 mod operator;
 mod other_states;
@@ -247,7 +248,9 @@ impl Node {
                 data.on_connection_lost(&address, cluster, out);
             }
             Event::PeerFound(address) => {
-                cluster.view.unreachable.remove(&address);
+                if cluster.view.unreachable.remove(&address) {
+                    strangers::claim(&address, cluster, out);
+                }
             }
         }
     }
@@ -296,6 +299,7 @@ impl Node {
             data.copying.rebuild.as_ref().filter(|_| copies).and_then(|copy| copy.next_timer(&cluster.view)),
             cluster.peers.list.as_ref().map(|list| at + list.next_wake(at)),
             self.queue.next_timer(),
+            data.journals.as_ref().and_then(|sweep| sweep.next_timer()),
             (!data.replica.identity_verified).then_some(identity.verify_until),
             data.replica.has_steps().then_some(at),
             (!self.departure.stops && data.compares(cluster)).then(|| data.anti_entropy.next_timer()),
@@ -326,13 +330,14 @@ impl Node {
         self.address_request.tick(&mine, cluster, out);
         cluster.view.retires = departure.retires(cluster);
         ring_change.tick_agreement(cluster, data);
-        ring_change.tick_comparison(cluster, data, at);
+        ring_change.tick_comparison(cluster, data, out);
         let others = |state: &ClusterState| {
             let (vote, absent) =
                 (cluster.vote(&identity.stored), cluster.absence.for_leader(state, &cluster.view.absent));
             let mut known =
                 other_states(state, &cluster.view, &cluster.peers, vote, identity.stored.actor, absent);
             known.has_moved &= ring_change.has_done_its_part(cluster, data, departure);
+            known.has_long_down = cluster.absence.has_long_down();
             known
         };
         let known = cluster.state().map_or_else(OtherStates::default, others);

@@ -13,6 +13,7 @@ use crate::cluster_view::ClusterView;
 use crate::formation::is_successor;
 use crate::id::NodeId;
 use crate::membership::MemberInfo;
+use crate::outbox::Outbox;
 use crate::state::Reshaping;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -81,14 +82,15 @@ impl RingChange {
     }
 
     /// Starts a comparison if one is needed. Starts over if the members have changed since, or if some could not be compared.
-    pub(super) fn tick_comparison(&mut self, cluster: &Cluster, data: &mut Data, now: Duration) {
-        let view = &cluster.view;
+    pub(super) fn tick_comparison(&mut self, cluster: &Cluster, data: &mut Data, out: &mut Outbox<'_>) {
+        let (view, now) = (&cluster.view, out.now.monotonic);
         // A comparison waits until all members know of a move. From then on, every write needs enough replicas of both rings.
         // Before a change of the conflict mode, the comparison also waits for this node's earlier requests, so that it sees their
         // writes.
         let is_pause = view.resize.is_some_and(|resize| resize.is_pause());
         let waits = !view.is_agreed || is_pause && !data.coordinator.has_ended(self.last_old_task);
-        if waits || !(view.retires || view.is_moving()) {
+        let has_swept = data.sweep_journals(!waits, cluster, out);
+        if waits || !has_swept || !(view.retires || view.is_moving()) {
             self.comparison = None;
             return;
         }

@@ -46,6 +46,7 @@ mod execute;
 mod failure;
 mod hints;
 mod identity;
+mod journals;
 mod keys;
 mod keyspace;
 mod layout;

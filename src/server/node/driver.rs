@@ -20,7 +20,7 @@ use super::notices::Notices;
 use super::pending_commits::PendingCommits;
 use super::responders::{PendingRequest, Responder, STOPPED, interrupted};
 use super::traffic::Traffic;
-use super::transport::Transport;
+use super::transport::{FOUND_AFTER, Transport};
 use super::view::View;
 use crate::log::panic_message;
 use crate::tasks;
@@ -94,18 +94,23 @@ impl std::error::Error for StartError {}
 /// # Errors
 /// If the cluster state in the store is damaged.
 pub fn start(config: NodeConfig, opened: Opened) -> Result<Started, StartError> {
-    start_with(config, opened, None)
+    spawn_driver(config, opened, None)
 }
 
-/// Starts a node that uses these certificates, if there are any.
+/// Starts the node of a server. It uses these certificates, if there are any.
 ///
 /// # Errors
 /// If the cluster state in the store is damaged.
 pub(crate) fn start_with(
-    config: NodeConfig,
+    mut config: NodeConfig,
     opened: Opened,
     tls: Option<Arc<Tls>>,
 ) -> Result<Started, StartError> {
+    config.found_after = FOUND_AFTER;
+    spawn_driver(config, opened, tls)
+}
+
+fn spawn_driver(config: NodeConfig, opened: Opened, tls: Option<Arc<Tls>>) -> Result<Started, StartError> {
     let Opened { store, entropy } = opened;
     let bytes = store.cluster_state_bytes();
     let kept = bytes.as_deref().map(formation::kept).transpose().map_err(StartError::Damaged)?;
@@ -461,8 +466,21 @@ impl Driver {
         let undecided = self.node.undecided_keyspaces();
         let edition = (id, state.map(|state| (state.cluster, state.epoch)), undecided.len());
         if self.published != Some(edition) {
-            self.published = Some(edition);
             let view = View { id, state: state.cloned().map(Arc::new), undecided: undecided.clone() };
+            // The store's identity says `alone` only after this step, so a crash repeats the work.
+            let store = &self.shared.store;
+            if view.is_alone()
+                && !self.views.borrow().is_alone()
+                && !store.identity().alone
+                && let Err(failure) = run_blocking(|| store.complete_transactions(self.now.wall_millis))
+            {
+                self.effects.clear();
+                let why = format!(
+                    "open transactions cannot be completed: {failure}; mend that, and start the node again"
+                );
+                return self.notice(Notice::Fatal(why));
+            }
+            self.published = Some(edition);
             self.views.send_replace(Arc::new(view));
         }
     }

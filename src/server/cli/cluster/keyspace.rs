@@ -58,7 +58,8 @@ impl Keyspace {
                 path.push_str(&format!("&{option}={}", encoded(value)));
             }
         }
-        let taken_back = "the keyspace stays as it is: another command has taken the change back";
+        let taken_back =
+            "the keyspace stays as it is: a node has failed, or another command has taken the change back";
         let failed = |why: Option<&str>| why.unwrap_or(taken_back).to_owned();
         let done = self.login.follow(&path, "changing", |now| text(now, "progress").to_owned(), &failed)?;
         let (replicas, nodes) = (number(&done, "replicas"), number(&done, "nodes"));

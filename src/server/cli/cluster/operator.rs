@@ -14,7 +14,7 @@ const PARTLY_DONE: u16 = 202;
 /// Remove members that are gone for good, or that joined by mistake and have no data yet.
 ///
 /// The others copy what the lost members had, from each other. A drain or a change of a keyspace that is under way is cancelled. To remove
-/// a node that works, use `esker cluster drain`.
+/// a node that works, use `esker cluster drain`. Writes at ONE that only the lost members have are lost.
 #[derive(Args)]
 pub(crate) struct Forget {
     #[command(flatten)]
@@ -98,6 +98,7 @@ impl Forget {
             let lines = risks.body.lines().filter(|line| risks.status == 200 && !line.is_empty());
             lines.for_each(|risk| say(&format!("warning: {risk}")));
         }
+        say("warning: writes at ONE that only a forgotten node has are lost; keep its directory if you can");
         loop {
             let path = format!("/forget?node={nodes}&force={}", self.force);
             let response = self.login.ask("POST", &path)?;

@@ -84,6 +84,22 @@ fn a_node_of_another_cluster() {
 }
 
 #[test]
+fn a_founder_that_lost_its_disk_never_answers_as_an_empty_store() {
+    let mut cluster = Cluster::start(3);
+    is_ok(cluster.nodes[0].say("SET old value"));
+    cluster.heal();
+    cluster.nodes[0].kill();
+    std::fs::remove_dir_all(cluster.nodes[0].data()).unwrap();
+    cluster.nodes[1].until("see one down", |node| info(node, "cluster_nodes_down").as_deref() == Some("1"));
+    cluster.restart(0);
+    cluster.nodes[0].until("have the old key", |node| {
+        let answer = node.say("GET old").unwrap().text();
+        assert_ne!(answer, "", "{}", node.log());
+        answer == "value"
+    });
+}
+
+#[test]
 fn a_founder_that_lost_its_disk_returns_to_its_cluster_with_the_nodes_that_joined_it() {
     let mut cluster = Cluster::start(3);
     is_ok(cluster.nodes[0].say("SET old value"));

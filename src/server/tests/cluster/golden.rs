@@ -2,7 +2,7 @@
 
 use super::archive::{unpack, unpack_archive};
 use super::cluster::{Cluster, esker, esker_cluster};
-use super::growing::{joins, text, wait_until_grown};
+use super::growing::{drain_a_copy, joins, members, text, wait_until_grown};
 use super::process::{Addresses, Process, Settings};
 use esker::Slice;
 use esker_cluster::NodeId;
@@ -55,8 +55,8 @@ fn a_directory_of_0_1_0_grows_to_three_nodes() {
     }
 }
 
-#[test]
-fn a_stored_linearizable_keyspace_completes_its_transaction_and_goes_on() {
+/// Three nodes with a linearizable keyspace, whose last transaction is only in its journal.
+fn with_open_transaction() -> Cluster {
     let scratch = tempfile::tempdir().unwrap();
     unpack_archive("linearizable-v1.tar.zst", scratch.path());
     let places = [(); 3].map(|()| Addresses::free());
@@ -67,6 +67,39 @@ fn a_stored_linearizable_keyspace_completes_its_transaction_and_goes_on() {
     };
     let mut cluster = Cluster { nodes: (0..3).map(start).collect(), scratch };
     cluster.heal();
+    cluster
+}
+
+#[track_caller]
+fn has_whole_transaction(node: &Process) {
+    assert_eq!(node.say("MGET {t}plain {t}expires {t}deleted").unwrap().text(), "new new ");
+    assert_eq!(node.say("PEXPIRETIME {t}expires").unwrap().text(), "4102444800123");
+}
+
+#[test]
+fn a_switch_of_mode_completes_an_open_transaction() {
+    let cluster = with_open_transaction();
+    let node = &cluster.nodes[0];
+    let switched =
+        esker_cluster(node.settings.addresses.http, &["keyspace", "default", "--conflicts=causal"]);
+    assert!(switched.status.success(), "{switched:?}");
+    has_whole_transaction(node);
+}
+
+#[test]
+fn the_last_node_completes_an_open_transaction() {
+    let mut cluster = with_open_transaction();
+    for leaver in cluster.nodes.split_off(1) {
+        let drained = drain_a_copy(&leaver);
+        assert!(drained.status.success(), "{drained:?}");
+    }
+    cluster.nodes[0].until("be alone", |node| members(node).0.len() == 1);
+    has_whole_transaction(&cluster.nodes[0]);
+}
+
+#[test]
+fn a_stored_linearizable_keyspace_completes_its_transaction_and_goes_on() {
+    let cluster = with_open_transaction();
     for (number, (command, answer)) in [
         ("INCR hits", "42"),
         ("SET lock bob NX", ""),
