@@ -110,7 +110,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     (
         "src/engine/store",
-        "backup_lag directory marks reserve settings surveys < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
+        "backup_lag descent directory marks reserve settings surveys < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
     ),
     (
         "src/engine/tables",
@@ -120,13 +120,13 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
-        "bucket descent digest warning < checksums identity listing place < storage < archive notice pool < \
+        "bucket digest warning < checksums listing place < identity storage < archive notice pool reach < \
          catalog read_ahead replay verified < in_place restore timeline < generations < lineage spool sweep \
-         verify < adding history removal < create route < cluster continuous moment",
+         < adding history removal verify < create route < cluster continuous moment",
     ),
     (
         "src/engine/tools/backup/continuous",
-        "ages options outbox signals tail < backlog < job < pruner < shipper",
+        "ages options outbox signals tail < backlog < job < base pruner < shipper",
     ),
     ("src/engine/tools/repair", "knowledge rebuild report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),

@@ -3,6 +3,7 @@
 mod backup_lag;
 mod catch_up;
 mod core;
+pub(crate) mod descent;
 pub(crate) mod directory;
 mod disk_space;
 mod marks;

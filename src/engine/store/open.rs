@@ -11,6 +11,7 @@
 //! A reader takes no lock. It does steps 2 and 3 on an [image](Image) of the directory.
 
 use super::core::{Caches, Core, Locks};
+use super::descent::Descent;
 use super::directory::{self, Directory, create_dir};
 use super::marks::Marks;
 use super::reader::Reader;
@@ -190,6 +191,7 @@ fn assemble(
         let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)
             .map_err(explain_full_disk)?;
         set.remove_debris(&left)?;
+        Descent::note_opening(env, dir, recovered.last_seqno, report.repaired).map_err(explain_full_disk)?;
         Some(segment)
     };
     let keyspaces: Arc<Keyspaces> = Arc::default();

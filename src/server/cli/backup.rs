@@ -38,7 +38,8 @@ enum Command {
     ///
     /// A `+` says that later writes may follow a generation. Exit status 1 if one cannot be read.
     List(List),
-    /// Read the files of the generations and compare their checksums. Exit status 1 if something is damaged.
+    /// Read the files of the generations and compare their checksums. Exit status 1 if something is damaged,
+    /// or if the latest log has no generation.
     Verify(Verify),
     /// Remove generations, and the files that no other generation needs.
     Remove(Remove),
@@ -178,7 +179,8 @@ impl Backup {
         let bar = progress::bytes("verifying", None);
         let check = open_showing(backups, &bar)?.verify(generation)?;
         bar.finish_and_clear();
-        let damages: Vec<String> = check.problems.iter().map(Error::to_string).collect();
+        let mut damages: Vec<String> = check.problems.iter().map(Error::to_string).collect();
+        damages.extend(check.orphaned_log.as_ref().map(ToString::to_string));
         let json = json!({
             "intact": check.intact, "damaged": check.damaged, "files": check.files, "bytes": check.bytes, "damages": damages,
         });
@@ -186,7 +188,7 @@ impl Backup {
         let read = format!("{} intact files with {}", check.files, human_size(check.bytes));
         self.print(&json, format!("{read}; intact generations: {intact}; damaged: {damaged}"))?;
         damages.iter().for_each(|damage| say(damage));
-        Ok(if check.is_intact() { Outcome::Done } else { Outcome::Negative })
+        Ok(if check.is_intact() && check.orphaned_log.is_none() { Outcome::Done } else { Outcome::Negative })
     }
 
     fn remove(&self, Remove { directory, generation, history, keep }: &Remove) -> RunResult {

@@ -57,9 +57,9 @@ fn a_restore_to_a_time_has_no_later_write_and_an_idle_store_sends_nothing() {
     let before = backed.bucket.traffic();
     backed.env.advance(100 * HOUR);
     backed.wait();
-    // The wait looks at the generation.
+    // The wait looks at the generation, and the backup lists the others in case one is of a copy.
     let after = backed.bucket.traffic();
-    assert_eq!((after.requests, after.bytes_in), (before.requests + 1, before.bytes_in));
+    assert_eq!((after.requests, after.bytes_in), (before.requests + 2, before.bytes_in));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 const YEARS: i64 = 300_000_000_000;
 
-fn with_writes(count: u64) -> Backed {
+pub(super) fn with_writes(count: u64) -> Backed {
     let backed = Backed::new(ContinuousOptions::new());
     (0..count).for_each(|key| backed.put(&key.to_string()).unwrap());
     backed
@@ -27,11 +27,11 @@ fn child_of(parent: &Backed, until: Until) -> Backed {
     child
 }
 
-fn has_rivals(backed: &Backed) -> bool {
+pub(super) fn has_rivals(backed: &Backed) -> bool {
     matches!(backed.report(Until::End), Err(Error::Invalid { option: "history", .. }))
 }
 
-fn result(backed: &Backed, until: Until) -> (u64, Vec<RestoreWarning>) {
+pub(super) fn result(backed: &Backed, until: Until) -> (u64, Vec<RestoreWarning>) {
     backed.report(until).map(|restored| (restored.seqno, restored.warnings)).unwrap()
 }
 
@@ -66,6 +66,18 @@ fn a_restored_store_replaces_its_parent_until_that_writes_on() {
 }
 
 #[test]
+fn an_idle_store_that_still_runs_is_a_rival_of_its_copy() {
+    let original = with_writes(3);
+    child_of(&original, Until::End).put("drill").unwrap();
+    for _ in 0..3 {
+        original.env.advance(HOUR / 12);
+        original.wait();
+        assert!(has_rivals(&original));
+    }
+    assert_eq!(original.backups().numbers().unwrap(), [1, 2, 3]);
+}
+
+#[test]
 fn writes_that_an_earlier_restore_has_left_out_are_named() {
     let child = child_of(&with_writes(5), Until::Seqno(2));
     let left_out = vec![RestoreWarning::LeftOut { history: 1, first: 3, last: 5 }];
@@ -94,11 +106,11 @@ fn a_store_that_has_moved_to_another_disk_goes_on_from_its_backups() {
         let db = Db::open(path(name)).unwrap();
         db.put(name, "v").and_then(|()| db.backup(path("backups"))).unwrap();
     };
-    write_and_back_up("old");
+    (0..2).for_each(|_| write_and_back_up("old"));
     super::identities::copy(&path("old"), &path("new"));
     write_and_back_up("new");
     let restored = Backups::open(path("backups")).unwrap().restore(None, path("restored")).unwrap();
-    assert!(restored.seqno == 2 && restored.parent.is_some() && restored.warnings.is_empty());
+    assert!(restored.seqno == 3 && restored.parent.is_some() && restored.warnings.is_empty());
 }
 
 #[test]
@@ -140,6 +152,10 @@ fn a_moment_without_log_is_named() {
     backed.put("last").unwrap();
     backed.bucket.delete("generations/000002").unwrap();
     assert_eq!(result(&backed, Until::End), (1, vec![RestoreWarning::LogWithoutGeneration { last: 4 }]));
+    let orphaned_log = || backed.backups().verify(None).unwrap().orphaned_log;
+    assert_eq!(orphaned_log(), Some(RestoreWarning::LogWithoutGeneration { last: 4 }));
+    backed.wait();
+    assert_eq!(orphaned_log(), None);
 }
 
 #[test]

@@ -124,3 +124,22 @@ fn nothing_is_removed_if_what_was_to_stay_has_gone_meanwhile() {
     assert!(esker::Backups::open_in(Arc::new(env.clone()), place).unwrap().keep_newest(1).is_err());
     assert_eq!(opened(&env, &bucket).verify(None).unwrap().intact, [1]);
 }
+
+#[test]
+fn no_single_clock_that_jumps_ends_the_notice_of_a_backup() {
+    for jumping in 0..2 {
+        let (env, clocks) = (SimEnv::new(), [SimEnv::new(), SimEnv::new()]);
+        let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&clocks[0], 0));
+        db.backup(bucket.place()).unwrap();
+        write_day(&db, 1);
+        let remover = opened(&clocks[1], &bucket);
+        let place = bucket.place_with(move |name| {
+            if name.contains("MANIFEST") {
+                clocks[jumping].advance(100 * HOUR);
+                remover.remove(1).unwrap();
+            }
+        });
+        db.backup(place).unwrap();
+        assert_eq!(bucket.traffic().deleted, 0);
+    }
+}

@@ -1,19 +1,20 @@
-//! [`Machine`]: a disk, a clock, and a store that is backed up continuously. Each write has a key of its own.
+//! [`Machine`]: a disk, a clock, and a store that is backed up continuously. Each write is unique.
 
+use esker::operator::Counter;
 use esker::testing::SimEnv;
 use esker::tools::{ContinuousBackup, ContinuousOptions};
-use esker::{Builder, Db, MIN_MEMORY_BUDGET};
+use esker::{Builder, Db, Keyspace, KeyspaceOptions, MIN_MEMORY_BUDGET};
 use esker_tests::bucket::SimBucket;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 pub(super) const STORE: &str = "store";
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
 pub(super) const KEEP_FOR: Duration = Duration::from_secs(3 * 3600);
 
-/// The keys of a store.
-pub(super) type Writes = BTreeSet<u64>;
+/// The keys of a store, with their counts and expiries. An operand that is replayed twice changes a count.
+pub(super) type Writes = BTreeSet<(u64, Option<i64>, Option<SystemTime>)>;
 
 pub(super) struct Machine {
     pub(super) env: SimEnv,
@@ -27,13 +28,26 @@ pub(super) fn builder(env: &SimEnv, is_encrypted: bool) -> Builder {
     if is_encrypted { builder.encryption_key([0x5a; 32]) } else { builder }
 }
 
+/// The keyspace for operands, which cannot share one with expiries.
+pub(super) fn counts(db: &Db) -> esker::Result<Keyspace> {
+    db.keyspace_or_create("counts", KeyspaceOptions::new().merge_operator(Arc::new(Counter)))
+}
+
 pub(super) fn writes_of(db: &Db) -> Writes {
-    db.range(..).map(|pair| u64::from_be_bytes(pair.unwrap().0[..].try_into().unwrap())).collect()
+    let mut writes = Writes::new();
+    for keyspace in db.keyspaces().iter().map(|name| db.keyspace(name).unwrap()) {
+        for (key, value) in keyspace.range(..).map(Result::unwrap) {
+            let (_, expiry) = keyspace.get_expiring(&key).unwrap().unwrap();
+            writes.insert((u64::from_be_bytes(key[..].try_into().unwrap()), Counter::decode(value), expiry));
+        }
+    }
+    writes
 }
 
 impl Machine {
     pub(super) fn start(env: SimEnv, bucket: &SimBucket, is_encrypted: bool, max_kept_bytes: u64) -> Machine {
         let db = builder(&env, is_encrypted).open(STORE).unwrap();
+        counts(&db).unwrap();
         let options = ContinuousOptions::new().interval(Duration::from_millis(2)).keep_for(KEEP_FOR);
         let backup = db.back_up_continuously(bucket.place_for(&env), options.max_kept_bytes(max_kept_bytes));
         Machine { env, backup: Some(backup.unwrap()), db }

@@ -1,17 +1,21 @@
 //! [`Service`]: what happens to the machine and the bucket, and the model of what was promised.
 
-use super::machine::{HOUR, Machine, STORE, Writes, builder, writes_of};
+use super::machine::{HOUR, Machine, STORE, Writes, builder, counts, writes_of};
 use crate::recovery::Check;
+use esker::operator::Counter;
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{Backups, Until};
-use esker::{Background, Env, Error};
+use esker::{Background, Db, Env, Error};
 use esker_tests::bucket::{SimBucket, Weather};
 use esker_tests::tally::count;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 type Step = (usize, &'static str, fn(&mut Service) -> Check);
+
+/// Longer than any jump of the clock, so that no promised write expires.
+const LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// Each with its weight.
 const STEPS: &[Step] = &[
@@ -21,6 +25,7 @@ const STEPS: &[Step] = &[
     (6, "weather", Service::change_weather),
     (3, "clock", Service::set_clock),
     (3, "restart", Service::restart),
+    (2, "finish", Service::finish),
     (3, "crash", Service::crash),
     (2, "single backup", Service::back_up_once),
     (2, "fail over", Service::fail_over),
@@ -33,6 +38,7 @@ const FORKS: &[Step] = &[
     (1, "drill", Service::drill),
     (1, "go back", Service::go_back),
     (2, "save or roll back the disk", Service::roll_back),
+    (2, "lose the last writes", Service::lose_last_writes),
     (3, "remove other histories", Service::remove_others),
 ];
 
@@ -120,8 +126,19 @@ impl Service {
 
     fn move_to(&mut self, env: SimEnv) -> Check {
         self.machine.stop();
+        if self.random.one_in(3) {
+            self.run_without_backup(&env)?;
+        }
         self.machine = self.start(env);
         Ok(())
+    }
+
+    /// It often writes more than a rollback has lost.
+    fn run_without_backup(&mut self, env: &SimEnv) -> Check {
+        self.story += " (first without a backup)";
+        let db = builder(env, self.is_encrypted).open(STORE)?;
+        (0..self.random.below(12)).try_for_each(|_| self.write_to(&db))?;
+        Ok(db.close()?)
     }
 
     fn replace_store(&mut self, env: SimEnv) -> Check {
@@ -130,7 +147,10 @@ impl Service {
     }
 
     pub(super) fn write(&mut self) -> Check {
-        let db = &self.machine.db;
+        self.write_to(&self.machine.db.clone())
+    }
+
+    fn write_to(&mut self, db: &Db) -> Check {
         for _ in 0..=self.random.below(3) {
             self.next_key += 1;
             let key = self.next_key.to_be_bytes();
@@ -138,6 +158,9 @@ impl Service {
                 0 => _ = db.ingest(|writer| writer.put(key, key))?,
                 1 => db.compact(..)?,
                 2 | 3 => db.flush()?,
+                4..=6 => (1..=2).try_for_each(|step| counts(db)?.merge(key, Counter::encode(step)))?,
+                7 | 8 => db.put_expiring(key, "lasting", LIFETIME)?,
+                9 => db.put_expiring(key, "expired", SystemTime::UNIX_EPOCH)?,
                 _ => db.put(key, [7; 300])?,
             }
         }
@@ -215,6 +238,19 @@ impl Service {
         self.move_to(self.machine.env.clone())
     }
 
+    /// Threads would try again for a minute of real time.
+    fn finish(&mut self) -> Check {
+        if !self.has_threads()
+            && let Some(backup) = self.machine.backup.take()
+        {
+            match backup.finish(Duration::MAX) {
+                Err(Error::Io { .. }) => {}
+                finished => finished?,
+            }
+        }
+        self.restart()
+    }
+
     /// Threads would go on after the picture of the disk, and so make it a rollback.
     fn crash(&mut self) -> Check {
         let env = &self.machine.env;
@@ -285,6 +321,15 @@ impl Service {
         };
         self.story += " (back)";
         self.replace_store(saved)
+    }
+
+    /// A rollback so short that it loses no generation. Only the log shows it.
+    fn lose_last_writes(&mut self) -> Check {
+        self.wait()?;
+        self.saved_disk = Some(self.machine.env.kill());
+        let steps =
+            [Service::write, Service::wait, Service::roll_back, Service::wait, Service::check_restore];
+        steps.into_iter().try_for_each(|step| step(self))
     }
 
     /// The operator gives up what the machine's store lacks.

@@ -86,9 +86,14 @@ pub(super) fn check_follows(storage: &Storage, reached: SeqNo, chunk: &Chunk) ->
     if chunk.first <= reached.saturating_add(1) {
         return Ok(());
     }
+    Err(missing(storage, chunk.archive, reached + 1..=chunk.first - 1))
+}
+
+/// The error for an archive that has lost these writes.
+pub(super) fn missing(storage: &Storage, archive: u128, writes: RangeInclusive<SeqNo>) -> Error {
     let what =
-        format!("the file with the writes {} to {} is missing; {ADVICE}", reached + 1, chunk.first - 1);
-    Err(Error::corruption(&storage.path(&folder(chunk.archive)), 0, what))
+        format!("the file with the writes {} to {} is missing; {ADVICE}", writes.start(), writes.end());
+    Error::corruption(&storage.path(&folder(archive)), 0, what)
 }
 
 impl Chunk {

@@ -144,10 +144,9 @@ pub(super) fn backup(
         continued.is_ready.store(true, SeqCst);
     }
     let archive = continued.map(|continued| continued.archive);
-    let identity_file =
-        IdentityFile { env, dir: origin, lock: &core.locks.identity, opened_with: core.opened.1 };
+    let identity_file = IdentityFile::new(core, origin);
     let (identity, parent) =
-        identity_file.next(remembers, |id| last_count(core, &identity_file, &new.backups, id))?;
+        identity_file.next(remembers, |id| last_count(&identity_file, remembers, &new.backups, id))?;
     if continued.is_some() {
         identity_file.note_compared();
     }
@@ -185,13 +184,15 @@ pub(super) fn backup(
 
 /// Like [`Backups::last_count`], but beyond any count if the store was opened without writes that it had
 /// archived. It has then been rolled back, and uses their sequence numbers again.
-fn last_count(core: &Core, file: &IdentityFile<'_>, backups: &Backups, id: u128) -> Result<u64> {
-    // The last test is for a continuous backup of this opening that has archived its first writes meanwhile.
-    if !core.read_only
-        && let Some(most) = file.most_archived()
+fn last_count(file: &IdentityFile<'_>, remembers: bool, backups: &Backups, id: u128) -> Result<u64> {
+    // The last test is for a continuous backup that has archived its first writes meanwhile.
+    if let Some(most) = file.most_archived()
         && backups.last_archived(id)? > most
-        && file.most_archived().is_some()
+        && file.most_archived() == Some(most)
     {
+        if remembers {
+            file.note_rollback(most);
+        }
         return Ok(u64::MAX);
     }
     backups.last_count(id)

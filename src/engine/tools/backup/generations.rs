@@ -6,6 +6,7 @@ use super::catalog::{self, Catalog, Files, GENERATIONS, Generation, NO_NODE};
 use super::notice::BUSY;
 use super::place::BackupPlace;
 use super::pool::{FILES, Pool};
+use super::reach::Reach;
 use super::storage::{Storage, TRANSFERS};
 use super::{in_place, restore};
 use crate::api::{Builder, Db};
@@ -199,13 +200,16 @@ impl Backups {
         Ok(count.unwrap_or(0))
     }
 
-    /// The last write that the newest continuous backup of this identity has, or 0.
+    /// The last write that the newest continuous backup of this identity has had, or 0. Only for a backup,
+    /// because it writes the end mark that an earlier release has left out.
     pub(super) fn last_archived(&self, id: u128) -> Result<u64> {
         if archive::list(&self.storage)?.is_empty() {
             return Ok(0);
         }
         let newest = self.find_in_own(id, |catalog| Some((catalog.archive?, catalog.generation.seqno)))?;
         let Some((archive, seqno)) = newest else { return Ok(0) };
+        let seqno = seqno.max(Reach::read(&self.storage, archive)?.seqno);
+        self.storage.mark_end(&archive::folder(archive))?;
         Ok(Chunk::list(&self.storage, archive)?.last().map_or(seqno, |chunk| chunk.last.max(seqno)))
     }
 

@@ -8,13 +8,17 @@
 //! - A count of the backups reveals a clone or an older snapshot of the whole volume, as soon as its twin has made a backup to the
 //!   same directory. So does archived log that the store lacks when it is opened.
 //!
+//! A repaired store may lack any write. So it takes a new identity, and goes on from no backup.
+//!
 //! A restored store and a copy also remember their [`Descent`].
 
-use super::descent::{Descent, Parent};
+use super::checksums::Checksums;
 use crate::error::Result;
 use crate::fs::Env;
 use crate::fs::filename::{LOCK, STORE_ID};
 use crate::record::text::{TextFormat, numbers};
+use crate::store::Core;
+use crate::store::descent::{Descent, Parent};
 use crate::sync::std_lock;
 use esker_table::key::filter_hash as xxh3;
 use std::hash::{BuildHasher, RandomState};
@@ -33,15 +37,27 @@ pub(super) struct Identity {
 
 /// The files `STORE-ID` and `STORE-ORIGIN` of a store.
 pub(super) struct IdentityFile<'a> {
-    pub(super) env: &'a dyn Env,
-    pub(super) dir: &'a Path,
+    core: &'a Core,
+    env: &'a dyn Env,
+    dir: &'a Path,
     /// Held while they are changed. Says whether this opening of the store was compared with its log archive.
-    pub(super) lock: &'a Mutex<bool>,
+    lock: &'a Mutex<bool>,
     /// The last write that the store had at this opening.
-    pub(super) opened_with: u64,
+    opened_with: u64,
 }
 
-impl IdentityFile<'_> {
+impl<'a> IdentityFile<'a> {
+    /// Those in `dir`, which has the store of `core` or its original.
+    pub(super) fn new(core: &'a Core, dir: &'a Path) -> IdentityFile<'a> {
+        IdentityFile {
+            core,
+            env: &*core.store.env,
+            dir,
+            lock: &core.locks.identity,
+            opened_with: core.opened.1,
+        }
+    }
+
     /// Returns the identity and the parent for the next backup, and saves them if `may_write`. `last_count`
     /// returns the count of the newest generation with an id, or 0.
     pub(super) fn next(
@@ -59,13 +75,27 @@ impl IdentityFile<'_> {
         let last = id.map_or(Ok(0), last_count)?;
         // A bucket has no lock, so another backup of this store may have changed the file meanwhile.
         let _alone = std_lock(self.lock);
-        let own = current().filter(|own| Some(own.id) != id || own.count >= last);
+        let before = Descent::read(self.env, self.dir);
+        let is_repaired = self.is_newly_repaired(&before);
+        let own = current().filter(|own| !is_repaired && (Some(own.id) != id || own.count >= last));
         let Identity { id, count } = own.unwrap_or_else(|| Identity { id: random(), count: 0 });
         let next = Identity { id, count: count.saturating_add(1) };
         let line = format!("store {fingerprint} {}", next.encode());
         let is_saved = may_write && FORMAT.write(self.env, self.dir, STORE_ID, [line]).is_ok();
-        let parent = self.parent_of(id, Descent::read(self.env, self.dir));
-        Ok((if is_saved { Some(next) } else { own }, parent))
+        let mut descent = if is_repaired { Descent::default() } else { before };
+        descent.repaired = Some(self.core.recovery.repaired);
+        if is_saved && descent != before {
+            // After a failure, the next backup sees the same repair.
+            let _ = descent.write(self.env, self.dir);
+        }
+        Ok((if is_saved { Some(next) } else { own }, self.parent_of(id, descent)))
+    }
+
+    /// Releases before 0.1.4 have recorded the last repair only with the checksums.
+    fn is_newly_repaired(&self, descent: &Descent) -> bool {
+        let of_checksums =
+            || Checksums::read(self.env, self.dir).0.keys().next().map(|[.., repaired]| *repaired);
+        descent.repaired.or_else(of_checksums).is_some_and(|known| known != self.core.recovery.repaired)
     }
 
     /// What was reached under another id is the past of this store.
@@ -82,10 +112,7 @@ impl IdentityFile<'_> {
     /// Takes note of how far the store is backed up.
     pub(super) fn note_reached(&self, reached: Parent) {
         self.amend(|descent, _| {
-            // Until its opening is compared, the store may have been rolled back.
-            if descent.opened_with.is_none()
-                && let Some(Identity { id, .. }) =
-                    self.saved().filter(|saved| Some(saved.id) == reached.identity)
+            if let Some(Identity { id, .. }) = self.saved().filter(|saved| Some(saved.id) == reached.identity)
             {
                 descent.parent = self.parent_of(id, *descent);
                 descent.reached = Some(reached);
@@ -93,16 +120,12 @@ impl IdentityFile<'_> {
         });
     }
 
-    /// Remembers this opening, in case the place stays away until the next one. After a new repair, the store
-    /// may lack any write, so it goes on from no backup.
-    pub(super) fn note_opening(&self, repaired: u64) {
-        self.amend(|descent, is_compared| {
-            if descent.repaired.is_some_and(|before| before != repaired) {
-                *descent = Descent { opened_with: Some(0), ..Descent::default() };
-            }
-            descent.repaired = Some(repaired);
-            if !*is_compared && self.saved().is_some() {
-                descent.opened_with.get_or_insert(self.opened_with);
+    /// Takes note that the store shares only the writes up to `shared` with its log archive. A backup to
+    /// another place may have reached later ones.
+    pub(super) fn note_rollback(&self, shared: u64) {
+        self.amend(|descent, _| {
+            if let Some(reached) = &mut descent.reached {
+                reached.seqno = reached.seqno.min(shared);
             }
         });
     }
@@ -110,8 +133,12 @@ impl IdentityFile<'_> {
     /// The last write that the store's log archive may have. `None` once that has been compared.
     pub(super) fn most_archived(&self) -> Option<u64> {
         let is_compared = std_lock(self.lock);
-        let earlier = || Descent::read(self.env, self.dir).opened_with.unwrap_or(u64::MAX);
-        (!*is_compared).then(|| self.opened_with.min(earlier()))
+        if *is_compared {
+            return None;
+        }
+        // A reader or a checkpoint may be behind the archive.
+        let own = (!self.core.read_only).then_some(self.opened_with);
+        Descent::read(self.env, self.dir).opened_with.into_iter().chain(own).min()
     }
 
     /// From now on the store may archive later writes.

@@ -6,10 +6,12 @@
 
 use super::archive::{self, Chunk, Chunks};
 use super::catalog::{Catalog, GENERATIONS, Generation, NO_NODE};
-use super::descent::Parent;
 use super::generations::Backups;
-use super::timeline::{Entry, Timeline};
+use super::reach::Reach;
+use super::timeline::{Entry, Point, Timeline};
+use super::warning::RestoreWarning;
 use crate::error::{Error, Result};
+use crate::store::descent::Parent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -70,9 +72,13 @@ impl Lineage {
         }
         let named = entries.iter().filter_map(|entry| entry.archive);
         let ids = Vec::from_iter(BTreeSet::from_iter(named.chain(archive::list(storage)?)));
+        let reaches = BTreeMap::from_iter(storage.for_each(&ids, |&id| Ok((id, Reach::read(storage, id)?)))?);
         let listed = storage.for_each(&ids, |&id| Ok((id, Chunk::list_with_lengths(storage, id)?)))?;
         let mut archives = BTreeMap::from_iter(listed);
         lineage.timelines = timelines_of(entries, &mut archives);
+        for timeline in &mut lineage.timelines {
+            timeline.reaches.extend(timeline.archives.keys().map(|id| reaches[id]));
+        }
         lineage.orphans.extend(archives.into_values().filter_map(|chunks| chunks.into_keys().next_back()));
         lineage.links = (0..lineage.timelines.len()).map(|child| lineage.link_of(child)).collect();
         Ok(lineage)
@@ -117,6 +123,20 @@ impl Lineage {
             }
         }
         tips
+    }
+
+    /// Names the log without a generation that goes beyond a `state` of a timeline, up to the time `millis`.
+    pub(super) fn orphan_after(
+        &self,
+        timeline: &Timeline,
+        state: &Point,
+        millis: u64,
+    ) -> Option<RestoreWarning> {
+        // The restore that made a store has warned of older log.
+        let since = timeline.entries[0].generation.parent.map_or(0, |_| state.millis);
+        let is_missed = |chunk: &&Chunk| chunk.last > state.last && (since..=millis).contains(&chunk.millis);
+        let last = self.orphans.iter().filter(is_missed).map(|chunk| chunk.last).max()?;
+        Some(RestoreWarning::LogWithoutGeneration { last })
     }
 
     /// The links from a timeline up to its oldest ancestor.

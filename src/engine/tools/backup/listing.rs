@@ -17,8 +17,8 @@ pub(super) fn end_mark(folder: &str) -> String {
     format!("{folder}/{END_MARK}")
 }
 
-fn has_end_mark(bucket: &dyn Bucket, folder: &str) -> io::Result<bool> {
-    match bucket.get(&end_mark(folder), None) {
+fn exists(bucket: &dyn Bucket, name: &str) -> io::Result<bool> {
+    match bucket.get(name, None) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         read => read.map(|_| true),
     }
@@ -26,10 +26,23 @@ fn has_end_mark(bucket: &dyn Bucket, folder: &str) -> io::Result<bool> {
 
 /// Gives a folder its end mark, unless it has one.
 pub(super) fn mark_end(bucket: &dyn Bucket, folder: &str) -> io::Result<()> {
-    if has_end_mark(bucket, folder)? { Ok(()) } else { bucket.put(&end_mark(folder), 0, &mut io::empty()) }
+    if exists(bucket, &end_mark(folder))? {
+        Ok(())
+    } else {
+        bucket.put(&end_mark(folder), 0, &mut io::empty())
+    }
 }
 
-/// Lists a folder without its end mark. A folder of an earlier release has none, and is listed twice instead.
+/// Whether the `last` name of a listing is a number, as that of a catalog is, and the next one can be read.
+fn has_next_number(bucket: &dyn Bucket, folder: &str, last: &str) -> io::Result<bool> {
+    let Some(next) = last.parse().ok().and_then(|number: u64| number.checked_add(1)) else {
+        return Ok(false);
+    };
+    exists(bucket, &format!("{folder}/{next:0width$}", width = last.len()))
+}
+
+/// Lists a folder without its end mark. A folder of an earlier release has none. It is listed twice instead,
+/// and asked for the next name if that can be guessed.
 pub(super) fn list_completely(bucket: &dyn Bucket, folder: &str) -> io::Result<Vec<BucketEntry>> {
     let list = || {
         let entries = bucket.list(folder)?.into_iter();
@@ -39,9 +52,11 @@ pub(super) fn list_completely(bucket: &dyn Bucket, folder: &str) -> io::Result<V
     let mut entries = list()?;
     let mut failures = 0;
     while !entries.contains_key(END_MARK) {
-        if !has_end_mark(bucket, folder)? {
+        if !exists(bucket, &end_mark(folder))? {
             entries.extend(list()?);
-            break;
+            if !has_next_number(bucket, folder, entries.keys().next_back().map_or("", String::as_str))? {
+                break;
+            }
         }
         failures += 1;
         if !bucket.wait_to_retry(failures, began) {

@@ -1,7 +1,6 @@
 //! Restores a store as it was at a moment.
 
 use super::catalog::{Generation, NO_NODE};
-use super::descent::Parent;
 use super::generations::Backups;
 use super::lineage::Lineage;
 use super::replay::replay;
@@ -12,6 +11,7 @@ use super::warning::RestoreWarning;
 use crate::api::{Builder, Db};
 use crate::error::{Error, Result};
 use crate::fs::LockMode;
+use crate::store::descent::Parent;
 use std::path::Path;
 use std::time::SystemTime;
 

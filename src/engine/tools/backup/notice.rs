@@ -5,7 +5,8 @@
 //! - A removal that sees a backup removes no files.
 //! - The notice of a removal lists what it removes. A backup that sees it relies on none of that.
 //!
-//! A notice expires after an hour by the server's clock. Its owner sends no request under it after half an hour, and a request arrives
+//! A notice expires after an hour. The server's clock and those of the clients must agree on that, so one
+//! that jumps ends no notice. Its owner sends no request under it after half an hour, and a request arrives
 //! within 15 minutes or never. An owner leaves its notice behind if one of its requests may still arrive.
 
 use super::bucket::{Bucket, is_in_doubt, retry};
@@ -18,6 +19,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 /// The folder of the notices.
 pub(super) const BUSY: &str = "busy";
@@ -37,8 +39,9 @@ pub(super) struct Notice {
     bucket: Arc<dyn Bucket>,
     /// Within [`BUSY`].
     name: String,
-    /// By the wall clock, because a monotonic one stops while the machine sleeps.
+    /// By both clocks: the monotonic one stops while the machine sleeps, and the other may be set back.
     posted_millis: u64,
+    posted_at: Duration,
     is_in_doubt: AtomicBool,
     origin: Origin,
 }
@@ -64,11 +67,13 @@ impl Notice {
 
     fn post(storage: &Storage, kind: &str, text: &str) -> Result<Option<Notice>> {
         let Some(bucket) = storage.bucket() else { return Ok(None) };
+        let posted_millis = storage.env.now_millis();
         let notice = Notice {
             storage: storage.clone(),
             bucket: bucket.clone(),
-            name: format!("{kind}{:032x}", random()),
-            posted_millis: storage.env.now_millis(),
+            name: format!("{kind}{:032x}-{posted_millis}", random()),
+            posted_millis,
+            posted_at: storage.env.monotonic(),
             is_in_doubt: AtomicBool::new(false),
             origin: Origin::default(),
         };
@@ -78,7 +83,16 @@ impl Notice {
     }
 
     fn age_millis(&self) -> u64 {
-        self.storage.env.now_millis().abs_diff(self.posted_millis)
+        let env = &self.storage.env;
+        let running = env.monotonic().saturating_sub(self.posted_at).as_millis() as u64;
+        env.now_millis().abs_diff(self.posted_millis).max(running)
+    }
+
+    /// Whether the time in the name of another notice is near that of this one. One from the far future is
+    /// not, or it would stay for ever. Releases before 0.1.4 gave no time.
+    fn is_of_same_hour(&self, other: &str) -> bool {
+        let posted = other.split('-').nth(2).and_then(|millis| millis.parse().ok());
+        posted.is_some_and(|posted| self.posted_millis.abs_diff(posted) <= EXPIRES_AFTER)
     }
 
     pub(super) fn is_due_for_renewal(&self) -> bool {
@@ -101,7 +115,9 @@ impl Notice {
         let mut others = Others::default();
         for entry in all.iter().filter(|entry| entry.name != self.name) {
             let name = in_folder(&entry.name);
-            if entry.modified_millis.saturating_add(EXPIRES_AFTER) < own.modified_millis {
+            if entry.modified_millis.saturating_add(EXPIRES_AFTER) < own.modified_millis
+                && !self.is_of_same_hour(&entry.name)
+            {
                 // The next one to see it tries again.
                 let _ = self.bucket.delete(&name);
             } else if entry.name.starts_with(REMOVAL) {

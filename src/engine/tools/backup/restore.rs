@@ -7,13 +7,13 @@
 //! A store that gets later writes must be opened for that. So it is built in a folder of the target, and then moved up.
 
 use super::catalog::Files;
-use super::descent::Parent;
 use super::digest::Content;
 use super::pool::{Pool, Stored, is_file_name};
 use crate::error::{Error, Result};
 use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK, STORE_ORIGIN};
 use crate::fs::{self, Env, LockMode, foreign};
 use crate::manifest::Bypassed;
+use crate::store::descent::Parent;
 use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
 use std::io;
 use std::path::Path;

@@ -141,6 +141,10 @@ impl Search<'_> {
             } else if link.is_guessed {
                 route.warnings.push(RestoreWarning::Unidentified { history });
             }
+            // What was lost only after the restore is in the child.
+            let parent = &timelines[link.index];
+            let went_further = parent.reaches.iter().any(|reach| reach.seqno > link.parent.seqno);
+            route.warnings.extend(parent.lost_end().filter(|_| went_further));
         }
         Ok(route)
     }
@@ -204,11 +208,7 @@ impl Search<'_> {
             let gap = || RestoreWarning::Gap { first: state.last + 1, last: seqno };
             return Vec::from_iter((state.last < seqno).then(gap));
         }
-        // The restore that made a store has warned of older log.
-        let since = timeline.entries[0].generation.parent.map_or(0, |_| state.millis);
-        let is_missed = |chunk: &&Chunk| chunk.last > state.last && (since..=millis).contains(&chunk.millis);
-        let missed = self.lineage.orphans.iter().filter(is_missed).map(|chunk| chunk.last).max();
-        let missed = missed.map(|last| RestoreWarning::LogWithoutGeneration { last });
+        let missed = self.lineage.orphan_after(timeline, state, millis);
         timeline.doubt_time(state, self.limit).into_iter().chain(missed).collect()
     }
 }

@@ -8,7 +8,9 @@ use super::generations::Backups;
 use super::listing::end_mark;
 use super::notice::Notice;
 use super::pool::Stored;
+use super::reach::Reach;
 use crate::error::Result;
+use crate::fs::remove_if_there;
 use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -45,6 +47,8 @@ impl Backups {
         turn: Turn<'_>,
     ) -> Result<()> {
         let (mut files, archives) = (self.pool().list()?, archive::list(&self.storage)?);
+        // The reach of an archive outlasts a folder that somebody has deleted.
+        let with_reach = BTreeSet::from_iter(archives.iter().chain(shortened).copied());
         let mut needs = self.needs()?;
         needs.files.extend(unfinished.into_iter().flat_map(Catalog::pieces).cloned());
         files.retain(|file, _| !needs.files.contains(file));
@@ -59,7 +63,11 @@ impl Backups {
             let chunks = chunks.iter().filter(|chunk| !needs.has(chunk)).map(Chunk::full_name);
             let is_marked = self.storage.bucket().is_some();
             let ended = archives.iter().filter(|id| is_marked && !needs.archives.contains_key(id));
-            Vec::from_iter(files.chain(chunks).chain(ended.map(|id| end_mark(&archive::folder(*id)))))
+            let reaches = with_reach.iter().filter(|id| !needs.archives.contains_key(id));
+            let reaches = reaches.map(|id| Reach::full_name(*id));
+            Vec::from_iter(
+                files.chain(reaches).chain(chunks).chain(ended.map(|id| end_mark(&archive::folder(*id)))),
+            )
         };
         let mut names = unused(&needs);
         if self.storage.bucket().is_none() {
@@ -97,10 +105,10 @@ impl Backups {
     fn remove_files(&self, names: &[String], notice: Option<&Notice>) -> Result<()> {
         let storage = &self.storage;
         let remove = |name: &String| match notice {
-            Some(notice) => notice.send(|bucket| bucket.delete(name)),
-            None => storage.env.remove_file(&storage.path(name)),
+            Some(notice) => notice.send(|bucket| bucket.delete(name)).map_err(storage.failed(name, "remove")),
+            None => remove_if_there(&*storage.env, &storage.path(name)).map(drop),
         };
-        storage.for_each(names, |name| remove(name).map_err(storage.failed(name, "remove"))).map(drop)
+        storage.for_each(names, remove).map(drop)
     }
 
     fn remove_folders(&self, archives: impl Iterator<Item = u128>) -> Result<()> {

@@ -3,6 +3,7 @@
 
 use super::archive::{CLOCK_SLACK_MILLIS, Chunk, Chunks};
 use super::catalog::Generation;
+use super::reach::Reach;
 use super::warning::RestoreWarning;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
@@ -68,6 +69,8 @@ pub(super) struct Timeline {
     pub(super) entries: Vec<Entry>,
     /// The chunks after the first generation of each archive.
     pub(super) archives: BTreeMap<u128, Chunks>,
+    /// How far those archives are known to have gone.
+    pub(super) reaches: Vec<Reach>,
     /// By their last writes and their sources.
     pub(super) points: BTreeMap<(SeqNo, Source), Point>,
 }
@@ -128,6 +131,13 @@ impl Timeline {
         self.points.last_key_value().map_or(0, |(_, point)| point.last)
     }
 
+    /// Names the writes after its last state that it has had.
+    pub(super) fn lost_end(&self) -> Option<RestoreWarning> {
+        let last = self.reaches.iter().max()?.seqno;
+        let first = self.last_seqno().checked_add(1)?;
+        (first <= last).then(|| RestoreWarning::LostLog { history: self.number(), first, last })
+    }
+
     /// The last state within the limit. Its `last` is within the limit too.
     pub(super) fn state_at(&self, limit: Limit) -> Option<Point> {
         let seqno = limit.seqno.min(self.last_by_clock(limit));
@@ -174,8 +184,12 @@ impl Timeline {
         if took_late || left_early || is_next_ahead {
             return Some(RestoreWarning::ClockJumped { last: self.last_seqno() });
         }
-        let gap = RestoreWarning::Gap { first: state.last.checked_add(1)?, last: next?.first };
+        let Some(next) = next else { return self.lost_end() };
+        let gap = RestoreWarning::Gap { first: state.last.checked_add(1)?, last: next.first };
         let goes_on = later.any(|point| point.is_chunk() && point.first <= state.last + 1);
-        (!goes_on && state.millis < limit.millis).then_some(gap)
+        let was_idle = self.reaches.iter().any(|reach| {
+            reach.seqno == state.last && limit.millis < reach.millis && reach.millis <= next.millis
+        });
+        (!goes_on && !was_idle && state.millis < limit.millis).then_some(gap)
     }
 }

@@ -3,7 +3,10 @@
 use super::archive::{self, Chunk};
 use super::catalog::Catalog;
 use super::generations::Backups;
+use super::lineage::Lineage;
 use super::pool::Stored;
+use super::reach::Reach;
+use super::warning::RestoreWarning;
 use crate::error::{Error, Result};
 use crate::fs::LockMode;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -22,6 +25,9 @@ pub struct BackupCheck {
     pub bytes: u64,
     /// An error for each file that is damaged, missing or unreadable.
     pub problems: Vec<Error>,
+    /// Set if the latest log has no generation, so that no restore gets it. Only a check of all generations
+    /// looks for that.
+    pub orphaned_log: Option<RestoreWarning>,
 }
 
 impl BackupCheck {
@@ -82,7 +88,20 @@ impl Backups {
                 archives.retain(|_, last_lost| *last_lost == 0);
             }
         }
+        if generation.is_none() && archive::list(&self.storage)?.iter().any(|id| !archives.contains_key(id)) {
+            check.orphaned_log = self.orphaned_log()?;
+        }
         Ok(check)
+    }
+
+    /// Failed attempts and removals leave log behind too. That does not count once a history has passed it.
+    fn orphaned_log(&self) -> Result<Option<RestoreWarning>> {
+        let lineage = Lineage::read(self)?;
+        let after_end = |tip: usize| {
+            let timeline = &lineage.timelines[tip];
+            lineage.orphan_after(timeline, timeline.points.values().next_back()?, u64::MAX)
+        };
+        Ok(lineage.tips().into_iter().map(after_end).reduce(Option::and).flatten())
     }
 
     /// Reads the files that are not `checked` yet. Returns whether all are intact.
@@ -111,6 +130,7 @@ impl Backups {
     ) -> Result<bool> {
         let (Some(id), seqno) = (catalog.archive, catalog.generation.seqno) else { return Ok(true) };
         if let Entry::Vacant(unread) = archives.entry(id) {
+            let reach = Reach::read(&self.storage, id)?;
             let (mut chunks, mut last_lost) = (Chunk::list(&self.storage, id)?, 0);
             chunks.retain(|chunk| chunk.last > seqno);
             let outcomes = self.storage.for_each(&chunks, |one| self.damage_of(one.verify(&self.storage)))?;
@@ -124,6 +144,10 @@ impl Backups {
                     last_lost = chunk.last;
                 }
                 reached = chunk.last;
+            }
+            if reached < reach.seqno {
+                check.problems.push(archive::missing(&self.storage, id, reached + 1..=reach.seqno));
+                last_lost = reach.seqno;
             }
             unread.insert(last_lost);
         }

@@ -45,6 +45,15 @@ pub enum RestoreWarning {
         /// Its last write.
         last: u64,
     },
+    /// The last files of a log archive have been deleted.
+    LostLog {
+        /// Its history.
+        history: u64,
+        /// The first write that is lost.
+        first: u64,
+        /// The last that is known to be.
+        last: u64,
+    },
     /// A catalog cannot be read. It may be of a rival history.
     Unreadable {
         /// Its number.
@@ -85,6 +94,11 @@ impl fmt::Display for RestoreWarning {
                 f,
                 "the backups have later log, up to the write {last}, which cannot be restored: its generation is \
                  unfinished or was removed"
+            ),
+            RestoreWarning::LostLog { history, first, last } => write!(
+                f,
+                "history {history} has lost the log of the writes {first} to {last}, which the store lacks; \
+                 bring the deleted files in `trails` back, and restore again"
             ),
             RestoreWarning::Unreadable { generation } => {
                 write!(f, "generation {generation} cannot be read, and may be of a store with other writes")

@@ -42,12 +42,7 @@ impl Job {
     }
 
     pub(super) fn identity_file(&self) -> IdentityFile<'_> {
-        IdentityFile {
-            env: &*self.storage.env,
-            dir: &self.core.store.dir,
-            lock: &self.core.locks.identity,
-            opened_with: self.core.opened.1,
-        }
+        IdentityFile::new(&self.core, &self.core.store.dir)
     }
 
     /// [Tends](Backlog::tend) the backlog until the backup is stopped.

@@ -8,6 +8,7 @@
 
 mod ages;
 mod backlog;
+mod base;
 mod job;
 mod options;
 mod outbox;
@@ -94,7 +95,6 @@ impl Db {
             turn: Mutex::default(),
             lag: Arc::downgrade(&lag),
         });
-        job.identity_file().note_opening(core.recovery.repaired);
         let shipper = Shipper::new(job.clone());
         let mut stepped = None;
         if env.background() == Background::Stepped {
@@ -128,6 +128,8 @@ impl ContinuousBackup {
     /// # Errors
     /// Those of [`wait`](ContinuousBackup::wait).
     pub fn finish(self, timeout: Duration) -> Result<()> {
+        self.origin.check()?;
+        self.signals.begin_to_finish();
         let began = Instant::now();
         let deadline = began.checked_add(timeout);
         while let Err(error) = self.wait(timeout.saturating_sub(began.elapsed())) {

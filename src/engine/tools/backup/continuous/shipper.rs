@@ -6,15 +6,16 @@
 //!       └────────────┴───────────────────┘ the archive breaks, or its generation is removed
 //! ```
 
+use super::base::Base;
 use super::job::Job;
 use super::pruner::Pruner;
 use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::sync::std_lock;
 use crate::tools::backup::archive::Chunk;
-use crate::tools::backup::catalog::{self, Catalog, Generation};
+use crate::tools::backup::catalog::Generation;
 use crate::tools::backup::create::{Continued, backup};
-use crate::tools::backup::storage::Storage;
+use crate::tools::backup::reach::Reach;
 use esker_table::SeqNo;
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -30,9 +31,6 @@ const GENERATION_PAUSE: Duration = Duration::from_secs(10);
 /// checks its generation this often.
 const LONG_PAUSE: Duration = Duration::from_secs(300);
 
-/// How often a check of the generation reads its whole catalog, which finds damage too.
-const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
-
 /// How long each round sends the chunks of earlier archives. They hold only moments, and no write that is
 /// missing.
 const FOR_EARLIER_ARCHIVES: Duration = Duration::from_secs(1);
@@ -47,37 +45,20 @@ enum State {
     Archiving(Box<Base>),
 }
 
-/// The last generation of the current archive.
-struct Base {
-    archive: u128,
-    generation: Generation,
-    began_at: Duration,
-    /// The last write that the archive had when the generation was last seen.
-    seen_with: SeqNo,
-    read_whole_at: Duration,
-}
-
-impl Base {
-    /// Whether its catalog is neither removed nor found damaged.
-    fn is_there(&mut self, storage: &Storage) -> Result<bool> {
-        let now = storage.env.monotonic();
-        if now.saturating_sub(self.read_whole_at) < WHOLE_READ_EVERY {
-            return catalog::is_in_archive(storage, &self.generation, self.archive);
-        }
-        let catalog = match Catalog::read(storage, self.generation.number) {
-            Err(error) if error.is_corruption() => None,
-            read => read?,
-        };
-        self.read_whole_at = now;
-        Ok(catalog.is_some_and(|catalog| catalog.archive == Some(self.archive)))
-    }
-}
-
 /// One attempt to back up all writes so far. Its success answers the callers who waited when it began.
 #[derive(Clone, Copy)]
 struct Round {
     ticket: u64,
     began_at: Duration,
+    /// The same by the wall clock.
+    began_millis: u64,
+}
+
+impl Round {
+    /// What it has shown if it has ended with the write `last`.
+    fn reach(self, last: SeqNo) -> Reach {
+        Reach { seqno: last, millis: self.began_millis }
+    }
 }
 
 /// See the head of this file. Times are those of the monotonic clock.
@@ -117,17 +98,28 @@ impl Shipper {
     }
 
     fn round(&self) -> Round {
-        Round { ticket: self.job.signals.last_ticket(), began_at: self.job.now() }
+        Round {
+            ticket: self.job.signals.last_ticket(),
+            began_at: self.job.now(),
+            began_millis: self.job.storage.env.now_millis(),
+        }
     }
 
     /// Sends all writes so far, by a generation if one is needed and due.
     pub(super) fn step(&mut self) {
         let mut outcome = self.ship();
+        if outcome.is_ok() {
+            self.tend_base(Base::look_for_successor);
+        }
         // Also after a failure, whose cause may lie in the old generation.
         if self.is_generation_due() {
             outcome = self.add_generation();
             self.attempted_at = Some(self.job.now());
             self.attempt_error = outcome.as_ref().err().map(Error::to_string);
+        }
+        // The end of the backup interrupts a generation, but the log beside that has arrived.
+        if matches!(outcome, Ok(()) | Err(Error::Closed)) {
+            self.tend_base(Base::record_reach);
         }
         let is_full = outcome.as_ref().is_err_and(Error::is_out_of_space);
         if let Err(error) = outcome {
@@ -136,6 +128,17 @@ impl Shipper {
         // It would remove the files of a failed generation, which the next attempt needs.
         if is_full || self.attempt_error.is_none() {
             self.pruner.step(is_full);
+        }
+    }
+
+    /// No write depends on this `work`, so its failure fails no wait.
+    fn tend_base(&mut self, work: fn(&mut Base, &Job) -> Result<()>) {
+        let store = &self.job.core.store;
+        if let State::Archiving(base) = &mut self.state
+            && store.health.check_open().is_ok()
+            && let Err(error) = work(base, &self.job)
+        {
+            store.events.report(&error);
         }
     }
 
@@ -205,6 +208,7 @@ impl Shipper {
                     self.job.core.store.events.report(&what);
                 } else {
                     base.seen_with = last;
+                    base.reach = round.reach(last);
                     self.note_success(round, last);
                 }
             }
@@ -217,9 +221,9 @@ impl Shipper {
         let interval = job.options.generation_interval;
         let has_paused = |pause: Duration| job.has_passed(pause.min(interval), self.attempted_at);
         if let State::Archiving(base) = &self.state {
-            return has_paused(LONG_PAUSE)
-                && job.has_passed(interval, Some(base.began_at))
-                && job.core.seqno() > base.generation.seqno;
+            let is_outdated =
+                job.has_passed(interval, Some(base.began_at)) && job.core.seqno() > base.generation.seqno;
+            return has_paused(LONG_PAUSE) && (is_outdated || base.is_replaced);
         }
         // A program often makes its keyspaces just after the start. So the first pauses are shorter.
         let age = self.attempted_at.unwrap_or_default().saturating_sub(self.started_at);
@@ -256,8 +260,15 @@ impl Shipper {
         let seqno = generation.seqno;
         self.pruner.note_generation(generation.number);
         self.attempt_error = None;
-        let read_whole_at = self.job.now();
-        let base = Base { archive, generation, began_at: round.began_at, seen_with: seqno, read_whole_at };
+        let mut base = Base::new(&self.job, archive, generation, round.began_at);
+        base.reach = match &self.state {
+            // A later generation may have writes that the archive never gets.
+            State::Archiving(earlier) => earlier.reach,
+            State::FirstGeneration { sent: Some((later, last)) } => {
+                later.reach(*last).max(round.reach(seqno))
+            }
+            _ => round.reach(seqno),
+        };
         let before = std::mem::replace(&mut self.state, State::Archiving(Box::new(base)));
         std_lock(&self.job.backlog).note_base();
         self.note_success(round, seqno);

@@ -23,6 +23,8 @@ struct State {
     /// How many attempts have failed, and why the last one has.
     failures: u64,
     failure: Option<Error>,
+    /// Whether any round may be the last.
+    is_finishing: bool,
     is_stopped: bool,
     has_ended: bool,
 }
@@ -69,6 +71,14 @@ impl Signals {
             Some(failure) if state.failures > failures => Err(failure.clone()),
             _ => Err(Error::Busy { what: "its backup does not have all writes yet" }),
         }
+    }
+
+    pub(super) fn begin_to_finish(&self) {
+        self.change(|state| state.is_finishing = true);
+    }
+
+    pub(super) fn is_finishing(&self) -> bool {
+        std_lock(&self.state).is_finishing
     }
 
     pub(super) fn stop(&self) {

@@ -1,8 +1,8 @@
 //! [`Descent`]: what a store remembers of where it came from, in the file `STORE-ORIGIN`.
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::fs::Env;
-use crate::fs::filename::STORE_ORIGIN;
+use crate::fs::filename::{STORE_ID, STORE_ORIGIN};
 use crate::record::text::{TextFormat, numbers};
 use std::path::Path;
 
@@ -25,39 +25,56 @@ pub struct Parent {
 }
 
 impl Parent {
-    pub(super) fn encode(self) -> String {
+    pub(crate) fn encode(self) -> String {
         let Parent { identity, generation, seqno, millis, known_seqno } = self;
         let id = identity.map_or_else(|| "unknown".to_owned(), |id| format!("{id:032x}"));
         format!("{generation} {seqno} {millis} {known_seqno} {id}")
     }
 
-    pub(super) fn decode(text: &str) -> Option<Parent> {
+    pub(crate) fn decode(text: &str) -> Option<Parent> {
         let ([generation, seqno, millis, known_seqno], id) = numbers(text)?;
         let identity = if id == "unknown" { None } else { Some(u128::from_str_radix(id, 16).ok()?) };
         Some(Parent { identity, generation, seqno, millis, known_seqno })
     }
 
     /// Makes this the parent of the store that is being restored in `dir`.
-    pub(super) fn save(self, env: &dyn Env, dir: &Path) -> Result<()> {
+    pub(crate) fn save(self, env: &dyn Env, dir: &Path) -> Result<()> {
         Descent { parent: Some(self), ..Descent::default() }.write(env, dir)
     }
 }
 
 /// The content of the file.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Descent {
-    pub(super) parent: Option<Parent>,
+pub(crate) struct Descent {
+    pub(crate) parent: Option<Parent>,
     /// How far the store was backed up. This becomes the parent of a copy.
-    pub(super) reached: Option<Parent>,
+    pub(crate) reached: Option<Parent>,
     /// The last write at the first opening that was not compared with the log archive yet.
-    pub(super) opened_with: Option<u64>,
-    /// The [last repair](crate::RecoveryReport::repaired) before the last start of a continuous backup.
-    pub(super) repaired: Option<u64>,
+    pub(crate) opened_with: Option<u64>,
+    /// The [last repair](crate::RecoveryReport::repaired) before the last backup, or in what was restored.
+    pub(crate) repaired: Option<u64>,
 }
 
 impl Descent {
+    /// Remembers a writable opening before its first write. A disk that was rolled back shows only now: later
+    /// writes take the numbers of the lost ones. Writes at most once between two continuous backups, and
+    /// never for a store that was neither backed up nor restored.
+    pub(super) fn note_opening(env: &dyn Env, dir: &Path, last_seqno: u64, repaired: u64) -> Result<()> {
+        let names = env.read_dir(dir).map_err(|error| Error::io(dir, "list", error))?;
+        let has = |file: &str| names.iter().any(|name| name == file);
+        let before = if has(STORE_ORIGIN) { Descent::read(env, dir) } else { Descent::default() };
+        let mut descent = before;
+        if has(STORE_ID) {
+            descent.opened_with = Some(last_seqno.min(before.opened_with.unwrap_or(u64::MAX)));
+        }
+        if descent.parent.is_some() {
+            descent.repaired.get_or_insert(repaired);
+        }
+        if descent == before { Ok(()) } else { descent.write(env, dir) }
+    }
+
     /// A file that cannot be read counts as empty. The store is then a rival of its parent.
-    pub(super) fn read(env: &dyn Env, dir: &Path) -> Descent {
+    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Descent {
         let mut descent = Descent::default();
         let read = FORMAT.read(env, &dir.join(STORE_ORIGIN), |word, rest| {
             match word {
@@ -72,7 +89,7 @@ impl Descent {
         if read.is_ok() { descent } else { Descent::default() }
     }
 
-    pub(super) fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {
+    pub(crate) fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {
         let lines = [
             self.parent.map(|parent| format!("parent {}", parent.encode())),
             self.reached.map(|reached| format!("reached {}", reached.encode())),

@@ -1,0 +1,107 @@
+//! [`Base`]: the last generation of the current archive, and the looks at the place that keep it valid.
+
+use super::job::Job;
+use crate::error::Result;
+use crate::tools::backup::catalog::{self, Catalog, Generation};
+use crate::tools::backup::reach::Reach;
+use crate::tools::backup::storage::Storage;
+use esker_table::SeqNo;
+use std::time::Duration;
+
+/// How often a check of the generation reads its whole catalog, which finds damage too.
+const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
+
+/// How often the [`Reach`] of a growing archive is recorded. With each chunk it would double the puts.
+const RECORD_EVERY: Duration = Duration::from_secs(60);
+
+/// How often the backup looks for a restored copy that has replaced its store.
+const LOOK_EVERY: Duration = Duration::from_secs(300);
+
+/// See the head of this file. Times are those of the monotonic clock.
+pub(super) struct Base {
+    pub(super) archive: u128,
+    pub(super) generation: Generation,
+    pub(super) began_at: Duration,
+    /// The last write that the archive had when the generation was last seen.
+    pub(super) seen_with: SeqNo,
+    pub(super) read_whole_at: Duration,
+    pub(super) reach: Reach,
+    /// The last write that the place knows of without the chunks, and the last attempt to raise that.
+    recorded: SeqNo,
+    recorded_at: Duration,
+    /// Whether a restore would take a copy for the successor of this store. A new generation shows that the
+    /// store still runs, and makes the two rivals.
+    pub(super) is_replaced: bool,
+    /// The last look for such a copy, and the newest generation then.
+    looked_at: Duration,
+    newest_seen: u64,
+}
+
+impl Base {
+    pub(super) fn new(job: &Job, archive: u128, generation: Generation, began_at: Duration) -> Base {
+        let now = job.now();
+        Base {
+            archive,
+            began_at,
+            seen_with: generation.seqno,
+            read_whole_at: now,
+            reach: Reach::default(),
+            recorded: generation.seqno,
+            recorded_at: now,
+            is_replaced: false,
+            looked_at: now,
+            newest_seen: generation.number,
+            generation,
+        }
+    }
+
+    /// Whether its catalog is neither removed nor found damaged.
+    pub(super) fn is_there(&mut self, storage: &Storage) -> Result<bool> {
+        let now = storage.env.monotonic();
+        if now.saturating_sub(self.read_whole_at) < WHOLE_READ_EVERY {
+            return catalog::is_in_archive(storage, &self.generation, self.archive);
+        }
+        let catalog = intact_catalog(storage, self.generation.number)?;
+        self.read_whole_at = now;
+        Ok(catalog.is_some_and(|catalog| catalog.archive == Some(self.archive)))
+    }
+
+    /// Records the reach of the archive, if that is due.
+    pub(super) fn record_reach(&mut self, job: &Job) -> Result<()> {
+        let is_due = self.reach.seqno > self.recorded && job.has_passed(RECORD_EVERY, Some(self.recorded_at));
+        if !is_due && !job.signals.is_finishing() {
+            return Ok(());
+        }
+        self.recorded_at = job.now();
+        // In a place that was emptied, the file would be taken for a stranger's.
+        if catalog::is_in_archive(&job.storage, &self.generation, self.archive)? {
+            self.reach.write(&job.storage, self.archive)?;
+            self.recorded = self.reach.seqno;
+        }
+        Ok(())
+    }
+
+    /// Finds out whether the store [is replaced](Base::is_replaced), if a look is due.
+    pub(super) fn look_for_successor(&mut self, job: &Job) -> Result<()> {
+        if !job.has_passed(LOOK_EVERY, Some(self.looked_at)) {
+            return Ok(());
+        }
+        self.looked_at = job.now();
+        let numbers = catalog::list(&job.storage)?;
+        for &number in numbers.iter().filter(|&&number| number > self.newest_seen) {
+            let parent = intact_catalog(&job.storage, number)?.and_then(|catalog| catalog.generation.parent);
+            self.is_replaced |= parent.is_some_and(|parent| {
+                parent.identity == self.generation.identity && parent.known_seqno >= self.seen_with
+            });
+        }
+        self.newest_seen = numbers.last().copied().unwrap_or(0);
+        Ok(())
+    }
+}
+
+fn intact_catalog(storage: &Storage, number: u64) -> Result<Option<Catalog>> {
+    match Catalog::read(storage, number) {
+        Err(error) if error.is_corruption() => Ok(None),
+        read => read,
+    }
+}
