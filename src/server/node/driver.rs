@@ -173,6 +173,8 @@ struct Stopping {
     until: Instant,
     /// The callers that wait for the node to stop.
     callers: Vec<oneshot::Sender<Result<(), StoreFailure>>>,
+    /// What they want done before the store is closed.
+    last_work: Vec<tasks::Boxed<()>>,
 }
 
 /// Identifies a view, so that the driver can tell when to publish a new one. Holds the node's id, the cluster's id and epoch, and
@@ -353,10 +355,16 @@ impl Driver {
                 call(&mut self.node);
                 self.event(Event::Tick);
             }
-            InboxItem::Stop(done) => {
+            InboxItem::Stop(done, last_work) => {
                 self.leave();
-                let begun = || Stopping { until: Instant::now() + PATIENCE, callers: Vec::new() };
-                self.stopping.get_or_insert_with(begun).callers.push(done);
+                let begun = || Stopping {
+                    until: Instant::now() + PATIENCE,
+                    callers: Vec::new(),
+                    last_work: Vec::new(),
+                };
+                let stopping = self.stopping.get_or_insert_with(begun);
+                stopping.callers.push(done);
+                stopping.last_work.push(last_work);
             }
         }
     }
@@ -495,6 +503,9 @@ impl Driver {
             reject(item);
         }
         self.transport.finish().await;
+        while let Some(work) = self.stopping.as_mut().and_then(|stopping| stopping.last_work.pop()) {
+            work.await;
+        }
         let closed = run_blocking(|| self.shared.store.close());
         if let Err(failure) = &closed {
             tracing::error!("the store was not closed cleanly: {failure}");

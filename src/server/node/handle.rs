@@ -306,8 +306,14 @@ impl NodeHandle {
     /// # Errors
     /// If the store could not be closed cleanly. It is closed nevertheless.
     pub async fn stop(self) -> Result<(), StoreFailure> {
+        self.stop_with(Box::pin(async {})).await
+    }
+
+    /// Like [`stop`](NodeHandle::stop), and awaits `last_work` between the node's last write and the closing
+    /// of the store. Drops it if the node has ended already.
+    pub(crate) async fn stop_with(self, last_work: tasks::Boxed<()>) -> Result<(), StoreFailure> {
         let (done, stopped) = oneshot::channel();
-        self.shared.inbox.push(InboxItem::Stop(done));
+        self.shared.inbox.push(InboxItem::Stop(done, last_work));
         // The channel is closed if the node was stopped already.
         stopped.await.unwrap_or(Ok(()))
     }

@@ -4,6 +4,7 @@
 //! other nodes are limited: while the limit is reached, their streams are not read.
 
 use super::responders::{BatchResponder, ResponseCallback, STOPPED};
+use crate::tasks::Boxed;
 use bytes::Bytes;
 use esker::Durability;
 use esker_cluster::message::Envelope;
@@ -31,8 +32,8 @@ pub(super) enum InboxItem {
     Requests(Vec<(Request, BatchResponder)>),
     /// A caller wants to call methods of the node.
     Call(Box<dyn FnOnce(&mut Node) + Send>),
-    /// A caller wants the node to stop.
-    Stop(oneshot::Sender<Result<(), StoreFailure>>),
+    /// A caller wants the node to stop, and has work for the moment before the store is closed.
+    Stop(oneshot::Sender<Result<(), StoreFailure>>, Boxed<()>),
 }
 
 impl InboxItem {
@@ -42,7 +43,7 @@ impl InboxItem {
             self,
             InboxItem::Request(..)
                 | InboxItem::Requests(_)
-                | InboxItem::Stop(_)
+                | InboxItem::Stop(..)
                 | InboxItem::Event(Event::Leave)
         )
     }
