@@ -7,7 +7,7 @@ use esker::encryption::MasterKey;
 use esker::tools::{BackupPlace, ContinuousBackup, ContinuousOptions, Until};
 use esker::{Backups, Builder, Db, Error};
 use jiff::SignedDuration;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Checks the settings, before the store is opened. A place that is away does not keep the node from starting.
 pub(super) fn place_of(config: &Config) -> Result<Option<BackupPlace>, String> {
@@ -85,10 +85,29 @@ pub(super) fn start(db: &Db, place: BackupPlace, config: &Config) -> Result<Cont
         .map_err(|error| error.to_string())
 }
 
+/// Work that was cut off, such as a script or an adoption, may still write. Fails with `Busy` if it goes on.
+fn send_all(backup: ContinuousBackup, db: &Db, patience: Duration) -> esker::Result<()> {
+    let began = Instant::now();
+    let left = || patience.saturating_sub(began.elapsed());
+    let mut last = db.seqno();
+    // `finish` meets the same error, and tries again.
+    while backup.wait(left()).is_ok() && db.seqno() > last {
+        last = db.seqno();
+    }
+    last = db.seqno();
+    backup.finish(left())?;
+    if db.seqno() > last { Err(Error::Busy { what: "writes have come after its backup" }) } else { Ok(()) }
+}
+
 /// Sends the last writes.
-pub(super) async fn finish(backup: Option<ContinuousBackup>, patience: Duration) -> Result<(), String> {
+pub(super) async fn finish(
+    backup: Option<ContinuousBackup>,
+    db: &Db,
+    patience: Duration,
+) -> Result<(), String> {
     let Some(backup) = backup else { return Ok(()) };
-    let why = match tasks::blocking(move || backup.finish(patience)).await {
+    let db = db.clone();
+    let why = match tasks::blocking(move || send_all(backup, &db, patience)).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(Error::Busy { .. })) => "they were not sent within `shutdown-timeout`".to_owned(),
         Ok(Err(error)) => error.to_string(),

@@ -3,7 +3,8 @@
 //! - *Start*: the server binds all addresses and answers health checks. Then it opens the store, which may take long after a
 //!   crash. After that it accepts clients and other nodes. If it cannot start, it prints one sentence and leaves nothing running.
 //! - *Stop*, at SIGTERM or SIGINT: the server accepts no more connections. Each connection answers what it has received and
-//!   closes. Then the store is closed, which makes everything durable. A second signal ends the process at once, without losing
+//!   closes. The node ends, and the backup sends the last writes.
+//!   Then the store is closed, which makes everything durable. A second signal ends the process at once, without losing
 //!   acknowledged writes. While the store is opening, one signal is enough.
 
 mod cache;
@@ -166,19 +167,23 @@ async fn serve(
         Ok(why) = &mut fatal => Some(why),
         () = store_watch::watch_store(&server) => None,
     };
-    let sent = tokio::select! {
-        sent = stop(&server, accepting, sweeping, backup) => Some(sent),
+    let stopping = async {
+        stop_clients(&server, accepting, sweeping).await;
+        [defining, watching, announcing, listening].iter().for_each(JoinHandle::abort);
+        stop_node(&server, backup).await
+    };
+    let failures = tokio::select! {
+        failures = stopping => Some(failures),
         () = signals.stop() => None,
     };
-    [answering, defining, watching, announcing, listening].iter().for_each(JoinHandle::abort);
-    let Some(sent) = sent else {
+    answering.abort();
+    let Some(failures) = failures else {
         tracing::warn!("stopped by a second signal; some requests may not be answered");
         return Ok(ExitCode::from(STATUS_FORCED));
     };
-    server.node.clone().stop().await.map_err(|failure| failure.to_string())?;
     drop(end_peers);
     let _ = peering.await;
-    let failures = Vec::from_iter(why.into_iter().chain(sent.err()));
+    let failures = Vec::from_iter(why.into_iter().chain(failures));
     if !failures.is_empty() {
         return Err(failures.join("; and ").into());
     }
@@ -333,10 +338,6 @@ async fn serve_peers(server: Arc<Server>, listener: Option<TcpListener>, end: on
                 "a restore of a backup has not finished; see `esker cluster status`",
             ));
         }
-        // The port stays open for other nodes while the backup ends, which would miss a client's later write.
-        if access.config.has_backup() && !access.is_ready() {
-            return Err(Status::unavailable("the server is starting or stopping"));
-        }
         check_metadata(&access.access, metadata)
     });
     let defaults = rpc::ClientDefaults {
@@ -397,13 +398,7 @@ async fn define_databases(server: Arc<Server>) {
 }
 
 /// Accepts no more connections. Lets open connections answer what they have received and close, for at most `shutdown_timeout`.
-/// The backup then gets as long for the last writes. Fails if they were not sent.
-async fn stop(
-    server: &Arc<Server>,
-    accepting: JoinHandle<()>,
-    sweeping: JoinHandle<()>,
-    backup: Option<ContinuousBackup>,
-) -> Result<(), String> {
+async fn stop_clients(server: &Arc<Server>, accepting: JoinHandle<()>, sweeping: JoinHandle<()>) {
     server.set_ready(false);
     server.node.leave();
     tracing::info!("stopping; {} connections answer what they received", server.clients.count());
@@ -421,7 +416,26 @@ async fn stop(
             patience.as_secs()
         );
     }
-    continuous_backup::finish(backup, patience).await
+}
+
+/// Ends the node, then the backup, and then closes the store. Other nodes and gRPC clients write through the
+/// node, so none of their writes follows the last shipment. Returns what has failed.
+async fn stop_node(server: &Server, backup: Option<ContinuousBackup>) -> Vec<String> {
+    let (start, started) = oneshot::channel::<()>();
+    let (end, ended) = oneshot::channel::<()>();
+    let closing = server.node.clone().stop_with(Box::pin(async {
+        drop(start);
+        let _ = ended.await;
+    }));
+    let sending = async {
+        // A node that has failed drops its work, which starts this too.
+        let _ = started.await;
+        let sent = continuous_backup::finish(backup, &server.db, server.config.shutdown_timeout).await;
+        drop(end);
+        sent
+    };
+    let (closed, sent) = tokio::join!(closing, sending);
+    closed.err().map(|failure| failure.to_string()).into_iter().chain(sent.err()).collect()
 }
 
 fn host_flag(address: SocketAddr) -> String {

@@ -59,8 +59,14 @@ impl Node {
     }
 
     /// Sends SIGTERM, and returns the exit status.
-    pub(crate) fn terminate(mut self) -> Option<i32> {
+    pub(crate) fn terminate(self) -> Option<i32> {
+        self.terminate_and(|_| ())
+    }
+
+    /// The same, and calls `meanwhile` before it waits.
+    pub(crate) fn terminate_and(mut self, meanwhile: impl FnOnce(&Node)) -> Option<i32> {
         signal("TERM", self.child.id());
+        meanwhile(&self);
         self.child.wait().unwrap().code()
     }
 

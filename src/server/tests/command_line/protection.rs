@@ -8,6 +8,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 fn with_variable(arguments: &[&str], key_file: &[u8]) -> Ended {
     Ended::of(command(arguments).env("ESKER_KEY_FILE", OsStr::from_bytes(key_file)).output().unwrap())
@@ -69,6 +70,40 @@ fn a_node_whose_last_writes_are_not_backed_up_ends_with_an_error() {
     Node::start(&scratch.db(), &["--backup-to", backups]).stop();
     esker(&["restore", "--db", &scratch.path("restored"), backups]).text(0);
     assert_eq!(esker(&["get", "--db", &scratch.path("restored"), "k"]).text(0), "v\n");
+}
+
+#[test]
+fn the_node_takes_no_more_writes_when_the_last_ones_are_sent() {
+    let scratch = Scratch::new();
+    let backups = &scratch.path("backups");
+    fs::create_dir(backups).unwrap();
+    // The backup cannot finish while another process uses its directory.
+    let in_use = esker::ClusterBackup::begin(backups).unwrap();
+    let node = Node::start(&scratch.db(), &["--backup-to", backups, "--shutdown-timeout=60s"]);
+    assert_eq!(node.ask(&["SET", "k", "v"]), "+OK");
+    let status = node.terminate_and(|node| {
+        while !node.http("GET", "/status").contains(r#""node":null"#) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        drop(in_use);
+    });
+    assert_eq!(status, Some(0));
+    esker(&["restore", "--db", &scratch.path("restored"), backups]).text(0);
+    assert_eq!(esker(&["get", "--db", &scratch.path("restored"), "k"]).text(0), "v\n");
+}
+
+#[test]
+fn log_whose_catalog_is_lost_fails_a_verification() {
+    let scratch = Scratch::new();
+    let backups = &scratch.path("backups");
+    let db = esker::Db::open(scratch.db()).unwrap();
+    db.backup(backups).unwrap();
+    let backup = db.back_up_continuously(backups, esker::tools::ContinuousOptions::new()).unwrap();
+    backup.wait(Duration::MAX).unwrap();
+    db.put("k", "v").and_then(|()| backup.finish(Duration::MAX)).unwrap();
+    fs::remove_file(scratch.path("backups/generations/000002")).unwrap();
+    let verified = esker(&["backup", "verify", backups]);
+    assert!(verified.text(1).contains("intact generations: 1") && verified.err.contains("later log"));
 }
 
 #[test]
