@@ -3,6 +3,7 @@
 use crate::error::Error;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,6 +92,20 @@ pub enum Event {
     },
     /// The store accepts writes again, because a full disk has space again.
     Writable,
+    /// [Scrubbing](crate::Db::set_scrubbing) has found a damaged file.
+    Damage {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        what: String,
+        /// Whether the store has replaced the file, and lost nothing.
+        is_mended: bool,
+    },
+    /// A pass of scrubbing has ended.
+    ScrubEnd {
+        /// How many [damaged tables](crate::Keyspace::unreadable_tables) the store has now.
+        unreadable_tables: usize,
+    },
 }
 
 /// Receives events from the engine.
@@ -158,7 +173,9 @@ impl Events {
     fn tell(&self, event: &Event) -> Option<String> {
         #[cfg(feature = "tracing")]
         match event {
-            Event::BackgroundError { .. } | Event::ReadOnly { .. } => tracing::error!(?event),
+            Event::BackgroundError { .. } | Event::ReadOnly { .. } | Event::Damage { .. } => {
+                tracing::error!(?event)
+            }
             Event::Stalled { .. } => tracing::warn!(?event),
             _ => tracing::info!(?event),
         }

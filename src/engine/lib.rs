@@ -22,7 +22,7 @@
 //! | encrypt a store | [`Builder::encryption_key`], [`Db::change_key`], [`encryption`] |
 //! | observe a store | [`Db::stats`], [`stats`] |
 //! | follow the writes to a store | [`Db::changes`], [`Db::keep_changes`], [`Keyspace::watch`] |
-//! | copy, back up, check and repair a store | [`Db::checkpoint`], [`Db::backup`], [`Db::verify`], [`tools`] |
+//! | copy, back up, check and repair a store | [`Db::checkpoint`], [`Db::backup`], [`Db::verify`], [`Db::set_scrubbing`], [`tools`] |
 
 #![deny(unsafe_code)]
 // A build for loom leaves out the other tests, which would take most of its time. Their helpers remain.
@@ -58,6 +58,7 @@ mod record;
 mod retention;
 mod salvage;
 pub mod scope;
+mod scrub;
 mod store;
 mod sync;
 mod tables;
@@ -116,6 +117,7 @@ pub mod memory {
 pub mod stats {
     pub use crate::api::{EncryptionStats, KeyspaceStats, LevelStats, Stats, UnreadableTable};
     pub use crate::event::{Event, EventListener};
+    pub use crate::scrub::ScrubStats;
     pub use crate::store::{BackupStats, RecoveryReport};
     pub use crate::wal::TornLog;
 }

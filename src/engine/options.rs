@@ -282,7 +282,7 @@ pub struct KeyspaceOptions {
     pub kind: String,
     /// Whether the store stays writable if a compaction meets a damaged table of the keyspace. Later compactions then skip the
     /// table until the caller gives up its damaged entries; see
-    /// [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables). If the caller waits too long, writes eventually fail.
+    /// [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables). Until then, reads may have more runs to search.
     /// Meant for keyspaces whose data has copies elsewhere. Default false: the store becomes read-only. Not recorded. It can be
     /// switched on while the store is open, but not off.
     pub keep_unreadable: bool,

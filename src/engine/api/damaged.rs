@@ -17,10 +17,10 @@ pub struct UnreadableTable {
 }
 
 impl Keyspace {
-    /// The damaged tables that compactions have met since the store was opened. They are not merged. Reads return what is intact
-    /// in them, and an error for the rest.
+    /// The damaged tables that compactions or [scrubbing](crate::Db::set_scrubbing) have met since the store was
+    /// opened. They are not merged. Reads return what is intact in them, and an error for the rest.
     ///
-    /// There are none unless [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions::keep_unreadable) is set, or the table is an
+    /// Compactions add none unless [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions::keep_unreadable) is set, or the table is an
     /// attached one of another engine.
     ///
     /// ```

@@ -392,6 +392,8 @@ impl Db {
     /// unless only a table did not fit on the disk.
     pub fn step_background(&self) -> Result<bool> {
         self.core().store.health.origin.check()?;
-        background::step(self.core())
+        let core = self.core();
+        // Scrubbing is no part of `step`, which writers call while they wait.
+        Ok(background::step(core)? || (core.committer.workers.stepped && background::scrub_step(core)))
     }
 }

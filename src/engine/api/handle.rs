@@ -69,6 +69,12 @@ impl Handle {
         Ok(handle)
     }
 
+    pub(super) fn start_scrubber(&self) -> Result<()> {
+        let (core, health) = (&self.core, &self.core.store.health);
+        if core.read_only { health.check_writable() } else { health.check_open() }?;
+        core.scrubber.start(&core.store.dir, || self.threads.start_scrubbing(core))
+    }
+
     /// Whether the store is in memory and has a size limit.
     pub(crate) fn has_limit(&self) -> bool {
         self.limit.is_some()
@@ -163,6 +169,7 @@ impl Handle {
         if core.is_inherited() {
             return Ok(());
         }
+        core.scrubber.stop();
         // If the disk was full, it may have space again.
         if health.is_out_of_space() {
             core.remove_obsolete();
@@ -191,6 +198,7 @@ impl Handle {
         if health.check_open().is_err() {
             return Ok(());
         }
+        background::save_scrubbing(core);
         // Writers in progress finish first. Later ones find the store closed. Nobody writes to the log after the
         // directory is released.
         let pause = committer.pause();

@@ -17,6 +17,7 @@ mod keyspace;
 pub(crate) mod large;
 mod new_runs;
 mod reader;
+mod scrubbing;
 mod snapshot;
 mod spilled;
 mod stats;

@@ -21,6 +21,7 @@ mod reclaim;
 mod replace_damaged;
 mod run;
 mod scheduler;
+mod scrub;
 #[cfg(all(test, not(loom)))]
 mod simulation;
 mod slices;
@@ -37,6 +38,7 @@ pub(crate) use new_tables::job_context;
 pub(crate) use old_keys::{change_key, retire_keys};
 pub use pool::Pool;
 pub(crate) use scheduler::{compact_once, compaction_due, is_compaction_due};
+pub(crate) use scrub::{save_scrubbing, scrub_step};
 pub(crate) use space::{deletes_much, is_fifo};
 pub(crate) use steps::step;
 pub(crate) use threads::Threads;

@@ -77,8 +77,10 @@ impl Scheduler<'_> {
     /// The score of a keyspace's proposal, if it has one.
     fn score(&self, keyspace: &KeyspaceState) -> Option<f64> {
         let _survey = self.core.survey();
-        if keyspace.unreadable.note_blocked(is_blocked_by_damage(self.core, keyspace)) {
-            // Wake the writers that wait for the blocked compaction, so that they return an error.
+        if keyspace.unreadable.count() == 0 {
+            keyspace.backlog.note_stuck(false);
+        } else if is_blocked_by_damage(self.core, keyspace) && keyspace.backlog.note_stuck(true) {
+            // Wake the writers that wait for the blocked compaction.
             self.core.committer.backpressure.progress.signal();
         }
         let is_blocked = is_blocked_by_space(self.core, keyspace);
@@ -170,12 +172,10 @@ impl Scheduler<'_> {
 
 /// Whether the keyspace needs a compaction, but none is possible without its damaged tables.
 fn is_blocked_by_damage(core: &Core, keyspace: &KeyspaceState) -> bool {
-    keyspace.unreadable.count() > 0
-        && with_pick_context(core, keyspace, |version, context| {
-            let without_damage = PickContext { is_unreadable: &|_| false, ..context.clone() };
-            compaction::pick(version, context).is_none()
-                && compaction::pick(version, &without_damage).is_some()
-        })
+    with_pick_context(core, keyspace, |version, context| {
+        let without_damage = PickContext { is_unreadable: &|_| false, ..context.clone() };
+        compaction::pick(version, context).is_none() && compaction::pick(version, &without_damage).is_some()
+    })
 }
 
 /// Whether writers wait for a compaction of the keyspace, but the disk has room for none.

@@ -1,6 +1,7 @@
 //! [`Threads`]: the background threads of a store, and the loop that each of them runs.
 
 use super::purge::is_purged;
+use super::scrub::scrub_step;
 use super::steps::{compact_step, flush_step, step};
 use crate::error::{Error, Result};
 use crate::fs::Env;
@@ -73,6 +74,19 @@ impl Threads {
                 break;
             }
         }
+    }
+
+    /// Scrubbing mostly sleeps, so it has a thread of its own, in a pool too.
+    pub(crate) fn start_scrubbing(&self, core: &Arc<Core>) -> Result<()> {
+        if core.committer.workers.stepped {
+            return Ok(());
+        }
+        self.spawn(core, "esker-scrub", |core| {
+            core.store.env.lower_priority(MERGES);
+            while core.scrubber.wait_for_work() {
+                scrub_step(core);
+            }
+        })
     }
 
     fn spawn(

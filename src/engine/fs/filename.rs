@@ -17,6 +17,7 @@
 //!   kept-log/         segments that only readers of changes need
 //!   CHECKSUMS         the checksums of tables that a backup has read
 //!   ESKER-RESERVE     allocated space without data, for the way out of a full disk
+//!   SCRUB             how far scrubbing has come
 //!   STORE-ID          the identity under which the store is backed up
 //!   STORE-ORIGIN      where a restored or copied store came from
 //! ```
@@ -42,6 +43,8 @@ pub(crate) const KEPT_LOG: &str = "kept-log";
 pub(crate) const UNSENT: &str = "unsent-";
 /// The file with the checksums of tables that a backup has read.
 pub(crate) const CHECKSUMS: &str = "CHECKSUMS";
+/// The file that says how far scrubbing has come.
+pub(crate) const SCRUB: &str = "SCRUB";
 /// The file with the identity under which the store is backed up.
 pub(crate) const STORE_ID: &str = "STORE-ID";
 /// The file that says where a restored or copied store came from.
@@ -53,7 +56,7 @@ pub(crate) const RESERVE: &str = "ESKER-RESERVE";
 pub(crate) fn is_side_file(name: &str) -> bool {
     [LOST, KEPT_LOG, RESERVE].contains(&name)
         || is_key_file(name)
-        || [BYPASSED, CHANGES, CHECKSUMS, STORE_ID, STORE_ORIGIN]
+        || [BYPASSED, CHANGES, CHECKSUMS, SCRUB, STORE_ID, STORE_ORIGIN]
             .contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }
 

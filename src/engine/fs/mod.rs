@@ -6,6 +6,8 @@
 
 #[cfg(target_os = "linux")]
 mod cgroup;
+#[cfg(target_os = "linux")]
+mod direct;
 mod eviction;
 pub(crate) mod filename;
 pub(crate) mod foreign;
@@ -273,6 +275,15 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// See [`create`](Env::create).
     fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
+        self.open(path)
+    }
+
+    /// Like [`open`](Env::open), for [scrubbing](crate::Db::set_scrubbing): reads should come from the device,
+    /// and leave the page cache as it is. The default opens the file as usual.
+    ///
+    /// # Errors
+    /// See [`create`](Env::create).
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         self.open(path)
     }
 

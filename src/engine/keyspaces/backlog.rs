@@ -18,6 +18,9 @@ pub(crate) struct Backlog {
     /// The numbers of the [`Limits`]. While they change, a writer may see some old ones and some new ones, which does no harm.
     limits: [AtomicU64; 4],
     pub(crate) l0_runs: AtomicU64,
+    /// How many of them cannot be merged until a damaged table is replaced. That may take days, so they do not
+    /// count against writers. Newer runs are still merged with each other.
+    stuck_runs: AtomicU64,
     /// The moving average of `l0_runs` over flushes and merges, times [`AVERAGED`].
     l0_average: AtomicU64,
     /// The most runs that a level below L0 has.
@@ -106,7 +109,10 @@ impl Backlog {
     pub(crate) fn pace(&self, memtables: Memtables) -> Pace {
         let Memtables { sealed_bytes, sealed_limit, active_bytes, active_limit } = memtables;
         let pressure = Pressure {
-            l0_runs: self.l0_runs.load(Ordering::Relaxed),
+            l0_runs: self
+                .l0_runs
+                .load(Ordering::Relaxed)
+                .saturating_sub(self.stuck_runs.load(Ordering::Relaxed)),
             l0_average: self.l0_average.load(Ordering::Relaxed) / AVERAGED,
             level_runs: self.level_runs.load(Ordering::Relaxed),
             flush_rate: self.flush_rate.load(Ordering::Relaxed),
@@ -117,6 +123,12 @@ impl Backlog {
             active_limit,
         };
         pace(&pressure, &self.limits())
+    }
+
+    /// Records whether the runs that L0 has now are stuck. Returns whether more are stuck than before.
+    pub(crate) fn note_stuck(&self, are_stuck: bool) -> bool {
+        let runs = if are_stuck { self.l0_runs.load(Ordering::Relaxed) } else { 0 };
+        self.stuck_runs.swap(runs, Ordering::Relaxed) < runs
     }
 
     /// Records the backlog of a newly installed version.

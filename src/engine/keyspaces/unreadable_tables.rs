@@ -1,19 +1,16 @@
 //! [`UnreadableTables`]: the damaged tables of a keyspace, which compaction leaves out.
 
-use crate::error::{Error, Result};
+use crate::error::Error;
 use crate::sync::std_lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The damaged tables that compactions have found since the store was opened, by table number. Compactions skip these
+/// The damaged tables that were found since the store was opened, by table number. Compactions skip these
 /// tables. Their intact entries remain readable.
 #[derive(Debug, Default)]
 pub(crate) struct UnreadableTables {
     by_number: Mutex<BTreeMap<u64, Unreadable>>,
-    /// Whether the keyspace needs a compaction, but none is possible without these tables.
-    is_blocked: AtomicBool,
 }
 
 #[derive(Clone, Debug)]
@@ -48,16 +45,14 @@ impl UnreadableTables {
 
     /// Forgets a table that no longer exists.
     pub(crate) fn remove(&self, number: u64) {
-        if std_lock(&self.by_number).remove(&number).is_some() {
-            self.is_blocked.store(false, Ordering::Relaxed);
-        }
+        std_lock(&self.by_number).remove(&number);
     }
 
     pub(crate) fn count(&self) -> usize {
         std_lock(&self.by_number).len()
     }
 
-    /// The numbers of the tables, each with the error that a compaction got from it.
+    /// The numbers of the tables, each with the error that revealed it.
     pub(crate) fn all(&self) -> Vec<(u64, Error)> {
         std_lock(&self.by_number).iter().map(|(number, table)| (*number, table.error.clone())).collect()
     }
@@ -93,24 +88,6 @@ impl UnreadableTables {
             table.attempts < MOST_ATTEMPTS
         })
     }
-
-    /// Records whether damaged tables block the compactions that the keyspace needs. Returns `true` if the keyspace has
-    /// just become blocked.
-    pub(crate) fn note_blocked(&self, is_blocked: bool) -> bool {
-        let was_blocked = self.is_blocked.swap(is_blocked, Ordering::Relaxed);
-        is_blocked && !was_blocked
-    }
-
-    /// Fails if damaged tables block compaction. A writer calls this before it waits for a compaction.
-    ///
-    /// # Errors
-    /// The damage that blocks compaction.
-    pub(crate) fn check(&self) -> Result<()> {
-        if !self.is_blocked.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        std_lock(&self.by_number).values().next().map_or(Ok(()), |table| Err(table.error.clone()))
-    }
 }
 
 #[cfg(all(test, not(loom)))]
@@ -119,20 +96,18 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn writers_learn_of_the_damage_while_it_blocks_compaction() {
+    fn a_table_that_was_given_up_is_tried_again_after_a_pause() {
         let tables = UnreadableTables::default();
         let damage = |what: &str| Error::corruption(Path::new("000007.sst"), 0, what);
         tables.add(7, &damage("first"));
         tables.add(7, &damage("second"));
-        assert!(tables.check().is_ok(), "other compactions are possible");
-        assert!(tables.note_blocked(true) && !tables.note_blocked(true));
-        assert!(tables.check().unwrap_err().to_string().contains("first"));
+        assert!(tables.all()[0].1.to_string().contains("first"));
         assert_eq!(tables.given_up(Duration::ZERO), None);
         tables.give_up(7);
         assert_eq!(tables.given_up(Duration::ZERO), Some(7));
         assert!(tables.may_try_again(7, Duration::ZERO));
         assert_eq!((tables.given_up(PAUSE / 2), tables.given_up(PAUSE)), (None, Some(7)));
         tables.remove(7);
-        assert!(tables.check().is_ok() && tables.all().is_empty());
+        assert!(tables.all().is_empty());
     }
 }

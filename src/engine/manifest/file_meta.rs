@@ -186,12 +186,27 @@ impl Reclaim {
 pub(crate) struct FileGuard {
     number: u64,
     obsolete: AtomicBool,
+    damaged: AtomicBool,
     reclaim: Arc<Reclaim>,
 }
 
 impl FileGuard {
     pub(crate) fn new(number: u64, reclaim: Arc<Reclaim>) -> Arc<FileGuard> {
-        Arc::new(FileGuard { number, obsolete: AtomicBool::new(false), reclaim })
+        Arc::new(FileGuard {
+            number,
+            obsolete: AtomicBool::new(false),
+            damaged: AtomicBool::new(false),
+            reclaim,
+        })
+    }
+
+    /// Notes that scrubbing has found the file damaged.
+    pub(crate) fn mark_damaged(&self) {
+        self.damaged.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.damaged.load(Ordering::Relaxed)
     }
 
     /// Marks the file as obsolete: no new version names it.

@@ -79,6 +79,8 @@ pub(crate) struct VersionSet {
     bypassed: Mutex<BypassedFile>,
     rotate_after: u64,
     pub(crate) is_space_scarce: AtomicBool,
+    /// The number of the last MANIFEST that scrubbing found damaged. Locked under `log`.
+    damaged: Mutex<Option<u64>>,
 }
 
 #[derive(Debug)]
@@ -146,6 +148,7 @@ impl VersionSet {
             bypassed: Mutex::default(),
             rotate_after: ROTATE_AFTER,
             is_space_scarce: AtomicBool::new(false),
+            damaged: Mutex::default(),
         }
     }
 
@@ -337,7 +340,8 @@ impl VersionSet {
             } else {
                 self.rotate_after
             };
-            if manifest.is_unfit_for(edit, least, &self.keys) {
+            let is_damaged = *std_lock(&self.damaged) == Some(manifest.number);
+            if is_damaged || manifest.is_unfit_for(edit, least, &self.keys) {
                 *manifest = self.rewrite(manifest.number, edit.has_options())?;
             }
             manifest.append(edit)?;
@@ -477,6 +481,19 @@ impl VersionSet {
             return Err(Error::corruption(&loaded.path, len, what));
         }
         Ok(())
+    }
+
+    /// Reads the MANIFEST from the device. If it is damaged, returns its path and what is wrong. The next edit
+    /// then begins a new one.
+    pub(crate) fn scrub(&self) -> Result<Option<(PathBuf, Error)>> {
+        let log = std_lock(&self.log);
+        let Log::Open(Manifest { number, .. }) = *log else { return Ok(None) };
+        let path = FileName::Manifest(number).path(&self.dir);
+        let file = self.env.open_direct(&path).map_err(|error| Error::io(&path, "open", error))?;
+        let replayed = log::replay(file, &path, &self.keys, number, Recovery::Absolute, &Arc::default());
+        let Err(damage) = replayed else { return Ok(None) };
+        *std_lock(&self.damaged) = Some(number);
+        Ok(Some((path, damage)))
     }
 
     /// Allocates the number of a new file.

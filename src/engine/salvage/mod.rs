@@ -35,6 +35,8 @@ pub(crate) struct Salvaged {
     /// Ascending.
     pub(crate) entries: Vec<Entry>,
     pub(crate) tombstones: Fragments,
+    /// Whether nothing is lost.
+    pub(crate) is_whole: bool,
 }
 
 impl Salvaged {
@@ -54,9 +56,11 @@ impl Salvaged {
         let mut rewrite = Rewrite::default();
         rewrite.add(&candidate)?;
         let mut merge = Merge::new(rewrite.streams, &Some);
-        let entries =
+        let entries: Vec<Entry> =
             std::iter::from_fn(|| merge.next()).filter(|entry| table.contains(&entry.key)).collect();
-        Ok(Salvaged { entries, tombstones: Fragments::new(rewrite.tombstones) })
+        // The entries come from a second reading, which may have ended early.
+        let is_whole = rewrite.damaged.is_empty() && entries.len() as u64 == table.entries;
+        Ok(Salvaged { entries, tombstones: Fragments::new(rewrite.tombstones), is_whole })
     }
 }
 

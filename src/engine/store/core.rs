@@ -19,6 +19,7 @@ use crate::manifest::{KeyspaceId, Version, VersionEdit};
 use crate::options::Durability;
 use crate::read::{ReadState, SnapshotGuard, SnapshotList};
 use crate::retention::Retention;
+use crate::scrub::Scrubber;
 use crate::sync::std_lock;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::write::committer::Committer;
@@ -48,6 +49,7 @@ pub(crate) struct Core {
     pub(crate) marks: Marks,
     pub(crate) reserve: Reserve,
     pub(crate) compaction_rate: RateLimit,
+    pub(crate) scrubber: Arc<Scrubber>,
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
     /// the log.
     pub(crate) retention: Mutex<Retention>,

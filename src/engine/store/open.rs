@@ -34,6 +34,7 @@ use crate::metrics::Metrics;
 use crate::read::SnapshotList;
 use crate::record::{segment_features, with_times};
 use crate::retention::Retention;
+use crate::scrub::Scrubber;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::wal;
 use crate::workers::Workers;
@@ -210,6 +211,7 @@ fn assemble(
         durability: settings.durability,
         recovery: report,
         opened: (settings.env.monotonic(), committer.visible()),
+        scrubber: Arc::new(Scrubber::new(committer.store.env.clone())),
         store: committer.store.clone(),
         committer,
         keyspaces,

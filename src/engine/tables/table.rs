@@ -15,6 +15,17 @@ use esker_table::{
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+/// Names the file in the error of a format. A failure of the device may pass. But once scrubbing has failed to
+/// read the table too, it counts as damage, so that the program turns to its other copies.
+pub(super) fn read_error(meta: &FileMeta, path: &Path, error: TableError) -> Error {
+    match Error::table(path, error) {
+        Error::Io { source, .. } if meta.guard.is_damaged() => {
+            Error::corruption(path, 0, format!("the device cannot read a part of it: {source}"))
+        }
+        error => error,
+    }
+}
+
 /// An open table.
 pub(crate) struct Table {
     meta: Arc<FileMeta>,
@@ -61,7 +72,7 @@ impl Table {
 
     #[cold]
     fn fail(&self, error: TableError) -> Error {
-        Error::table(&self.path, error)
+        read_error(&self.meta, &self.path, error)
     }
 
     /// The newest entry of the key that the lookup's snapshot sees. The entry may be a delete. Range tombstones

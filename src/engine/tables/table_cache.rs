@@ -10,7 +10,7 @@
 use super::block_cache::CachedBlocks;
 use super::read_mode::ReadMode;
 use super::registry::FormatRegistry;
-use super::table::Table;
+use super::table::{Table, read_error};
 use super::table_file::{TableDir, TableFile, UnlistedFile};
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
@@ -21,7 +21,7 @@ use crate::manifest::FileMeta;
 use crate::metrics::Metrics;
 use crate::options::TableIo;
 use crate::sync::std_lock;
-use esker_table::{BlockSource, Fragments, TableFormat};
+use esker_table::{BlockSource, ByteSource, Fragments, TableFormat};
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -102,6 +102,15 @@ impl TableCache {
     /// Opens the file of a table that is in no version.
     pub(crate) fn open_unlisted(&self, path: &Path, len: u64) -> io::Result<UnlistedFile> {
         UnlistedFile::open(&self.shared.dir, path, len)
+    }
+
+    /// The format of a table, and its file past all caches. The result does not hold `meta`.
+    pub(crate) fn open_direct(
+        &self,
+        meta: &Arc<FileMeta>,
+    ) -> Result<(&dyn TableFormat, Arc<dyn ByteSource>)> {
+        let file = TableFile::new(&self.shared.dir, meta);
+        Ok((&**self.shared.format(&file.path(), meta)?, file.open_direct()?))
     }
 
     /// The slot of this table. Opens no file.
@@ -271,7 +280,7 @@ impl TableSlot {
             self.meta.key_source.as_ref(),
         )?;
         let source = BlockSource::with_cache(bytes, self.shared.blocks.clone(), self.meta.number);
-        let reader = format.open(source).map_err(|e| Error::table(&path, e))?;
+        let reader = format.open(source).map_err(|e| read_error(&self.meta, &path, e))?;
         let table = Arc::new(Table::new(self.meta.clone(), path, reader));
         if let Some(permit) = permit {
             self.resident.get_or_init(|| (table.clone(), permit));

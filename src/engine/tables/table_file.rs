@@ -113,11 +113,8 @@ impl TableFile {
 
     /// The file's bytes. Only a resident table is mapped: the values that a program keeps would keep an evicted map alive.
     pub(super) fn bytes(self: &Arc<Self>, is_resident: bool) -> Result<Arc<dyn ByteSource>> {
-        let (len, size) = (self.len().map_err(|e| self.fail(e))?, self.meta.size);
-        if len != size {
-            let what = format!("the file has {len} bytes, but the MANIFEST says {size}");
-            return Err(Error::corruption(&self.path(), len.min(size), what));
-        }
+        let len = self.len().map_err(|e| self.fail(e))?;
+        self.check_len(len)?;
         let this = self.clone();
         if !(is_resident && self.may_be_mapped()) {
             let file = LazyFile::new(&self.dir.env, len, move || this.open());
@@ -129,6 +126,21 @@ impl TableFile {
         let open =
             move || Ok(this.open().ok().filter(|file| file.len() == len).unwrap_or_else(|| spare.clone()));
         Ok(Arc::new(MappedTable::new(map, LazyFile::new(&self.dir.env, len, open), &self.dir.read_mode)))
+    }
+
+    /// The file's bytes as the device has them.
+    pub(super) fn open_direct(&self) -> Result<Arc<dyn ByteSource>> {
+        let file = self.at_path(|path| self.dir.env.open_direct(path)).map_err(|e| self.fail(e))?;
+        self.check_len(file.len()).map(|()| file)
+    }
+
+    fn check_len(&self, len: u64) -> Result<()> {
+        let size = self.meta.size;
+        if len != size {
+            let what = format!("the file has {len} bytes, but the MANIFEST says {size}");
+            return Err(Error::corruption(&self.path(), len.min(size), what));
+        }
+        Ok(())
     }
 
     fn fail(&self, error: io::Error) -> Error {

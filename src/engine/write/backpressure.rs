@@ -119,14 +119,7 @@ impl Progress {
     }
 }
 
-/// Fails if the keyspace is at a hard limit, and damaged tables or a full disk block its compactions.
-fn check_compactable(keyspace: &KeyspaceState) -> Result<()> {
-    if is_at_hard_limit(keyspace) {
-        keyspace.unreadable.check()?;
-    }
-    check_room(keyspace)
-}
-
+/// Fails if the keyspace is at a hard limit, and a full disk blocks its compactions.
 fn check_room(keyspace: &KeyspaceState) -> Result<()> {
     if !is_at_hard_limit(keyspace) {
         return Ok(());
@@ -169,7 +162,7 @@ impl Backpressure {
     ///
     /// # Errors
     /// `Busy` if writers are stopped and `no_stall` is set. The error of the background work that the write waits for, if
-    /// that work fails or a damaged table blocks it. `ReadOnly` or `Closed` if the store stops accepting writes meanwhile.
+    /// that work fails. `ReadOnly` or `Closed` if the store stops accepting writes meanwhile.
     #[inline]
     pub(crate) fn wait(
         &self,
@@ -339,7 +332,7 @@ impl Backpressure {
                 break;
             }
             self.store.health.full_disk.check()?;
-            self.for_each_written(keyspace, check_compactable)?;
+            self.for_each_written(keyspace, check_room)?;
             if !self.workers.stepped {
                 self.workers.wake();
                 self.progress.wait(seen, None);

@@ -5,6 +5,7 @@
 //! of longer ones.
 
 mod live;
+mod scrubbing;
 #[cfg(target_os = "linux")]
 mod surroundings;
 mod unreadable;

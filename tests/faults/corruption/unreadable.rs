@@ -109,6 +109,28 @@ fn writing_goes_on_while_the_table_waits() {
 }
 
 #[test]
+fn runs_that_are_stuck_behind_a_damaged_table_stop_no_writer() {
+    let env = SimEnv::new();
+    let db = open(&env, true);
+    db.pause_compaction().unwrap();
+    // Writers stop at 24 runs.
+    (0..30).for_each(|_| write(&db, 0..KEYS, "old").unwrap());
+    db.close().unwrap();
+    for (path, len) in env.files().into_iter().filter(|(path, _)| path.ends_with(".sst")) {
+        env.flip(path, len / 3, 1).unwrap();
+    }
+    let db = open(&env, true);
+    for round in 0..100 {
+        step(&db);
+        let options = esker::WriteOptions::new(Durability::Buffered).no_stall(true);
+        db.put_with(key(1), round.to_string(), options).unwrap();
+        db.flush().unwrap();
+    }
+    let runs = db.stats().keyspaces[0].levels[0].runs;
+    assert!((30..40).contains(&runs), "newer runs are merged, but L0 has {runs}");
+}
+
+#[test]
 fn without_the_option_the_store_becomes_read_only() {
     let (_env, db) = damaged(false);
     let written = (0..4).try_for_each(|_| {

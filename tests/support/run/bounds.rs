@@ -27,12 +27,13 @@ const OWN_DESCRIPTORS: u64 = 4;
 const OPEN_SEGMENTS: u64 = 64;
 
 /// A failure may leave these small files. Their next writing replaces them.
-const SIDE_FILES: [&str; 7] = [
+const SIDE_FILES: [&str; 8] = [
     "KEYS.tmp",
     "KEYS.copy.tmp",
     "BYPASSED.tmp",
     "CHANGES.tmp",
     "CHECKSUMS.tmp",
+    "SCRUB.tmp",
     "STORE-ID.tmp",
     "STORE-ORIGIN.tmp",
 ];

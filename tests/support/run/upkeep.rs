@@ -145,7 +145,24 @@ impl World {
         for _ in 0..count {
             ok("step_background", call!(Db::step_background(self.db()?)))?;
         }
+        if count.is_multiple_of(3) {
+            self.scrub()?;
+        }
         self.poll_commits()
+    }
+
+    /// A whole pass must take no table for damaged, whatever has made it.
+    fn scrub(&mut self) -> Check {
+        if self.may_fail() || self.store.workers != Workers::Stepped {
+            return Ok(());
+        }
+        ok("set_scrubbing", call!(Db::set_scrubbing(self.db()?, None, Duration::ZERO)))?;
+        ok("scrub_now", call!(Db::scrub_now(self.db()?)))?;
+        self.settle()?;
+        let stats = call!(Db::scrub_stats(self.db()?));
+        ensure!(!stats.is_requested && stats.mended_files == 0, "scrubbing ends with {stats:?}");
+        ensure!(self.db()?.stats().unreadable_tables == 0, "scrubbing takes an intact table for damaged");
+        Ok(())
     }
 
     /// Runs the background work that is due.

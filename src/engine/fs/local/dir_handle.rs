@@ -5,6 +5,7 @@
 //! in two directories. So a store opens its directory once, and opens each file by its name in it (openat(2) and similar calls).
 //! Paths that do not begin with the store's path are looked up as usual.
 
+use crate::fs::direct::Direct;
 use crate::fs::lock::{Identity, LockDir};
 use crate::fs::mapped_log::MappedLog;
 use crate::fs::positioned::Positioned;
@@ -153,6 +154,10 @@ impl Env for DirHandleEnv {
 
     fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         Ok(Arc::new(Positioned::new(self.open_file(path, OFlags::RDONLY)?, true)?))
+    }
+
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
+        Ok(Arc::new(Direct::new(self.open_file(path, OFlags::RDONLY)?)?))
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {

@@ -61,6 +61,11 @@ impl Env for LocalEnv {
         Ok(Arc::new(Positioned::new(File::open(path)?, true)?))
     }
 
+    #[cfg(target_os = "linux")]
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
+        Ok(Arc::new(super::direct::Direct::new(File::open(path)?)?))
+    }
+
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         mmap::map(&File::open(path)?, len)
     }

@@ -1,0 +1,177 @@
+//! The steps of [scrubbing](crate::scrub): each reads one table from the device, or ends a pass.
+//!
+//! The table is opened anew and without the block cache, so its footer, index and filter are read too.
+
+use super::new_tables::forget_removed_tables;
+use super::replace_damaged::rescue;
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::keyspaces::KeyspaceState;
+use crate::manifest::{FileMeta, VersionEdit};
+use crate::scrub::{PacedFile, Pass};
+use crate::store::Core;
+use crate::sync::std_try_lock;
+use esker_table::BlockSource;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// A live table. Unlike its `FileMeta`, this does not keep the file.
+struct Target {
+    keyspace: Arc<KeyspaceState>,
+    number: u64,
+    size: u64,
+}
+
+impl Target {
+    fn meta(&self) -> Option<Arc<FileMeta>> {
+        let version = self.keyspace.version();
+        let found = version.all_tables().find(|table| table.number == self.number);
+        found.filter(|_| !self.keyspace.is_dropped()).cloned()
+    }
+}
+
+/// Does a step, if one is due. Returns whether it was.
+pub(crate) fn scrub_step(core: &Core) -> bool {
+    let (scrubber, env) = (&core.scrubber, &core.store.env);
+    let Some(_turn) = std_try_lock(&scrubber.turn) else { return false };
+    let requests = scrubber.state().requests;
+    if !scrubber.state().is_due(env.monotonic()) {
+        return false;
+    }
+    match advance(core, requests) {
+        Ok(()) | Err(Error::Closed) => scrubber.state().stats.error = None,
+        Err(error) => {
+            scrubber.state().note_failure(&error, env.monotonic());
+            core.store.events.report(&error);
+        }
+    }
+    if scrubber.state().is_save_due(env.monotonic()) {
+        save_scrubbing(core);
+    }
+    true
+}
+
+fn advance(core: &Core, requests: u64) -> Result<()> {
+    let (mut tables, env) = (live_tables(core), &core.store.env);
+    let mut state = core.scrubber.state();
+    if state.requests != requests {
+        return Ok(());
+    }
+    if state.bookmark.pass.is_none() {
+        let end = tables.iter().map(|table| table.number + 1).max().unwrap_or(0);
+        state.begin_pass(Pass { left: 0..end, began_millis: env.now_millis() }, env.monotonic());
+    }
+    state.bookmark.suspects.retain(|&number| tables.iter().any(|table| table.number == number));
+    let suspects = state.bookmark.suspects.clone();
+    let left = state.bookmark.pass.as_ref().map(|pass| pass.left.clone()).unwrap_or_default();
+    tables.retain(|table| left.contains(&table.number) || suspects.contains(&table.number));
+    state.stats.left_bytes = tables.iter().map(|table| table.size).sum();
+    drop(state);
+    match tables.into_iter().min_by_key(|table| (!suspects.contains(&table.number), table.number)) {
+        Some(table) => scrub_table(core, &table, requests),
+        None => end_pass(core, requests),
+    }
+}
+
+fn live_tables(core: &Core) -> Vec<Target> {
+    let (_survey, mut tables) = (core.survey(), Vec::new());
+    for keyspace in core.all_keyspaces() {
+        for file in keyspace.version().files() {
+            tables.push(Target { keyspace: keyspace.clone(), number: file.number(), size: file.len() });
+        }
+    }
+    tables
+}
+
+fn scrub_table(core: &Core, table: &Target, requests: u64) -> Result<()> {
+    match verify(core, table, requests) {
+        // It has failed before, so it is written anew while that is possible.
+        Ok(()) if table.keyspace.unreadable.has(table.number) => {
+            _ = rescue(core, &table.keyspace, table.number)
+        }
+        Ok(()) => {}
+        Err(error @ (Error::Closed | Error::Io { action: "open", .. })) => return Err(error),
+        Err(damage) => note_damage(core, table, &damage),
+    }
+    let mut state = core.scrubber.state();
+    if state.requests == requests {
+        state.move_past(table.number);
+    }
+    Ok(())
+}
+
+/// Reads a table from the device. Fails with `Closed` if it has left the table before the end.
+fn verify(core: &Core, table: &Target, requests: u64) -> Result<()> {
+    let survey = core.survey();
+    let Some(meta) = table.meta() else { return Ok(()) };
+    let (format, file) = core.caches.tables.open_direct(&meta)?;
+    let file = Arc::new(PacedFile::new(file, &meta.guard, core.scrubber.clone(), requests));
+    let path = core.caches.tables.path(table.number);
+    // This is the first read of the step, so it does not wait.
+    let plain = core.store.keys().open_table(file.clone(), &path, meta.key_source.as_ref());
+    drop((meta, survey));
+    let verdict = plain.and_then(|plain| {
+        let reader = format.open(BlockSource::new(plain));
+        reader.and_then(|reader| reader.verify()).map_err(|error| Error::table(&path, error))
+    });
+    if file.is_abandoned() { Err(Error::Closed) } else { verdict }
+}
+
+fn note_damage(core: &Core, table: &Target, damage: &Error) {
+    let Target { keyspace, number, .. } = table;
+    let is_known = keyspace.unreadable.has(*number);
+    // A failure to write is reported, and the table then counts as damaged.
+    let is_mended = rescue(core, keyspace, *number).unwrap_or(false);
+    if let Some(meta) = table.meta() {
+        meta.guard.mark_damaged();
+        keyspace.unreadable.add(*number, damage);
+        // A compaction may have replaced it just now.
+        forget_removed_tables(keyspace);
+        save_scrubbing(core);
+    }
+    if is_mended || !is_known {
+        report(core, core.caches.tables.path(*number), damage, is_mended);
+    }
+}
+
+fn report(core: &Core, path: PathBuf, damage: &Error, is_mended: bool) {
+    core.scrubber.state().stats.mended_files += u64::from(is_mended);
+    core.store.events.emit(&Event::Damage { path, what: damage.to_string(), is_mended });
+}
+
+fn end_pass(core: &Core, requests: u64) -> Result<()> {
+    scrub_manifest(core)?;
+    let mut state = core.scrubber.state();
+    if state.requests == requests {
+        state.end_pass();
+        drop(state);
+        save_scrubbing(core);
+        core.store.events.emit(&Event::ScrubEnd { unreadable_tables: damaged_tables(core).len() });
+    }
+    Ok(())
+}
+
+/// The store has all of its MANIFEST in memory, so it replaces a damaged one.
+fn scrub_manifest(core: &Core) -> Result<()> {
+    let Some((path, damage)) = core.store.versions.scrub()? else { return Ok(()) };
+    let writable = core.store.health.check_writable();
+    let replaced = writable.and_then(|()| core.log_and_apply(VersionEdit::default(), |_| ()));
+    report(core, path, &damage, replaced.is_ok());
+    replaced.map_err(|_| damage)
+}
+
+fn damaged_tables(core: &Core) -> Vec<u64> {
+    let all = core.all_keyspaces().into_iter().flat_map(|keyspace| keyspace.unreadable.all());
+    all.map(|(number, _)| number).collect()
+}
+
+/// Records the progress for the next opening. After a failure, that one only reads some tables again.
+pub(crate) fn save_scrubbing(core: &Core) {
+    if core.store.health.check_writable().is_ok()
+        && !core.settings.is_in_memory
+        && let Err(error) = core.scrubber.save(&core.store.dir, damaged_tables(core))
+        && !error.is_out_of_space()
+    {
+        core.store.events.report(&error);
+    }
+}
