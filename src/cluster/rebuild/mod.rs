@@ -15,7 +15,7 @@
 //! [accepts](Rebuild::accept) the loss.
 //!
 //! If a record of this store itself is damaged, the rebuild skips it. Reads of that key are refused until the record is
-//! healed.
+//! healed. For records that a source cannot read, see `damage.rs`.
 //!
 //! A store that joins a cluster copies each key from one member. If it becomes a replica of every key, it then
 //! compares its data with each member, and copies the ranges that differ.
@@ -23,6 +23,7 @@
 //! A store that is already serving requests and gains partitions copies only those partitions. It copies each from one member
 //! that has it. If that member fails, the copy begins again with another one, and skips what the store has by then.
 
+mod damage;
 mod ending;
 mod known;
 mod pace;
@@ -43,6 +44,7 @@ use crate::store::{
     StoreOutcome, first_key,
 };
 use crate::tree::CollectTree;
+use damage::Damage;
 use esker::Durability;
 use known::{Known, next_leaves};
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,6 +108,8 @@ pub(crate) enum Obstacle {
     Absent(Vec<NodeId>),
     /// These replicas are lost or lack data, and are a quorum of some keys.
     Loss(Vec<NodeId>),
+    /// This member cannot read some records, and too few other replicas have sent them.
+    Damage(NodeId),
 }
 
 /// The rebuild of this node's store.
@@ -116,7 +120,8 @@ pub(crate) struct Rebuild {
     is_of_gained: bool,
     sources: BTreeMap<NodeId, SourceProgress>,
     /// The second pass of a joining store: the leaves to read from each member once all `sources` were read. Its requests carry
-    /// this store's digests, so that members send only the leaves that differ.
+    /// this store's digests, so that members send only the leaves that differ. Damage in a source
+    /// causes such a pass too.
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
     /// Whether the second pass has begun: all data was copied once, and `rest` has replaced `sources`.
     reads_rest: bool,
@@ -132,6 +137,7 @@ pub(crate) struct Rebuild {
     obstacle: Option<Obstacle>,
     /// Since when it has waited only for members that cannot be reached.
     absent_since: Option<Duration>,
+    damage: Damage,
 }
 
 impl Rebuild {
@@ -171,11 +177,12 @@ impl Rebuild {
     }
 
     /// Whether to begin again with other sources: a source of gained leaves cannot send them, and the members have changed since
-    /// it was chosen.
+    /// it was chosen. Or a member may now have the records that were damaged.
     pub(crate) fn needs_other_sources(&self, view: &ClusterView) -> bool {
         let unread = || self.sources.iter().filter(|(_, source)| source.gained.is_some() && !source.done);
         let is_gone = |node: &NodeId| !view.members.contains_key(node);
         unread().map(|(node, _)| node).chain(self.rest.keys()).any(is_gone)
+            || !self.accepted && self.damage.is_outdated(view)
             || !self.reads_rest
                 && unread().any(|(node, _)| !view.is_readable(*node))
                 && !view.readable().eq(self.senders.iter().copied())
@@ -194,12 +201,12 @@ impl Rebuild {
     /// Accepts the loss of data that cannot be found. Members that cannot be reached are no longer waited for. Does nothing while
     /// there is no obstacle: the operator cannot have meant a loss that nobody has reported.
     pub(crate) fn accept(&mut self) {
-        self.accepted |= self.obstacle.is_some();
+        self.accepted |= self.obstacle().is_some();
     }
 
     /// Returns the condition that blocks the rebuild and needs an operator, if there is one.
     pub(crate) fn obstacle(&self) -> Option<&Obstacle> {
-        self.obstacle.as_ref()
+        self.obstacle.as_ref().or(self.damage.obstacle.as_ref())
     }
 
     /// The number of records stored so far.
@@ -304,8 +311,9 @@ impl Rebuild {
         // Records that this source cannot read come from the other replicas.
         source.incomplete |= !ready || !page.is_whole();
         source.was_rebuilding |= !ready;
-        let Page { mut records, next, .. } = page;
         let Some(&keyspace) = self.keyspaces.get(source.keyspace) else { return };
+        self.damage.note(node, source, keyspace, &page);
+        let Page { mut records, next, .. } = page;
         if self.is_of_gained {
             // Skip records without siblings. They hold only a clock, which the other replicas have anyway.
             records.retain(|record| !record.set.siblings().is_empty());

@@ -1,7 +1,8 @@
 //! Mending: replaces damaged tables of the engine after the data that they lost came back from other replicas.
 //!
-//! A compaction that meets a damaged table skips that table. Reads of its damaged blocks fail. Once the lost data is back, the
-//! store *gives up* the table, which allows the engine to replace it. The steps depend on the kind of table:
+//! Scrubbing or a compaction finds a damaged table, and compactions skip it. Reads of its damaged blocks fail.
+//! Once the lost data is back, the store *gives up* the table, which allows the engine to replace it. The steps
+//! depend on the kind of table:
 //!
 //! - **Tables of records.** The store recomputes the digests of the table's key range, without the damaged records. The digests
 //!   then differ from those of other replicas, so anti-entropy finds the keys and heals them. Next, the store verifies a period
@@ -9,6 +10,7 @@
 //!   The store then gives up the table.
 //! - **Tables of separate values.** The store reads the values of all records in the table's key range. If a value is damaged,
 //!   its record is healed from other replicas. Once all values can be read, the store gives up the table.
+//!   It reads the values once more when the table is gone, because a cache may have hidden the damage.
 //!
 //! The engine replaces the table with a new one that has only the intact entries. Then the store recomputes the digests of the
 //! range once more. Until that is done, a read that asks only this replica may return an older value of a lost key.
@@ -58,6 +60,11 @@ struct DamagedHeads {
 /// A damaged table of separate values.
 #[derive(Debug)]
 struct DamagedBodies {
+    table: UnreadableTable,
+    /// Whether the engine had replaced the table before the current pass began.
+    is_replaced: bool,
+    /// Whether such a pass has found no damage.
+    is_mended: bool,
     /// The storage key of the next record to read.
     from: Vec<u8>,
     /// Whether the current pass over the records has found a damaged value.
@@ -160,7 +167,7 @@ impl Mender {
         let (name, damaged) = (replicated.bodies.name(), replicated.bodies.unreadable_tables());
         let mut mending = locked(&self.mending);
         let is_there = |number| damaged.iter().any(|damaged| damaged.number == number);
-        mending.bodies.retain(|(keyspace, number), _| keyspace != name || is_there(*number));
+        mending.bodies.retain(|_, bodies| !bodies.is_mended);
         for table in &damaged {
             let id = (name.to_owned(), table.number);
             if !mending.bodies.contains_key(&id) {
@@ -169,7 +176,13 @@ impl Mender {
                 let _stripes = self.records.stripes.lock_all();
                 replicated.keep_clears_again(&self.records.engine)?;
             }
-            let bodies = mending.bodies.entry(id).or_insert_with(|| DamagedBodies::new(table));
+            mending.bodies.entry(id).or_insert_with(|| DamagedBodies::new(table));
+        }
+        for (_, bodies) in mending.bodies.iter_mut().filter(|((keyspace, _), _)| keyspace == name) {
+            let table = &bodies.table.clone();
+            if !bodies.is_replaced && !is_there(table.number) {
+                (bodies.is_replaced, bodies.from) = (true, DamagedBodies::new(table).from);
+            }
             // A clock that was set back does not prolong the pause.
             if !(1..=PAUSE_MILLIS).contains(&bodies.next_millis.saturating_sub(wall_millis)) {
                 self.read_bodies(replicated, table, bodies, wall_millis, mended);
@@ -213,6 +226,7 @@ impl Mender {
                 *bodies =
                     DamagedBodies { next_millis: wall_millis + PAUSE_MILLIS, ..DamagedBodies::new(table) };
             }
+            None if bodies.is_replaced => bodies.is_mended = true,
             None => replicated.bodies.give_up_unreadable(table.number),
         }
         mended.unreadable.extend(found.into_iter().map(|key| (replicated.definition.id, key)));
@@ -223,7 +237,14 @@ impl DamagedBodies {
     fn new(table: &UnreadableTable) -> DamagedBodies {
         // The key of a value begins with the storage key of its record, which begins with the token.
         let token = &table.first_key[..table.first_key.len().min(TOKEN_LEN)];
-        DamagedBodies { from: token.to_vec(), found_damage: false, next_millis: 0 }
+        DamagedBodies {
+            table: table.clone(),
+            is_replaced: false,
+            is_mended: false,
+            from: token.to_vec(),
+            found_damage: false,
+            next_millis: 0,
+        }
     }
 }
 
