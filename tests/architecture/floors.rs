@@ -43,19 +43,19 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine",
         "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < encryption < record \
-         workers < key_file manifest wal < batch < context image tables < salvage < value_tables < read < compaction \
+         workers < key_file manifest wal < batch < context image scrub tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
          changes tools transaction < scope < typed",
     ),
     (
         "src/engine/api",
         "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < \
-         conditions db table_files < builder compactions definitions ingest_files < in_memory keys reader",
+         conditions db table_files < builder compactions definitions ingest_files < in_memory keys reader scrubbing",
     ),
     (
         "src/engine/background",
         "interrupts keepers simulation < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
-         replace_damaged slices < scheduler < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
+         replace_damaged slices < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (
@@ -79,7 +79,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/fs",
-        "cgroup eviction filename lock_owner polling system < lazy_file quota reserve_file < held_file lending simulated \
+        "cgroup direct eviction filename lock_owner polling system < lazy_file quota reserve_file < held_file lending simulated \
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
@@ -108,6 +108,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/retention", "frontier ledger"),
     ("src/engine/salvage", "entries < candidate"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
+    ("src/engine/scrub", "bookmark < scrubber < paced_file"),
     (
         "src/engine/store",
         "backup_lag descent directory marks reserve settings surveys < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
@@ -178,7 +179,7 @@ const FLOORS: &[(&str, &str)] = &[
         "limits version < fields malformed < causal checksum consensus refusal < cluster request < body < \
          frame",
     ),
-    ("src/cluster/rebuild", "ending known pace promises share"),
+    ("src/cluster/rebuild", "damage ending known pace promises share"),
     ("src/cluster/replica", "pending < clear < questions"),
     ("src/cluster/request", "level < request < session"),
     (

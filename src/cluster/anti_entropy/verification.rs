@@ -50,5 +50,14 @@ impl Verification {
                 || self.differing.get(&(node, keyspace)).is_some_and(BTreeSet::is_empty)
         };
         view.others().all(|node| view.keyspaces.iter().all(|keyspace| is_verified(node, keyspace.id)))
+            && !holds_last_copies(view)
     }
+}
+
+/// Whether this node is the only replica of keys that should have several, as while a second node joins. Nobody
+/// can vouch for those keys then, and a verification would let the store give up a damaged table.
+fn holds_last_copies(view: &ClusterView) -> bool {
+    let replicated = view.keyspaces.iter().filter(|keyspace| keyspace.replicas > 1);
+    let mut sets = replicated.flat_map(|keyspace| view.replica_sets(keyspace));
+    sets.any(|set| set.ring.iter().filter(|node| view.members.contains_key(node)).eq([&view.me]))
 }

@@ -60,6 +60,7 @@ impl Copying {
         rebuild.tick(replica.served, cluster.config.copy_pause, view, out);
         let is_copied = joins && !protected!(cluster.config, CopyBeforeJoin);
         if (is_copied || rebuild.check_done(view, out.now.monotonic))
+            && cluster.state().is_some_and(|state| rebuild.check_damage(state, view))
             && !cluster.formation.has_unstored_loss()
         {
             let what = format!("the rebuild is done, {} records were pulled", rebuild.records());
@@ -91,7 +92,7 @@ impl Copying {
         let Some(state) = cluster.state() else { return };
         let rebuild = self.rebuild.get_or_insert_with(|| Rebuild::of_gained(state, view));
         rebuild.tick(replica.served, cluster.config.copy_pause, view, out);
-        if rebuild.has_read_all() {
+        if rebuild.has_read_all() && rebuild.check_damage(state, view) {
             let records = rebuild.records();
             let why = match change {
                 Reshaping::Leaves(leaver) if !view.members.contains_key(&leaver) => {

@@ -72,11 +72,11 @@ pub use digests::{
 pub use failure::{OpenError, StoreFailure};
 pub use identity::{Continuity, Identity};
 pub use keyspace::{KeyspaceDefinition, KeyspaceId};
-pub(crate) use layout::first_key;
 pub use layout::{
     INTERNAL_KIND, LEAVES, MAX_USER_KEY_LEN, REPLICATED_KIND, counted_pair_bytes, is_collection_page,
     is_internal,
 };
+pub(crate) use layout::{first_key, leaf_of};
 pub use offline::{DirectoryOptions, Offline};
 pub(crate) use operation::sibling_of;
 pub use operation::{

@@ -241,6 +241,11 @@ pub(super) fn obstacle_text(seen: &NodeView<'_>) -> Option<String> {
             "it waits for {}, which may have what is missing: start it again; if its data is lost too, say so with {accept}",
             names(seen, absent)
         ),
+        Obstacle::Damage(source) => format!(
+            "it cannot copy some keys: they are damaged on {}, and nobody else need have had them. Start the nodes that are down, or \
+             put back the damaged file and restart that node; or go on with what is left: {accept}",
+            seen.cluster.name(*source)
+        ),
         Obstacle::Loss(lacking) => format!(
             "acknowledged writes may be gone: {} lost data, and nobody else need have had them. Put back a directory that has them, \
              or a backup; or go on with what is left: {accept}",

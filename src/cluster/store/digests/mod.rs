@@ -59,6 +59,8 @@ pub(crate) struct RangeDigests {
     count: Mutex<Option<ChunkCount>>,
     /// True while the store recomputes all digests to check the digests in the tables, and has found no mismatch so far.
     files_agree: AtomicBool,
+    /// Whether a recount has left out unreadable records since the store was opened.
+    has_omitted: AtomicBool,
 }
 
 impl RangeDigests {
@@ -104,6 +106,11 @@ impl RangeDigests {
         uncounted.chunks.is_empty() && !uncounted.counting
     }
 
+    /// Whether a store with equal digests has all records of this one, also those that cannot be read here.
+    pub(crate) fn cover_all_records(&self) -> bool {
+        self.are_complete() && !self.has_omitted.load(Ordering::Relaxed)
+    }
+
     /// Notes that the digest of a leaf may be wrong. [`StoreOperation::Recount`](super::StoreOperation::Recount) corrects
     /// it.
     pub(crate) fn count_again(&self, leaf: u16) {
@@ -143,7 +150,9 @@ impl RangeDigests {
             *count = Some(ChunkCount::begin(chunk, &self.sums, engine.db.snapshot()));
         }
         if let Some(chunk) = &mut *count
-            && chunk.step(&self.sums, heads, ends)
+            && chunk.step(&self.sums, heads, ends, || {
+                self.has_omitted.store(true, Ordering::Relaxed)
+            })
         {
             chunk.correct(&self.sums, || self.doubt_files());
             *count = None;

@@ -4,7 +4,7 @@ use super::sums::{ChunkSums, Sums};
 use super::tree::{CHUNK, share_of, tokens_of};
 use crate::causality::Ends;
 use crate::store::layout::{self, leaf_of};
-use crate::store::record::{RecordDot, each_record, newest};
+use crate::store::record::{RecordDot, each_record_noting, newest};
 use esker::{Keyspace, Snapshot};
 use std::collections::BTreeSet;
 
@@ -48,34 +48,43 @@ impl ChunkCount {
         ChunkCount { first, sums: sums.chunk(first), counted: ChunkSums::new(), snapshot, from }
     }
 
-    /// Adds the next records to `counted`. Returns `true` at the end.
-    pub(super) fn step(&mut self, sums: &Sums, heads: &Keyspace, ends: &Ends) -> bool {
+    /// Adds the next records to `counted`. Returns `true` at the end. Calls `omits` if some cannot be read.
+    pub(super) fn step(&mut self, sums: &Sums, heads: &Keyspace, ends: &Ends, omits: impl Fn()) -> bool {
         let (mut seen, last) = (0, tokens_of(self.first + (CHUNK as u16 - 1)).1);
         let counted = &mut self.counted;
         let start = std::mem::take(&mut self.from);
-        let next = each_record(heads, &self.snapshot, start, |storage_key, head| {
-            if seen == COUNTED_RECORDS || layout::token(storage_key) > last {
-                return false;
-            }
-            seen += 1;
-            let Some(head) = head else { return true };
-            // Digests include cleared writes as long as records hold them.
-            let mut held = Vec::new();
-            let is_readable = newest::each_dot(head, |dot| {
-                if let RecordDot::Held(_) = dot {
-                    held.push(share_of(dot, ends));
+        let next = each_record_noting(
+            heads,
+            &self.snapshot,
+            start,
+            |_| omits(),
+            |storage_key, head| {
+                if seen == COUNTED_RECORDS || layout::token(storage_key) > last {
+                    return false;
                 }
-            });
-            for (end, hash) in held.into_iter().filter(|_| is_readable.is_ok()) {
-                let Some(end) = end.map_or(Some(None), |end| sums.counted_in(end).map(Some)) else {
-                    continue;
-                };
-                let sum =
-                    &mut counted.entry(end).or_insert([0; CHUNK])[usize::from(leaf_of(storage_key)) % CHUNK];
-                *sum = sum.wrapping_add(hash);
-            }
-            true
-        });
+                seen += 1;
+                let Some(head) = head else { return true };
+                // Digests include cleared writes as long as records hold them.
+                let mut held = Vec::new();
+                let is_readable = newest::each_dot(head, |dot| {
+                    if let RecordDot::Held(_) = dot {
+                        held.push(share_of(dot, ends));
+                    }
+                });
+                if is_readable.is_err() {
+                    omits();
+                }
+                for (end, hash) in held.into_iter().filter(|_| is_readable.is_ok()) {
+                    let Some(end) = end.map_or(Some(None), |end| sums.counted_in(end).map(Some)) else {
+                        continue;
+                    };
+                    let sum = &mut counted.entry(end).or_insert([0; CHUNK])
+                        [usize::from(leaf_of(storage_key)) % CHUNK];
+                    *sum = sum.wrapping_add(hash);
+                }
+                true
+            },
+        );
         let Some(next) = next.filter(|next| layout::token(next) <= last) else { return true };
         self.from = next;
         false

@@ -31,7 +31,7 @@ pub(crate) fn read(
         let sum = || replicated.digests.parts(DigestRange::ALL, slice::from_ref(leaves));
         *digest != 0
             && *digest == sum().into_iter().fold(0, u64::wrapping_add)
-            && replicated.digests.are_complete()
+            && replicated.digests.cover_all_records()
     };
     let is_next = |next: &&CopiedLeaves| u32::from(leaf_of(from)) < next.leaves.end && !is_equal(next);
     let (mut page, mut used, passing) = (Page::default(), 0, Cell::new(None));
