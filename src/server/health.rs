@@ -137,6 +137,10 @@ fn own_problems(server: &Server) -> Vec<Problem> {
         let severity = if is_alone { Severity::Warning } else { Severity::UnsafeToStop };
         problems.push(Problem::new("damaged_table", severity, text.to_owned()));
     }
+    if let Some(error) = server.db.scrub_stats().error {
+        let text = format!("scrubbing cannot go on, so damage may stay unnoticed; remove the cause: {error}");
+        problems.push(Problem::new("scrub_fails", Severity::Warning, text));
+    }
     problems.extend(stats.backup.iter().flat_map(backup_problems));
     problems.extend(stopped_commands(server));
     for text in server.config.unclear_options() {

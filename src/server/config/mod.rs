@@ -68,6 +68,8 @@ pub(crate) struct Config {
     pub(crate) memory_budget: u64,
     /// In bytes a second, or 0 for no limit.
     pub(crate) compaction_rate: u64,
+    /// In bytes a second, or 0 for no scrubbing.
+    pub(crate) scrub_rate: u64,
     /// The size limit of the cache in bytes, or 0 if the server is not a cache.
     pub(crate) maxmemory: u64,
     pub(crate) maxmemory_policy: Eviction,
@@ -154,6 +156,7 @@ impl Default for Config {
             durability: Durability::Synced,
             memory_budget: memory::default_budget(),
             compaction_rate: 0,
+            scrub_rate: 4 << 20,
             maxmemory: 0,
             maxmemory_policy: Eviction::None,
             max_pair_bytes: DEFAULT_PAIR_BYTES,

@@ -245,6 +245,19 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         show: |c| value::show_size(c.compaction_rate),
     },
     OptionInfo {
+        name: "scrub-rate",
+        kind: "size",
+        what: "The bytes a second at which the node rereads its tables to find damage, after each start \
+               and then daily. 0 switches that off.",
+        set: |c, v| {
+            let text = v.text()?;
+            value::size(text, 0, 0)
+                .or_else(|_| value::size(text, 64 << 10, 1 << 40))
+                .map(|n| c.scrub_rate = n)
+        },
+        show: |c| value::show_size(c.scrub_rate),
+    },
+    OptionInfo {
         name: "maxmemory",
         kind: "size as in Redis",
         what: "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and joins no cluster. `1m` is a million \

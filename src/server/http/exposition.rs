@@ -239,6 +239,7 @@ fn store(page: &mut Exposition, server: &Server) {
         "Bytes written to disk for each byte that users wrote.",
         stats.write_amplification,
     );
+    scrubbing(page, &server.db.scrub_stats());
     if let Some(backup) = &stats.backup {
         let help = "No write that is older than this is missing from the continuous backup.";
         page.gauge("esker_backup_lag_seconds", help, backup.lag.as_secs_f64());
@@ -251,6 +252,19 @@ fn store(page: &mut Exposition, server: &Server) {
             page.sample(name, &[("keyspace", &keyspace.name), ("level", &number)], &level.bytes);
         }
     }
+}
+
+fn scrubbing(page: &mut Exposition, stats: &esker::stats::ScrubStats) {
+    page.counter("esker_scrub_read_bytes_total", "Bytes that scrubbing has read.", stats.read_bytes);
+    let help = "Damaged files that were written anew from memory.";
+    page.counter("esker_scrub_mended_files_total", help, stats.mended_files);
+    page.gauge("esker_scrub_left_bytes", "Bytes that the current pass has yet to read.", stats.left_bytes);
+    let help = "Every table was read or written since this time. 0 until a pass has ended.";
+    page.gauge(
+        "esker_scrub_all_read_timestamp_seconds",
+        help,
+        stats.all_read_since_millis.unwrap_or(0) / 1000,
+    );
 }
 
 /// A counter that `/status` shows too: its name, what it counts, and its value.

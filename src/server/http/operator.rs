@@ -73,7 +73,9 @@ pub(super) async fn allow_move(Call { server, query, .. }: Call) -> Result<Strin
 
 pub(super) async fn accept_loss(Call { server, .. }: Call) -> Result<String, Refused> {
     let status = status(&server).await?;
-    if status.ready && status.forgotten.is_none() {
+    let is_whole =
+        |status: &NodeStatus| status.ready && status.obstacle.is_none() && status.forgotten.is_none();
+    if is_whole(&status) {
         return Err(conflict("this node is not missing any data that it knows of"));
     }
     if status.obstacle.is_none() && status.forgotten.is_none() {
@@ -82,7 +84,7 @@ pub(super) async fn accept_loss(Call { server, .. }: Call) -> Result<String, Ref
         ));
     }
     server.node.tell(Event::AcceptLoss);
-    let is_done = until(&server, &|status| status.ready && status.forgotten.is_none()).await;
+    let is_done = until(&server, &is_whole).await;
     let when = if is_done { "" } else { ", once it has read what other nodes have" };
     Ok(format!("this node goes on with the data that is left{when}"))
 }

@@ -1,5 +1,7 @@
 //! `POST /repair` compares the data of this node with that of all other replicas now, and exchanges what differs. Anti-entropy
 //! does the same all the time, at a slower pace. `?keyspace=K` limits it to a replicated keyspace. `GET` returns the progress.
+//!
+//! A comparison uses stored digests, and so misses damage. `POST /scrub` reads all tables of this node now.
 
 use super::call::{Call, Refused, bad_request, conflict, not_found, value};
 use super::node_state::status;
@@ -19,7 +21,32 @@ pub(super) async fn repair(Call { server, is_post, query, .. }: Call) -> Result<
     let Some(repair) = status.repair else { return Ok(json!({ "state": "none" })) };
     let missed: Vec<String> = repair.missed.iter().map(ToString::to_string).collect();
     let state = if repair.done { "done" } else { "running" };
-    Ok(json!({ "state": state, "sent": repair.sent, "fetched": repair.fetched, "missed": missed }))
+    Ok(json!({
+        "state": state,
+        "sent": repair.sent,
+        "fetched": repair.fetched,
+        "missed": missed,
+        "damaged_tables": server.db.stats().unreadable_tables,
+    }))
+}
+
+pub(super) async fn scrub(Call { server, is_post, .. }: Call) -> Result<Value, Refused> {
+    if is_post {
+        server.db.scrub_now().map_err(conflict)?;
+    }
+    let stats = server.db.scrub_stats();
+    let state = match stats.error {
+        Some(_) => "failed",
+        None if stats.is_requested => "running",
+        None if stats.passes > 0 => "done",
+        None => "none",
+    };
+    Ok(json!({
+        "state": state,
+        "reason": stats.error,
+        "left_bytes": stats.left_bytes,
+        "damaged_tables": server.db.stats().unreadable_tables,
+    }))
 }
 
 /// Checks whether the node can compare its data with others now.

@@ -41,7 +41,7 @@ static OPEN: [Route; 8] = [
 ];
 
 /// The routes that only [an operator](check_operator) may use.
-static COMMANDS: [Route; 20] = [
+static COMMANDS: [Route; 21] = [
     (&["GET", "POST"], "/adopt", Json(|call| Box::pin(adopt::adopt(call)))),
     (&["GET", "POST"], "/drain", Json(|call| Box::pin(drain::drain(call)))),
     (&["DELETE"], "/drain", Line(|call| Box::pin(drain::cancel(call)))),
@@ -51,6 +51,7 @@ static COMMANDS: [Route; 20] = [
     (&["POST"], "/replace", Line(|call| Box::pin(operator::replace(call)))),
     (&["POST"], "/accept-loss", Line(|call| Box::pin(operator::accept_loss(call)))),
     (&["GET", "POST"], "/repair", Json(|call| Box::pin(repair::repair(call)))),
+    (&["GET", "POST"], "/scrub", Json(|call| Box::pin(repair::scrub(call)))),
     (&["POST"], "/checkpoint", Line(|call| Box::pin(checkpoint::checkpoint(call)))),
     (&["POST"], "/backup", Bare(|call| Box::pin(backup::begin(call)))),
     (&["DELETE"], "/backup", Bare(|call| Box::pin(backup::end(call)))),
@@ -66,7 +67,7 @@ static COMMANDS: [Route; 20] = [
 
 const NO_ROUTE: &str = "there are /, /healthz, /readyz, /safe-to-stop, /metrics, /status, /key?key=KEY, /plan?change=NAME, and by POST \
                         /adopt?keyspace=NAME, /drain, /keyspace?name=NAME, /forget?node=ID, /move?node=ID, /replace?node=ID, \
-                        /accept-loss and /repair";
+                        /accept-loss, /scrub and /repair";
 
 /// The function of a route, by the form of its answers and refusals.
 enum Form {

@@ -53,7 +53,7 @@ fn databases(server: &Server) -> Vec<Value> {
 }
 
 fn store(server: &Server) -> Value {
-    let stats = server.db.stats();
+    let (stats, scrub) = (server.db.stats(), server.db.scrub_stats());
     json!({
         "path": server.db.path(),
         "durability": if server.config.durability == esker::Durability::Synced { "synced" } else { "buffered" },
@@ -64,6 +64,11 @@ fn store(server: &Server) -> Value {
         "memtable_bytes": stats.memtable_bytes,
         "wal_segments": stats.wal_segments,
         "unreadable_tables": stats.unreadable_tables,
+        "scrub": {
+            "bytes_per_second": server.config.scrub_rate,
+            "all_read_since_millis": scrub.all_read_since_millis,
+            "left_bytes": scrub.left_bytes,
+        },
         "read_only": why_no_writes(&stats),
         "backup": stats.backup.as_ref().map(|backup| {
             json!({ "seqno": backup.seqno, "lag_seconds": backup.lag.as_secs_f64(), "error": backup.error })

@@ -1,5 +1,5 @@
-//! Watches the store while the server runs. Logs damaged tables, problems of the backup, and when the store
-//! begins to refuse writes or accepts them again.
+//! Watches the store while the server runs. Starts its scrubbing. Logs damaged tables, problems of the backup,
+//! and when the store begins to refuse writes or accepts them again.
 
 use crate::health::backup_problems;
 use crate::server::{Server, why_no_writes};
@@ -9,9 +9,16 @@ use std::time::Duration;
 /// How often the store is checked.
 const EVERY: Duration = Duration::from_secs(1);
 
+/// How often a pass of scrubbing begins.
+const SCRUB_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// Writes a log message when a table is damaged or replaced, and when the store stops or resumes accepting writes. When the store
 /// accepts writes again, tells the node to accept them too. Runs until the future is dropped.
 pub(super) async fn watch_store(server: &Server) {
+    let rate = Some(server.config.scrub_rate).filter(|&rate| rate > 0 && !server.config.is_cache());
+    if let Err(error) = server.db.set_scrubbing(rate, SCRUB_EVERY) {
+        tracing::error!("the tables are not scrubbed until the node is restarted: {error}");
+    }
     let (mut refused, mut damaged) = (None, Vec::new());
     let mut of_backup = Vec::new();
     loop {

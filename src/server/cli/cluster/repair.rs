@@ -19,7 +19,10 @@ pub(crate) struct Repair {
     /// Only this replicated keyspace.
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
-    /// Print a JSON object with `sent`, `fetched` and `missed`.
+    /// First read all tables of the node from its disk, at full speed. A comparison alone finds no damage.
+    #[arg(long)]
+    scrub: bool,
+    /// Print a JSON object with `sent`, `fetched`, `missed` and `damaged_tables`.
     #[arg(long)]
     json: bool,
 }
@@ -29,16 +32,29 @@ impl Repair {
         let query = self.keyspace.as_ref().map(|name| format!("?keyspace={}", encoded(name)));
         let path = format!("/repair{}", query.unwrap_or_default());
         let failed = |why: Option<&str>| why.unwrap_or("the node was restarted: try again").to_owned();
+        if self.scrub {
+            self.login.follow("/scrub", "reading", left_to_read, &failed)?;
+        }
         let document = &self.login.follow(&path, "comparing", exchanged, &failed)?;
         let missed = texts(document, "missed");
-        let outcome = if missed.is_empty() { Outcome::Done } else { Outcome::Negative };
+        let damaged = number(document, "damaged_tables");
+        let outcome = if missed.is_empty() && damaged == 0 { Outcome::Done } else { Outcome::Negative };
         if self.json {
             print_line(document.to_string())?;
             return Ok(outcome);
         }
-        let equal =
-            if missed.is_empty() { "all replicas are equal" } else { "the replicas that answer are equal" };
-        print_line(format!("{equal}: {}", exchanged(document)))?;
+        let verdict = match damaged {
+            0 if missed.is_empty() => "all replicas are equal",
+            0 => "the replicas that answer are equal",
+            _ => "this node has damage that is not healed yet",
+        };
+        print_line(format!("{verdict}: {}", exchanged(document)))?;
+        if damaged > 0 {
+            print_line(format!(
+                "damaged tables: {damaged}. The node heals them from other replicas, if there are any. Stop no \
+                 other node while `esker cluster status` reports them"
+            ))?;
+        }
         for node in missed {
             print_line(format!(
                 "node {node} was not compared: it is down, not ready or read-only, or runs Esker 0.1.0"
@@ -51,4 +67,9 @@ impl Repair {
 fn exchanged(document: &Value) -> String {
     let (sent, fetched) = (number(document, "sent"), number(document, "fetched"));
     format!("{sent} keys sent to other nodes, {fetched} fetched from them")
+}
+
+fn left_to_read(document: &Value) -> String {
+    let (left, damaged) = (number(document, "left_bytes"), number(document, "damaged_tables"));
+    format!("{} MiB left to read, {damaged} damaged tables so far", left.div_ceil(1 << 20))
 }

@@ -29,8 +29,26 @@ impl Status {
         let node = document.get("node").filter(|node| node.is_object()).ok_or_else(|| {
             format!("the server at {} does not report a cluster: its node is stopped", self.at.at)
         })?;
-        finish_with([lines(node), answer(&document)].concat().join("\n"))
+        let scrubbed = Vec::from_iter(scrubbed(&document["store"]["scrub"]));
+        finish_with([lines(node), scrubbed, answer(&document)].concat().join("\n"))
     }
+}
+
+/// Says when the node has last read all its data. Nodes up to 0.1.3 do not report this.
+fn scrubbed(scrub: &Value) -> Option<String> {
+    let last = match scrub["all_read_since_millis"].as_u64() {
+        Some(since) => {
+            let minutes = now_ms().saturating_sub(since).div_ceil(60_000);
+            format!("has read all its tables within the last {} h {} min", minutes / 60, minutes % 60)
+        }
+        None => "has not read all its tables yet".to_owned(),
+    };
+    let now = match (scrub["bytes_per_second"].as_u64()?, number(scrub, "left_bytes")) {
+        (0, _) => "; `scrub-rate` is 0".to_owned(),
+        (_, 0) => String::new(),
+        (_, left) => format!("; {} MiB of this pass are left", left.div_ceil(1 << 20)),
+    };
+    Some(format!("scrubbing: this node {last}{now}"))
 }
 
 /// Returns the last lines of the output: the server's warnings, and whether it is safe to stop a node now.

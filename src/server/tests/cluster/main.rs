@@ -19,6 +19,7 @@ mod collections;
 mod connection;
 mod copies;
 mod crowds;
+mod damage;
 mod data_centres;
 mod directories;
 mod disk;
