@@ -27,6 +27,10 @@ const BODIES: &str = "default.bodies";
 /// How long other members take to learn the mark of a store, a number that grows with each of its writes.
 const TELLING: Duration = Duration::from_secs(3);
 
+/// The bytes a second of scrubbing, and how often a pass begins.
+const SCRUB_RATE: u64 = 64 << 10;
+const SCRUB_EVERY: Duration = Duration::from_secs(10);
+
 /// The wall clock at the start of every schedule, in milliseconds since 1970.
 const BEGINNING: i64 = 1_700_000_000_000;
 
@@ -360,9 +364,12 @@ impl Machine {
         self.compact_keyspace(HEADS);
     }
 
-    /// Compacts all tables of records and values, so that the store notices if one is damaged.
-    pub(crate) fn read_all_tables(&self) {
-        [HEADS, BODIES].into_iter().for_each(|name| self.compact_keyspace(name));
+    /// Lets the store scrub for this time of its own clock, which otherwise stands still.
+    pub(crate) fn scrub_for(&self, time: Duration) {
+        let Some(process) = &self.process else { return };
+        self.env.advance(time);
+        process.store.db().set_scrubbing(Some(SCRUB_RATE), SCRUB_EVERY).unwrap();
+        while process.store.step_background() == Ok(true) {}
     }
 
     fn compact_keyspace(&self, name: &str) {

@@ -33,6 +33,7 @@ mod recovery;
 mod requests;
 mod schedule;
 mod seeds;
+mod silent_damage;
 mod trace;
 mod workload;
 mod world;

@@ -323,8 +323,8 @@ impl World {
         }
     }
 
-    /// Waits until every damaged table is replaced. Compactions find the damage.
-    fn replace_damaged_tables(&mut self) {
+    /// Waits until every damaged table is replaced. Scrubbing finds the damage.
+    pub(crate) fn replace_damaged_tables(&mut self) {
         // This takes longer than other changes: clocks may be ahead, so a store keeps a damaged table for another minute.
         let (count, end) = (self.plan.machines.len(), self.now + PATIENCE * 2);
         loop {
@@ -336,7 +336,7 @@ impl World {
             if self.now >= end {
                 return self.violated(MENDED, format!("machine {machine} has a damaged table"));
             }
-            machines[machine].read_all_tables();
+            machines[machine].scrub_for(Duration::from_secs(1));
             let later = self.now + Duration::from_secs(1);
             self.run_until(later, |_| false);
         }

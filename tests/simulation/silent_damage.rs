@@ -1,0 +1,171 @@
+//! Damage in tables that no client reads and no compaction meets. Scrubbing must find it. A copy must not turn it
+//! into missing keys.
+
+use crate::history::{Loss, MachineId};
+use crate::plan::{Focus, MachinePlan, NetworkPlan, Plan};
+use crate::schedule::PATIENCE;
+use crate::trace::TraceMode;
+use crate::workload::KEYSPACE;
+use crate::world::World;
+use esker::Durability;
+use esker_cluster::Event;
+use esker_cluster::request::{Level, Operation, Request};
+use esker_cluster::store::{Change, Store, StoreOperation, StoreOutcome};
+use std::time::Duration;
+
+const KEYS: usize = 100;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A cluster with all keys in tables. `late` further machines have not started.
+fn filled(seed: u64, members: usize, late: usize, replicas: u8) -> World {
+    let machine = MachinePlan { dc: "dc1".into(), zone: "z0".into(), weight: 1, skew_millis: 0, slowness: 1 };
+    let drawn = Plan::with(seed, Focus::Everything, None);
+    let network = NetworkPlan { late: 0, lost: 0, damaged: 0, ..drawn.network };
+    let machines = vec![machine; members + late];
+    let plan = Plan { machines, late, replicas, network, hot_keys: KEYS, cold_keys: 0, ..drawn };
+    let mut world = World::new(plan, TraceMode::Nothing);
+    assert!(world.form());
+    for index in 0..KEYS {
+        let is_written = (0..10).any(|_| write(&mut world, index));
+        assert!(is_written, "seed {seed}");
+    }
+    (0..members).for_each(|machine| store(&world, machine).db().flush().unwrap());
+    world
+}
+
+fn write(world: &mut World, index: usize) -> bool {
+    let (op, key) = (world.clients.extra_op(), world.clients.keys()[index].clone());
+    // Long values are stored apart from their records.
+    let value = op.to_le_bytes().repeat(1 + index % 2 * 20).into();
+    let request = Request {
+        keyspace: KEYSPACE,
+        operation: Operation::Write { key, change: Change::Put { value, expires_at: None }, context: None },
+        level: Level::All,
+        sloppy: false,
+        durability: Durability::Synced,
+        timeout: SECOND,
+    };
+    world.ask(None, op, index, 0, request);
+    world.run_until(world.now + 2 * SECOND, |world| world.requests.is_over(op));
+    world.history.writes[&op].acknowledged().is_some() || world.run_until(world.now + SECOND, |_| false)
+}
+
+fn store(world: &World, machine: MachineId) -> &Store {
+    &world.machines[machine].process.as_ref().unwrap().store
+}
+
+/// How many keys a store has with their values, and how many it cannot read.
+fn census(world: &World, machine: MachineId) -> (usize, usize) {
+    let (mut intact, mut unreadable) = (0, 0);
+    for key in world.clients.keys() {
+        let read = StoreOperation::Read { keyspace: KEYSPACE, key: key.clone(), bodies: true };
+        match store(world, machine).execute(read).0 {
+            StoreOutcome::Set { set } => intact += usize::from(!set.siblings().is_empty()),
+            _ => unreadable += 1,
+        }
+    }
+    (intact, unreadable)
+}
+
+fn restart(world: &mut World, machine: MachineId) {
+    world.crash(machine, Loss::Process);
+    world.start(machine);
+}
+
+/// Flips a bit in the first block of records of machine 0. A second call puts it back.
+fn flip_records(world: &mut World) {
+    let number = store(world, 0).db().keyspace("default.heads").unwrap().view().unwrap().tables()[0].number;
+    world.machines[0].env.flip(format!("store/{number:06}.sst"), 100, 1).unwrap();
+    world.forget_synced(0);
+    restart(world, 0);
+}
+
+/// Lets all machines scrub until `is_done`, for at most `time`.
+fn scrub_until(world: &mut World, time: Duration, is_done: impl Fn(&World) -> bool) -> bool {
+    (0..time.as_secs()).any(|_| {
+        world.machines.iter().for_each(|machine| machine.scrub_for(SECOND));
+        world.run_until(world.now + SECOND, |_| false);
+        is_done(world)
+    })
+}
+
+fn waits_for_operator(world: &World, machine: MachineId) -> bool {
+    let problems =
+        world.machines[machine].process.as_ref().map(|process| process.node.problems(Level::Quorum));
+    problems.iter().flatten().any(|problem| problem.text.contains("cannot copy some keys"))
+}
+
+#[test]
+fn scrubbing_finds_and_heals_what_nobody_reads() {
+    for seed in 0..crate::schedules(100) {
+        let mut world = filled(seed, 3, 0, 3);
+        let victim = world.random.index(3);
+        // Unless the machine restarts, its memory hides the damage from reads.
+        assert_eq!(census(&world, victim), (KEYS, 0));
+        world.machines[victim].damage_table(&mut world.random).unwrap();
+        world.forget_synced(victim);
+        if seed % 2 == 0 {
+            restart(&mut world, victim);
+        }
+        let is_found = |world: &World| store(world, victim).db().stats().unreadable_tables > 0;
+        world.run_until(world.now + 10 * SECOND, |_| false);
+        assert!(!is_found(&world) && scrub_until(&mut world, 20 * SECOND, is_found), "seed {seed}");
+        world.replace_damaged_tables();
+        assert!(scrub_until(&mut world, PATIENCE, |world| census(world, victim) == (KEYS, 0)), "seed {seed}");
+        assert!(store(&world, victim).db().verify().unwrap().is_intact());
+        assert_eq!(world.history.seen, [], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_join_waits_until_the_only_copy_can_be_read() {
+    let mut world = filled(1, 1, 1, 3);
+    flip_records(&mut world);
+    let before = census(&world, 0);
+    world.start(1);
+    // That is long enough to give up a table. After the restart, the digests of both stores are equal.
+    for _ in 0..2 {
+        scrub_until(&mut world, PATIENCE, |_| false);
+        assert!(waits_for_operator(&world, 1));
+        assert_eq!(census(&world, 0), before);
+        restart(&mut world, 1);
+    }
+    assert!(scrub_until(&mut world, PATIENCE, |world| waits_for_operator(world, 1)));
+    flip_records(&mut world);
+    assert!(scrub_until(&mut world, PATIENCE, World::has_all_members));
+    assert_eq!(census(&world, 1), (KEYS, 0));
+}
+
+#[test]
+fn a_drain_takes_damaged_keys_from_other_replicas_or_waits() {
+    for replicas in [1, 3] {
+        let mut world = filled(2, usize::from(replicas) + 1, 0, replicas);
+        flip_records(&mut world);
+        assert_ne!(census(&world, 0).1, 0);
+        world.left.insert(0, world.machines[0].life);
+        world.command(0, Event::Drain);
+        let has_left = |world: &World| world.state.as_ref().unwrap().members.len() == usize::from(replicas);
+        if replicas == 1 {
+            assert!(!world.run_until(world.now + PATIENCE, has_left) && waits_for_operator(&world, 1));
+            world.command(1, Event::AcceptLoss);
+        }
+        assert!(world.run_until(world.now + PATIENCE, has_left), "{replicas} replicas");
+        assert!(replicas == 1 || (1..4).all(|machine| census(&world, machine) == (KEYS, 0)));
+    }
+}
+
+#[test]
+fn a_rebuild_waits_if_the_lost_and_the_damaged_copy_are_a_quorum() {
+    for replicas in [2, 3, 5] {
+        let mut world = filled(3, replicas.into(), 0, replicas);
+        flip_records(&mut world);
+        world.wipe(1);
+        let is_rebuilt = |world: &World| world.machines[1].is_ready();
+        if replicas < 5 {
+            assert!(scrub_until(&mut world, PATIENCE, |world| waits_for_operator(world, 1)));
+            world.command(1, Event::AcceptLoss);
+        }
+        assert!(scrub_until(&mut world, PATIENCE, is_rebuilt), "{replicas} replicas");
+        assert_eq!(census(&world, 1).0 == KEYS, replicas > 2);
+    }
+}
