@@ -131,7 +131,7 @@ fn own_problems(server: &Server) -> Vec<Problem> {
     }
     if stats.unreadable_tables > 0 {
         let text = "a table is damaged, and reads of its keys need other replicas. It is replaced once they have filled the gaps; if there \
-                    are none, stop the node and run `esker repair`";
+                    are none, or it stays although all nodes are up, stop the node and run `esker repair`";
         // A single node must be stopped to be repaired.
         let is_alone = server.node.view().is_alone();
         let severity = if is_alone { Severity::Warning } else { Severity::UnsafeToStop };

@@ -20,12 +20,16 @@ pub(super) async fn watch_store(server: &Server) {
         tracing::error!("the tables are not scrubbed until the node is restarted: {error}");
     }
     let (mut refused, mut damaged) = (None, Vec::new());
-    let mut of_backup = Vec::new();
+    let (mut of_backup, mut mended) = (Vec::new(), 0);
     loop {
         tokio::time::sleep(EVERY).await;
         let stats = server.db.stats();
         if stats.unreadable_tables > 0 || !damaged.is_empty() {
             log_damaged_tables(server, &mut damaged);
+        }
+        let before = std::mem::replace(&mut mended, server.db.scrub_stats().mended_files);
+        if mended > before {
+            tracing::warn!("scrubbing found a damaged file, and wrote it anew without loss; check the disk");
         }
         log_changes(&mut of_backup, stats.backup.iter().flat_map(backup_problems).collect());
         let reason = why_no_writes(&stats);

@@ -6,6 +6,11 @@ use super::process::{Process, Settings};
 
 const KEYS: usize = 100;
 
+/// It compresses badly, so that the records make the largest table.
+fn value(n: usize) -> String {
+    esker::random::Random::new(n as u64).bytes(100).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Writes keys, and restarts the first node with a damaged table.
 fn damaged(nodes: usize, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, flags);
@@ -13,7 +18,7 @@ fn damaged(nodes: usize, flags: &[&str]) -> Cluster {
     cluster.heal();
     let mut connection = cluster.nodes[0].connect().unwrap();
     for n in 0..KEYS {
-        assert_eq!(connection.say(&format!("SET key-{n} {n:0100}")).unwrap().text(), "OK");
+        assert_eq!(connection.say(&format!("SET key-{n} {}", value(n))).unwrap().text(), "OK");
     }
     let node = &mut cluster.nodes[0];
     node.signal("TERM");
@@ -62,7 +67,7 @@ fn a_join_waits_until_the_loss_of_unreadable_keys_is_accepted() {
     for n in 0..KEYS {
         match cluster.nodes[0].say(&format!("GET key-{n}")).unwrap() {
             Answer::Error(_) => failed += 1,
-            answer => assert_eq!(answer.text(), format!("{n:0100}")),
+            answer => assert_eq!(answer.text(), value(n)),
         }
     }
     assert!(failed > 0);

@@ -34,8 +34,9 @@ fn status_shows_the_nodes_and_the_ring() {
     let text = esker(&["cluster", "status", "--at", &third.http]);
     let lines: Vec<&str> = text.text(0).lines().collect();
     assert!(lines[0].contains("3 nodes") && lines[0].contains("forming"), "{}", lines[0]);
-    assert_eq!(lines.len(), 6);
-    assert!(lines[5].starts_with("may a node be taken down? "), "{}", lines[5]);
+    assert_eq!(lines.len(), 7);
+    assert!(lines[5].starts_with("scrubbing: this node has "), "{}", lines[5]);
+    assert!(lines[6].starts_with("may a node be taken down? "), "{}", lines[6]);
     let of = |address: &str| *lines.iter().find(|line| line.contains(address)).unwrap();
     assert!(of(&first.peer).contains("attic/dc1") && !of(&first.peer).contains('*'));
     assert!(of(&third.resp).contains(" * "), "{}", of(&third.resp));
