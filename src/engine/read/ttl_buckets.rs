@@ -16,15 +16,20 @@
 //! - Only writes form buckets, and a bucket is never split. So background work has no effect on when an entry expires.
 //! - The horizon of a past instant never changes, not even with the time to live. So a snapshot can ask for it at any time.
 //! - If the clock goes back, it counts as standing still: entries live longer, and never shorter.
+//!   If it stays behind for a whole time to live, the buckets [follow](TtlBuckets::follow_clock) it.
 
 use super::point::ReadPoint;
 use crate::manifest::{AgeSample, Ages};
 use esker_table::SeqNo;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 
 /// The number of ticks in a time to live.
 const TICKS: u64 = 32;
+
+/// The buckets follow no clock that has been behind them for less than this.
+const LEAST_BEHIND: Duration = Duration::from_secs(60);
 
 /// The end of the newest bucket while it takes all further writes. So only the first write of a millisecond changes the buckets.
 const OPEN: SeqNo = SeqNo::MAX;
@@ -52,13 +57,15 @@ struct Buckets {
     living: Vec<AgeSample>,
     /// Sequence numbers up to this one are never used again, even after a power loss.
     durable: SeqNo,
+    /// Since when the clock is behind the last bucket, by the monotonic clock.
+    behind_since: Option<Duration>,
 }
 
 impl Buckets {
     fn recorded(ages: &Ages, ttl: Option<u64>) -> Buckets {
         let (ended, living) =
             ages.samples().iter().filter(|sample| sample.seqno > 0).partition(|sample| sample.millis == 0);
-        Buckets { ttl, ended, living, durable: ages.newest() }
+        Buckets { ttl, ended, living, durable: ages.newest(), behind_since: None }
     }
 
     /// How many of the living buckets have expired at `millis`.
@@ -252,6 +259,30 @@ impl TtlBuckets {
             // It stays expired even if the clock goes back.
             first.millis = 0;
         }
+    }
+
+    /// Lets the buckets of the future count as written now, once the clock has been behind them for a whole time
+    /// to live. By then the entries from before it went back are due, whichever time was right. `latest`
+    /// returns the latest time of a reader, whose horizon must not change.
+    pub(crate) fn follow_clock(&self, monotonic: Duration, latest: impl FnOnce() -> u64) {
+        let Some(ttl) = self.read().ttl else { return };
+        let (last, now) = (self.read().living.last().map_or(0, |last| last.millis), latest().max(1));
+        let mut buckets = self.write();
+        if last <= now {
+            buckets.behind_since = None;
+            return;
+        }
+        let behind = monotonic.saturating_sub(*buckets.behind_since.get_or_insert(monotonic));
+        if behind < Duration::from_millis(ttl).max(LEAST_BEHIND) {
+            return;
+        }
+        let newest = buckets.newest();
+        // Readers up to `now` may have seen these entries again.
+        buckets.ended.iter_mut().for_each(|bucket| bucket.millis = bucket.millis.min(now + ttl));
+        buckets.living.retain(|bucket| bucket.millis < now);
+        buckets.add(newest, now);
+        buckets.behind_since = None;
+        self.open_millis.store(0, Ordering::Relaxed);
     }
 
     /// Returns the ages for an edit of the MANIFEST that makes the sequence numbers up to `durable` durable. The MANIFEST must not

@@ -31,6 +31,14 @@ pub(crate) fn expired(core: &Core, keyspace: &KeyspaceState) -> Expired {
     Expired::new(snapshots.chain([present]).collect(), ends)
 }
 
+/// Lets the ages follow a clock that was set back for good.
+pub(crate) fn follow_clock(core: &Core, keyspace: &KeyspaceState) {
+    let env = &core.store.env;
+    let latest =
+        || core.snapshots.instants().iter().map(|(_, millis)| *millis).fold(env.now_millis(), u64::max);
+    keyspace.ttl_buckets.follow_clock(env.monotonic(), latest);
+}
+
 /// Returns the ages for an edit of the MANIFEST that makes all writes up to `seqno` durable.
 pub(crate) fn ages_up_to(core: &Core, keyspace: &KeyspaceState, seqno: SeqNo) -> Ages {
     if !keyspace.ttl_buckets.has_ttl() {

@@ -10,7 +10,7 @@ use esker::{Db, Error};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SUBSCRIPTION: &str = "get_updates_since";
 
@@ -27,6 +27,8 @@ struct Trimming {
     seconds: u64,
     bytes: u64,
     marks: Vec<(u64, u64)>,
+    /// When no mark was in the future for the last time.
+    was_in_order: Instant,
 }
 
 impl Retention {
@@ -55,7 +57,8 @@ impl Retention {
         let marks = text.lines().filter_map(mark).filter(|(_, seqno)| *seqno <= db.seqno() + 1).collect();
         let (seconds, bytes) =
             (seconds.unwrap_or(u64::MAX), megabytes.unwrap_or(u64::MAX).saturating_mul(1 << 20));
-        let mut trimming = Trimming { db: db.clone(), file, seconds, bytes, marks };
+        let mut trimming =
+            Trimming { db: db.clone(), file, seconds, bytes, marks, was_in_order: Instant::now() };
         let (period, log) =
             (Duration::from_secs((seconds / 16).clamp(1, 10)), side_files::logger(dir, options));
         let (stop, stopped) = mpsc::channel();
@@ -84,6 +87,12 @@ impl Drop for Retention {
 impl Trimming {
     fn trim(&mut self) -> Result<()> {
         let (next, now) = (self.db.seqno() + 1, crate::now_seconds());
+        if self.marks.iter().all(|(second, _)| *second <= now) {
+            self.was_in_order = Instant::now();
+        } else if self.was_in_order.elapsed().as_secs() >= self.seconds {
+            // By now the marks from before the clock went back are due, whichever time was right.
+            self.marks.iter_mut().for_each(|(second, _)| *second = now.min(*second));
+        }
         if self.marks.last().is_none_or(|(_, seqno)| *seqno < next) {
             self.marks.push((now, next));
         }

@@ -349,3 +349,27 @@ fn the_log_says_that_it_has_times_only_while_it_has_some() {
     assert_eq!(get(&open(&env, CompactionStrategy::default()), "k").as_deref(), Some("v"));
     assert_eq!(features(), 0);
 }
+
+#[test]
+fn entries_expire_again_after_a_clock_was_years_ahead() {
+    for strategy in strategies() {
+        let env = SimEnv::new();
+        let db = open(&env, strategy);
+        env.set_clock_error(10 * 365 * 86_400_000);
+        db.put("ahead", "1").unwrap();
+        db.flush().unwrap();
+        env.set_clock_error(0);
+        settle(&db);
+        env.advance(TTL);
+        db.put("later", "2").unwrap();
+        settle(&db);
+        env.advance(TTL - LATE);
+        db.put("last", "3").unwrap();
+        assert!(get(&db, "later").is_some());
+        env.advance(2 * LATE);
+        db.flush().unwrap();
+        drop(db);
+        let db = open(&env, strategy);
+        assert_eq!(["ahead", "later", "last"].map(|key| get(&db, key).is_some()), [false, false, true]);
+    }
+}

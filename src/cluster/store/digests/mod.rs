@@ -150,9 +150,7 @@ impl RangeDigests {
             *count = Some(ChunkCount::begin(chunk, &self.sums, engine.db.snapshot()));
         }
         if let Some(chunk) = &mut *count
-            && chunk.step(&self.sums, heads, ends, || {
-                self.has_omitted.store(true, Ordering::Relaxed)
-            })
+            && chunk.step(&self.sums, heads, ends, || self.has_omitted.store(true, Ordering::Relaxed))
         {
             chunk.correct(&self.sums, || self.doubt_files());
             *count = None;
