@@ -15,6 +15,7 @@ mod context;
 mod dot;
 mod hybrid_clock;
 mod period;
+mod rewrite;
 mod sibling;
 mod sibling_set;
 #[cfg(test)]

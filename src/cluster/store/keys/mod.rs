@@ -74,7 +74,13 @@ impl Records {
         let mut stripe = self.stripes.lock_key(key);
         let (before, mut set) = replicated.read_previous(&stripe.storage_key)?;
         let mode = replicated.definition.mode;
-        let (truncated, context) = match seen {
+        let rewritten = seen.and_then(Context::read_of_rewrite);
+        let (truncated, context) = match rewritten.as_ref().or(seen) {
+            // The write that has replaced the value goes to the replicas instead.
+            Some(read) if rewritten.is_some() && set.has_replaced(read, mode) => {
+                replicated.fill_bodies(&stripe.storage_key, &mut set, &ReadOptions::new())?;
+                (0, read.clone())
+            }
             None => {
                 let truncated = self.replace_all(&mut set, change, mode, wall_millis, Engine::submit)?;
                 (truncated, Context::from(set.clock().clone()))
@@ -86,7 +92,11 @@ impl Records {
                 let rest = set.siblings().iter().filter(stays).cloned().collect();
                 set = SiblingSet::from_parts(set.clock().clone(), rest);
                 replicated.fill_bodies(&stripe.storage_key, &mut set, &ReadOptions::new())?;
-                let dot = self.author.dot_after(&set, seen.clock(), mode, wall_millis, Engine::submit)?;
+                let mut dot = self.author.dot_after(&set, seen.clock(), mode, wall_millis, Engine::submit)?;
+                if rewritten.is_some() && mode == ConflictMode::LastWriteWins {
+                    let known = set.clock().max_counter().max(seen.clock().max_counter());
+                    dot = dot.dated_back(key, known, self.author.counter_floor());
+                }
                 set.put(seen, sibling_of(change, dot), mode);
                 let context = set.context_after_write(dot);
                 (set.truncate_clock(self.engine.config.max_clock_entries), context)

@@ -17,6 +17,7 @@ mod mending;
 mod multi_key;
 mod pages;
 mod records;
+mod rewrites;
 mod settlement;
 mod single_key;
 mod size;

@@ -1,0 +1,70 @@
+//! A *rewrite* stores again what its writer has read, as `EXPIRE` does. It must undo no other write.
+//!
+//! - A coordinator that knows that the value was replaced writes nothing. The rewrite then counts as done just
+//!   before that.
+//! - In last-write-wins mode, the rewrite gets the earliest dot that is possible. So it also loses to a write
+//!   that is still on its way.
+//!
+//! The context says that a write is a rewrite. In last-write-wins mode, releases before 0.1.4 ignore that.
+
+use super::context::Context;
+use super::dot::{Actor, Dot};
+use super::hybrid_clock::MILLIS_SHIFT;
+use super::sibling_set::{ConflictMode, SiblingSet};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The exception that marks a context. It has the actor of the watermark, which no write has.
+const MARK: Dot = Dot { actor: Actor(0), counter: 1 };
+
+/// A rewrite is dated back by at most an hour. The older its dot, the longer an expired value keeps its space.
+const FURTHEST_BACK: u64 = 3_600_000 << MILLIS_SHIFT;
+
+/// Digests sum up dots and ignore keys. So the rewrites of old values are spread over this many counters.
+const SPREAD: u64 = 1 << 20;
+
+/// The actor of a store's rewrites is its own, without so many bits. A low actor loses among equal counters.
+const ACTOR_SHIFT: u32 = 16;
+
+impl Context {
+    /// Turns the context of a read into that of a *rewrite*: a write that brings no new value, and gives way to
+    /// each write that has replaced what was read. Not for linearizable keyspaces.
+    #[must_use]
+    pub fn for_rewrite(self) -> Context {
+        let mut clock = self.clock().clone();
+        clock.insert(MARK);
+        Context::new(clock, vec![MARK])
+    }
+
+    /// The context of the read, if this is that of a rewrite.
+    pub(crate) fn read_of_rewrite(&self) -> Option<Context> {
+        (self.exceptions() == [MARK]).then(|| {
+            let mut clock = self.clock().clone();
+            clock.drop_up_to(MARK.counter);
+            Context::from(clock)
+        })
+    }
+}
+
+impl SiblingSet {
+    /// Whether the set knows that what a read has found is gone.
+    pub(crate) fn has_replaced(&self, read: &Context, mode: ConflictMode) -> bool {
+        if self.siblings().iter().any(|sibling| read.covers(sibling.dot)) {
+            return false;
+        }
+        let latest_read = read.clock().entries().iter().map(|dot| dot.age()).max();
+        let has_later = self.newest().map(|newest| newest.dot.age()) > latest_read;
+        read.names_a_write() && self.clock().covers_all(read.clock())
+            || mode != ConflictMode::Causal && has_later
+    }
+}
+
+impl Dot {
+    /// Turns the dot of a new write into that of a rewrite of `key`. It stays above `known`, the key's highest
+    /// counter, and above the store's `floor`. Its actor's counters grow only within each key.
+    pub(crate) fn dated_back(self, key: &[u8], known: u64, floor: u64) -> Dot {
+        let earliest =
+            floor.max(self.counter.saturating_sub(FURTHEST_BACK)).saturating_add(xxh3_64(key) % SPREAD);
+        let counter = known.max(earliest).saturating_add(1).min(self.counter);
+        Dot { actor: Actor(self.actor.0 >> ACTOR_SHIFT | 1), counter }
+    }
+}
