@@ -12,7 +12,7 @@ use esker_cluster::request::{self, Condition};
 use esker_cluster::store::{Change, StoreOperation, StoreOutcome};
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{PageChanges, Reader, Transaction, Watch};
-use esker_redis::value::{Receipted, StoredValue, is_collection, now_ms};
+use esker_redis::value::{Receipted, StoredValue, is_collection};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -54,7 +54,7 @@ pub(crate) struct Keys<C> {
 impl<C: Connection> Keys<C> {
     fn slot(&mut self, key: &[u8]) -> Result<Slot<Slice>, ErrorReply> {
         let (key, round) = (Slice::copy_from(key), self.round.as_ref().ok_or(ErrorReply::PANICKED)?);
-        let (now, earlier) = (now_ms(), round.entries.get(&key));
+        let (now, earlier) = (self.connection.now_ms(), round.entries.get(&key));
         let is_alive = |expires_at: Option<u64>| expires_at.is_none_or(|at| at > now);
         if !self.entries.contains_key(&key) {
             if *self.group.get_or_insert_with(|| Group::of(&key)) != Group::of(&key) {
@@ -96,7 +96,7 @@ impl<C: Connection> Keys<C> {
         let (StoreOutcome::Set { set }, _) = self.connection.store().execute(read) else {
             return None;
         };
-        let newest = set.newest().filter(|newest| newest.is_visible(now_ms()))?;
+        let newest = set.newest().filter(|newest| newest.is_visible(self.connection.now_ms()))?;
         Some(request::Version {
             value: newest.bytes()?.clone(),
             dot: newest.dot,
@@ -115,7 +115,9 @@ impl<C: Connection> Keys<C> {
         if !is_wanted || bytes > RECEIPT_VALUE_BYTES || self.connection.has_old_nodes() {
             return None;
         }
-        let Some((key, change)) = self.connection.receipts().issue(self.group.as_ref()?) else {
+        let Some((key, change)) =
+            self.connection.receipts().issue(self.group.as_ref()?, self.connection.now_ms())
+        else {
             let is_short = self.entries.keys().all(|key| key.len() <= RECEIPT_KEY_BYTES);
             return (is_short && self.connection.all_read_receipts()).then_some(RoundReceipt::Carried);
         };
@@ -137,6 +139,13 @@ impl<C: Connection> Keys<C> {
                 return;
             }
         }
+    }
+
+    /// The condition that will be sent for a key. The first command of the round that uses the key sets it.
+    pub(crate) fn condition(&mut self, key: &[u8]) -> &mut Condition {
+        let earlier = self.round.as_mut().and_then(|round| round.entries.get_mut(key));
+        let entry = earlier.or(self.entries.get_mut(key));
+        &mut entry.expect("an attempt writes the header of each tree that it claims").condition
     }
 
     /// Adds a key without a condition, unless it is there.

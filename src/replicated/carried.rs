@@ -21,7 +21,7 @@ use esker_cluster::consensus::Group;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response, Version};
 use esker_cluster::ring::Token;
 use esker_cluster::store::{Change, KeyspaceId};
-use esker_redis::value::{Receipt, Receipted, is_collection, now_ms};
+use esker_redis::value::{Receipt, Receipted, is_collection};
 use std::time::Instant;
 
 /// A header carries this many receipts. Older ones are filed.
@@ -168,7 +168,7 @@ impl<'a, E: Env> Carrier<'a, E> {
         for receipt in receipts.iter().filter(|receipt| self.is_foreign(receipt)) {
             let Some(key) = self.file_of(receipt.writer) else { continue };
             let value = Slice::copy_from(&receipt.number.to_le_bytes());
-            let put = Change::Put { value, expires_at: Some(now_ms() + LIFETIME_MS) };
+            let put = Change::Put { value, expires_at: Some(self.env.now_ms() + LIFETIME_MS) };
             let mut filed = None;
             // A slow node must not replace a later receipt.
             while filed.as_ref().and_then(number_in).is_none_or(|number| number < receipt.number) {
@@ -211,7 +211,11 @@ impl<'a, E: Env> Carrier<'a, E> {
         }
         let has_earlier_receipt =
             receipts_in(now.as_ref()).iter().any(|receipt| receipt.writer == own.writer);
-        (has_earlier_receipt || now.is_some_and(|now| now.value == earlier.value)).then_some(false)
+        // Filed receipts expire, so their absence proves nothing. Nor do equal bytes without a receipt: the
+        // popped elements may have been pushed again.
+        let is_unique = !receipts_in(Some(earlier)).is_empty();
+        let is_unchanged = |now: Version| now.dot == earlier.dot || is_unique && now.value == earlier.value;
+        (has_earlier_receipt || now.is_some_and(is_unchanged)).then_some(false)
     }
 
     /// Repeats a request on one key until it is answered with `Written` or `Scanned`. The error is the last response.

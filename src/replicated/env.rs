@@ -24,6 +24,11 @@ pub trait Env: Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Response> + Send;
 
+    /// The time by which keys expire, in milliseconds since 1970.
+    fn now_ms(&self) -> u64 {
+        esker_redis::value::now_ms()
+    }
+
     /// Reads the monotonic clock.
     fn now() -> Instant;
 

@@ -5,7 +5,7 @@
 //! | file | purpose |
 //! |---|---|
 //! | `linearizable`, `assumed` | the attempts of a command; what one takes its keys to hold |
-//! | `pages` | the pages of collections |
+//! | `pages`, `claims` | the pages of collections; what keeps new ones from the collector |
 //! | `rounds`, `receipt`, `carried` | commands that share a compare-and-set; its outcome if the answer is lost |
 //! | `fetched`, `responses` | keys that were read in advance; the node's responses as replies |
 //! | `connection`, `env` | what the program around supplies |
@@ -13,6 +13,7 @@
 
 mod assumed;
 mod carried;
+mod claims;
 mod connection;
 mod env;
 pub mod fetched;

@@ -5,6 +5,7 @@
 //! current values, which are those of the next attempt. The proposer holds back the writes of other nodes until then.
 
 use crate::assumed::{Assumed, CROSS_SLOT, too_many_keys};
+use crate::claims;
 use crate::connection::Connection;
 use crate::env::timeout_at;
 use crate::pages;
@@ -13,7 +14,7 @@ use crate::rounds::{HeldRound, Known, QueuedLock, Verdict, queue_for, send_round
 use esker::Slice;
 use esker_cluster::consensus::{Group, KEPT_TURN, MAX_KEYS};
 use esker_cluster::store::KeyspaceId;
-use esker_redis::keyspace::{Attempt, LEASE_OVER, Later, PAGE_LEASE, Transaction};
+use esker_redis::keyspace::{Attempt, Later, Transaction};
 use esker_redis::{ErrorReply, Role, Table};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,7 +43,6 @@ struct Course<C> {
 struct CompareAndSet<C> {
     course: Course<C>,
     assumed: Assumed<C>,
-    began: Instant,
     /// How far this attempt has moved the deadline.
     allowed: Duration,
 }
@@ -104,7 +104,7 @@ impl<C: Connection> Course<C> {
             round = given_back.await.map_err(|_| STOPPING)?;
         }
         let assumed = Assumed::new(self.connection.clone(), round, self.group.clone(), answer);
-        Ok(Box::new(CompareAndSet { course: self, assumed, began: C::now(), allowed: Duration::ZERO }))
+        Ok(Box::new(CompareAndSet { course: self, assumed, allowed: Duration::ZERO }))
     }
 
     /// Counts a lost attempt that has moved the deadline by `allowed`. Fails if there is no time for another.
@@ -139,8 +139,6 @@ impl<C: Connection> CompareAndSet<C> {
         let (course, mut keys) = (&self.course, self.assumed.keys());
         if C::now() >= course.deadline {
             return Err(ErrorReply::CONTENDED);
-        } else if !keys.pages.written.is_empty() && C::now() - self.began > PAGE_LEASE {
-            return Err(LEASE_OVER);
         }
         // The lock of a private round would not protect a receipt.
         let receipt = if course.group.is_some() { keys.add_receipt(course.pops) } else { None };
@@ -167,6 +165,10 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
 
     fn commit(mut self: Box<Self>) -> Later<Option<Box<dyn Attempt>>> {
         Box::pin(async move {
+            let began = C::now();
+            if claims::secure(&self.course.connection, &self.assumed).await? {
+                self.allow_for(C::now() - began);
+            }
             let verdict = match self.join()? {
                 Some(verdict) => verdict.await.map_err(|_| STOPPING)?,
                 None => Verdict::Refused,
@@ -210,7 +212,7 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
         self.course.deadline += long_run;
         self.allowed += long_run;
         // Claim enough losses that the proposer waits for the next run, even if that takes twice as long.
-        let losses = (2.0 * long_run.div_duration_f64(KEPT_TURN)).sqrt().ceil() as u8;
+        let losses = (2.0 * self.allowed.div_duration_f64(KEPT_TURN)).sqrt().ceil() as u8;
         self.course.losses = self.course.losses.max(losses);
     }
 }

@@ -10,8 +10,7 @@ use esker_cluster::consensus::MAX_KEYS;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response};
 use esker_cluster::store::Change;
 use esker_redis::ErrorReply;
-use esker_redis::keyspace::{PageList, by_collection, wait_for};
-use esker_redis::value::now_ms;
+use esker_redis::keyspace::{PageList, by_collection, is_claim, wait_for};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ const GRACE: Duration = Duration::from_secs(20);
 /// The most bytes of several pages in one request.
 const REQUEST_BYTES: usize = 1 << 20;
 
-/// How often a request is sent. Repeating it does no harm.
+/// How often a request is sent. Repeating it does no harm, unless it makes a claim.
 const TRIES: usize = 3;
 
 /// How many records one step of a listing looks at.
@@ -34,7 +33,7 @@ pub fn read(
     is_only_copy: bool,
 ) -> Result<Option<Slice>, ErrorReply> {
     let id = connection.keyspace_id()?;
-    let here = connection.store().get(id, key, now_ms());
+    let here = connection.store().get(id, key, connection.now_ms());
     match here {
         Ok(Some((page, _))) => Ok(Some(page)),
         here if is_only_copy => here.map(|_| None).map_err(failed),
@@ -49,7 +48,7 @@ pub fn read(
 /// Like [`read`], for pages of one collection in a linearizable keyspace. Those that this node lacks are fetched together.
 pub fn read_all(connection: &impl Connection, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
     let id = connection.keyspace_id()?;
-    let here = |key: &Vec<u8>| Some(connection.store().get(id, key, now_ms()).ok()??.0);
+    let here = |key: &Vec<u8>| Some(connection.store().get(id, key, connection.now_ms()).ok()??.0);
     let mut pages: Vec<_> = keys.iter().map(here).collect();
     let missing: Vec<_> = (0..keys.len()).filter(|&at| pages[at].is_none()).collect();
     for indexes in missing.chunks(MAX_KEYS) {
@@ -106,12 +105,14 @@ async fn change(
 }
 
 async fn send(connection: &impl Connection, keys: Vec<AtomicKey>) -> Result<(), ErrorReply> {
+    // The first of two writes could arrive late, and bring back a claim that was revoked.
+    let claims = keys.iter().any(|key| is_claim(&key.key) && key.change != Some(Change::Delete));
     let mut tries = 0;
     while !keys.is_empty() {
         let operation = Operation::Atomic { keys: keys.clone(), losses: 0 };
         tries += 1;
         match connection.ask(connection.keyspace_id()?, operation, connection.timeout()).await {
-            Response::Unknown { .. } if tries < TRIES => {}
+            Response::Unknown { .. } if tries < TRIES && !claims => {}
             // No header names the pages, so the command has not been done.
             Response::Unknown { acks, .. } => {
                 return written(Response::Rejected(Rejection::Timeout { have: acks, need: acks + 1 }))

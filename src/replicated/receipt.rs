@@ -17,7 +17,7 @@ use esker::Slice;
 use esker_cluster::consensus::Group;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Response};
 use esker_cluster::store::{Change, KeyspaceId};
-use esker_redis::value::{Receipt, now_ms};
+use esker_redis::value::Receipt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -45,9 +45,9 @@ impl Receipts {
     }
 
     /// The key and the write of a new receipt. `None` for a key without a hash tag: no other key can change with it.
-    pub(crate) fn issue(&self, group: &Group) -> Option<(Slice, Change)> {
+    pub(crate) fn issue(&self, group: &Group, now_ms: u64) -> Option<(Slice, Change)> {
         let value = Slice::copy_from(&self.next().number.to_le_bytes());
-        Some((group.receipt(self.writer)?, Change::Put { value, expires_at: Some(now_ms() + LIFETIME_MS) }))
+        Some((group.receipt(self.writer)?, Change::Put { value, expires_at: Some(now_ms + LIFETIME_MS) }))
     }
 }
 

@@ -236,6 +236,11 @@ impl Rounds {
         self.of(group)
     }
 
+    /// Whether no write is under way.
+    pub fn is_idle(&self) -> bool {
+        self.table().locks.values().all(|lock| lock.strong_count() == 0)
+    }
+
     /// Whether a write of the group is under way, so that another could share a round.
     pub fn is_in_use(&self, group: &Group) -> bool {
         self.table().locks.get(group).is_some_and(|lock| lock.strong_count() > 0)

@@ -19,6 +19,8 @@ pub(crate) struct Target<'t> {
     pub(crate) owner: &'t [u8],
     /// Gets the key and the bytes of each page that is to be written.
     pub(crate) sink: &'t mut dyn FnMut(Vec<u8>, Slice) -> Result<(), ErrorReply>,
+    /// Returns the id of a tree that the key does not have yet. For a copy, it gets the id of the source.
+    pub(crate) new_tree: &'t mut dyn FnMut(Option<u64>) -> Result<u64, ErrorReply>,
     /// What is written already, if the collection is a copy that may need several attempts.
     pub(crate) copies: Option<&'t Copies>,
     /// Gets the pages that the key no longer needs.
@@ -157,7 +159,7 @@ impl Base {
             target.changes.replaced.push(PageKey { owner, tree: self.id, page }.encode());
         }
         if self.root.is_some() && self.id == 0 {
-            self.id = cache.new_tree_id();
+            self.id = (target.new_tree)(None)?;
         }
         for (&page, bytes) in &self.fresh {
             (target.sink)(PageKey { owner, tree: self.id, page }.encode(), bytes.0.clone())?;

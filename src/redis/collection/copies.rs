@@ -27,9 +27,18 @@ impl Copies {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The id of the copy of the tree `source` in the key `owner`. It is `new` the first time.
-    pub(crate) fn tree(&self, owner: &[u8], source: u64, new: u64) -> u64 {
-        *self.state().trees.entry((owner.to_vec(), source)).or_insert(new)
+    /// The id of the copy of the tree `source` in the key `owner`. It comes from `new` the first time.
+    pub(crate) fn tree<E>(
+        &self,
+        owner: &[u8],
+        source: u64,
+        new: impl FnOnce() -> Result<u64, E>,
+    ) -> Result<u64, E> {
+        let key = (owner.to_vec(), source);
+        let known = self.state().trees.get(&key).copied();
+        let tree = known.map_or_else(new, Ok)?;
+        self.state().trees.insert(key, tree);
+        Ok(tree)
     }
 
     pub(super) fn has(&self, tree: u64, page: u128) -> bool {
@@ -44,10 +53,5 @@ impl Copies {
         {
             state.pages.insert((tree, id));
         }
-    }
-
-    /// When the oldest copy was begun, in seconds since 1970.
-    pub(crate) fn began(&self) -> Option<u64> {
-        self.state().trees.values().map(|tree| tree >> 32).min()
     }
 }

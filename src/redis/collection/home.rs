@@ -3,7 +3,7 @@
 use super::encoding::malformed;
 use super::page::Page;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{PageKey, PageSource};
+use crate::keyspace::{PageKey, PageSource, TIMELESS};
 use crate::value::now_ms;
 use esker::Slice;
 use std::collections::HashMap;
@@ -185,9 +185,9 @@ impl PageCache {
         u128::from((now_ms() / 1000) as u32) << 96 | u128::from(self.salt) << 32 | u128::from(count)
     }
 
-    /// The time in seconds, and random bits. It is never 0.
-    pub(super) fn new_tree_id(&self) -> u64 {
-        (now_ms() / 1000) << 32 | u64::from(self.random() as u32) | 1
+    /// A random id. It is never 0.
+    pub(crate) fn new_tree_id(&self) -> u64 {
+        TIMELESS | self.random()
     }
 
     fn shard(&self, id: u128) -> MutexGuard<'_, Shard> {

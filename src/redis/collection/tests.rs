@@ -66,7 +66,16 @@ fn header_of(disk: &Arc<Disk>, collection: Collection) -> Option<Vec<u8>> {
     let (layout, mut changes) = (collection.home().layout, PageChanges::default());
     let mut sink = |key, page| disk.write(key, page);
     let header = collection
-        .save(layout, &mut Target { owner: b"k", sink: &mut sink, copies: None, changes: &mut changes })
+        .save(
+            layout,
+            &mut Target {
+                owner: b"k",
+                sink: &mut sink,
+                new_tree: &mut |_| Ok(1),
+                copies: None,
+                changes: &mut changes,
+            },
+        )
         .unwrap();
     changes.replaced.iter().for_each(|key| assert!(disk.pages.lock().unwrap().remove(key).is_some()));
     header
@@ -333,8 +342,10 @@ fn a_second_attempt_copies_only_the_new_pages() {
             disk.write(key, page)
         };
         take(&disk.writes);
-        let header =
-            copy.save(Layout::LOCAL, &mut Target { owner: b"copy", sink, copies: Some(&copies), changes });
+        let header = copy.save(
+            Layout::LOCAL,
+            &mut Target { owner: b"copy", sink, new_tree: &mut |_| Ok(2), copies: Some(&copies), changes },
+        );
         (header.unwrap().unwrap(), take(&disk.writes))
     };
     let hash = loaded(&disk, Layout::LOCAL, 20_000, 100);
@@ -365,7 +376,16 @@ fn a_damaged_page_with_patches_gives_an_error_or_some_answer() {
         let written =
             (0..9).try_for_each(|number| hash.main.put(&field(33 * number), &[]).map(drop)).and_then(|()| {
                 let changes = &mut PageChanges::default();
-                hash.save(TIGHT, &mut Target { owner: b"k", sink: &mut |_, _| Ok(()), copies: None, changes })
+                hash.save(
+                    TIGHT,
+                    &mut Target {
+                        owner: b"k",
+                        sink: &mut |_, _| Ok(()),
+                        new_tree: &mut |_| Ok(1),
+                        copies: None,
+                        changes,
+                    },
+                )
             });
         refused += usize::from(read.is_err() || written.is_err());
     }
@@ -387,7 +407,16 @@ fn a_damaged_header_gives_an_error_or_some_answer() {
             hash.main.visit(0..usize::MAX, true, &mut |_, _| Ok(true))?;
             (0..9u32).try_for_each(|field| hash.main.put(&(40 * field).to_be_bytes(), &[]).map(drop))?;
             let changes = &mut PageChanges::default();
-            hash.save(TIGHT, &mut Target { owner: b"k", sink: &mut |_, _| Ok(()), copies: None, changes })
+            hash.save(
+                TIGHT,
+                &mut Target {
+                    owner: b"k",
+                    sink: &mut |_, _| Ok(()),
+                    new_tree: &mut |_| Ok(1),
+                    copies: None,
+                    changes,
+                },
+            )
         });
         refused += usize::from(used.is_err());
     }

@@ -232,8 +232,7 @@ impl Tree {
         if self.base.root.is_none() {
             return Ok(());
         }
-        let (owner, copies, new) = (target.owner, target.copies, self.base.home.cache.new_tree_id());
-        let tree = copies.map_or(new, |copies| copies.tree(owner, self.base.id, new));
+        let (owner, copies, tree) = (target.owner, target.copies, (target.new_tree)(Some(self.base.id))?);
         let is_done = |page| copies.is_some_and(|copies| copies.has(tree, page));
         Reader::new(&self.base, false).each_page(&is_done, &mut |page, bytes| {
             (target.sink)(PageKey { owner, tree, page }.encode(), bytes.0)

@@ -4,7 +4,7 @@ use super::time_unit::TimeUnit;
 use crate::args::{Args, integer, is};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult};
-use crate::value::{Change, Expiry, now_ms};
+use crate::value::{Change, Expiry};
 
 /// The conditions `NX`, `XX`, `GT` and `LT` of `EXPIRE`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,13 +57,14 @@ impl Conditions {
 fn expire_by(context: &mut CommandContext<'_>, args: Args<'_>, unit: TimeUnit) -> CommandResult {
     let conditions = Conditions::of(args.from(3))?;
     let number = integer(args.get(2))?;
-    let at = unit.moment(number).ok_or_else(|| ErrorReply::expire_time(context.command.name))?;
+    let keyspace = &**context.keyspace;
+    let at = unit.moment(number, keyspace).ok_or_else(|| ErrorReply::expire_time(context.command.name))?;
     context.modify(args.get(1), &|stored, reply| {
         let is_allowed = stored.is_some_and(|stored| conditions.allow(stored.expires_at, at));
         reply.flag(is_allowed);
         Ok(match u64::try_from(at) {
             _ if !is_allowed => Change::None,
-            Ok(at) if at > now_ms() => Change::Expire(Expiry::At(at)),
+            Ok(at) if at > keyspace.now_ms() => Change::Expire(Expiry::At(at)),
             // An expiry in the past deletes the key at once.
             _ => Change::Delete,
         })
@@ -89,11 +90,12 @@ pub(super) fn pexpireat(context: &mut CommandContext<'_>, args: Args<'_>) -> Com
 /// Replies -2 if the key does not exist, -1 if it has no expiry, and otherwise the result of `show` for the expiry and the
 /// current time.
 fn time_left(context: &mut CommandContext<'_>, key: &[u8], show: fn(u64, u64) -> u64) -> CommandResult {
+    let keyspace = context.keyspace.clone();
     context.read(key, move |stored, reply| {
         reply.integer(match stored.map(|stored| stored.expires_at) {
             None => -2,
             Some(None) => -1,
-            Some(Some(at)) => i64::try_from(show(at, now_ms())).unwrap_or(i64::MAX),
+            Some(Some(at)) => i64::try_from(show(at, keyspace.now_ms())).unwrap_or(i64::MAX),
         });
         Ok(())
     })

@@ -5,8 +5,8 @@ use super::time_unit::TimeUnit;
 use crate::args::{Args, integer, is};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, sorted};
-use crate::keyspace::{KeyAccess, Put};
-use crate::value::{Change, Expiry, StoredValue, now_ms};
+use crate::keyspace::{KeyAccess, Keyspace, Put};
+use crate::value::{Change, Expiry, StoredValue};
 use std::borrow::Cow;
 
 fn value(stored: Option<&StoredValue>) -> Option<&[u8]> {
@@ -76,9 +76,9 @@ impl<'a> Options<'a> {
             && self.compared.is_none_or(|(other, is_equal)| (value(stored) == Some(other)) == is_equal)
     }
 
-    fn expiry(&self, command: &str) -> Result<Expiry, ErrorReply> {
+    fn expiry(&self, command: &str, keyspace: &dyn Keyspace) -> Result<Expiry, ErrorReply> {
         match self.expires {
-            Some((unit, number)) => unit.expiry(number, command).map(Expiry::At),
+            Some((unit, number)) => unit.expiry(number, command, keyspace).map(Expiry::At),
             None if self.keep => Ok(Expiry::Keep),
             None => Ok(Expiry::Never),
         }
@@ -88,7 +88,7 @@ impl<'a> Options<'a> {
 pub(super) fn set(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (key, value) = (args.get(1), args.get(2));
     let options = Options::of(args.from(3), true)?;
-    let expiry = options.expiry("set")?;
+    let expiry = options.expiry("set", &**context.keyspace)?;
     if !options.reads_value() && !options.keep {
         return context.put(&[Put { key, value, expires_at: expiry.after(None) }]);
     }
@@ -121,7 +121,7 @@ pub(super) fn setnx(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
 }
 
 fn set_with_expiry(context: &mut CommandContext<'_>, args: Args<'_>, unit: TimeUnit) -> CommandResult {
-    let at = unit.expiry(args.get(2), context.command.name)?;
+    let at = unit.expiry(args.get(2), context.command.name, &**context.keyspace)?;
     context.put(&[Put { key: args.get(1), value: args.get(3), expires_at: Some(at) }])
 }
 
@@ -152,12 +152,13 @@ pub(super) fn getex(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
     if options.expires.is_none() && !options.persist {
         return get(context, args);
     }
+    let keyspace = &**context.keyspace;
     context.modify_counting(args.get(1), true, &|stored, reply| {
         reply.optional(string(stored)?);
         // As in Redis, a wrong expiry is an error only if the key exists.
         let Some(stored) = stored else { return Ok(Change::None) };
-        Ok(match options.expiry("getex")? {
-            Expiry::At(at) if at <= now_ms() => Change::Delete,
+        Ok(match options.expiry("getex", keyspace)? {
+            Expiry::At(at) if at <= keyspace.now_ms() => Change::Delete,
             Expiry::Never if stored.expires_at.is_none() => Change::None,
             expiry => Change::Expire(expiry),
         })

@@ -2,7 +2,7 @@
 
 use crate::args::{integer, is};
 use crate::error_reply::ErrorReply;
-use crate::value::now_ms;
+use crate::keyspace::Keyspace;
 
 /// The unit of an expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,21 +30,28 @@ impl TimeUnit {
     }
 
     /// Converts to milliseconds since 1970. `None` on overflow.
-    pub(super) fn moment(self, number: i64) -> Option<i64> {
+    pub(super) fn moment(self, number: i64, keyspace: &dyn Keyspace) -> Option<i64> {
         let millis = match self {
             TimeUnit::Seconds | TimeUnit::AtSeconds => number.checked_mul(1000)?,
             TimeUnit::Millis | TimeUnit::AtMillis => number,
         };
         match self {
-            TimeUnit::Seconds | TimeUnit::Millis => millis.checked_add(i64::try_from(now_ms()).ok()?),
+            TimeUnit::Seconds | TimeUnit::Millis => {
+                millis.checked_add(i64::try_from(keyspace.now_ms()).ok()?)
+            }
             TimeUnit::AtSeconds | TimeUnit::AtMillis => Some(millis),
         }
     }
 
     /// Parses the expiry of a new value, and converts it to milliseconds since 1970. The number must be positive.
-    pub(super) fn expiry(self, number: &[u8], command: &str) -> Result<u64, ErrorReply> {
+    pub(super) fn expiry(
+        self,
+        number: &[u8],
+        command: &str,
+        keyspace: &dyn Keyspace,
+    ) -> Result<u64, ErrorReply> {
         let number = integer(number)?;
-        let moment = if number > 0 { self.moment(number) } else { None };
+        let moment = if number > 0 { self.moment(number, keyspace) } else { None };
         moment.and_then(|at| u64::try_from(at).ok()).ok_or_else(|| ErrorReply::expire_time(command))
     }
 }
@@ -55,12 +62,15 @@ mod tests {
 
     #[test]
     fn times_that_overflow_are_refused() {
+        let db = esker::Db::in_memory().unwrap();
+        let keyspace =
+            &crate::plain::PlainKeyspace::open(&db, "default", esker::Durability::Buffered).unwrap();
         for unit in [TimeUnit::Seconds, TimeUnit::AtSeconds] {
-            assert_eq!(unit.moment(i64::MAX), None);
+            assert_eq!(unit.moment(i64::MAX, keyspace), None);
         }
-        assert_eq!(TimeUnit::Millis.moment(i64::MAX), None);
-        assert!(TimeUnit::Seconds.expiry(b"0", "set").is_err());
-        assert!(TimeUnit::Seconds.expiry(b"-5", "set").is_err());
-        assert_eq!(TimeUnit::AtSeconds.expiry(b"5", "set"), Ok(5000));
+        assert_eq!(TimeUnit::Millis.moment(i64::MAX, keyspace), None);
+        assert!(TimeUnit::Seconds.expiry(b"0", "set", keyspace).is_err());
+        assert!(TimeUnit::Seconds.expiry(b"-5", "set", keyspace).is_err());
+        assert_eq!(TimeUnit::AtSeconds.expiry(b"5", "set", keyspace), Ok(5000));
     }
 }

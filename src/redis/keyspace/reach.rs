@@ -39,6 +39,11 @@ pub trait Keyspace: Any + Pages {
     /// How commands reach the keys.
     fn reach(&self) -> Reach<'_>;
 
+    /// The time by which its keys expire, in milliseconds since 1970. Commands read no other wall clock.
+    fn now_ms(&self) -> u64 {
+        crate::value::now_ms()
+    }
+
     /// What must happen before the first write, such as the creation of the keyspace. The command then runs again, on the
     /// keyspace that its host has by then.
     fn preparation(&self) -> Option<Later<()>> {
@@ -63,6 +68,11 @@ pub trait Keyspace: Any + Pages {
     /// Whether all nodes that have its pages can read patches in them, as releases from 0.1.3 on do. A shared keyspace must say so.
     fn all_read_patches(&self) -> bool {
         !self.is_shared()
+    }
+
+    /// Whether all nodes that write it claim their new trees, as releases from 0.1.4 on do.
+    fn all_claim_trees(&self) -> bool {
+        true
     }
 
     /// Whether pairs may vanish, as they do in a cache.
@@ -147,6 +157,12 @@ pub trait Local {
 
     /// Writes pairs atomically, without a read.
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply>;
+
+    /// Removes a key if it has expired, so that a clock that goes back cannot show it again. That is durable
+    /// no later than the next write.
+    fn remove_expired(&self, _key: &[u8]) -> Result<(), ErrorReply> {
+        Ok(())
+    }
 
     /// Starts to watch a key, as [`Transaction::watch`](super::Transaction::watch) does on a remote keyspace.
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply>;

@@ -281,6 +281,17 @@ impl Local for PlainKeyspace {
         })
     }
 
+    /// No client sees a change, so watches stay intact.
+    fn remove_expired(&self, key: &[u8]) -> Result<(), ErrorReply> {
+        let _held = self.locks.exclusive(Stripes::of([key].into_iter()));
+        if self.get(key)?.is_some() {
+            return Ok(());
+        }
+        let mut batch = WriteBatch::new();
+        self.data.delete_to(&mut batch, key);
+        self.submit(&batch, true).map(drop)
+    }
+
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {
         let _held = self.locks.exclusive(Stripes::of([key].into_iter()));
         Ok(Box::new(KeyWatch::new(&self.watches, key, self.get(key)?.is_some())))

@@ -18,9 +18,10 @@ use super::replicated::ReplicatedKeyspace;
 use crate::tasks;
 use esker::encryption::shown;
 use esker::{Db, Durability, Keyspace, KeyspaceOptions, Slice, WriteBatch, WriteOptions};
-use esker_cluster::causality::Context;
+use esker_cluster::causality::{ConflictMode, Context};
 use esker_cluster::request::{Level, Response};
 use esker_cluster::store::{Change, KeyspaceId, MAX_USER_KEY_LEN, counted_pair_bytes};
+use esker_redis::keyspace::{PAGE_PREFIX, is_page};
 use esker_redis::value::millis_of;
 use esker_redis::{ErrorReply, PlainKeyspace, needs_0_1_3};
 use std::ops::Bound;
@@ -165,14 +166,28 @@ impl Adoption {
             let (plain, name) = (plain.clone(), name.to_owned());
             blocking(move || close(&plain, &name, accepted)).await??;
         }
-        let mut from = Bound::Unbounded;
+        // The collector would take a page that arrives long before its header.
+        self.copy_from(Bound::Unbounded, |key| !is_page(key), plain, &replicated, id).await?;
+        self.copy_from(Bound::Included(PAGE_PREFIX.into()), is_page, plain, &replicated, id).await?;
+        record_stage(plain, name, COPIED).map_err(error_text)
+    }
+
+    /// Copies the wanted pairs from the key `from` on.
+    async fn copy_from(
+        &self,
+        mut from: Bound<Slice>,
+        is_wanted: fn(&[u8]) -> bool,
+        plain: &Arc<PlainKeyspace>,
+        replicated: &Arc<ReplicatedKeyspace>,
+        id: KeyspaceId,
+    ) -> Result<(), String> {
         loop {
             let (plain, start) = (plain.clone(), from.clone());
-            let page = blocking(move || page(&plain, start)).await?.map_err(error_text)?;
-            let Some((last, ..)) = page.last() else { break };
+            let page = blocking(move || page(&plain, start)).await?.map_err(|error| error.to_string())?;
+            let Some((last, ..)) = page.last() else { return Ok(()) };
             from = Bound::Excluded(last.clone());
             let mut under_way = JoinSet::new();
-            for (key, value, expires_at) in page {
+            for (key, value, expires_at) in page.into_iter().filter(|(key, ..)| is_wanted(key)) {
                 let replicated = replicated.clone();
                 under_way.spawn(async move { copy_pair(&replicated, id, key, value, expires_at).await });
             }
@@ -181,7 +196,6 @@ impl Adoption {
                 self.pairs.fetch_add(1, Ordering::Relaxed);
             }
         }
-        record_stage(plain, name, COPIED).map_err(error_text)
     }
 }
 
@@ -264,7 +278,8 @@ fn page(plain: &PlainKeyspace, from: Bound<Slice>) -> esker::Result<Vec<Pair>> {
 }
 
 /// Writes a pair to its replicas, unless the cluster has or had its key. The write passes an empty context, so that a causal
-/// keyspace keeps a concurrent write of a client as a sibling. Without a context it would replace that write.
+/// keyspace keeps a concurrent write of a client as a sibling. Without a context it would replace that write. In
+/// `last_write_wins` it is a rewrite, which loses to that write.
 async fn copy_pair(
     replicated: &ReplicatedKeyspace,
     id: KeyspaceId,
@@ -278,7 +293,10 @@ async fn copy_pair(
             Response::Found { context, .. } if context.names_a_write() => return Ok(()),
             Response::Found { .. } => {
                 let change = Change::Put { value: value.clone(), expires_at };
-                let seen = Some(Context::default());
+                let seen = Some(match replicated.mode() {
+                    Some(ConflictMode::LastWriteWins) => Context::default().for_rewrite(),
+                    _ => Context::default(),
+                });
                 match replicated.write(id, key.clone(), change, seen, Level::Quorum).await {
                     Response::Written { .. } => return Ok(()),
                     Response::Rejected(rejection) => why = rejection.to_string(),

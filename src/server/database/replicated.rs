@@ -5,7 +5,7 @@
 
 use crate::node::NodeHandle;
 use esker::{Durability, Slice};
-use esker_cluster::causality::Context;
+use esker_cluster::causality::{ConflictMode, Context};
 use esker_cluster::request::{Level, Operation, Request, Response};
 use esker_cluster::store::{Change, KeyspaceId};
 use esker_replicated::{Receipts, Rounds};
@@ -49,6 +49,11 @@ impl ReplicatedKeyspace {
     /// The id of the keyspace. `None` while the node is not part of a cluster that has it.
     pub(crate) fn id(&self) -> Option<KeyspaceId> {
         self.node.keyspace_id(&self.name)
+    }
+
+    /// The conflict mode, if the id is known.
+    pub(crate) fn mode(&self) -> Option<ConflictMode> {
+        self.node.view().keyspace(&self.name).map(|definition| definition.mode)
     }
 
     /// The id of the keyspace, if this node's store has the only copy.

@@ -4,7 +4,6 @@ use super::databases::{Database, Databases, ServedKeyspace};
 use super::replicated::ReplicatedKeyspace;
 use crate::tasks::blocking;
 use esker_cluster::store::Swept;
-use esker_redis::value::now_ms;
 use std::time::Duration;
 
 /// How often the expired keys of replicated keyspaces are removed.
@@ -41,8 +40,8 @@ pub(crate) async fn sweep(databases: &Databases, count: impl Fn(u64)) {
 /// Removes some expired keys and unneeded tombstones from a replicated keyspace with a single copy.
 async fn step(keyspace: &ReplicatedKeyspace, from: Vec<u8>) -> Swept {
     let Some(id) = keyspace.single_copy() else { return Swept::default() };
-    let store = keyspace.node.store().clone();
-    let swept = blocking(move || store.sweep(id, &from, SWEEP_RECORDS, now_ms())).await;
+    let (store, now) = (keyspace.node.store().clone(), keyspace.node.now_ms());
+    let swept = blocking(move || store.sweep(id, &from, SWEEP_RECORDS, now)).await;
     // An error is ignored. If the store refuses writes, the next client that writes gets the reason.
     swept.ok().and_then(Result::ok).unwrap_or_default()
 }

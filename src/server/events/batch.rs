@@ -8,7 +8,8 @@
 //!         u64   id of the sender
 //!         u64   run: changes when the sender restarts
 //!         u64   sequence number: one more than in the batch before, unless events are missing
-//!         u8    flags: 1 the sender wants changes, 2 it sends its own; other bits are ignored
+//!         u8    flags: 1 the sender wants changes, 2 it sends its own, 4 it runs 0.1.4 or later,
+//!               8 it takes the pairs of a restore; other bits are ignored
 //!         u64   when `notify-keyspace-events` was set, in ms since 1970, or 0 if CONFIG SET never did
 //!         u16   its value: from bit 0 on, the letters g$lshzxetdnKEm
 //!         event, until the batch ends. Each begins in the first 64 KiB. A heartbeat has none
@@ -44,6 +45,9 @@ pub(super) struct Setting {
 pub(super) struct Stance {
     pub(super) wants_changes: bool,
     pub(super) sends_changes: bool,
+    /// Whether it claims its new trees and knows rewrites, as releases from 0.1.4 on do.
+    pub(super) obeys_fences: bool,
+    pub(super) takes_restore: bool,
     pub(super) setting: Setting,
 }
 
@@ -63,11 +67,16 @@ pub(super) struct Malformed;
 impl Header {
     /// Begins a batch.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let Stance { wants_changes, sends_changes, setting } = self.stance;
+        let Stance { wants_changes, sends_changes, obeys_fences, takes_restore, setting } = self.stance;
         let mut out = vec![VERSION];
         out.extend(self.cluster.to_le_bytes());
         out.extend([self.sender, self.run, self.sequence].into_iter().flat_map(u64::to_le_bytes));
-        out.push(u8::from(wants_changes) | u8::from(sends_changes) << 1);
+        out.push(
+            u8::from(wants_changes)
+                | u8::from(sends_changes) << 1
+                | u8::from(obeys_fences) << 2
+                | u8::from(takes_restore) << 3,
+        );
         out.extend(setting.set_at.to_le_bytes());
         out.extend(setting.classes.0.to_le_bytes());
         out
@@ -214,7 +223,13 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Option<EventBatch>, Malformed> {
     let cluster = u128::from_le_bytes(reader.take()?);
     let (sender, run, sequence, flags) = (reader.long()?, reader.long()?, reader.long()?, reader.byte()?);
     let setting = Setting { set_at: reader.long()?, classes: Classes(u16::from_le_bytes(reader.take()?)) };
-    let stance = Stance { wants_changes: flags & 1 != 0, sends_changes: flags & 2 != 0, setting };
+    let stance = Stance {
+        wants_changes: flags & 1 != 0,
+        sends_changes: flags & 2 != 0,
+        obeys_fences: flags & 4 != 0,
+        takes_restore: flags & 8 != 0,
+        setting,
+    };
     let (mut events, mut steps) = (Vec::new(), Vec::new());
     while !reader.0.is_empty() {
         if bytes.len() - reader.0.len() >= FULL_BYTES {
@@ -235,7 +250,7 @@ mod tests {
     #[test]
     fn the_bytes_are_as_specified_and_damage_is_rejected() {
         let setting = Setting { set_at: 5, classes: Classes(0x0801) };
-        let stance = Stance { wants_changes: false, sends_changes: true, setting };
+        let stance = Stance { sends_changes: true, setting, ..Stance::default() };
         let header = Header { cluster: 1, sender: 2, run: 3, sequence: 4, stance };
         let events = [
             Event::Changed {

@@ -4,7 +4,6 @@ use super::hub::Events;
 use super::timers::Key;
 use crate::tasks;
 use esker_redis::keyspace::{self, Keyspace};
-use esker_redis::value::now_ms;
 use esker_redis::{ErrorReply, Executor, Host, parse_integer};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -38,7 +37,7 @@ pub(crate) async fn watch_expiries(events: &Arc<Events>, keyspaces: Keyspaces) {
 async fn run_timers(events: &Arc<Events>, keyspaces: &Keyspaces) {
     let sooner = events.state().timers.sooner.clone();
     loop {
-        let now = now_ms();
+        let now = events.node.now_ms();
         let due: Vec<_> =
             std::iter::from_fn(|| events.state().timers.take_due(now)).take(READS_AT_ONCE).collect();
         if due.is_empty() {

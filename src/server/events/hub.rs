@@ -11,14 +11,16 @@ use super::post::Post;
 use super::timers::{Key, Timer, Timers};
 use super::tracking::{Invalidations, Tracker, Tracking};
 use crate::config::Classes;
-use crate::node::{NodeHandle, wall_millis};
+use crate::node::{Listener, NodeHandle, wall_millis};
+use esker_cluster::request::{Operation, Request, Response};
+use esker_cluster::store::Change;
 use esker_redis::keyspace::{Keyspace, Reach};
-use esker_redis::value::{StoredValue, now_ms};
+use esker_redis::value::StoredValue;
 use esker_redis::{ErrorReply, Event, Redis};
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::iter::repeat;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -29,12 +31,23 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// After a failed read, the key of a timer is read again in this many milliseconds.
 const RETRY_MS: u64 = 1000;
 
+/// Stands for the writer of a change that no Redis client has made.
+const NO_CLIENT: u64 = u64::MAX;
+
+/// What a node has to do with an unfinished restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RestorePart {
+    Nothing,
+    WasTold,
+    TakesPairs,
+}
+
 /// The events of a server.
 #[derive(Debug)]
 pub(crate) struct Events {
     pub(crate) post: Post,
     pub(super) redis: Arc<Redis>,
-    node: NodeHandle,
+    pub(super) node: NodeHandle,
     state: Mutex<State>,
     /// How often the recording of changes was switched on.
     recordings: AtomicU64,
@@ -42,6 +55,8 @@ pub(crate) struct Events {
     progress: Notify,
     /// Notified when keys may have an expiry and no timer.
     pub(super) needs_scan: Notify,
+    /// Whether this node has a part in a restore, or hears from a member that takes one.
+    pub(crate) is_restoring: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
@@ -60,16 +75,18 @@ pub(crate) struct State {
     setting: Setting,
     /// Until when changes are wanted although no client has tracking on: one is about to, or may soon again.
     wanted_until: Option<Instant>,
+    /// `None` until the server has looked for the mark of a restore.
+    restore: Option<RestorePart>,
 }
 
 impl Events {
     pub(crate) fn new(post: Post, redis: Arc<Redis>, node: NodeHandle, classes: Classes) -> Arc<Events> {
         let own = Header { run: RandomState::new().hash_one(wall_millis()), ..Header::default() };
         let state = Mutex::new(State { own, setting: Setting { set_at: 0, classes }, ..State::default() });
-        let (recordings, progress, needs_scan) = Default::default();
-        let events = Arc::new(Events { post, redis, node, state, recordings, progress, needs_scan });
-        let weak = Arc::downgrade(&events);
-        events.node.on_events(move |bytes| weak.upgrade().is_none_or(|events| events.receive(bytes).is_ok()));
+        let (recordings, progress, needs_scan, is_restoring) = Default::default();
+        let events =
+            Arc::new(Events { post, redis, node, state, recordings, progress, needs_scan, is_restoring });
+        events.node.on_events(Arc::downgrade(&events));
         events.review(&mut events.state());
         events
     }
@@ -196,7 +213,12 @@ impl Events {
             self.redis.records_changes.store(records, Ordering::SeqCst);
             self.recordings.fetch_add(u64::from(records), Ordering::SeqCst);
         }
-        let stance = Stance { wants_changes, sends_changes, setting };
+        if let Some(part) = state.restore {
+            let is_heard = state.peers.stances().any(|peer| peer.takes_restore);
+            self.is_restoring.store(part != RestorePart::Nothing || is_heard, Ordering::Relaxed);
+        }
+        let takes_restore = state.restore == Some(RestorePart::TakesPairs);
+        let stance = Stance { wants_changes, sends_changes, obeys_fences: true, takes_restore, setting };
         if std::mem::replace(&mut state.own.stance, stance) != stance {
             self.send(state, [], batch::append);
         }
@@ -206,6 +228,33 @@ impl Events {
             (true, false) => state.timers.remove_all(|key| !state.tracking.is_tracked(key)),
             _ => {}
         }
+    }
+
+    /// Records this node's part in a restore, and tells the others.
+    pub(crate) fn set_restore(&self, part: RestorePart) {
+        let state = &mut *self.state();
+        state.restore = Some(part);
+        self.review(state);
+    }
+
+    /// Waits until this node has heard that the restore is over, or for a short time.
+    pub(crate) async fn end_of_restore(&self) {
+        self.wait_until(|| !self.is_restoring.load(Ordering::Relaxed)).await;
+    }
+
+    /// Whether all other members have said that they take no restore.
+    pub(crate) fn none_takes_restore(&self) -> bool {
+        self.all_said(|peer| !peer.takes_restore)
+    }
+
+    /// Whether all other members have said that they run 0.1.4 or later.
+    pub(crate) fn all_obey_fences(&self) -> bool {
+        self.all_said(|peer| peer.obeys_fences)
+    }
+
+    fn all_said(&self, holds: fn(Stance) -> bool) -> bool {
+        let state = &mut *self.state();
+        self.note_members(state).is_some() && state.peers.all_said(holds)
     }
 
     fn is_agreed(&self) -> bool {
@@ -348,9 +397,11 @@ impl Events {
             }
             state.timers.remove(key);
             let has_room = match found.map(|stored| stored.map(|stored| stored.expires_at)) {
-                Err(_) => state.timers.set(key, now_ms() + RETRY_MS, timer.is_known),
+                Err(_) => state.timers.set(key, self.node.now_ms() + RETRY_MS, timer.is_known),
                 // The clock of another node may be behind.
-                Ok(Some(Some(at))) if at < now_ms() => state.timers.set(key, now_ms() + 10, true),
+                Ok(Some(Some(at))) if at < self.node.now_ms() => {
+                    state.timers.set(key, self.node.now_ms() + 10, true)
+                }
                 Ok(Some(Some(at))) => state.timers.set(key, at.saturating_add(1), true),
                 Ok(None) if timer.is_known => return self.changed(state, key, (b'x', "expired"), None, all),
                 Ok(_) => true,
@@ -409,7 +460,7 @@ impl Events {
         expires_at: Option<u64>,
         all: &mut Invalidations,
     ) {
-        let is_overdue = |timer: Timer| timer.is_known && timer.due <= now_ms() + 1;
+        let is_overdue = |timer: Timer| timer.is_known && timer.due <= self.node.now_ms() + 1;
         if name == "new" && state.timers.get(key).is_some_and(is_overdue) {
             // The key was written again before its timer was handled.
             self.changed(state, key, (b'x', "expired"), None, all);
@@ -444,5 +495,38 @@ impl Events {
             let channel = [format!("__{form}@{database}__:").as_bytes(), ending].concat();
             state.channels.publish(&self.post, &channel, text, false, Some(*database));
         }
+    }
+}
+
+impl Listener for Events {
+    fn on_batch(&self, batch: &[u8]) -> bool {
+        self.receive(batch).is_ok()
+    }
+
+    fn on_write(&self, write: &Request, outcome: &Response) {
+        if !self.redis.records_changes.load(Ordering::SeqCst) || matches!(outcome, Response::Rejected(_)) {
+            return;
+        }
+        let (Operation::Write { key, change, .. }, Response::Written { .. }) = (&write.operation, outcome)
+        else {
+            return self.announce_unrecorded();
+        };
+        let is_written = |name: &String| self.node.keyspace_id(name) == Some(write.keyspace);
+        let Some(database) = self.post.keyspaces.iter().position(is_written) else { return };
+        let event = |class, name: &'static str, expires_at| Event::Changed {
+            database,
+            key: key.to_vec(),
+            class,
+            name: name.into(),
+            expires_at,
+        };
+        let events = match *change {
+            Change::Put { expires_at: None, .. } => vec![event(b'$', "set", None)],
+            Change::Put { expires_at, .. } => {
+                vec![event(b'$', "set", None), event(b'g', "expire", expires_at)]
+            }
+            Change::Delete => vec![event(b'g', "del", None)],
+        };
+        self.announce(NO_CLIENT, &events);
     }
 }

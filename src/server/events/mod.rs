@@ -21,6 +21,6 @@ mod tracking;
 
 pub(crate) use channels::{Counts, Family, Wanted};
 pub(crate) use expiry::{Keyspaces, watch_expiries};
-pub(crate) use hub::Events;
+pub(crate) use hub::{Events, RestorePart};
 pub(crate) use post::Post;
 pub(crate) use tracking::{Mode, Tracker};

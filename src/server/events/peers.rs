@@ -65,6 +65,11 @@ impl Peers {
         self.0.iter().filter(|(_, peer)| !peer.is_silent && peer.header.is_some()).map(|(id, _)| id)
     }
 
+    /// Whether each member, silent or not, has been heard, and `holds` for what it has said last.
+    pub(super) fn all_said(&self, holds: impl Fn(Stance) -> bool) -> bool {
+        self.0.values().all(|peer| peer.header.is_some_and(|header| holds(header.stance)))
+    }
+
     /// What each member that is not silent has said last.
     pub(super) fn stances(&self) -> impl Iterator<Item = Stance> {
         let reachable = self.0.values().filter(|peer| !peer.is_silent);

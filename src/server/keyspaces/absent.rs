@@ -9,6 +9,7 @@ use esker_redis::keyspace::{
 };
 use esker_redis::value::StoredValue;
 use esker_replicated::fetched::{Fetched, Slot, Version};
+use esker_replicated::responses::NO_KEYSPACE;
 use std::future::ready;
 use std::sync::Arc;
 
@@ -16,6 +17,13 @@ use std::sync::Arc;
 pub(super) struct Absent {
     pub(super) server: Arc<Server>,
     pub(super) database: usize,
+}
+
+impl Absent {
+    /// Returns `nothing`, unless the node is about to join a cluster, which may have the keyspace.
+    fn finds<T>(&self, nothing: T) -> Result<T, ErrorReply> {
+        self.server.node.cluster_state().map(|_| nothing).ok_or(NO_KEYSPACE)
+    }
 }
 
 impl PageSource for Absent {
@@ -26,7 +34,7 @@ impl PageSource for Absent {
 
 impl Pages for Absent {
     fn write_pages(&self, _pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
-        Err(esker_replicated::responses::NO_KEYSPACE)
+        Err(NO_KEYSPACE)
     }
 
     fn remove_pages(&self, _keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
@@ -48,40 +56,41 @@ impl Keyspace for Absent {
     }
 
     fn scan(self: Arc<Self>, _scan: Scan) -> Later<ScanPage> {
-        Box::pin(ready(Ok(ScanPage { keys: Vec::new(), next: ScanPosition::Start })))
+        Box::pin(ready(self.finds(ScanPage { keys: Vec::new(), next: ScanPosition::Start })))
     }
 
     fn keys(self: Arc<Self>, matches: Matches) -> Later<Matches> {
-        Box::pin(ready(Ok(matches)))
+        Box::pin(ready(self.finds(matches)))
     }
 
     fn random_key(self: Arc<Self>, _random: u64) -> Later<Option<Vec<u8>>> {
-        Box::pin(ready(Ok(None)))
+        Box::pin(ready(self.finds(None)))
     }
 
     fn count(self: Arc<Self>) -> Later<KeyCounts> {
-        Box::pin(ready(Ok(KeyCounts::default())))
+        Box::pin(ready(self.finds(KeyCounts::default())))
     }
 
     fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply> {
-        Ok(Cleared::Now(None))
+        self.finds(Cleared::Now(None))
     }
 }
 
 impl Local for Absent {
     fn get(&self, _key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
-        Ok(None)
+        self.finds(None)
     }
 
     fn put_all(&self, _puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
-        Err(esker_replicated::responses::NO_KEYSPACE)
+        Err(NO_KEYSPACE)
     }
 
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {
-        Ok(Slot::new(key, None, Version::unwritten()).watch())
+        self.finds(Slot::new(key, None, Version::unwritten()).watch())
     }
 
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
+        self.finds(())?;
         let slots: Vec<_> = keys.iter().map(|key| Slot::new(*key, None, Version::unwritten())).collect();
         work(&mut Fetched(slots));
         Ok(None)

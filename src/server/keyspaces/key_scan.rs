@@ -12,7 +12,6 @@ use esker_redis::ErrorReply;
 use esker_redis::keyspace::{
     KeyCounts, ScanFilter, ScanPage, ScanPosition, cursor_bits, first_token, scan_on_thread,
 };
-use esker_redis::value::now_ms;
 use esker_replicated::responses::{failed, found, unexpected, written};
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -37,7 +36,8 @@ const PAGES_UNDER_WAY: usize = 3;
 /// token.
 async fn next_keys(requester: &Requester, from: Vec<u8>, limit: usize) -> Result<Keys, ErrorReply> {
     if requester.keyspace.single_copy().is_some() {
-        return here(requester, move |store, id| store.keys(id, &from, limit, PAGE, now_ms())).await;
+        let now = requester.keyspace.node.now_ms();
+        return here(requester, move |store, id| store.keys(id, &from, limit, PAGE, now)).await;
     }
     match requester.keyspace.scan(requester.id()?, from, limit, requester.levels.read).await {
         Response::Scanned { pairs, next } => {
@@ -132,7 +132,8 @@ pub(super) async fn visit(
 /// Counts the keys. If this node has a copy of every key, counts in the local store only.
 pub(super) async fn count(requester: &Requester) -> Result<KeyCounts, ErrorReply> {
     if requester.keyspace.has_every_key().await
-        && let Ok((keys, expiring)) = here(requester, |store, id| store.count(id, now_ms())).await
+        && let now = requester.keyspace.node.now_ms()
+        && let Ok((keys, expiring)) = here(requester, move |store, id| store.count(id, now)).await
     {
         return Ok(KeyCounts { keys, expiring });
     }

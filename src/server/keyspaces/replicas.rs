@@ -163,13 +163,17 @@ impl Remote for Replicas {
                 linearizable::may_pop(&self.requester.server.redis.table, command),
             ))),
             Copies::Unsealed => Ok(Box::pin(async { quorum::begin_unsealed(requester, keys) })),
-            _ if access == KeyAccess::Atomic => Err(ErrorReply::new(format!(
-                "ERR {} reads and writes atomically, which the replicated keyspace `{}` cannot do: read with EK.GET and write with \
+            _ if access == KeyAccess::Atomic => {
+                requester.check_joined()?;
+                Err(ErrorReply::new(format!(
+                    "ERR {} reads and writes atomically, which the replicated keyspace `{}` cannot do: read with EK.GET and write with \
                  EK.SET and its context, or {TO_LINEARIZABLE}",
-                command.to_uppercase(),
-                self.requester.keyspace.name
-            ))),
-            _ => Ok(Box::pin(quorum::begin(requester, keys))),
+                    command.to_uppercase(),
+                    self.requester.keyspace.name
+                )))
+            }
+            // `SET` with `KEEPTTL` brings a new value. The other commands change only the life of the old one.
+            _ => Ok(Box::pin(quorum::begin(requester, keys, command != "set"))),
         }
     }
 }

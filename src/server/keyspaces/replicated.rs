@@ -82,6 +82,14 @@ impl Pages for Replicated {
 }
 
 impl Keyspace for Replicated {
+    fn now_ms(&self) -> u64 {
+        self.replicas.requester.keyspace.node.now_ms()
+    }
+
+    fn all_claim_trees(&self) -> bool {
+        self.replicas.requester.server.events.all_obey_fences()
+    }
+
     fn has_old_nodes(&self) -> bool {
         self.is_shared() && self.replicas.requester.has_old_nodes()
     }
@@ -108,7 +116,7 @@ impl Keyspace for Replicated {
         if self.replicas.copies != Copies::Quorum {
             return Ok(());
         }
-        self.replicas.requester.id()?;
+        self.replicas.requester.check_joined()?;
         Err(ErrorReply::new(format!(
             "ERR {} is not possible here: the keyspace `{}` has copies on several nodes, which cannot run several commands \
              atomically; {instead}, or {TO_LINEARIZABLE}",

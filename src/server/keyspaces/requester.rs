@@ -6,7 +6,7 @@ use crate::database::ReplicatedKeyspace;
 use crate::server::Server;
 use crate::tasks;
 use esker::Slice;
-use esker_cluster::causality::Context;
+use esker_cluster::causality::{ConflictMode, Context};
 use esker_cluster::request::{Level, Operation, Request, Response};
 use esker_cluster::store::{Change, KeyspaceId, Store};
 use esker_redis::keyspace::{Outbox, Sent};
@@ -45,6 +45,12 @@ pub(crate) struct Requester {
 impl Requester {
     pub(crate) fn id(&self) -> Result<KeyspaceId, ErrorReply> {
         self.id.ok_or(NO_KEYSPACE)
+    }
+
+    /// Precedes each final refusal for lack of consensus. A node that is still joining cannot give one.
+    pub(super) fn check_joined(&self) -> Result<(), ErrorReply> {
+        self.id()?;
+        if self.keyspace.mode() == Some(ConflictMode::Linearizable) { Err(NO_KEYSPACE) } else { Ok(()) }
     }
 
     /// What a Redis command does if a key has several siblings.
@@ -131,6 +137,10 @@ impl Env for Requester {
     async fn ask(&self, keyspace: KeyspaceId, operation: Operation, timeout: Duration) -> Response {
         let request = Request { timeout, ..self.keyspace.request(keyspace, operation, Level::Quorum) };
         self.keyspace.node.request(request).await
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.keyspace.node.now_ms()
     }
 
     fn now() -> Instant {

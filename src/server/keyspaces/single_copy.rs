@@ -4,7 +4,7 @@ use crate::database::ReplicatedKeyspace;
 use esker::{Commit, Slice, WriteOptions};
 use esker_cluster::store::{Change, KeyspaceId, Pair, Seen, StoreFailure, Update};
 use esker_redis::keyspace::{Local, Put, Watch, Work};
-use esker_redis::value::{StoredValue, now_ms};
+use esker_redis::value::StoredValue;
 use esker_redis::{Args, ErrorReply, Options};
 use esker_replicated::fetched::{Fetched, Slot, Version};
 use esker_replicated::responses::failed;
@@ -36,6 +36,10 @@ fn run(slots: &mut [Slot<&[u8]>], work: Work<'_>, limits: Option<&Options>) -> R
 }
 
 impl SingleCopy {
+    fn now_ms(&self) -> u64 {
+        self.keyspace.node.now_ms()
+    }
+
     fn check_is_only_copy(&self) -> Result<(), ErrorReply> {
         let joined = ErrorReply::fixed(
             "TRYAGAIN another node joined while the command ran, and nothing of it was done",
@@ -55,7 +59,7 @@ impl SingleCopy {
         self.keyspace
             .node
             .store()
-            .put_all(self.id, &pairs, now_ms(), self.keyspace.durability)
+            .put_all(self.id, &pairs, self.now_ms(), self.keyspace.durability)
             .map(drop)
             .map_err(failed)
     }
@@ -86,21 +90,22 @@ impl SingleCopy {
             Ok::<_, StoreFailure>((slots.into_iter().map(update).collect(), commits))
         };
         let updated =
-            self.keyspace.node.store().update_all_with(self.id, keys, now_ms(), self.deferred(), decide);
+            self.keyspace.node.store().update_all_with(self.id, keys, self.now_ms(), self.deferred(), decide);
         updated.map_err(failed).and_then(|(commits, commit)| commits.map(|_| commit))
     }
 }
 
 impl Local for SingleCopy {
     fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
-        Ok(self.keyspace.node.store().get(self.id, key, now_ms()).map_err(failed)?.map(stored))
+        Ok(self.keyspace.node.store().get(self.id, key, self.now_ms()).map_err(failed)?.map(stored))
     }
 
     fn get_all(&self, keys: Args<'_>) -> Result<Vec<Option<StoredValue>>, ErrorReply> {
         if keys.len() == 1 {
             return Ok(vec![self.get(keys.get(0))?]);
         }
-        let found = self.keyspace.node.store().get_all(self.id, keys.iter(), now_ms()).map_err(failed)?;
+        let found =
+            self.keyspace.node.store().get_all(self.id, keys.iter(), self.now_ms()).map_err(failed)?;
         Ok(found.into_iter().map(|value| value.map(stored)).collect())
     }
 
@@ -111,12 +116,26 @@ impl Local for SingleCopy {
         self.keyspace
             .node
             .store()
-            .put_all(self.id, &pairs, now_ms(), self.keyspace.durability)
+            .put_all(self.id, &pairs, self.now_ms(), self.keyspace.durability)
+            .map_err(failed)
+    }
+
+    fn remove_expired(&self, key: &[u8]) -> Result<(), ErrorReply> {
+        let now = self.now_ms();
+        let decide = |_: Option<&[u8]>, expires_at: Option<u64>| {
+            (if expires_at.is_some_and(|at| at <= now) { Update::Delete } else { Update::Keep }, ())
+        };
+        // At the time 0, the store still shows expired values.
+        self.keyspace
+            .node
+            .store()
+            .update_with(self.id, key, 0, self.deferred(), decide)
+            .map(drop)
             .map_err(failed)
     }
 
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {
-        let seen = self.keyspace.node.store().see(self.id, key, now_ms()).map_err(failed)?;
+        let seen = self.keyspace.node.store().see(self.id, key, self.now_ms()).map_err(failed)?;
         Ok(Slot::of_seen(key, self.id, &seen).watch())
     }
 
@@ -133,7 +152,8 @@ impl Local for SingleCopy {
             let commits = run(std::slice::from_mut(&mut slot), work, Some(&self.options));
             (if commits == Ok(true) { update_of(slot) } else { Update::Keep }, commits)
         };
-        let updated = self.keyspace.node.store().update_with(self.id, key, now_ms(), self.deferred(), decide);
+        let updated =
+            self.keyspace.node.store().update_with(self.id, key, self.now_ms(), self.deferred(), decide);
         updated.map_err(failed).and_then(|(commits, commit)| commits.map(|_| commit))
     }
 }

@@ -1,6 +1,7 @@
 //! Accepts connections.
 
 use super::connection::{Shared, serve};
+use crate::backup::Mark;
 use crate::server::Server;
 use crate::tasks;
 use crate::tls::{Port, Stream};
@@ -20,6 +21,8 @@ const DENIED: &[u8] = b"-DENIED this server is in protected mode and has no pass
 
 /// Accepts connections until the future is dropped.
 pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
+    // From here on, a restore through this node or another turns clients away.
+    Mark::announce(&server);
     let shared = Arc::new(Shared::default());
     loop {
         let (stream, address) = match listener.accept().await {

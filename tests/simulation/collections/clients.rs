@@ -1,15 +1,17 @@
 //! [`CollectionClients`]: the commands of clients on collections, and the servers that run them.
 
-use super::model::{Command, Keys, draw, whole_reads};
+use super::model::{Command, Keys, deletes, draw, whole_reads};
 use super::order::Call;
 use super::runtime::{Runtime, on_thread};
 use super::server::{NodeHandle, Notes, ReplicatedKeyspace, Requester};
 use crate::history::{MachineId, OpId};
-use crate::schedule::COMES_BACK;
+use crate::plan::Focus;
+use crate::schedule::{COMES_BACK, PATIENCE};
 use crate::trace::short;
+use crate::workload::KEYSPACE;
 use crate::world::{ScheduledEvent, World};
 use esker_cluster::request::Response;
-use esker_redis::keyspace::{Keyspace, PAGE_LEASE};
+use esker_redis::keyspace::Keyspace;
 use esker_redis::value::{SIMULATED, Simulated};
 use esker_redis::{COMMANDS, Collector, Executor, Options, Redis, Table};
 use esker_replicated::Receipts;
@@ -17,6 +19,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot::{self, error::TryRecvError};
+
+const PAGES_END: &str = "deleted collections leave no page";
+
+/// The pause between passes, as in a server. In it, anti-entropy reaches a replica that has missed deletes.
+const PASS_SECONDS: u64 = 15;
 
 /// The part of a process that runs commands.
 struct Server {
@@ -37,6 +44,8 @@ pub(crate) struct CollectionClients {
     notes: Arc<Mutex<Notes>>,
     /// How many calls without a client have succeeded.
     last_reads: usize,
+    /// By how many milliseconds the clocks of some servers lead those of their nodes.
+    leads: BTreeMap<MachineId, i64>,
 }
 
 impl World {
@@ -60,17 +69,31 @@ impl World {
         self.call(Some(client), machine, commands);
         if self.random.chance(40) {
             let machine = running[self.random.index(running.len())];
-            let Server { runtime, redis, requester, .. } = self.server(machine);
-            let (redis, requester) = (redis.clone(), requester.clone());
-            // To this collector, the lease of every page has ended.
-            runtime.add(on_thread(PAGE_LEASE * 3, async move {
-                let (mut collector, keyspace) =
-                    (Collector::default(), requester.clone() as Arc<dyn Keyspace>);
-                while collector.step(&redis, &keyspace) == Ok(true) {}
-                requester.keyspace.node.count("pages collected", collector.removed);
-            }));
-            self.wake_server(machine);
+            self.collect_pages(machine);
         }
+        if self.plan.focus == Focus::Clocks && self.random.chance(30) {
+            self.jump_clocks_of_servers();
+        }
+    }
+
+    /// Sets the clocks of one, most or all servers wrong, by a second to 34 years. Other faults do so to nodes.
+    fn jump_clocks_of_servers(&mut self) {
+        let (all, sign) = (self.plan.machines.len(), if self.random.chance(500) { 1 } else { -1 });
+        let (first, count) = (self.random.index(all), [1, all / 2 + 1, all][self.random.index(3)]);
+        let lead = sign * (1000 << self.random.below(31));
+        self.collections.leads = (first..first + count).map(|machine| (machine % all, lead)).collect();
+    }
+
+    /// Starts a pass of a collector that waits for no writer.
+    fn collect_pages(&mut self, machine: MachineId) {
+        let Server { runtime, redis, requester, .. } = self.server(machine);
+        let (redis, requester) = (redis.clone(), requester.clone());
+        runtime.add(on_thread(async move {
+            let (mut collector, keyspace) = (Collector::impatient(), requester.clone() as Arc<dyn Keyspace>);
+            while collector.step(&redis, &keyspace) == Ok(true) {}
+            requester.keyspace.node.count("pages collected", collector.removed);
+        }));
+        self.wake_server(machine);
     }
 
     fn call(&mut self, client: Option<usize>, machine: MachineId, commands: Vec<Command>) {
@@ -85,7 +108,7 @@ impl World {
         requester.headers = call.headers.clone();
         let mut executor = Executor::new(server.redis.clone(), Arc::new(requester));
         server.calls.push((client, call, reply));
-        server.runtime.add(on_thread(Duration::ZERO, async move {
+        server.runtime.add(on_thread(async move {
             let mut reply = Vec::new();
             for words in lines {
                 reply = executor.call(&words).await;
@@ -146,7 +169,11 @@ impl World {
         let is_alive =
             |server: &&mut Server| server.life == life && host.life == life && host.process.is_some();
         let Some(server) = self.collections.servers.get_mut(&machine).filter(is_alive) else { return };
-        SIMULATED.set(Some(Simulated { now_ms: host.moment(now).wall_millis, salt: 0 }));
+        let lead = self.collections.leads.get(&machine).copied().unwrap_or(0);
+        SIMULATED.set(Some(Simulated {
+            now_ms: host.moment(now).wall_millis.saturating_add_signed(lead),
+            salt: 0,
+        }));
         let timer =
             server.runtime.run(now).filter(|at| server.wake_at.is_none_or(|set| set <= now || *at < set));
         server.wake_at = timer.or(server.wake_at);
@@ -163,10 +190,15 @@ impl World {
         std::mem::take(&mut notes.counts)
             .into_iter()
             .for_each(|(what, more)| *counts.entry(what).or_default() += more);
+        let has_stalled = std::mem::take(&mut notes.has_stalled);
         drop(notes);
         let ended: Vec<_> = server.calls.extract_if(.., |(_, _, reply)| !reply.is_empty()).collect();
         events.into_iter().for_each(|(at, event)| self.at(at, event));
         ended.into_iter().for_each(|(client, call, mut reply)| self.end_call(client, call, reply.try_recv()));
+        let other = (machine + 1) % self.plan.machines.len();
+        if has_stalled && self.machines[other].process.is_some() {
+            self.collect_pages(other);
+        }
     }
 
     /// Passes a response to the server that waits for it. Returns it if none does.
@@ -201,8 +233,38 @@ impl World {
         self.next_turn(client);
     }
 
+    /// Deletes the collections. The collectors must then remove all pages, whenever those were written.
+    fn end_pages(&mut self) {
+        for second in 0..PATIENCE.as_secs() {
+            let Some(machine) = self.machine_with_pages() else { return };
+            if second.is_multiple_of(PASS_SECONDS) {
+                let before = self.collections.last_reads;
+                self.call(None, machine, deletes(self.collection_keys()));
+                self.run_until(self.now + Duration::from_secs(2), |world| {
+                    world.collections.last_reads > before
+                });
+                self.collect_pages(machine);
+            }
+            self.run_until(self.now + Duration::from_secs(1), |_| false);
+        }
+        if let Some(machine) = self.machine_with_pages().filter(|_| !self.history.was_warned) {
+            self.violated(PAGES_END, format!("machine {machine} still has pages"));
+        }
+    }
+
+    fn machine_with_pages(&self) -> Option<MachineId> {
+        self.machines[..self.plan.machines.len()].iter().position(|machine| {
+            machine.process.as_ref().is_some_and(|process| {
+                // A store with a damaged table cannot list its pages. The other replicas still count.
+                let pages = process.store.collection_pages(KEYSPACE, &[], usize::MAX);
+                pages.map_or(machine.damaged_table.is_none(), |pages| !pages.keys.is_empty())
+            })
+        })
+    }
+
     /// Reads the count and the members of both keys through every machine, with an empty cache. The model judges the replies.
     pub(crate) fn read_collections(&mut self) {
+        self.collections.leads.clear();
         (0..self.machines.len()).for_each(|machine| self.end_server(machine));
         for machine in 0..self.plan.machines.len() {
             let is_read = (0..10).any(|_| {
@@ -216,6 +278,7 @@ impl World {
                 return self.violated(COMES_BACK, format!("machine {machine} cannot read the collections"));
             }
         }
+        self.end_pages();
         // A call that is still open may have taken effect.
         (0..self.machines.len()).for_each(|machine| self.end_server(machine));
     }

@@ -19,7 +19,7 @@ pub(crate) use server::Flaw;
 
 use crate::atomic::LINEARIZABLE;
 use crate::linearizable::{CHANGES, plan as plan_of_keys};
-use crate::plan::{FOCUSES, Plan};
+use crate::plan::{FOCUSES, Focus, Plan};
 use crate::seeds::run_seed;
 use crate::trace::TraceMode;
 use crate::{all_pass, all_pass_from, schedule};
@@ -27,7 +27,11 @@ use std::time::Duration;
 
 /// A plan with few requests beside the commands. It is short, because a command takes several requests.
 pub(crate) fn plan(seed: u64, flaw: Option<Flaw>) -> Plan {
-    let plan = plan_of_keys(seed, &[FOCUSES, &CHANGES].concat(), None).with_all_faults();
+    plan_among(seed, &[FOCUSES, &CHANGES].concat(), flaw)
+}
+
+fn plan_among(seed: u64, focuses: &[Focus], flaw: Option<Flaw>) -> Plan {
+    let plan = plan_of_keys(seed, focuses, None).with_all_faults();
     let (run_for, fault_every) = (plan.run_for / 3, plan.fault_every / 3);
     let thinking = Duration::from_millis(10) + plan.thinking / 2;
     Plan { has_collections: true, flaw, hot_keys: 1, cold_keys: 0, run_for, fault_every, thinking, ..plan }
@@ -47,6 +51,13 @@ fn collections_and_streams_are_linearizable() {
     all_pass(|seed| plan(seed, None), 20, &events);
 }
 
+#[test]
+fn wrong_clocks_lose_no_page_and_keep_no_garbage() {
+    let plan =
+        |seed: u64| Plan { is_untagged: seed.is_multiple_of(3), ..plan_among(seed, &[Focus::Clocks], None) };
+    all_pass(plan, 6, &["pages collected"]);
+}
+
 pub(crate) fn untagged_plan(seed: u64) -> Plan {
     Plan { is_untagged: true, ..plan(seed, None) }
 }
@@ -59,7 +70,7 @@ fn a_collection_that_carries_its_receipts_is_linearizable() {
 /// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    for first in [319, 358] {
+    for first in [330, 393] {
         all_pass_from(first, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
     }
 }
@@ -95,10 +106,15 @@ fn without_the_condition_on_a_header_the_checker_fails() {
 
 #[test]
 fn without_the_fence_of_the_collector_the_checker_fails() {
-    is_noticed(410, Flaw::NoFence);
+    is_noticed(10, Flaw::NoFence);
 }
 
 #[test]
 fn without_a_look_at_the_receipt_the_checker_fails() {
-    is_noticed(19, Flaw::UnreadReceipts);
+    is_noticed(20, Flaw::UnreadReceipts);
+}
+
+#[test]
+fn without_a_look_at_the_claim_the_checker_fails() {
+    is_noticed(51, Flaw::UnreadClaims);
 }

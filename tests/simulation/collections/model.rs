@@ -69,6 +69,11 @@ pub(super) fn whole_reads(keys: Keys) -> Vec<Command> {
     (0..keys.count()).flat_map(of).collect()
 }
 
+/// A transaction that deletes the keys.
+pub(super) fn deletes(keys: Keys) -> Vec<Command> {
+    whole_reads(keys).into_iter().map(|read| Command { form: "DEL K", ..read }).collect()
+}
+
 /// Draws one command, or those of a transaction.
 pub(super) fn draw(keys: Keys, random: &mut Random) -> Vec<Command> {
     let (Keys { types, has_tag }, count) = (keys, 1 + random.weighted(&[7, 1, 2]));

@@ -100,8 +100,8 @@ impl Drop for Thread {
     }
 }
 
-/// Makes a task of one that may block. Its wall clock is `ahead` of the machine's.
-pub(super) fn on_thread(ahead: Duration, task: impl Future<Output = ()> + Send + 'static) -> Task {
+/// Makes a task of one that may block.
+pub(super) fn on_thread(task: impl Future<Output = ()> + Send + 'static) -> Task {
     // `wait_for` wants a runtime. It never uses it, because `blocking` is ready whenever it returns.
     static IDLE: LazyLock<tokio::runtime::Runtime> =
         LazyLock::new(|| tokio::runtime::Builder::new_current_thread().build().unwrap());
@@ -116,9 +116,7 @@ pub(super) fn on_thread(ahead: Duration, task: impl Future<Output = ()> + Send +
     };
     let mut thread = Thread(Some((turns, std::thread::spawn(run))));
     Box::pin(poll_fn(move |context| {
-        let clock =
-            SIMULATED.get().map(|it| Simulated { now_ms: it.now_ms + ahead.as_millis() as u64, ..it });
-        let turn = (PRESENT.with_borrow(Arc::clone), clock, context.waker().clone());
+        let turn = (PRESENT.with_borrow(Arc::clone), SIMULATED.get(), context.waker().clone());
         thread.0.as_ref().unwrap().0.send(turn).unwrap();
         if has_stopped.recv().is_ok() {
             return Poll::Pending;

@@ -14,7 +14,7 @@ use esker_redis::value::{Receipted, StoredValue};
 use esker_redis::{Args, COMMANDS, ErrorReply, Table};
 use esker_replicated::{Connection, Env, Receipts, Rounds, linearizable, pages};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
@@ -28,6 +28,8 @@ pub(crate) enum Flaw {
     NoConditions,
     /// The collector only reads the header. So it may remove pages before the commit that names them.
     NoFence,
+    /// The header of a new tree is written without a pin, and without a look at its claim.
+    UnreadClaims,
     /// A receipt is overwritten whatever it holds. So a round that was done runs again.
     UnreadReceipts,
 }
@@ -38,8 +40,8 @@ pub(super) struct Notes {
     /// The requests of the server that has just run.
     pub(super) requests: Vec<(Request, oneshot::Sender<Response>)>,
     pub(super) counts: BTreeMap<&'static str, u64>,
-    /// The headers that were acknowledged.
-    headers: Vec<Slice>,
+    /// Whether a command has begun to stand still between its pages and its header. A collector then runs.
+    pub(super) has_stalled: bool,
 }
 
 /// The way of a server to its node.
@@ -63,7 +65,7 @@ impl NodeHandle {
     }
 
     async fn request(&self, mut request: Request) -> Response {
-        let (mut headers, mut voids_receipt) = (Vec::new(), false);
+        let mut voids_receipt = false;
         if let Operation::Atomic { keys, .. } = &mut request.operation
             && let [AtomicKey { key, condition, .. }] = &mut keys[..]
             && is_bookkeeping(key)
@@ -78,11 +80,6 @@ impl NodeHandle {
                 if let Some(Change::Put { value, .. }) = change {
                     self.count("headers doomed", Receipted::of(value).is_doomed.into());
                 }
-                headers.extend(if let Some(Change::Put { value, .. }) = change {
-                    Some(value.clone())
-                } else {
-                    None
-                });
                 *condition = if self.flaw == Some(Flaw::NoConditions) { Condition::Any } else { *condition };
             }
         }
@@ -92,12 +89,15 @@ impl NodeHandle {
         match response {
             Response::Written { .. } if voids_receipt => self.count("receipts voided", 1),
             Response::Scanned { .. } if voids_receipt => self.count("receipts read", 1),
-            Response::Written { .. } => self.notes().headers.append(&mut headers),
             _ => {}
         }
         response
     }
 }
+
+/// After one of so many writes of pages, the command stands still for up to this many milliseconds.
+const STALL_EVERY: u64 = 7;
+const STALL_MILLIS: u64 = 200;
 
 /// The bit in the third byte of a page that has patches.
 const HAS_PATCHES: u8 = 0x80;
@@ -134,8 +134,7 @@ impl Env for Requester {
 
     async fn ask(&self, keyspace: KeyspaceId, operation: Operation, timeout: Duration) -> Response {
         let node = &self.keyspace.node;
-        // Only pages are read by a get.
-        if let Operation::Get { .. } = operation {
+        if matches!(&operation, Operation::Get { key, .. } if is_page(key)) {
             node.count("pages fetched", 1);
         }
         let (level, durability) = (Level::Quorum, Durability::Synced);
@@ -198,22 +197,21 @@ impl Pages for Requester {
         let with_patches = pages.iter().filter(|(_, page)| page[2] >= HAS_PATCHES);
         self.keyspace.node.count("pages written", pages.len());
         self.keyspace.node.count("pages with patches", with_patches.count());
-        pages::write(self, pages)
+        pages::write(self, pages)?;
+        let random = xxh3_64(&pages[0].0);
+        if random.is_multiple_of(STALL_EVERY) {
+            self.keyspace.node.notes().has_stalled = true;
+            wait_for(blocking(sleep_until(now() + Duration::from_millis(random % STALL_MILLIS))));
+        }
+        Ok(())
     }
 
     fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
         pages::remove(self, keys)
     }
 
-    /// The collector of a simulation does not wait for the lease. Only that protects a tree whose key was absent, so a tree is
-    /// listed once a header has named it.
     fn list_pages(&self, from: &[u8]) -> Result<PageList, ErrorReply> {
-        let (mut list, notes) = (pages::list(self, from)?, self.keyspace.node.notes());
-        let tree = |key: &[u8]| key[key.len() - 26..][..8].to_vec();
-        let mut trees: BTreeSet<_> = list.keys.iter().map(|key| tree(key)).collect();
-        trees.retain(|tree| notes.headers.iter().rev().any(|header| header.windows(8).any(|id| id == tree)));
-        list.keys.retain(|key| trees.contains(&tree(key)));
-        Ok(list)
+        pages::list(self, from)
     }
 }
 
@@ -252,7 +250,10 @@ impl Transaction for Timed {
         self.requester.headers.lock().unwrap().written != [None; 2]
     }
 
-    fn add_pages(&mut self, pages: PageChanges) {
+    fn add_pages(&mut self, mut pages: PageChanges) {
+        if self.requester.keyspace.node.flaw == Some(Flaw::UnreadClaims) {
+            pages.replaced.retain(|key| !is_claim(key));
+        }
         self.attempt.transaction().add_pages(pages);
     }
 }

@@ -10,7 +10,6 @@ use crate::collection::{Collection, Kind};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use crate::value::now_ms;
 
 /// `XAUTOCLAIM` looks at no more than this many pending entries for each one that it may claim.
 const ATTEMPTS: i64 = 10;
@@ -47,9 +46,8 @@ struct Claim<'a> {
 
 impl<'a> Claim<'a> {
     /// Parses the arguments that both commands have.
-    fn new(args: Args<'a>, command: &str) -> Result<Claim<'a>, ErrorReply> {
-        let (consumer, min_idle, now) =
-            (args.get(3), number(args.get(4), "min-idle-time", command)?, now_ms());
+    fn new(args: Args<'a>, command: &str, now: u64) -> Result<Claim<'a>, ErrorReply> {
+        let (consumer, min_idle) = (args.get(3), number(args.get(4), "min-idle-time", command)?);
         Ok(Claim {
             consumer,
             min_idle,
@@ -155,9 +153,10 @@ fn claim_in_group(
     args: Args<'_>,
     claim: impl FnOnce(&mut Collection, &mut Group, &mut Reply<'_>) -> Result<usize, ErrorReply>,
 ) -> CommandResult {
+    let now = context.keyspace.now_ms();
     let is_new = context.edit(args.get(1), Kind::Stream, |stream, reply| {
         let mut group = group_of_command(stream, args)?;
-        Ok(claim(stream, &mut group, reply)? > 0 && group.see(&mut stream.side, args.get(3), now_ms())?)
+        Ok(claim(stream, &mut group, reply)? > 0 && group.see(&mut stream.side, args.get(3), now)?)
     })?;
     if is_new {
         context.notify(b't', NEW_CONSUMER, args.get(1));
@@ -166,8 +165,9 @@ fn claim_in_group(
 }
 
 pub(super) fn xclaim(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
+    let now = context.keyspace.now_ms();
     claim_in_group(context, args, |stream, group, reply| {
-        let (mut claim, mut claimed) = (Claim::new(args, "XCLAIM")?, 0);
+        let (mut claim, mut claimed) = (Claim::new(args, "XCLAIM", now)?, 0);
         let ids: Vec<Id> = args.from(5).iter().map_while(|word| ids::exact(word).ok()).collect();
         group.last_delivered = group.last_delivered.max(claim.parse_options(args.from(5 + ids.len()))?);
         group.store(&mut stream.side)?;
@@ -182,7 +182,8 @@ pub(super) fn xclaim(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 }
 
 pub(super) fn xautoclaim(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    let (mut claim, start) = (Claim::new(args, "XAUTOCLAIM")?, ids::start(args.get(5))?);
+    let (mut claim, start) =
+        (Claim::new(args, "XAUTOCLAIM", context.keyspace.now_ms())?, ids::start(args.get(5))?);
     let (mut words, mut count) = (args.from(6).iter(), 100);
     while let Some(word) = words.next() {
         if is(word, "JUSTID") {

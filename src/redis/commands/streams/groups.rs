@@ -7,7 +7,6 @@ use crate::collection::{Collection, Kind};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use crate::value::now_ms;
 
 pub(super) const SUBCOMMANDS: &[(&str, i64)] =
     &[("CREATE", -5), ("CREATECONSUMER", 5), ("DELCONSUMER", 5), ("DESTROY", 4), ("SETID", -5)];
@@ -107,10 +106,9 @@ fn destroy(stream: &mut Collection, reply: &mut Reply<'_>, args: Args<'_>) -> Do
     group.map(|group| group.destroy(&mut stream.side).map(|()| "xgroup-destroy")).transpose()
 }
 
-fn create_consumer(stream: &mut Collection, reply: &mut Reply<'_>, args: Args<'_>) -> Done {
+fn create_consumer(stream: &mut Collection, reply: &mut Reply<'_>, args: Args<'_>, now: u64) -> Done {
     let (group, name) = (group_of_subcommand(stream, args)?, args.get(4));
-    let is_new =
-        group.seen_at(&stream.side, name)?.is_none() && group.see(&mut stream.side, name, now_ms())?;
+    let is_new = group.seen_at(&stream.side, name)?.is_none() && group.see(&mut stream.side, name, now)?;
     if is_new {
         stream.count_as_growth();
     }
@@ -127,6 +125,7 @@ fn delete_consumer(stream: &mut Collection, reply: &mut Reply<'_>, args: Args<'_
 pub(super) fn xgroup(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(subcommand) = context.subcommand(args)? else { return Ok(Completion::Done) };
     let (key, Options { makes_stream, entries_read }) = (args.get(2), Options::parse(args, subcommand)?);
+    let now = context.keyspace.now_ms();
     let event = context.edit(key, Kind::Stream, |stream, reply| match subcommand {
         _ if !stream.exists() && !makes_stream => Err(ErrorReply::fixed(
             "ERR The XGROUP subcommand requires the key to exist. \
@@ -135,7 +134,7 @@ pub(super) fn xgroup(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
         "CREATE" => create(stream, reply, args, entries_read),
         "SETID" => set_id(stream, reply, args, entries_read),
         "DESTROY" => destroy(stream, reply, args),
-        "CREATECONSUMER" => create_consumer(stream, reply, args),
+        "CREATECONSUMER" => create_consumer(stream, reply, args, now),
         _ => delete_consumer(stream, reply, args),
     })?;
     if let Some(event) = event {

@@ -11,7 +11,6 @@ use crate::collection::{Collection, Kind, Tree};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use crate::value::now_ms;
 
 pub(super) const SUBCOMMANDS: &[(&str, i64)] = &[("CONSUMERS", 4), ("GROUPS", 3), ("STREAM", -3)];
 
@@ -27,8 +26,7 @@ fn field<'r, 'a>(reply: &'r mut Reply<'a>, name: &str) -> &'r mut Reply<'a> {
     reply
 }
 
-fn consumers(reply: &mut Reply<'_>, side: &Tree, group: &Group) -> Result<(), ErrorReply> {
-    let now = now_ms();
+fn consumers(reply: &mut Reply<'_>, side: &Tree, group: &Group, now: u64) -> Result<(), ErrorReply> {
     reply.array(group.consumer_count(side)?);
     group.visit_consumers(side, &mut |(name, seen_at)| {
         reply.map(3);
@@ -150,10 +148,11 @@ fn describe(reply: &mut Reply<'_>, stream: &Collection, full_count: Option<usize
 
 pub(super) fn xinfo(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(subcommand) = context.subcommand(args)? else { return Ok(Completion::Done) };
+    let now = context.keyspace.now_ms();
     let (stream, reply) = (context.view(args.get(2), Kind::Stream)?, &mut context.reply);
     match subcommand {
         _ if !stream.exists() => return Err(NO_KEY),
-        "CONSUMERS" => consumers(reply, &stream.side, &group_of_subcommand(&stream, args)?)?,
+        "CONSUMERS" => consumers(reply, &stream.side, &group_of_subcommand(&stream, args)?, now)?,
         "GROUPS" => groups(reply, &stream)?,
         _ => describe(reply, &stream, full_count(args)?)?,
     }

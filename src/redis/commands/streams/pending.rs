@@ -9,7 +9,6 @@ use crate::collection::{Kind, Tree};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use crate::value::now_ms;
 use std::ops::RangeInclusive;
 
 pub(super) fn xack(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
@@ -86,8 +85,8 @@ impl<'a> Filter<'a> {
     }
 
     /// Writes the entries, and returns their number.
-    fn list(self, reply: &mut Reply<'_>, side: &Tree, group: &Group) -> Result<usize, ErrorReply> {
-        let (now, mut listed) = (now_ms(), 0);
+    fn list(self, reply: &mut Reply<'_>, side: &Tree, group: &Group, now: u64) -> Result<usize, ErrorReply> {
+        let mut listed = 0;
         group.visit_pending(side, group.pending_between(side, self.owner, self.ids)?, &mut |pending| {
             if listed < self.count && pending.idle(now) >= self.min_idle {
                 listed += 1;
@@ -107,8 +106,11 @@ pub(super) fn xpending(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
     let filter = (args.len() > 3).then(|| Filter::parse(args.from(3))).transpose()?;
     let stream = context.view(args.get(1), Kind::Stream)?;
     let group = group_of_command(&stream, args)?;
+    let now = context.keyspace.now_ms();
     match filter {
-        Some(filter) => counted_array(&mut context.reply, |reply| filter.list(reply, &stream.side, &group))?,
+        Some(filter) => {
+            counted_array(&mut context.reply, |reply| filter.list(reply, &stream.side, &group, now))?
+        }
         None => summarize(&mut context.reply, &stream.side, &group)?,
     }
     Ok(Completion::Done)

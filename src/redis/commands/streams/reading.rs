@@ -10,7 +10,6 @@ use crate::collection::{Collection, Kind};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use crate::value::now_ms;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -269,7 +268,7 @@ pub(super) fn xreadgroup(context: &mut CommandContext<'_>, args: Args<'_>) -> Co
         }
         served += 1;
         reply_key(&mut context.reply, key);
-        let delivery = Delivery { group, consumer, request, now: now_ms() };
+        let delivery = Delivery { group, consumer, request, now: context.keyspace.now_ms() };
         let is_new = context.edit(key, Kind::Stream, |stream, reply| match history {
             Some(start) => delivery.of_history(stream, reply, start),
             None => delivery.of_news(stream, reply),

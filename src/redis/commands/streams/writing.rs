@@ -8,7 +8,6 @@ use crate::collection::stream::{Counters, Id, encode_fields};
 use crate::collection::{Kind, Tree};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
-use crate::value::now_ms;
 
 pub(super) const NO_KEY: ErrorReply = ErrorReply::fixed("ERR no such key");
 
@@ -29,12 +28,12 @@ enum NewId {
 }
 
 impl NewId {
-    fn after(self, last: Id) -> Result<Id, ErrorReply> {
+    fn after(self, last: Id, now: u64) -> Result<Id, ErrorReply> {
         let next = last.next().ok_or(ErrorReply::fixed(
             "ERR The stream has exhausted the last possible ID, unable to add more items",
         ))?;
         let id = match self {
-            NewId::Now => Some(next.max(Id::new(now_ms(), 0))),
+            NewId::Now => Some(next.max(Id::new(now, 0))),
             NewId::InMillisecond(millis) => {
                 Some(next.max(Id::new(millis, 0))).filter(|id| id.millis() == millis)
             }
@@ -136,9 +135,10 @@ pub(super) fn xadd(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
         context.reply.null();
         return Ok(Completion::Done);
     }
+    let now = context.keyspace.now_ms();
     let trimmed = context.edit(key, Kind::Stream, |stream, reply| {
         let counters = Counters::of(stream);
-        let id = options.id.after(counters.last)?;
+        let id = options.id.after(counters.last, now)?;
         stream.create();
         stream.main.insert_at(stream.len(), &id.key(), &encode_fields(fields.iter()))?;
         Counters { last: id, added: counters.added.saturating_add(1), ..counters }.store(stream);

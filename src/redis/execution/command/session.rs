@@ -4,7 +4,7 @@ use super::event::Event;
 use super::host::Host;
 use super::multi::Multi;
 use super::outcome::{Effects, Lookups, Outcome};
-use crate::collection::Copies;
+use crate::execution::storage::Drafts;
 use crate::execution::waits::{Reservation, Wait, Waiters};
 use crate::keyspace::{Attempt, Keyspace, ThreadPermit};
 use std::sync::Arc;
@@ -43,8 +43,8 @@ pub(crate) struct Runs {
     pub(crate) count: u8,
     /// Whether one has written the destination of a `MOVE`, but could not delete the source.
     pub(crate) has_copied: bool,
-    /// On several nodes: the pages that they have copied.
-    pub(crate) copies: Option<Arc<Copies>>,
+    /// On several nodes: the pages that they have written.
+    pub(crate) drafts: Option<Arc<Drafts>>,
 }
 
 /// The state of a connection between commands.

@@ -208,7 +208,7 @@ fn workspace_of(
 ) -> Result<Workspace, ErrorReply> {
     let mut workspace = Workspace::of(keys, transaction)?;
     if context.keyspace.is_shared() {
-        workspace.copies = Some(context.session.runs.copies.get_or_insert_default().clone());
+        workspace.drafts = Some(context.session.runs.drafts.get_or_insert_default().clone());
     }
     Ok(workspace)
 }

@@ -1,13 +1,16 @@
 //! [`Collections`]: what the collections of all databases share. [`Storage`]: how those of one keyspace are opened and saved.
 
+use super::drafts::{Drafts, claim};
 use super::header_locks::HeaderLocks;
 use super::options::Options;
 use crate::collection::{Collection, Copies, Home, Layout, PageCache, Target};
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{Keyspace, LEASE_OVER, PAGE_LEASE, PageChanges};
-use crate::value::{Kind, MARK, now_ms};
+use crate::keyspace::{CLAIM, Keyspace, PageChanges, PageKey};
+use crate::value::{Kind, MARK};
 use esker::Slice;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The most memory for the pages of collections that were used last.
 const PAGE_CACHE_BYTES: usize = 64 << 20;
@@ -88,12 +91,12 @@ impl Storage<'_> {
             && (collection.home().layout.is_whole() || is_key_long)
     }
 
-    /// Writes the new pages of a collection, and returns its header. `copies` has what earlier attempts of the command have copied.
+    /// Writes the new pages of a collection, and returns its header.
     pub(super) fn save(
         &self,
         key: &[u8],
         collection: Collection,
-        copies: Option<&Copies>,
+        drafts: Option<&Drafts>,
         changes: &mut PageChanges,
     ) -> Result<Option<Vec<u8>>, ErrorReply> {
         let options = &self.collections.options;
@@ -104,26 +107,48 @@ impl Storage<'_> {
             options.check_pair(key, list.len())?;
             return Ok(Some(list));
         }
-        let copies = copies.filter(|_| collection.is_copy);
+        let copies = drafts.filter(|_| collection.is_copy).map(|drafts| &drafts.copies);
         let mut writer =
-            PageWriter { storage: *self, copies, pages: Vec::new(), bytes: 0, written: Vec::new() };
+            PageWriter { storage: *self, drafts, copies, pages: Vec::new(), bytes: 0, written: Vec::new() };
         let sink = &mut |key, page| writer.add(key, page);
-        let header = collection.save(self.layout(), &mut Target { owner: key, sink, copies, changes });
+        let mut new_trees = BTreeSet::new();
+        let new_tree = &mut |source: Option<u64>| {
+            let tree = match copies.zip(source) {
+                Some((copies, source)) => copies.tree(key, source, || self.new_tree(key))?,
+                None => self.new_tree(key)?,
+            };
+            new_trees.insert(tree);
+            Ok(tree)
+        };
+        let header =
+            collection.save(self.layout(), &mut Target { owner: key, sink, new_tree, copies, changes });
+        for tree in new_trees.into_iter().filter(|_| self.keyspace.is_shared()) {
+            let claim = PageKey { owner: key, tree, page: CLAIM }.encode();
+            changes.written.extend(copies.is_none().then(|| claim.clone()));
+            changes.replaced.push(claim);
+        }
         changes.written.append(&mut writer.written);
         let header = header?;
         options.check_pair(key, header.as_ref().map_or(0, Vec::len))?;
         writer.write()?;
-        let began = copies.and_then(Copies::began);
-        if began.is_some_and(|began| now_ms() / 1000 > began + PAGE_LEASE.as_secs()) {
-            return Err(LEASE_OVER);
-        }
         Ok(header)
+    }
+
+    /// The id of a new tree of `owner`. On several nodes, the tree is claimed.
+    fn new_tree(&self, owner: &[u8]) -> Result<u64, ErrorReply> {
+        let Collections { pages, options, .. } = self.collections;
+        if !self.keyspace.is_shared() {
+            return Ok(pages.new_tree_id());
+        }
+        options.check_pair(&PageKey { owner, tree: 0, page: CLAIM }.encode(), 0)?;
+        claim(&**self.keyspace, pages, owner)
     }
 }
 
 /// Writes the pages of one collection, many at a time.
 struct PageWriter<'a> {
     storage: Storage<'a>,
+    drafts: Option<&'a Drafts>,
     /// If this is set, the pages stay for the next attempt.
     copies: Option<&'a Copies>,
     /// Those that are not written yet, and their bytes.
@@ -155,6 +180,10 @@ impl PageWriter<'_> {
         if let Some(copies) = self.copies {
             self.pages.iter().for_each(|(key, page)| copies.add(key, page));
         }
+        if let Some(drafts) = self.drafts {
+            let keys = self.pages.iter().map(|(key, _)| &key[..]);
+            drafts.pulse(&**self.storage.keyspace, &self.storage.collections.pages, keys, Instant::now());
+        }
         self.pages.clear();
         self.bytes = 0;
         Ok(())
@@ -168,28 +197,26 @@ mod tests {
     use esker::{Db, Durability, Readable};
 
     #[test]
-    fn a_copy_keeps_its_pages_for_the_next_attempt_until_the_lease_is_over() {
+    fn a_copy_keeps_its_pages_for_the_next_attempt() {
         let db = Db::in_memory().unwrap();
         let keyspace: Arc<dyn Keyspace> =
             Arc::new(PlainKeyspace::open(&db, "default", Durability::Buffered).unwrap());
-        let (collections, copies) = (Collections::new(Options::of(&db)), Copies::default());
+        let (collections, drafts) = (Collections::new(Options::of(&db)), Drafts::default());
         let storage = collections.of(&keyspace);
         let mut set = Collection::new(Kind::Set, storage.home(b"a", Kind::Set, &[]));
         (0..5000u32).for_each(|member| drop(set.main.put(&member.to_be_bytes(), &[]).unwrap()));
-        let header = storage.save(b"a", set, Some(&copies), &mut PageChanges::default()).unwrap().unwrap();
+        let header = storage.save(b"a", set, Some(&drafts), &mut PageChanges::default()).unwrap().unwrap();
         let pages = db.len().unwrap();
         let attempt = || {
             let mut copy = Collection::open(Kind::Set, &header, storage.home(b"a", Kind::Set, &header))?;
             copy.is_copy = true;
             let mut changes = PageChanges::default();
-            let header = storage.save(b"b", copy, Some(&copies), &mut changes);
+            let header = storage.save(b"b", copy, Some(&drafts), &mut changes);
             assert!(changes.written.is_empty(), "a lost attempt would remove them");
             header
         };
         let first = attempt().unwrap();
         let written = db.stats().user_bytes;
         assert_eq!((attempt(), db.len().unwrap(), db.stats().user_bytes), (Ok(first), 2 * pages, written));
-        copies.tree(b"c", 1, (now_ms() / 1000 - PAGE_LEASE.as_secs() - 1) << 32);
-        assert_eq!(attempt(), Err(LEASE_OVER));
     }
 }

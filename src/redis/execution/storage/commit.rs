@@ -8,7 +8,7 @@ use crate::collection::PAGE_MISSING;
 use crate::error_reply::{ErrorReply, OUT_OF_MEMORY};
 use crate::execution::waits::Reservation;
 use crate::keyspace::{Keyspace, PageChanges, Transaction, by_collection};
-use crate::value::{MARK, StoredValue, now_ms};
+use crate::value::{MARK, StoredValue};
 use esker::Commit;
 
 /// What a commit rests on, besides the values that were read.
@@ -108,7 +108,8 @@ fn compare_and_write(
             // The collector may have removed the pages of a collection that has expired.
             let has_expired = || {
                 before.is_some_and(|before| {
-                    !before.value.starts_with(MARK) && before.expires_at.is_some_and(|at| at <= now_ms())
+                    !before.value.starts_with(MARK)
+                        && before.expires_at.is_some_and(|at| at <= keyspace.now_ms())
                 })
             };
             if !(is_same(before, now.as_ref()) || now.is_none() && reservation.covers(key) && has_expired()) {

@@ -9,6 +9,7 @@
 
 mod collections;
 mod commit;
+mod drafts;
 mod header_locks;
 mod locked;
 mod options;
@@ -17,6 +18,7 @@ mod workspace;
 
 pub(crate) use collections::{Collections, Storage};
 pub(crate) use commit::{Terms, write};
+pub(crate) use drafts::Drafts;
 pub(crate) use locked::{Purpose, Unwritten, locked, sorted};
 pub use options::Options;
 pub(crate) use watched::{Watched, WatchedKeys, check_all_watches, check_watches};

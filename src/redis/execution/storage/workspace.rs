@@ -5,7 +5,8 @@
 //! pushes to a list cost n steps, and not n².
 
 use super::collections::Storage;
-use crate::collection::{Collection, Copies, Home, PAGE_MISSING};
+use super::drafts::Drafts;
+use crate::collection::{Collection, Home, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{Keyspace, PageChanges, Reach, Reader, Transaction};
 use crate::value::{Change, Expiry, Kind, MARK, StoredValue, is_collection};
@@ -28,8 +29,8 @@ pub(crate) struct Workspace {
     reader: Option<Reader>,
     /// Those of all collections that were opened.
     pub(crate) homes: Vec<Arc<Home>>,
-    /// On several nodes: what the earlier attempts of the job have copied.
-    pub(crate) copies: Option<Arc<Copies>>,
+    /// On several nodes: what the earlier attempts of the job have written.
+    pub(crate) drafts: Option<Arc<Drafts>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -318,7 +319,7 @@ impl Workspace {
                 state.open.take_if(|open| matches!(open, Open::Collection(_)))
             {
                 let header =
-                    storage.save(key, Arc::unwrap_or_clone(open), self.copies.as_deref(), changes)?;
+                    storage.save(key, Arc::unwrap_or_clone(open), self.drafts.as_deref(), changes)?;
                 state.apply(
                     header.map_or(Change::Delete, |header| Change::Put(Cow::Owned(header), Expiry::Keep)),
                 );

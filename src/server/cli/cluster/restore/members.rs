@@ -27,7 +27,8 @@ impl Members {
         let path = format!("/restore/member?through={}&", encoded(&self.first.client.address));
         for (node, why) in self.tell_others("POST", &path, announcement)? {
             say(&format!(
-                "note: the node {node} does not know of the restore ({why}); keep clients away from it until the end"
+                "note: the node {node} was not told of the restore ({why}); if it runs a release before 0.1.4, keep \
+                 clients away from it until the end"
             ));
         }
         Ok(())
