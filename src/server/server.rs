@@ -42,7 +42,7 @@ pub(crate) struct Server {
     pub(crate) run_id: String,
     pub(crate) addresses: OnceLock<Addresses>,
     /// Whether a restore into the cluster is unfinished. Clients then get no keys.
-    pub(crate) is_restoring: AtomicBool,
+    pub(crate) is_restoring: Arc<AtomicBool>,
     /// Whether a member that is or was up has not said that it knows large collections and events.
     pub(crate) has_old_nodes: AtomicBool,
     /// Whether all members have said that they read headers with receipts.
@@ -121,18 +121,19 @@ impl Server {
             keyspaces: (0..databases.count()).filter_map(|n| Some(databases.get(n)?.name.clone())).collect(),
             limit: config.client_output_limit,
         };
+        let events = Events::new(post, redis.clone(), node.clone(), config.notify_keyspace_events);
         Ok(Server {
-            access: post.access.clone(),
-            clients: post.clients.clone(),
-            client_memory: post.memory.clone(),
-            events: Events::new(post, redis.clone(), node.clone(), config.notify_keyspace_events),
+            access: events.post.access.clone(),
+            clients: events.post.clients.clone(),
+            client_memory: events.post.memory.clone(),
+            is_restoring: events.is_restoring.clone(),
+            events,
             metrics: Metrics::new(redis.table.commands().iter().map(|command| command.name)),
             redis,
             lookups: Arc::default(),
             started: Instant::now(),
             run_id: run_id(),
             addresses: OnceLock::new(),
-            is_restoring: AtomicBool::new(false),
             has_old_nodes: AtomicBool::new(true),
             all_read_receipts: AtomicBool::new(false),
             ready: AtomicBool::new(false),

@@ -153,7 +153,10 @@ const FLOORS: &[(&str, &str)] = &[
          data stored strangers < queue report ring_change < messages operator",
     ),
     ("src/cluster/anti_entropy", "given_up transfers verification < comparison"),
-    ("src/cluster/causality", "dot hybrid_clock < period sibling vector_clock < context < sibling_set"),
+    (
+        "src/cluster/causality",
+        "dot hybrid_clock < period sibling vector_clock < context < sibling_set < rewrite",
+    ),
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",
@@ -221,7 +224,10 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     ("src/redis/execution/command", "event writes < outcome < context+host+multi+redis+row+session+table"),
     ("src/redis/execution/job", "run < evaluate < steps < batch commands < long < atomic"),
-    ("src/redis/execution/storage", "header_locks options < collections locked < watched workspace < commit"),
+    (
+        "src/redis/execution/storage",
+        "drafts header_locks options < collections locked < watched workspace < commit",
+    ),
     ("src/redis/execution/waits", "reservations waiters < blocking"),
     ("src/redis/scripts/json", "settings < reader < library"),
     ("src/redis/value", "list stored < change kind < receipts"),
@@ -259,7 +265,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/migrate/files", "batch_record edit log < batch manifest"),
     (
         "src/replicated",
-        "env fetched responses < receipt < carried < rounds < connection < assumed pages < linearizable",
+        "env fetched responses < receipt < carried < rounds < connection < assumed pages < claims < linearizable",
     ),
     (
         "src/s3",

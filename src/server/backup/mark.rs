@@ -10,13 +10,13 @@
 //! has failed to remove never lets a restore write into a cluster that clients use.
 
 use super::protocol::Announcement;
+use crate::events::RestorePart;
 use crate::server::Server;
 use crate::tasks::HTTP_THREADS;
 use esker::{Env as _, LocalEnv};
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 const FILE: &str = "RESTORING";
 
@@ -90,7 +90,18 @@ impl Mark {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         })
-        .await
+        .await?;
+        server.events.end_of_restore().await;
+        Ok(())
+    }
+
+    /// Makes this node act on its mark. If it takes the pairs, so do the members that have no mark.
+    pub(crate) fn announce(server: &Server) {
+        server.events.set_restore(match Mark::read(&server.config.data) {
+            None => RestorePart::Nothing,
+            Some(Mark { through: Some(_), .. }) => RestorePart::WasTold,
+            Some(_) => RestorePart::TakesPairs,
+        });
     }
 }
 
@@ -102,6 +113,6 @@ async fn change(
     let data = &server.config.data;
     let path = data.join(FILE);
     let changed = HTTP_THREADS.run(|| work(&path).and_then(|()| LocalEnv.sync_dir(data))).await;
-    server.is_restoring.store(path.exists(), Ordering::Relaxed);
+    Mark::announce(server);
     changed.map_err(|error| format!("the node cannot {action} {}: {error}", path.display()))
 }

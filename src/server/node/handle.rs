@@ -16,7 +16,7 @@ use esker_cluster::request::{PendingToken, Request, Response, SessionToken};
 use esker_cluster::store::{KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
 use esker_cluster::{Event, Node, NodeStatus};
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::{oneshot, watch};
 
 /// What the driver and all handles share.
@@ -28,18 +28,16 @@ pub(super) struct Shared {
     pub(super) calls: Histogram,
     /// The certificates, if connections are encrypted.
     pub(super) tls: Option<Arc<Tls>>,
-    pub(super) listener: OnceLock<Listener>,
+    pub(super) listener: OnceLock<Weak<dyn Listener>>,
 }
 
-/// Takes a batch of events from another node, and returns whether it can be decoded.
-pub(super) struct Listener(Box<Listen>);
+/// Hears what the subscribers of this node may want to know.
+pub(crate) trait Listener: fmt::Debug + Send + Sync {
+    /// Takes a batch of events from another node, and returns whether it can be decoded.
+    fn on_batch(&self, batch: &[u8]) -> bool;
 
-type Listen = dyn Fn(&[u8]) -> bool + Send + Sync;
-
-impl fmt::Debug for Listener {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Listener")
-    }
+    /// Takes a write of a gRPC client, and its outcome. It runs in the driver's task.
+    fn on_write(&self, write: &Request, outcome: &Response);
 }
 
 /// A running node. Clones refer to the same node.
@@ -75,12 +73,32 @@ impl NodeHandle {
         self.shared.tls.as_ref()
     }
 
+    /// The time by which all expiries of replicated keyspaces are set, judged and shown, in milliseconds since
+    /// 1970. Many commands call it, so it must be quick.
+    pub(crate) fn now_ms(&self) -> u64 {
+        super::identity::wall_millis()
+    }
+
     /// Sends a request and waits for the response. Dropping the future does not cancel the request.
     pub async fn request(&self, request: Request) -> Response {
         let was_write = request.operation.is_write();
         let (answer, answered) = oneshot::channel();
         self.request_with(request, move |response| drop(answer.send(response)));
         answered.await.unwrap_or_else(|_| interrupted(was_write))
+    }
+
+    /// Like [`request`](NodeHandle::request). The listener hears of a write, even if the future is dropped.
+    pub(crate) async fn request_and_announce(&self, request: Request) -> Response {
+        let listener = self.shared.listener.get().filter(|_| request.operation.is_write());
+        let Some(listener) = listener.cloned() else { return self.request(request).await };
+        let (answer, answered) = oneshot::channel();
+        self.request_with(request.clone(), move |response| {
+            if let Some(listener) = listener.upgrade() {
+                listener.on_write(&request, &response);
+            }
+            drop(answer.send(response));
+        });
+        answered.await.unwrap_or_else(|_| interrupted(true))
     }
 
     /// Sends a request, and calls `answer` once with the response. `answer` runs in the driver's task, so it must not block. If
@@ -267,14 +285,14 @@ impl NodeHandle {
         }
     }
 
-    /// Sets who takes the batches of events from other nodes. Until then they are dropped.
-    pub(crate) fn on_events(&self, listen: impl Fn(&[u8]) -> bool + Send + Sync + 'static) {
-        let _ = self.shared.listener.set(Listener(Box::new(listen)));
+    /// Sets the listener. Until then, events are dropped.
+    pub(crate) fn on_events(&self, listener: Weak<impl Listener + 'static>) {
+        let _ = self.shared.listener.set(listener);
     }
 
     /// Receives a batch of events from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive_events(&self, batch: &[u8]) -> bool {
-        self.shared.listener.get().is_none_or(|listener| listener.0(batch))
+        self.shared.listener.get().and_then(Weak::upgrade).is_none_or(|listener| listener.on_batch(batch))
     }
 
     /// Counts a stream from another node that was closed because its bytes could not be decoded.

@@ -24,6 +24,7 @@ mod view;
 
 pub(crate) use driver::start_with;
 pub use driver::{StartError, Started, start};
+pub(crate) use handle::Listener;
 pub use handle::{FrameFault, NodeHandle};
 pub(crate) use identity::wall_millis;
 pub use identity::{Opened, open};

@@ -122,7 +122,7 @@ impl Clients {
         };
         let (pending, key) =
             (token.map(|token| self.node.in_session(token, &mut request)), request.context_key());
-        let (began, response) = (Instant::now(), self.node.request(request).await);
+        let (began, response) = (Instant::now(), self.node.request_and_announce(request).await);
         self.node.calls().observe(began.elapsed(), 1);
         let next = pending.and_then(|pending| pending.after(&response).to_string().parse().ok());
         let mut answer = Answer::new(convert(response, key));
@@ -156,7 +156,10 @@ impl Esker for Clients {
             call.into_parts();
         let request = self.request(&keyspace, options.as_ref(), |id| {
             let context = convert::context(context, id.context_key(&key))?;
-            let change = Change::Put { value: convert::value(value)?, expires_at: convert::expiry(ttl_ms)? };
+            let change = Change::Put {
+                value: convert::value(value)?,
+                expires_at: convert::expiry(ttl_ms, self.node.now_ms())?,
+            };
             Ok(Operation::Write { key: convert::slice(key), change, context })
         });
         Ok(self.respond(request, &headers, convert::write_answer).await)

@@ -4,7 +4,6 @@
 
 use super::proto;
 use crate::database::{STRING_LIKE_COLLECTION, is_collection};
-use crate::node::wall_millis;
 use bytes::Bytes;
 use esker::{Durability, Slice};
 use esker_cluster::causality::{Context, ContextKey};
@@ -57,12 +56,12 @@ pub(super) fn context(bytes: Option<Bytes>, key: ContextKey) -> Result<Option<Co
 }
 
 /// Converts a time to live to an expiry.
-pub(super) fn expiry(ttl_ms: Option<u64>) -> Result<Option<u64>, Rejection> {
+pub(super) fn expiry(ttl_ms: Option<u64>, now_ms: u64) -> Result<Option<u64>, Rejection> {
     match ttl_ms {
         Some(0) => {
             Err(Rejection::Invalid("a time to live of 0 ms makes no sense: delete the key".to_owned()))
         }
-        ttl => Ok(ttl.map(|ttl| wall_millis().saturating_add(ttl))),
+        ttl => Ok(ttl.map(|ttl| now_ms.saturating_add(ttl))),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::cluster::{Cluster, esker_cluster, info};
 use super::connection::Connection;
+use super::process::{Addresses, Process, Settings};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
@@ -129,4 +130,22 @@ fn a_long_script_ends_beside_a_steady_writer() {
         cluster.nodes[0].until("have no copy", |node| node.say("EXISTS {a}copy").unwrap().text() == "0");
     }
     assert!(!answer.starts_with("ERR"), "{answer}");
+}
+
+#[test]
+fn a_node_that_has_not_joined_refuses_nothing_for_good() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (join, flags) = (vec![Addresses::free().peer], vec!["--conflicts=linearizable".to_owned()]);
+    let mut node = Process::spawn(Settings { join, flags, ..Settings::new(scratch.path().join("node")) });
+    node.until("answer", |node| node.say("PING").is_ok_and(|reply| reply.text() == "PONG"));
+    let lines = "GET k,INCR k,SET k v NX,GETDEL k,EXPIRE k 9,RPUSH k v,BLPOP k 1,HGET k f,XADD k * f v,\
+                 RENAME k l,COPY k l,MSETNX k v,WATCH k,SCAN 0";
+    for select in ["SELECT 0", "SELECT 1"] {
+        let mut connection = node.connect().unwrap();
+        assert_eq!(connection.say(select).unwrap().text(), "OK");
+        for line in lines.split(',') {
+            let reply = connection.say(line).unwrap().text();
+            assert!(reply.starts_with("CLUSTERDOWN"), "{select}, {line}: {reply}");
+        }
+    }
 }

@@ -265,6 +265,14 @@ fn every_member_knows_of_an_unfinished_restore_until_it_is_abandoned() {
     back_up(&old, to);
     let mut new = Cluster::start_with(2, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
     expect(run(&new.nodes[0], &["restore", to]), 2, "raise `max-pair-bytes`");
+    // Without its mark, the member hears of the restore from the node that takes it.
+    let mark = new.nodes[1].data().join("RESTORING");
+    std::fs::rename(&mark, scratch.path().join("mark")).unwrap();
+    new.restart(1);
+    new.nodes[1].until("hear of it", |node| {
+        node.say("GET small").is_ok_and(|reply| reply.text().contains("LOADING"))
+    });
+    std::fs::rename(scratch.path().join("mark"), mark).unwrap();
     new.restart(1);
     new.nodes[1].until("be ready", |node| {
         node.log().contains("/status") && node.say("DBSIZE").is_ok_and(|keys| keys.text() == "1")

@@ -36,6 +36,7 @@ mod load;
 mod lost;
 mod names;
 mod network;
+mod other_writers;
 mod pipelines;
 mod places;
 mod ports;
