@@ -37,6 +37,7 @@ mod load;
 mod lost;
 mod names;
 mod network;
+mod other_writers;
 mod pipelines;
 mod places;
 mod ports;
