@@ -69,7 +69,7 @@ impl Base {
     /// Records the reach of the archive, if that is due.
     pub(super) fn record_reach(&mut self, job: &Job) -> Result<()> {
         let is_due = self.reach.seqno > self.recorded && job.has_passed(RECORD_EVERY, Some(self.recorded_at));
-        if !is_due && !job.signals.is_finishing() {
+        if (!is_due && !job.signals.is_finishing()) || self.reach == Reach::default() {
             return Ok(());
         }
         self.recorded_at = job.now();
@@ -81,21 +81,43 @@ impl Base {
         Ok(())
     }
 
-    /// Finds out whether the store [is replaced](Base::is_replaced), if a look is due.
-    pub(super) fn look_for_successor(&mut self, job: &Job) -> Result<()> {
-        if !job.has_passed(LOOK_EVERY, Some(self.looked_at)) {
-            return Ok(());
+    /// Begins to find out whether the store [is replaced](Base::is_replaced), if a look is due.
+    pub(super) fn begin_look(&mut self, job: &Job) -> Option<Look> {
+        if !job.has_passed(LOOK_EVERY, Some(self.looked_at)) || job.signals.is_finishing() {
+            return None;
         }
         self.looked_at = job.now();
-        let numbers = catalog::list(&job.storage)?;
+        Some(Look {
+            identity: self.generation.identity,
+            seqno: self.seen_with,
+            newest_seen: self.newest_seen,
+        })
+    }
+
+    /// Takes the result of [`Look::run`].
+    pub(super) fn end_look(&mut self, (is_replaced, newest): (bool, u64)) {
+        self.is_replaced |= is_replaced;
+        self.newest_seen = newest;
+    }
+}
+
+/// A look for a restored copy that knows all writes of a store.
+pub(super) struct Look {
+    identity: Option<u128>,
+    seqno: SeqNo,
+    newest_seen: u64,
+}
+
+impl Look {
+    /// Returns whether there is such a copy, and the number of the newest generation.
+    pub(super) fn run(&self, storage: &Storage) -> Result<(bool, u64)> {
+        let (numbers, mut is_replaced) = (catalog::list(storage)?, false);
         for &number in numbers.iter().filter(|&&number| number > self.newest_seen) {
-            let parent = intact_catalog(&job.storage, number)?.and_then(|catalog| catalog.generation.parent);
-            self.is_replaced |= parent.is_some_and(|parent| {
-                parent.identity == self.generation.identity && parent.known_seqno >= self.seen_with
-            });
+            let parent = intact_catalog(storage, number)?.and_then(|catalog| catalog.generation.parent);
+            is_replaced |= parent
+                .is_some_and(|parent| parent.identity == self.identity && parent.known_seqno >= self.seqno);
         }
-        self.newest_seen = numbers.last().copied().unwrap_or(0);
-        Ok(())
+        Ok((is_replaced, numbers.last().copied().unwrap_or(0)))
     }
 }
 

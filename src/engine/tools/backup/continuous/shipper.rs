@@ -109,7 +109,7 @@ impl Shipper {
     pub(super) fn step(&mut self) {
         let mut outcome = self.ship();
         if outcome.is_ok() {
-            self.tend_base(Base::look_for_successor);
+            self.look_for_successor();
         }
         // Also after a failure, whose cause may lie in the old generation.
         if self.is_generation_due() {
@@ -131,8 +131,17 @@ impl Shipper {
         }
     }
 
+    /// Listings may be slow while puts work, so the log is sent meanwhile.
+    fn look_for_successor(&mut self) {
+        let State::Archiving(base) = &mut self.state else { return };
+        let Some(look) = base.begin_look(&self.job) else { return };
+        let job = self.job.clone();
+        let found = self.ship_beside(&|| look.run(&job.storage), &AtomicBool::new(true));
+        self.tend_base(|base, _| found.map(|found| base.end_look(found)));
+    }
+
     /// No write depends on this `work`, so its failure fails no wait.
-    fn tend_base(&mut self, work: fn(&mut Base, &Job) -> Result<()>) {
+    fn tend_base(&mut self, work: impl FnOnce(&mut Base, &Job) -> Result<()>) {
         let store = &self.job.core.store;
         if let State::Archiving(base) = &mut self.state
             && store.health.check_open().is_ok()
@@ -267,7 +276,8 @@ impl Shipper {
             State::FirstGeneration { sent: Some((later, last)) } => {
                 later.reach(*last).max(round.reach(seqno))
             }
-            _ => round.reach(seqno),
+            State::FirstGeneration { sent: None } => round.reach(seqno),
+            State::NoArchive => Reach::default(),
         };
         let before = std::mem::replace(&mut self.state, State::Archiving(Box::new(base)));
         std_lock(&self.job.backlog).note_base();
