@@ -22,6 +22,9 @@ const FURTHEST_BACK: u64 = 3_600_000 << MILLIS_SHIFT;
 /// Digests sum up dots and ignore keys. So the rewrites of old values are spread over this many counters.
 const SPREAD: u64 = 1 << 20;
 
+/// Of two rewrites, the later must win. So each keeps the time by which it is dated back, less so many bits.
+const SLOW_MOTION: u32 = 20;
+
 /// The actor of a store's rewrites is its own, without so many bits. A low actor loses among equal counters.
 const ACTOR_SHIFT: u32 = 16;
 
@@ -46,6 +49,11 @@ impl Context {
 }
 
 impl SiblingSet {
+    /// Whether the set has no value, and knows all that a read has found. Another delete would add nothing.
+    pub(crate) fn is_deleted_for(&self, read: &Context) -> bool {
+        self.siblings().iter().all(|sibling| sibling.is_tombstone()) && self.clock().covers_all(read.clock())
+    }
+
     /// Whether the set knows that what a read has found is gone.
     pub(crate) fn has_replaced(&self, read: &Context, mode: ConflictMode) -> bool {
         if self.siblings().iter().any(|sibling| read.covers(sibling.dot)) {
@@ -64,7 +72,9 @@ impl Dot {
     pub(crate) fn dated_back(self, key: &[u8], known: u64, floor: u64) -> Dot {
         let earliest =
             floor.max(self.counter.saturating_sub(FURTHEST_BACK)).saturating_add(xxh3_64(key) % SPREAD);
-        let counter = known.max(earliest).saturating_add(1).min(self.counter);
+        let least = known.max(earliest).saturating_add(1);
+        let counter =
+            least.saturating_add(self.counter.saturating_sub(least) >> SLOW_MOTION).min(self.counter);
         Dot { actor: Actor(self.actor.0 >> ACTOR_SHIFT | 1), counter }
     }
 }

@@ -41,6 +41,10 @@ impl Damage {
         }
     }
 
+    pub(super) fn is_found(&self) -> bool {
+        !self.by_leaf.is_empty()
+    }
+
     /// Whether a member has returned or restarted since the obstacle arose. It may have the records now.
     pub(super) fn is_outdated(&self, view: &ClusterView) -> bool {
         self.obstacle.is_some() && witnesses(view).any(|witness| !self.witnesses.contains(&witness))
@@ -91,6 +95,7 @@ impl Rebuild {
             !self.reads_rest && self.sources.values().all(|source| source.gained.is_some());
         if has_read_one_copy {
             self.rest = self.damage.other_sources(state, view);
+            self.senders = view.readable().collect_tree();
             if !self.rest.is_empty() {
                 return false;
             }

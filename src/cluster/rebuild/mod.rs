@@ -183,7 +183,7 @@ impl Rebuild {
         let is_gone = |node: &NodeId| !view.members.contains_key(node);
         unread().map(|(node, _)| node).chain(self.rest.keys()).any(is_gone)
             || !self.accepted && self.damage.is_outdated(view)
-            || !self.reads_rest
+            || (!self.reads_rest || self.damage.is_found())
                 && unread().any(|(node, _)| !view.is_readable(*node))
                 && !view.readable().eq(self.senders.iter().copied())
     }

@@ -22,14 +22,20 @@ pub(super) fn replace_damaged(core: &Core, keyspace: &Arc<KeyspaceState>, number
 
 /// Replaces a table that is damaged on the device, if all of it can still be read: the page cache may have it,
 /// or the device may succeed at a second attempt. Returns whether the table is gone.
-pub(super) fn rescue(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
-    let _claim = keyspace.claims.claim_all();
-    core.store.health.check_writable()?;
+pub(super) fn rescue(core: &Core, keyspace: &Arc<KeyspaceState>, table: Arc<FileMeta>) -> Result<bool> {
     let whole = |table: &Arc<FileMeta>| {
         // An attached table may be too large for memory, and the count of its entries may be unknown.
         let read = || Salvaged::of(&core.store.env, &core.store.dir, core.store.keys(), table, &core.formats);
         table.own.then(read)?.ok().filter(|salvaged| salvaged.is_whole)
     };
+    // The claim holds up all compactions, so it is not taken for a hopeless table.
+    if whole(&table).is_none() {
+        return Ok(false);
+    }
+    let number = table.number;
+    drop(table);
+    let _claim = keyspace.claims.claim_all();
+    core.store.health.check_writable()?;
     Ok(keyspace.is_dropped() || replace(core, keyspace, number, &whole)?)
 }
 

@@ -6,6 +6,7 @@ use super::new_tables::forget_removed_tables;
 use super::replace_damaged::rescue;
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::fs::is_of_damage;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{FileMeta, VersionEdit};
 use crate::scrub::{PacedFile, Pass};
@@ -86,11 +87,9 @@ fn live_tables(core: &Core) -> Vec<Target> {
 fn scrub_table(core: &Core, table: &Target, requests: u64) -> Result<()> {
     match verify(core, table, requests) {
         // It has failed before, so it is written anew while that is possible.
-        Ok(()) if table.keyspace.unreadable.has(table.number) => {
-            _ = rescue(core, &table.keyspace, table.number)
-        }
+        Ok(()) if table.keyspace.unreadable.has(table.number) => _ = is_rescued(core, table),
         Ok(()) => {}
-        Err(error @ (Error::Closed | Error::Io { action: "open", .. })) => return Err(error),
+        Err(error) if spares_file(&error) => return Err(error),
         Err(damage) => note_damage(core, table, &damage),
     }
     let mut state = core.scrubber.state();
@@ -117,11 +116,23 @@ fn verify(core: &Core, table: &Target, requests: u64) -> Result<()> {
     if file.is_abandoned() { Err(Error::Closed) } else { verdict }
 }
 
+/// A failure to write is reported, and the table then counts as damaged.
+fn is_rescued(core: &Core, table: &Target) -> bool {
+    table.meta().is_none_or(|meta| rescue(core, &table.keyspace, meta).unwrap_or(false))
+}
+
+/// Whether an error says nothing about the file, such as one for too many open files.
+fn spares_file(error: &Error) -> bool {
+    match error {
+        Error::Io { action: "open", source, .. } => !is_of_damage(source),
+        error => matches!(error, Error::Closed),
+    }
+}
+
 fn note_damage(core: &Core, table: &Target, damage: &Error) {
     let Target { keyspace, number, .. } = table;
     let is_known = keyspace.unreadable.has(*number);
-    // A failure to write is reported, and the table then counts as damaged.
-    let is_mended = rescue(core, keyspace, *number).unwrap_or(false);
+    let is_mended = is_rescued(core, table);
     if let Some(meta) = table.meta() {
         meta.guard.mark_damaged();
         keyspace.unreadable.add(*number, damage);

@@ -42,6 +42,7 @@ pub(crate) use lending::LendingEnv;
 pub use local::LocalEnv;
 pub use quota::TableQuota;
 pub(crate) use reserve_file::{LEAST_FLOOR, LEAST_PIECE, ReserveFile};
+pub(crate) use system::is_of_damage;
 
 use crate::error::{Error, Result};
 use esker_table::ByteSource;

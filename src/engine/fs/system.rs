@@ -29,6 +29,17 @@ pub(super) fn is_unsupported(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
+/// Whether the device has failed, or the file system has found damage in its own structures.
+pub(crate) fn is_of_damage(error: &io::Error) -> bool {
+    #[cfg(target_os = "linux")]
+    let codes = [libc::EIO, libc::EUCLEAN, libc::EBADMSG];
+    #[cfg(all(unix, not(target_os = "linux")))]
+    let codes = [libc::EIO];
+    #[cfg(not(unix))]
+    let codes: [i32; 0] = [];
+    error.raw_os_error().is_some_and(|code| codes.contains(&code))
+}
+
 /// Syncs a file by `how`, which is [`File::sync_all`] or [`File::sync_data`].
 ///
 /// On Apple's systems both use `F_FULLFSYNC`, because fsync(2) leaves the data in the drive's cache. SMB, WebDAV and others lack that

@@ -224,16 +224,17 @@ fn fence_local(
             Err(paused) => wait_for(paused.wait()),
         }
     };
-    let mut header = Ok(None);
-    // Without the key's own lock, a key could look expired while a command extends its life.
-    local.transact(&[key], &mut |transaction| {
-        header = transaction.get(key);
-        false
-    })?;
-    if let Ok(None) = header {
-        local.remove_expired(key)?;
+    loop {
+        let mut header = Ok(None);
+        // Without the key's own lock, a key could look expired while a command extends its life.
+        local.transact(&[key], &mut |transaction| {
+            header = transaction.get(key);
+            false
+        })?;
+        if !matches!(header, Ok(None)) || local.remove_expired(key)? {
+            return header;
+        }
     }
-    header
 }
 
 /// Gives all replicas the newest write of a key, as any read does, and deletes a value that has expired.

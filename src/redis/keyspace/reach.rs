@@ -159,9 +159,9 @@ pub trait Local {
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply>;
 
     /// Removes a key if it has expired, so that a clock that goes back cannot show it again. That is durable
-    /// no later than the next write.
-    fn remove_expired(&self, _key: &[u8]) -> Result<(), ErrorReply> {
-        Ok(())
+    /// no later than the next write. Returns whether the key is gone.
+    fn remove_expired(&self, _key: &[u8]) -> Result<bool, ErrorReply> {
+        Ok(true)
     }
 
     /// Starts to watch a key, as [`Transaction::watch`](super::Transaction::watch) does on a remote keyspace.

@@ -282,14 +282,14 @@ impl Local for PlainKeyspace {
     }
 
     /// No client sees a change, so watches stay intact.
-    fn remove_expired(&self, key: &[u8]) -> Result<(), ErrorReply> {
+    fn remove_expired(&self, key: &[u8]) -> Result<bool, ErrorReply> {
         let _held = self.locks.exclusive(Stripes::of([key].into_iter()));
         if self.get(key)?.is_some() {
-            return Ok(());
+            return Ok(false);
         }
         let mut batch = WriteBatch::new();
         self.data.delete_to(&mut batch, key);
-        self.submit(&batch, true).map(drop)
+        self.submit(&batch, true).map(|_| true)
     }
 
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {

@@ -20,15 +20,28 @@ struct QuorumAttempt {
     fetched: Fetched<Vec<Slot<Slice>>>,
     /// The causal context of each slot.
     contexts: Vec<Context>,
-    /// Whether the changes bring no new value.
-    rewrites: bool,
+    rewrites: Rewrites,
+}
+
+/// Says whether a change must give way to concurrent writes.
+type Rewrites = fn(&Change) -> bool;
+
+pub(super) fn rewrites_of(command: &str) -> Rewrites {
+    match command {
+        // With `KEEPTTL`. It brings a new value.
+        "set" => |_| false,
+        // The fence of the collector of pages.
+        "del" => |_| true,
+        // An expiry in the past deletes as `DEL` does.
+        _ => |change| *change != Change::Delete,
+    }
 }
 
 /// Reads the keys from the replicas.
 pub(super) async fn begin(
     requester: Requester,
     keys: Vec<Slice>,
-    rewrites: bool,
+    rewrites: Rewrites,
 ) -> Result<Box<dyn Attempt>, ErrorReply> {
     let reads = keys.iter().map(|key| requester.read(key.clone())).collect::<Result<_, _>>()?;
     let (siblings, mut slots, mut contexts) = (requester.siblings(), Vec::new(), Vec::new());
@@ -53,7 +66,7 @@ pub(super) fn begin_unsealed(requester: Requester, keys: Vec<Slice>) -> Result<B
         Ok(Slot::of_seen(key, id, &seen))
     };
     let fetched = Fetched(keys.into_iter().map(slot).collect::<Result<_, ErrorReply>>()?);
-    Ok(Box::new(QuorumAttempt { requester, fetched, contexts: Vec::new(), rewrites: false }))
+    Ok(Box::new(QuorumAttempt { requester, fetched, contexts: Vec::new(), rewrites: |_| false }))
 }
 
 /// The request for a change that brings no new value.
@@ -86,7 +99,9 @@ impl Attempt for QuorumAttempt {
             for (slot, context) in fetched.0.into_iter().zip(contexts) {
                 slot.check(&requester.server.redis.options)?;
                 match slot.change {
-                    Some(change) if rewrites => writes.push(rewrite(&requester, slot.key, change, context)?),
+                    Some(change) if rewrites(&change) => {
+                        writes.push(rewrite(&requester, slot.key, change, context)?)
+                    }
                     Some(change) => writes.push(requester.write(slot.key, change, Some(context))?),
                     None => {}
                 }

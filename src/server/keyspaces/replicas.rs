@@ -172,8 +172,7 @@ impl Remote for Replicas {
                     self.requester.keyspace.name
                 )))
             }
-            // `SET` with `KEEPTTL` brings a new value. The other commands change only the life of the old one.
-            _ => Ok(Box::pin(quorum::begin(requester, keys, command != "set"))),
+            _ => Ok(Box::pin(quorum::begin(requester, keys, quorum::rewrites_of(command)))),
         }
     }
 }

@@ -120,18 +120,15 @@ impl Local for SingleCopy {
             .map_err(failed)
     }
 
-    fn remove_expired(&self, key: &[u8]) -> Result<(), ErrorReply> {
+    fn remove_expired(&self, key: &[u8]) -> Result<bool, ErrorReply> {
         let now = self.now_ms();
-        let decide = |_: Option<&[u8]>, expires_at: Option<u64>| {
-            (if expires_at.is_some_and(|at| at <= now) { Update::Delete } else { Update::Keep }, ())
+        let decide = |value: Option<&[u8]>, expires_at: Option<u64>| match expires_at {
+            Some(at) if at <= now => (Update::Delete, true),
+            _ => (Update::Keep, value.is_none()),
         };
         // At the time 0, the store still shows expired values.
-        self.keyspace
-            .node
-            .store()
-            .update_with(self.id, key, 0, self.deferred(), decide)
-            .map(drop)
-            .map_err(failed)
+        let updated = self.keyspace.node.store().update_with(self.id, key, 0, self.deferred(), decide);
+        updated.map(|(is_gone, _)| is_gone).map_err(failed)
     }
 
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {

@@ -41,7 +41,7 @@ pub(crate) fn heal(
     let Repair { before, set, changed } = match repair {
         Some(repair) => repair,
         None => {
-            records.author.change_actor()?;
+            records.author.forget_writes_of(layout::token(storage_key))?;
             Repair::replace(&replicated, storage_key, other)?
         }
     };

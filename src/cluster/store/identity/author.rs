@@ -8,6 +8,7 @@ use crate::causality::{
     millis_of,
 };
 use crate::random::Random;
+use crate::ring::Token;
 use crate::store::engine::{Engine, Submit, load, no_stall, unlimited};
 use crate::store::failure::{self, OpenError, Result, StoreFailure};
 use crate::store::lock::locked;
@@ -17,6 +18,9 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 const IDENTITY_KEY: &str = "identity";
+
+/// How many written keys the store remembers after it has taken a new actor.
+const WRITTEN_KEYS: usize = 1 << 18;
 
 /// Keeps the identity of an open store, and assigns dots.
 pub(crate) struct Author {
@@ -37,6 +41,8 @@ struct IdentityState {
     /// The clock's last counter when [`Author::change_actor`] took a new actor. While the clock has not moved, the store has
     /// created no version under its current actor.
     actor_since: Option<u64>,
+    /// The tokens of all keys that were written under the current actor, if they are known.
+    written: Option<BTreeSet<u64>>,
     /// The actors that the store has given up since it was opened. They must not be used again.
     retired_actors: BTreeSet<Actor>,
     /// A second actor and clock, for writes that must follow a counter far in the future (from a wrong clock). They keep the
@@ -112,6 +118,7 @@ impl Author {
             lease,
             ids,
             actor_since: None,
+            written: None,
             retired_actors: BTreeSet::new(),
             future_clock: None,
             counter_floor: settlement.counter_floor(config.periods),
@@ -168,14 +175,33 @@ impl Author {
         self.keep(&mut state, renamed, directory_info)?;
         state.retired_actors.insert(before);
         state.actor_since = Some(last);
+        // The only member also writes without noting the keys.
+        state.written = (!state.identity.alone).then(BTreeSet::new);
         Ok(())
+    }
+
+    /// Takes a new actor, unless the current one has not written the key. Each actor needs an entry in the
+    /// vectors of hot keys, so the many records of a damaged table must not cost one each.
+    pub(crate) fn forget_writes_of(&self, Token(token): Token) -> Result<()> {
+        let is_unwritten =
+            locked(&self.state).written.as_ref().is_some_and(|written| !written.contains(&token));
+        if is_unwritten { Ok(()) } else { self.change_actor() }
+    }
+
+    /// Notes a key that has just got a dot. The caller must hold its stripe.
+    pub(crate) fn note_written(&self, Token(token): Token) {
+        let written = &mut locked(&self.state).written;
+        written.take_if(|written| written.len() >= WRITTEN_KEYS);
+        if let Some(written) = written {
+            written.insert(token);
+        }
     }
 
     /// Makes an identity durable, and then puts it into `state`.
     fn keep(&self, state: &mut IdentityState, identity: Identity, info: DirectoryInfo) -> Result<()> {
         let batch = batch_with(&self.engine.node, &identity, info, state.lease);
         self.engine.db.write_with(&batch, unlimited(Durability::Synced)).map_err(failure::of_write)?;
-        (state.identity, state.directory_info) = (identity, info);
+        (state.identity, state.directory_info, state.written) = (identity, info, None);
         Ok(())
     }
 

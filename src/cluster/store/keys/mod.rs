@@ -75,9 +75,12 @@ impl Records {
         let (before, mut set) = replicated.read_previous(&stripe.storage_key)?;
         let mode = replicated.definition.mode;
         let rewritten = seen.and_then(Context::read_of_rewrite);
+        let is_needless = rewritten.as_ref().is_some_and(|read| {
+            set.has_replaced(read, mode) || change == Change::Delete && set.is_deleted_for(read)
+        });
         let (truncated, context) = match rewritten.as_ref().or(seen) {
             // The write that has replaced the value goes to the replicas instead.
-            Some(read) if rewritten.is_some() && set.has_replaced(read, mode) => {
+            Some(read) if is_needless => {
                 replicated.fill_bodies(&stripe.storage_key, &mut set, &ReadOptions::new())?;
                 (0, read.clone())
             }
@@ -103,6 +106,7 @@ impl Records {
                 (self.bound_clock(&replicated, &mut set)?, context)
             }
         };
+        self.author.note_written(layout::token(&stripe.storage_key));
         let commit = self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?;
         Ok((StoreOutcome::Minted { set, context, truncated }, Some(commit)))
     }

@@ -108,7 +108,8 @@ fn a_store_that_gave_up_a_record_takes_a_new_actor() {
     let later = create_version(&store, "k", put("later"), None);
     assert!(join(&other, "k", &later));
     assert_eq!(values(&read(&other, "k")), ["later", "under way"]);
-    // One new actor suffices for all records that are given up before the next write.
+    // One new actor suffices for all records that it has not written.
+    store.execute(StoreOperation::Adopt(Identity { alone: false, ..store.identity() }));
     let named = store.identity().actor;
     for key in ["a", "b"] {
         spoil_head(&store, key);
@@ -116,9 +117,13 @@ fn a_store_that_gave_up_a_record_takes_a_new_actor() {
     }
     assert_ne!(store.identity().actor, named);
     let named = store.identity().actor;
+    create_version(&store, "hot", put("v"), None);
     spoil_head(&store, "c");
     heal(&store, "c", &SiblingSet::new());
     assert_eq!(store.identity().actor, named);
+    spoil_head(&store, "hot");
+    heal(&store, "hot", &SiblingSet::new());
+    assert_ne!(store.identity().actor, named);
 }
 
 #[test]

@@ -51,3 +51,14 @@ fn a_value_that_is_replaced_or_cleared_is_not_rewritten() {
         assert!(write(&store, keyspace, "old", read, 3).siblings().is_empty());
     }
 }
+
+#[test]
+fn the_later_of_two_rewrites_wins() {
+    for entropies in [[1, 2], [2, 1]] {
+        let [here, there] = entropies.map(|entropy| open(&SimEnv::new(), entropy));
+        let read = Some(context(&write(&here, LWW, "old", None, 0)).for_rewrite());
+        let mut set = write(&here, LWW, "earlier", read.clone(), 1000);
+        set.join(&write(&there, LWW, "later", read, 2000), ConflictMode::LastWriteWins);
+        assert_eq!(values(&set), ["later"]);
+    }
+}
