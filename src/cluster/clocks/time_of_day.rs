@@ -22,7 +22,7 @@ const JUMP_MILLIS: u64 = 250;
 /// The time of day that most members agree on; see [`Node::time_of_day`](crate::Node::time_of_day).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TimeOfDay {
-    /// `None` if the node hears no other clock.
+    /// `None` if the node is the only member.
     offset: Option<i64>,
 }
 
@@ -70,13 +70,17 @@ impl WallClocks {
         self.own_millis = now.wall_millis;
         if self.own.abs_diff(offset_of(now)) > JUMP_MILLIS {
             self.own = offset_of(now);
+            if self.offsets().count() == 1 {
+                // Nobody can say whether this is a correction.
+                self.confirmed = None;
+            }
             self.vote();
         }
         Moment { wall_millis: self.time_of_day().at(now), ..now }
     }
 
     pub(crate) fn time_of_day(&self) -> TimeOfDay {
-        TimeOfDay { offset: self.others.values().any(|other| other.is_up).then_some(self.agreed) }
+        TimeOfDay { offset: (self.members > 1).then_some(self.agreed) }
     }
 
     /// Whether a majority has shown the time of this node's own clock.
@@ -123,6 +127,10 @@ impl WallClocks {
     /// or at another member. If there was none, the earlier clock holds, because it ends no value early.
     fn vote(&mut self) {
         let mut offsets: Vec<i64> = self.offsets().map(|(_, offset)| offset).collect();
+        if offsets.len() == 1 && self.members > 1 && self.confirmed.is_some() {
+            // A node that is cut off keeps its time.
+            return;
+        }
         offsets.sort_unstable();
         let (earlier, later) = (offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
         let is_confirmed = |other: &&Reading| other.is_up && other.note.is_some_and(|note| note.is_confirmed);
@@ -191,6 +199,8 @@ mod tests {
             assert_eq!(clocks.time_of_day().at(shows(1, error)), NOON + 1000);
             assert_eq!(clocks.read(shows(1, error)), shows(1, 0));
             assert!(clocks.wrong().eq([(None, error)]));
+            clocks.follow(others as usize + 1, |_| Some(false));
+            assert_eq!(clocks.read(shows(2, error)), shows(2, 0), "cut off");
         }
         assert_eq!(beside(0).read(shows(1, HOUR)), shows(1, HOUR));
     }

@@ -13,14 +13,15 @@
 //! A store operation may take long if it syncs, reads much data, or waits in a write stall. Before such an operation, the driver
 //! moves its thread's other tasks to another thread.
 
+use super::clock::Clock;
 use super::handle::{NodeHandle, Shared};
-use super::identity::{Opened, wall_millis};
+use super::identity::Opened;
 use super::inbox::{Inbox, InboxItem, reject};
 use super::notices::Notices;
 use super::pending_commits::PendingCommits;
 use super::responders::{PendingRequest, Responder, STOPPED, interrupted};
 use super::traffic::Traffic;
-use super::transport::{FOUND_AFTER, Transport};
+use super::transport::Transport;
 use super::view::View;
 use crate::log::panic_message;
 use crate::tasks;
@@ -94,7 +95,7 @@ impl std::error::Error for StartError {}
 /// # Errors
 /// If the cluster state in the store is damaged.
 pub fn start(config: NodeConfig, opened: Opened) -> Result<Started, StartError> {
-    spawn_driver(config, opened, None)
+    start_with(config, opened, None)
 }
 
 /// Starts the node of a server. It uses these certificates, if there are any.
@@ -102,33 +103,27 @@ pub fn start(config: NodeConfig, opened: Opened) -> Result<Started, StartError> 
 /// # Errors
 /// If the cluster state in the store is damaged.
 pub(crate) fn start_with(
-    mut config: NodeConfig,
+    config: NodeConfig,
     opened: Opened,
     tls: Option<Arc<Tls>>,
 ) -> Result<Started, StartError> {
-    config.found_after = FOUND_AFTER;
-    spawn_driver(config, opened, tls)
-}
-
-fn spawn_driver(config: NodeConfig, opened: Opened, tls: Option<Arc<Tls>>) -> Result<Started, StartError> {
     let Opened { store, entropy } = opened;
     let bytes = store.cluster_state_bytes();
     let kept = bytes.as_deref().map(formation::kept).transpose().map_err(StartError::Damaged)?;
     let decisions =
         bytes.as_deref().map(formation::kept_decisions).transpose().map_err(StartError::Damaged)?;
-    let base = Instant::now();
-    let now = Moment { monotonic: Duration::ZERO, wall_millis: wall_millis() };
+    let clock = Clock::start();
+    let now = clock.read();
     let node = Node::new(config, store.identity(), kept, store.hints_waiting(), store.marks(), entropy, now)
         .with_decisions(decisions.unwrap_or_default());
     let (inbox, traffic, listener) = (Inbox::new(), Traffic::default(), OnceLock::new());
-    let shared = Arc::new(Shared { inbox, store, traffic, calls: Default::default(), tls, listener });
+    let shared = Arc::new(Shared { clock, inbox, store, traffic, calls: Default::default(), tls, listener });
     let (views, view) =
         watch::channel(Arc::new(View { id: node.id(), state: None, undecided: BTreeSet::new() }));
     let (fatal_sender, fatal) = oneshot::channel();
     let transport = Transport::new(shared.clone());
     let mut driver = Driver {
         node,
-        base,
         now,
         shared: shared.clone(),
         transport,
@@ -183,7 +178,6 @@ type Edition = (NodeId, Option<(u128, u64)>, usize);
 
 struct Driver {
     node: Node,
-    base: Instant,
     /// The last reading of the clock.
     now: Moment,
     shared: Arc<Shared>,
@@ -276,6 +270,7 @@ impl Driver {
             self.event(Event::Tick);
             self.wake = self.node.next_wake(now);
         }
+        self.shared.clock.follow(self.node.time_of_day());
         self.pending_commits.notify_when_durable(&self.shared);
         self.transport.flush();
         for (to, response) in self.answers.drain(..) {
@@ -286,7 +281,7 @@ impl Driver {
     /// Reads the clock. The driver calls this for each batch, and after each operation that may have blocked. All events between
     /// two calls get the same timestamp.
     fn update_clock(&mut self) -> Moment {
-        self.now = Moment { monotonic: self.base.elapsed(), wall_millis: wall_millis() };
+        self.now = self.shared.clock.read();
         self.now
     }
 

@@ -1,5 +1,6 @@
 //! [`NodeHandle`]: access to a running node for the rest of the process.
 
+use super::clock::Clock;
 use super::inbox::{Inbox, InboxItem, reject};
 use super::responders::{BatchResponder, ResponseCallback, ResponseSink, STOPPED, interrupted};
 use super::traffic::{Traffic, count};
@@ -22,6 +23,7 @@ use tokio::sync::{oneshot, watch};
 /// What the driver and all handles share.
 #[derive(Debug)]
 pub(super) struct Shared {
+    pub(super) clock: Clock,
     pub(super) inbox: Inbox,
     pub(super) store: Arc<Store>,
     pub(super) traffic: Traffic,
@@ -76,7 +78,7 @@ impl NodeHandle {
     /// The time by which all expiries of replicated keyspaces are set, judged and shown, in milliseconds since
     /// 1970. Many commands call it, so it must be quick.
     pub(crate) fn now_ms(&self) -> u64 {
-        super::identity::wall_millis()
+        self.shared.clock.time_of_day()
     }
 
     /// Sends a request and waits for the response. Dropping the future does not cancel the request.

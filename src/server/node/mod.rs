@@ -11,6 +11,7 @@
 //! in reads, in the rare synced writes of [`Store::execute`](esker_cluster::store::Store::execute), and before writes while the
 //! store stalls.
 
+mod clock;
 mod driver;
 mod handle;
 mod identity;
@@ -30,5 +31,5 @@ pub(crate) use identity::wall_millis;
 pub use identity::{Opened, open};
 pub(crate) use responders::ResponseSink;
 pub use traffic::{Traffic, TrafficCounts};
-pub(crate) use transport::FRAME_MAX;
+pub(crate) use transport::{FOUND_AFTER, FRAME_MAX};
 pub use view::View;

@@ -53,7 +53,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How often a closed port is tried meanwhile.
 const KNOCK_EVERY: Duration = Duration::from_millis(50);
 /// How long a new node without `join` gives a cluster to find its port open, and to claim it as a member.
-pub(super) const FOUND_AFTER: Duration = KNOCK_EVERY.saturating_mul(5);
+pub(crate) const FOUND_AFTER: Duration = KNOCK_EVERY.saturating_mul(5);
 /// A task without a connection and without messages ends after this time.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// If a connection breaks earlier than this, it counts as refused, so the back-off continues to grow.

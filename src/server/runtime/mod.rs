@@ -304,6 +304,9 @@ fn node_config(config: &Config, bound: Addresses) -> NodeConfig {
     node.resp_address = advertised_address(&config.advertise_resp, bound.resp);
     node.http_address = advertised_address(&config.advertise_http, bound.http);
     node.join.clone_from(&config.join);
+    if !config.is_cache() {
+        node.found_after = node::FOUND_AFTER;
+    }
     node.zone.clone_from(&config.zone);
     node.dc.clone_from(&config.dc);
     node.weight = config.weight;

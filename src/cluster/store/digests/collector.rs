@@ -380,6 +380,6 @@ mod tests {
         assert!(
             sums(&property).1 && !sums(&property[..property.len() - 1]).1 && !sums(&[]).1 && !sums(&newer).1
         );
-        assert!(!each_sum(&property, Periods { log2_millis: 12 }, |_, _, _| {}));
+        assert!(!each_sum(&property, &Ends::new(Periods { log2_millis: 12 }), |_, _, _| {}));
     }
 }
