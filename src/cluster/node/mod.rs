@@ -183,6 +183,8 @@ impl Node {
             if let Event::Request { id, .. } = event {
                 effects.push(Effect::Respond { id, response: Response::not_ready(why) });
             }
+            let why = why.clone();
+            std::mem::take(&mut self.queue).reject_all(&why, &mut self.sender.outbox(now, effects));
             // The process of a node that has left keeps running. Its open requests end at their deadlines.
             return self.data.coordinate(
                 &self.cluster,
@@ -286,9 +288,9 @@ impl Node {
         let (Node { cluster, data, identity, .. }, at) = (self, now.monotonic);
         let latest = at + Duration::from_millis(500);
         if self.sender.stopped.is_some() {
-            return data
-                .coordinator
-                .next_timer()
+            let queued = (!self.queue.is_empty()).then_some(at);
+            return queued
+                .or(data.coordinator.next_timer())
                 .map_or(latest, |timer| timer.clamp(at + TICK_PAUSE, latest));
         }
         let copies = !identity.is_adopting() && !cluster.view.address_mismatch;
