@@ -71,7 +71,7 @@ impl Clocks {
             shift: self.shift,
             floor_millis: self.writes.floor(now),
             monotonic_millis: now.as_millis() as u64,
-            is_confirmed: self.walls.is_confirmed(),
+            confirmed_millis: self.walls.confirmed_millis(now),
             echo_millis: match target {
                 Target::Node(node) => self.walls.echo(*node, now),
                 Target::Address(_) => None,

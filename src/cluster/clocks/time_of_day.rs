@@ -60,7 +60,7 @@ pub(crate) struct WallClocks {
     members: usize,
     /// The offset of the time of day.
     agreed: i64,
-    /// The last offset that a majority of the members has shown.
+    /// The last offset that a majority of the members has shown, to this node or to another.
     confirmed: Option<i64>,
 }
 
@@ -83,9 +83,10 @@ impl WallClocks {
         TimeOfDay { offset: (self.members > 1).then_some(self.agreed) }
     }
 
-    /// Whether a majority has shown the time of this node's own clock.
-    pub(super) fn is_confirmed(&self) -> bool {
-        self.confirmed.is_some_and(|confirmed| agree(confirmed, self.own))
+    /// The time of day, if a majority has shown it.
+    pub(super) fn confirmed_millis(&self, now: Duration) -> Option<u64> {
+        let confirmed = self.confirmed.filter(|confirmed| agree(*confirmed, self.agreed))?;
+        Some((now.as_millis() as u64).saturating_add_signed(confirmed))
     }
 
     /// The least that the monotonic clock of `node` shows now, in milliseconds.
@@ -101,6 +102,9 @@ impl WallClocks {
         let round_trip = echo.map_or(0, |echo| (arrived.as_millis() as u64).saturating_sub(echo));
         let offset = self.agreed.clamp(least, least.saturating_add_unsigned(round_trip));
         self.others.insert(node, Reading { offset, arrived, note, is_up: true });
+        let theirs = note.and_then(|note| note.confirmed_millis);
+        self.confirmed =
+            self.confirmed.or(theirs.map(|wall_millis| offset_of(Moment { wall_millis, ..shown })));
         self.vote();
     }
 
@@ -133,9 +137,7 @@ impl WallClocks {
         }
         offsets.sort_unstable();
         let (earlier, later) = (offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
-        let is_confirmed = |other: &&Reading| other.is_up && other.note.is_some_and(|note| note.is_confirmed);
-        let confirmed = self.confirmed.or_else(|| Some(self.others.values().find(is_confirmed)?.offset));
-        self.agreed = confirmed.map_or(earlier, |confirmed| confirmed.clamp(earlier, later));
+        self.agreed = self.confirmed.map_or(earlier, |confirmed| confirmed.clamp(earlier, later));
         if self.has_majority() {
             self.confirmed = Some(self.agreed);
         }
@@ -206,13 +208,20 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_starts_with_a_wrong_clock_yields_in_a_tie() {
-        for (error, is_confirmed) in [(HOUR, true), (-HOUR, true), (HOUR, false)] {
+    fn a_node_that_starts_into_a_tie_takes_the_time_of_the_last_majority() {
+        let known = Some(NOON);
+        for (own, other, confirmed_millis) in
+            [(HOUR, 0, known), (-HOUR, 0, known), (0, -HOUR, known), (HOUR, 0, None)]
+        {
             let mut clocks = WallClocks::default();
-            clocks.read(shows(0, error));
+            clocks.read(shows(0, own));
             clocks.follow(3, |_| Some(true));
-            clocks.hear(NodeId(1), shows(0, 0), Some(ClockNote { is_confirmed, ..ClockNote::default() }));
-            assert_eq!(clocks.read(shows(1, error)), shows(1, 0));
+            clocks.hear(
+                NodeId(1),
+                shows(0, other),
+                Some(ClockNote { confirmed_millis, ..ClockNote::default() }),
+            );
+            assert_eq!(clocks.read(shows(1, own)), shows(1, 0));
         }
     }
 
