@@ -83,6 +83,7 @@ pub enum Protection {
     /// A store that was repaired answers no reads until it is rebuilt.
     Repairs,
     /// Replicas accept writes whose counters come from a clock that was days ahead, so that these writes reach all of them.
+    /// The time of writes follows such counters.
     WrongClocks,
     /// In tests, a second disk is replaced only after the first node was rebuilt.
     WholeBeforeNext,

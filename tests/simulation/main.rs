@@ -277,17 +277,17 @@ fn without_read_repair_before_the_answer_a_checker_fails() {
 
 #[test]
 fn without_incarnations_a_checker_fails() {
-    is_noticed_from(199, Protection::Incarnations, Focus::LostDirectories, LOSS);
+    is_noticed_from(241, Protection::Incarnations, Focus::LostDirectories, LOSS);
 }
 
 #[test]
 fn without_marks_a_checker_fails() {
-    is_noticed_from(276, Protection::Marks, Focus::OlderCopies, LOSS);
+    is_noticed_from(702, Protection::Marks, Focus::OlderCopies, LOSS);
 }
 
 #[test]
 fn without_rebuilds_after_repairs_a_checker_fails() {
-    is_noticed_from(730, Protection::Repairs, Focus::Repairs, LOSS);
+    is_noticed_from(826, Protection::Repairs, Focus::Repairs, LOSS);
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn without_accepting_counters_of_wrong_clocks_a_checker_fails() {
 
 #[test]
 fn without_waiting_for_the_previous_rebuild_a_checker_fails() {
-    is_noticed_from(210, Protection::WholeBeforeNext, Focus::NewDisks, LOSS);
+    is_noticed_from(217, Protection::WholeBeforeNext, Focus::NewDisks, LOSS);
 }
 
 #[test]
@@ -321,13 +321,13 @@ fn without_exceptions_in_contexts_a_checker_fails() {
 
 #[test]
 fn without_healing_of_damaged_records_a_checker_fails() {
-    is_noticed_from(2, Protection::Healing, Focus::Disks, &["a healed cluster comes back"]);
+    is_noticed_from(3, Protection::Healing, Focus::Disks, &["a healed cluster comes back"]);
 }
 
 #[test]
 fn without_anti_entropy_a_checker_fails() {
     is_noticed_from(
-        5,
+        6,
         Protection::AntiEntropy,
         Focus::LostDirectories,
         &["replicas become equal without reads"],
@@ -341,7 +341,7 @@ fn without_joining_hints_a_checker_fails() {
 
 #[test]
 fn without_verification_of_settled_periods_a_checker_fails() {
-    is_noticed_from(83, Protection::Verification, Focus::Deletes, LOSS);
+    is_noticed_from(245, Protection::Verification, Focus::Deletes, LOSS);
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn without_watermarks_a_checker_fails() {
 
 #[test]
 fn without_copying_before_a_node_joins_a_checker_fails() {
-    is_noticed_from(11, Protection::CopyBeforeJoin, Focus::Growth, LOSS);
+    is_noticed_from(23, Protection::CopyBeforeJoin, Focus::Growth, LOSS);
 }
 
 #[test]
@@ -361,15 +361,15 @@ fn without_care_for_gained_partitions_a_checker_fails() {
 
 #[test]
 fn without_quorums_of_both_rings_a_checker_fails() {
-    is_noticed_from(7, Protection::BothRings, Focus::Copies, LOSS);
+    is_noticed_from(10, Protection::BothRings, Focus::Copies, LOSS);
 }
 
 #[test]
 fn without_fencing_a_checker_fails() {
-    is_noticed_from(62, Protection::Fencing, Focus::Operators, LOSS);
+    is_noticed_from(126, Protection::Fencing, Focus::Operators, LOSS);
 }
 
 #[test]
 fn without_the_oldest_prev_a_checker_fails() {
-    is_noticed_from(329, Protection::OldestPrev, Focus::Deletes, &["replicas become equal without reads"]);
+    is_noticed_from(352, Protection::OldestPrev, Focus::Deletes, &["replicas become equal without reads"]);
 }

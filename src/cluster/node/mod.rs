@@ -35,7 +35,7 @@ use crate::causality::Shift;
 use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::component::{Component, component_of};
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, protected};
 use crate::coordinator::{Coordinator, Requester};
 use crate::event::{Effect, Event, Moment, Notice};
 use crate::formation::{Decisions, Formation, LEAST_AGE, OtherStates, StoredState};
@@ -178,7 +178,9 @@ impl Node {
     pub fn step(&mut self, now: Moment, event: Event, effects: &mut Vec<Effect>) {
         effects.append(&mut self.initial_effects);
         let now = self.cluster.clocks.walls.read(now);
-        self.sender.ahead_millis = self.cluster.clocks.ahead_millis(now);
+        if protected!(self.cluster.config, WrongClocks) {
+            self.sender.ahead_millis = self.cluster.clocks.ahead_millis(now);
+        }
         if let Some(why) = &self.sender.stopped {
             if let Event::Request { id, .. } = event {
                 effects.push(Effect::Respond { id, response: Response::not_ready(why) });

@@ -70,7 +70,7 @@ fn a_collection_that_carries_its_receipts_is_linearizable() {
 /// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    for first in [330, 393] {
+    for first in [427, 440] {
         all_pass_from(first, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
     }
 }
@@ -101,20 +101,20 @@ fn is_noticed(first: u64, flaw: Flaw) {
 
 #[test]
 fn without_the_condition_on_a_header_the_checker_fails() {
-    is_noticed(1, Flaw::NoConditions);
+    is_noticed(2, Flaw::NoConditions);
 }
 
 #[test]
 fn without_the_fence_of_the_collector_the_checker_fails() {
-    is_noticed(10, Flaw::NoFence);
+    is_noticed(28, Flaw::NoFence);
 }
 
 #[test]
 fn without_a_look_at_the_receipt_the_checker_fails() {
-    is_noticed(20, Flaw::UnreadReceipts);
+    is_noticed(43, Flaw::UnreadReceipts);
 }
 
 #[test]
 fn without_a_look_at_the_claim_the_checker_fails() {
-    is_noticed(51, Flaw::UnreadClaims);
+    is_noticed(394, Flaw::UnreadClaims);
 }
