@@ -98,15 +98,17 @@ impl Forget {
             let lines = risks.body.lines().filter(|line| risks.status == 200 && !line.is_empty());
             lines.for_each(|risk| say(&format!("warning: {risk}")));
         }
-        say("warning: writes at ONE that only a forgotten node has are lost; keep its directory if you can");
-        loop {
+        let response = loop {
             let path = format!("/forget?node={nodes}&force={}", self.force);
             let response = self.login.ask("POST", &path)?;
             if response.status != PARTLY_DONE {
-                return conclude(&response);
+                break response;
             }
             response.body.trim().clone_into(&mut nodes);
-        }
+        };
+        let done = conclude(&response)?;
+        say("warning: writes at ONE that only a forgotten node has are lost; keep its directory if you can");
+        Ok(done)
     }
 }
 
