@@ -255,9 +255,8 @@ impl World {
     fn machine_with_pages(&self) -> Option<MachineId> {
         self.machines[..self.plan.machines.len()].iter().position(|machine| {
             machine.process.as_ref().is_some_and(|process| {
-                // A store with a damaged table cannot list its pages. The other replicas still count.
                 let pages = process.store.collection_pages(KEYSPACE, &[], usize::MAX);
-                pages.map_or(machine.damaged_table.is_none(), |pages| !pages.keys.is_empty())
+                !pages.is_ok_and(|pages| pages.keys.is_empty())
             })
         })
     }
@@ -278,6 +277,7 @@ impl World {
                 return self.violated(COMES_BACK, format!("machine {machine} cannot read the collections"));
             }
         }
+        self.replace_damaged_tables();
         self.end_pages();
         // A call that is still open may have taken effect.
         (0..self.machines.len()).for_each(|machine| self.end_server(machine));
