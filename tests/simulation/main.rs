@@ -24,6 +24,7 @@ mod leavers;
 mod linearizable;
 mod machine;
 mod modes;
+mod moved_cluster;
 mod network;
 mod operators;
 mod outage;

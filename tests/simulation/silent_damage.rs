@@ -17,7 +17,7 @@ const KEYS: usize = 100;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A cluster with all keys in tables. `late` further machines have not started.
-fn filled(seed: u64, members: usize, late: usize, replicas: u8) -> World {
+pub(crate) fn filled(seed: u64, members: usize, late: usize, replicas: u8) -> World {
     let machine = MachinePlan { dc: "dc1".into(), zone: "z0".into(), weight: 1, skew_millis: 0, slowness: 1 };
     let drawn = Plan::with(seed, Focus::Everything, None);
     let network = NetworkPlan { late: 0, lost: 0, damaged: 0, ..drawn.network };

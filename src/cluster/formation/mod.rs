@@ -288,10 +288,11 @@ impl Formation {
         if self.state.is_none() && self.is_idle() {
             self.start_or_join(mine, config, out);
         }
+        // This may find that all members have moved. The skip must then precede their new addresses.
+        self.tick_address_changes(me, config, out);
         if self.must_skip_epoch(me) && !self.is_pending(|change| matches!(change, StateChange::SkipEpoch)) {
             self.queue.push_front(StateChange::SkipEpoch);
         }
-        self.tick_address_changes(me, config, out);
         self.tick_leadership(me, known, out);
         if self.acts(me) && self.is_sealed() {
             self.queue_ring_change(known);

@@ -89,6 +89,12 @@ impl Membership {
         out.extend(near.map(|(id, _)| (Target::Node(*id), gossip.clone())));
     }
 
+    /// This node's own entry for a member at `address`, which then gossips with this node.
+    pub(crate) fn introduce(&mut self, address: String, wall_ms: u64) -> (Target, Gossip) {
+        let marks = self.marks_to_send();
+        (Target::Address(address), Gossip { answer: false, marks, ..self.own_gossip(wall_ms) })
+    }
+
     /// An answer that holds only this node's own entry.
     pub(super) fn own_gossip(&mut self, wall_ms: u64) -> Gossip {
         if self.me.info.wall_ms != wall_ms {

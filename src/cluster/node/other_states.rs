@@ -84,7 +84,10 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
     let is_reachable = is_at_home(&state.founder) || are_too_few;
     let can_lead = stays(&state.founder) && vote(state.founder) != Vote::Lost && is_reachable;
     let successor = || {
-        let candidates = promising.iter().copied().filter(stays);
+        // A node at another address needs a majority to take over. Until then it would only keep the leader from
+        // recording that address.
+        let can_win = promising.len() >= majority(state.voters().count());
+        let candidates = promising.iter().copied().filter(stays).filter(|node| can_win || is_at_home(node));
         candidates.min_by_key(|node| !is_at_home(node)).unwrap_or(state.founder)
     };
     OtherStates {
