@@ -85,7 +85,7 @@ pub enum Event {
     DrainKeepingCopies,
     /// An operator tells the node to stop waiting for what may be lost. This covers data that a rebuild cannot find on other
     /// nodes. It also covers this node's forgotten [promises](crate::formation::Promise), if the members that remember them are
-    /// down.
+    /// down, and records that are damaged on a quorum of their replicas.
     AcceptLoss,
     /// A message arrived.
     Received(Envelope),

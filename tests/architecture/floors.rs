@@ -153,7 +153,7 @@ const FLOORS: &[(&str, &str)] = &[
         "forwarded journals peers < absence other_states < cluster < address copying departure forget identity < \
          data stored strangers < queue report ring_change < messages operator",
     ),
-    ("src/cluster/anti_entropy", "given_up transfers verification < comparison"),
+    ("src/cluster/anti_entropy", "given_up inquiries transfers verification < comparison"),
     (
         "src/cluster/causality",
         "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set < rewrite",
@@ -205,7 +205,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/store/replicated", "cleared options survey < key_count pages registry size"),
     ("src/cluster/store/keys", "batch < stripes"),
     ("src/cluster/store/hints", "hint_record < usage"),
-    ("src/cluster/store/damage", "healing mending"),
+    ("src/cluster/store/damage", "gaps healing < mending"),
     (
         "src/redis",
         "error_reply numbers < args reply value < keyspace scripts < collection plain < execution < \

@@ -362,7 +362,7 @@ impl World {
         }
     }
 
-    fn disk_fault(&mut self, kind: FaultKind, target: MachineId) {
+    pub(crate) fn disk_fault(&mut self, kind: FaultKind, target: MachineId) {
         let env = &self.machines[target].env;
         let soon = env.calls() + self.random.below(12);
         match kind {
@@ -408,19 +408,24 @@ impl World {
                 self.machines[target].copy = Some((self.now, self.machines[target].env.kill()));
             }
             FaultKind::PutBack if self.machines[target].copy.is_some() => {
-                self.budget.destroy(target);
                 let in_place = self.random.chance(800) && self.machines[target].has_told(self.now);
                 self.trace.note(self.now, || format!("put back, in place: {in_place}"));
                 self.machines[target].restore_copy(in_place, &mut self.random);
-                self.move_back(target);
-                self.lost(target, Loss::Directory);
-                self.forget_synced(target);
-                self.gone(target);
-                self.start_later(target);
+                self.start_on_older_copy(target);
             }
             FaultKind::PutBack => {}
             _ => self.wipe(target),
         }
+    }
+
+    /// Handles a directory that was replaced by an older copy.
+    pub(crate) fn start_on_older_copy(&mut self, target: MachineId) {
+        self.budget.destroy(target);
+        self.move_back(target);
+        self.lost(target, Loss::Directory);
+        self.forget_synced(target);
+        self.gone(target);
+        self.start_later(target);
     }
 
     /// Damages a record of a machine.
@@ -442,6 +447,10 @@ impl World {
     /// Damages a table of a machine. The machine then replaces the table by itself.
     fn damage_table(&mut self, target: MachineId) {
         let Some(number) = self.machines[target].damage_table(&mut self.random) else { return };
+        self.on_damaged_table(target, number);
+    }
+
+    pub(crate) fn on_damaged_table(&mut self, target: MachineId, number: u64) {
         self.trace.note(self.now, || format!("the table {number} of machine {target} is damaged"));
         self.budget.destroy(target);
         self.lost(target, Loss::Bits);
@@ -469,7 +478,7 @@ impl World {
     /// Whether a fault of this kind may happen while others have not ended. A node is recognised by its directory or by its
     /// recorded address. So no directory is lost or copied while an address changes, and no address changes before a store is
     /// rebuilt.
-    fn may_coincide(&self, kind: FaultKind) -> bool {
+    pub(crate) fn may_coincide(&self, kind: FaultKind) -> bool {
         use FaultKind::{BitFlip, Move, NextDisk, PutBack, Repair, Twin, Wipe};
         let states =
             || self.machines.iter().filter_map(|machine| machine.process.as_ref()?.node.cluster_state());

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 const DEFAULT_SECONDS: u64 = 60;
 
-/// A plan of any kind that the other tests run. The seed decides the kind too.
+/// A plan of any kind that the other tests run, with backups and silent damage. The seed decides the kind too.
 fn any_plan(seed: u64) -> Plan {
     let mut random = Random::new(seed);
-    match random.below(16) {
+    let plan = match random.below(16) {
         0..4 => Plan::of(seed),
         4..8 => Plan::with(seed, random.pick(&CHANGES), None),
         8 => Plan::with(seed, Focus::Leaders, None),
@@ -22,7 +22,8 @@ fn any_plan(seed: u64) -> Plan {
         13 => linearizable::plan_of_change(seed, None),
         14 => collections::untagged_plan(seed),
         _ => collections::plan(seed, None),
-    }
+    };
+    Plan { has_upkeep: true, ..plan }
 }
 
 #[test]

@@ -240,6 +240,8 @@ pub(crate) struct History {
     pub(crate) leaves: u64,
     /// How often a change of the number of copies ended.
     pub(crate) resizes: u64,
+    /// What became of backups, and other steps of `upkeep`.
+    pub(crate) upkeep: Vec<&'static str>,
     /// The states with a ring that a majority has stored, by epoch. Empty unless the cluster is to change its shape.
     pub(crate) decided: BTreeMap<u64, ClusterState>,
     /// For each fault during a change of the shape: the change and its phase.
@@ -249,6 +251,8 @@ pub(crate) struct History {
     pub(crate) created_versions: Vec<CreatedVersion>,
     pub(crate) durable: Vec<Durable>,
     pub(crate) lost: Vec<Lost>,
+    /// The keys that a machine stored when its table rotted. A join may have moved them away since.
+    pub(crate) rotten_copies: Vec<(MachineId, KeyIndex)>,
     pub(crate) copies: Vec<FinalCopy>,
     /// Hints that remain at the end, by holder and target.
     pub(crate) hints_left: Vec<(MachineId, MachineId, usize)>,
@@ -309,12 +313,14 @@ impl History {
         counts: impl Fn(Loss) -> bool,
     ) -> usize {
         let replicas = &self.keys[key].replicas;
+        let has_rotted =
+            |lost: &Lost| lost.loss == Loss::Bits && self.rotten_copies.contains(&(lost.machine, key));
         let mut machines: Vec<MachineId> = self
             .lost
             .iter()
             .filter(|lost| lost.at >= from && lost.at <= to && counts(lost.loss))
+            .filter(|lost| replicas.contains(&lost.machine) || has_rotted(lost))
             .map(|lost| lost.machine)
-            .filter(|machine| replicas.contains(machine))
             .collect();
         machines.sort_unstable();
         machines.dedup();

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The path of the store on each disk.
-const STORE: &str = "store";
+pub(crate) const STORE: &str = "store";
 
 /// The engine keyspaces of the records, and of the values that are stored separately.
 const HEADS: &str = "default.heads";
@@ -191,7 +191,7 @@ impl Machine {
             memory_budget: 1 << 20,
             inline_bytes: 64,
             born: self.born,
-            periods: PERIODS,
+            periods: plan.periods,
             unprotected: plan.unprotected,
             env: Arc::new(self.env.clone()),
             ..StoreConfig::default()
@@ -315,12 +315,17 @@ impl Machine {
         }
     }
 
+    /// The files of the store, with their lengths.
+    fn files(&self) -> impl Iterator<Item = (String, u64)> + use<> {
+        self.env.files().into_iter().filter(|(path, _)| path.trim_start_matches('/').starts_with(STORE))
+    }
+
     /// Deletes files of the stopped store and repairs it. Returns which files, or why the repair failed.
     pub(crate) fn repair(&mut self, random: &mut Random) -> Result<Vec<String>, String> {
         // If the log remains, only the repair itself reveals that data is missing.
         let with_log = random.chance(300);
         let is_data = |path: &String| path.ends_with(".sst") || (with_log && path.ends_with(".wal"));
-        let files = self.env.files().into_iter().map(|(path, _)| path).filter(is_data);
+        let files = self.files().map(|(path, _)| path).filter(is_data);
         let mut lost: Vec<String> = files.filter(|_| random.chance(500)).collect();
         lost.retain(|path| self.env.remove_file(path.as_ref()).is_ok());
         let options = RepairOptions::new().env(Arc::new(self.env.clone()));
@@ -413,7 +418,7 @@ impl Machine {
         let tables = self.tables().filter(|tables| !tables.is_empty())?;
         let (number, bytes) = tables[random.index(tables.len())];
         let name = format!("{number:06}.sst");
-        let (path, _) = self.env.files().into_iter().find(|(path, _)| path.ends_with(&name))?;
+        let (path, _) = self.files().find(|(path, _)| path.ends_with(&name))?;
         self.env.flip(&path, random.below(bytes / 2), 1 << random.below(8)).ok()?;
         self.damaged_table = Some(number);
         self.damaged_table
@@ -432,7 +437,7 @@ impl Machine {
     /// Flips a bit of a file. Returns the file.
     pub(crate) fn flip(&mut self, random: &mut Random) -> Option<String> {
         let files: Vec<(String, u64)> =
-            self.env.files().into_iter().filter(|(path, len)| *len > 0 && !path.ends_with("LOCK")).collect();
+            self.files().filter(|(path, len)| *len > 0 && !path.ends_with("LOCK")).collect();
         if files.is_empty() {
             return None;
         }

@@ -32,10 +32,12 @@ mod plan;
 mod random;
 mod recovery;
 mod requests;
+mod rewrites;
 mod schedule;
 mod seeds;
 mod silent_damage;
 mod trace;
+mod upkeep;
 mod workload;
 mod world;
 

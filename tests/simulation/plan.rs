@@ -4,9 +4,10 @@
 //! early and often. Most seeds have one, in turn. Faults that it does not name can still happen.
 
 use crate::collections::Flaw;
+use crate::machine::PERIODS;
 use crate::random::Random;
 use esker_cluster::Protection;
-use esker_cluster::causality::ConflictMode;
+use esker_cluster::causality::{ConflictMode, Periods};
 use std::time::Duration;
 
 /// The kind of trouble that a schedule concentrates on.
@@ -284,6 +285,9 @@ pub(crate) struct Plan {
     /// Whether they use one key without a hash tag, instead of two with the same.
     pub(crate) is_untagged: bool,
     pub(crate) flaw: Option<Flaw>,
+    /// Whether there are backups, and silent damage during joins.
+    pub(crate) has_upkeep: bool,
+    pub(crate) periods: Periods,
 }
 
 /// The parameters of a machine.
@@ -446,6 +450,8 @@ impl Plan {
             has_collections: false,
             is_untagged: false,
             flaw: None,
+            has_upkeep: false,
+            periods: PERIODS,
         }
     }
 }

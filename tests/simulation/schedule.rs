@@ -49,6 +49,10 @@ pub(crate) fn run(plan: Plan, keep: TraceMode) -> ScheduleResult {
             } else {
                 world.end_deletes()
             }
+            if !world.history.rotten_copies.is_empty() {
+                // Records in a damaged block go only with their table, whose replacement waits for right clocks.
+                world.end_moves();
+            }
             world.end_problems();
             world.look();
         }
@@ -102,6 +106,9 @@ impl World {
         match self.plan.focus {
             Focus::Recovery => self.begin_recovery(),
             _ => self.begin_changes(),
+        }
+        if self.plan.has_upkeep {
+            self.begin_upkeep();
         }
         self.after(Duration::from_millis(500), ScheduledEvent::Fault);
         self.after(Duration::from_secs(1), ScheduledEvent::Compact);
@@ -242,7 +249,9 @@ impl World {
         self.run_until(quiet, |_| false);
         self.leave_at_rest();
         self.converge();
-        self.end_moves();
+        if self.history.rotten_copies.is_empty() {
+            self.end_moves();
+        }
         // Twice, because the first reads repair replicas, and the second ones must find them repaired.
         for _ in 0..2 {
             if !self.read_everything() {

@@ -63,7 +63,8 @@ impl EventCounts {
         let mut changes = BTreeMap::new();
         let faults = ended.history.disturbed.iter().map(|phase| format!("faults in {phase}"));
         let warned = ended.history.was_warned.then(|| "an operator accepted a loss".to_owned());
-        for what in endings(&ended.history).into_iter().flatten().chain(faults).chain(warned) {
+        let upkeep = ended.history.upkeep.iter().map(|what| what.to_string());
+        for what in endings(&ended.history).into_iter().flatten().chain(faults).chain(warned).chain(upkeep) {
             *changes.entry(what).or_default() += 1;
         }
         changes

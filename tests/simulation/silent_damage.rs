@@ -33,7 +33,7 @@ pub(crate) fn filled(seed: u64, members: usize, late: usize, replicas: u8) -> Wo
     world
 }
 
-fn write(world: &mut World, index: usize) -> bool {
+pub(crate) fn write(world: &mut World, index: usize) -> bool {
     let (op, key) = (world.clients.extra_op(), world.clients.keys()[index].clone());
     // Long values are stored apart from their records.
     let value = op.to_le_bytes().repeat(1 + index % 2 * 20).into();
@@ -50,7 +50,7 @@ fn write(world: &mut World, index: usize) -> bool {
     world.history.writes[&op].acknowledged().is_some() || world.run_until(world.now + SECOND, |_| false)
 }
 
-fn store(world: &World, machine: MachineId) -> &Store {
+pub(crate) fn store(world: &World, machine: MachineId) -> &Store {
     &world.machines[machine].process.as_ref().unwrap().store
 }
 
@@ -74,10 +74,18 @@ fn restart(world: &mut World, machine: MachineId) {
 
 /// Flips a bit in the first block of records of machine 0. A second call puts it back.
 fn flip_records(world: &mut World) {
-    let number = store(world, 0).db().keyspace("default.heads").unwrap().view().unwrap().tables()[0].number;
-    world.machines[0].env.flip(format!("store/{number:06}.sst"), 100, 1).unwrap();
-    world.forget_synced(0);
-    restart(world, 0);
+    flip_table(world, 0, 0);
+}
+
+/// The same for any machine, and for its table of records with this rank by age.
+fn flip_table(world: &mut World, machine: MachineId, rank: usize) {
+    let view = store(world, machine).db().keyspace("default.heads").unwrap().view().unwrap();
+    let mut numbers = Vec::from_iter(view.tables().iter().map(|table| table.number));
+    numbers.sort_unstable();
+    drop(view);
+    world.machines[machine].env.flip(format!("store/{:06}.sst", numbers[rank]), 100, 1).unwrap();
+    world.forget_synced(machine);
+    restart(world, machine);
 }
 
 /// Lets all machines scrub until `is_done`, for at most `time`.
@@ -168,4 +176,50 @@ fn a_rebuild_waits_if_the_lost_and_the_damaged_copy_are_a_quorum() {
         assert!(scrub_until(&mut world, PATIENCE, is_rebuilt), "{replicas} replicas");
         assert_eq!(census(&world, 1).0 == KEYS, replicas > 2);
     }
+}
+
+fn reports_loss(world: &World, machine: MachineId) -> bool {
+    world.problems_at(machine).iter().any(|problem| problem.kind == "loss")
+}
+
+fn are_intact(world: &World) -> bool {
+    (0..3).all(|machine| store(world, machine).db().verify().unwrap().is_intact())
+}
+
+#[test]
+fn keys_that_are_rotten_on_a_quorum_fail_until_the_loss_is_accepted() {
+    for rotten in [3, 2] {
+        let mut world = filled(4, 3, 0, 3);
+        (0..rotten).for_each(|machine| flip_table(&mut world, machine, 0));
+        let before = census(&world, 0);
+        assert_ne!(before.1, 0);
+        // At first the others do not know of their damage.
+        (0..20).for_each(|_| world.machines[0].scrub_for(SECOND));
+        world.run_until(world.now + 2 * PATIENCE, |_| false);
+        scrub_until(&mut world, 2 * PATIENCE, |_| false);
+        assert_eq!(census(&world, 0), before);
+        assert!((0..3).all(|machine| reports_loss(&world, machine)));
+        (0..rotten).for_each(|machine| world.command(machine, Event::AcceptLoss));
+        let left = if rotten == 3 { before.0 } else { KEYS };
+        let is_over =
+            |world: &World| (0..3).all(|id| census(world, id) == (left, 0) && !reports_loss(world, id));
+        assert!(scrub_until(&mut world, PATIENCE, is_over) && are_intact(&world), "{rotten} rotten");
+    }
+}
+
+#[test]
+fn replicas_that_are_rotten_in_different_keys_heal() {
+    const IN_A_TABLE: usize = 8;
+    let mut world = filled(5, 3, 0, 3);
+    // The key ranges of the new tables overlap.
+    for table in 0..2 {
+        (0..IN_A_TABLE).for_each(|index| assert!(write(&mut world, table * IN_A_TABLE + index)));
+        (0..3).for_each(|machine| store(&world, machine).db().flush().unwrap());
+    }
+    for machine in 0..2 {
+        flip_table(&mut world, machine, machine + 1);
+        assert_ne!(census(&world, machine).1, 0);
+    }
+    let is_over = |world: &World| are_intact(world) && (0..3).all(|id| census(world, id) == (KEYS, 0));
+    assert!(scrub_until(&mut world, 3 * PATIENCE, is_over));
 }

@@ -16,6 +16,7 @@ use crate::random::Random;
 use crate::recovery::{Recovery, Step};
 use crate::requests::Requests;
 use crate::trace::{Trace, TraceMode};
+use crate::upkeep::Upkeep;
 use crate::workload::Clients;
 use esker_cluster::ClusterState;
 use esker_cluster::causality::VectorClock;
@@ -75,6 +76,8 @@ pub(crate) enum ScheduledEvent {
     Recovery(Step),
     /// An operator looks for nodes that have lost the only copy of something.
     AcceptLoss,
+    /// A backup, a restore, or silent damage.
+    Upkeep(Upkeep, Random),
 }
 
 impl ScheduledEvent {
@@ -257,6 +260,7 @@ impl World {
             ScheduledEvent::Operate => self.operate(),
             ScheduledEvent::Recovery(step) => self.recovery_step(step),
             ScheduledEvent::AcceptLoss => self.accept_loss_of_only_copies(),
+            ScheduledEvent::Upkeep(step, random) => self.upkeep(step, random),
         }
     }
 

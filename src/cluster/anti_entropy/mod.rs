@@ -24,10 +24,12 @@
 //! | `comparison` | the comparison of one keyspace with one replica |
 //! | `transfers` | the exchange of keys |
 //! | `given_up` | the removal of partitions that moved to other nodes |
+//! | `inquiries` | whether a damaged table may be given up |
 //! | `verification` | whether this store has all writes from before a period |
 
 mod comparison;
 mod given_up;
+mod inquiries;
 mod transfers;
 mod verification;
 
@@ -40,10 +42,11 @@ use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::replica::DamagedRecord;
 use crate::ring::Token;
-use crate::store::{KeyspaceId, StoreOperation, StoreOutcome};
+use crate::store::{Gaps, KeyspaceId, StoreOperation, StoreOutcome};
 use crate::tree::CollectTree;
 use comparison::{Comparison, Progress};
 use given_up::GivenUp;
+use inquiries::Inquiries;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use verification::Verification;
@@ -150,6 +153,7 @@ pub(crate) struct AntiEntropy {
     has_forgotten: bool,
     counters: AntiEntropyCounters,
     given_up: GivenUp,
+    pub(crate) inquiries: Inquiries,
     /// The period to verify next, and its watermark: the highest counter of a write from before the period.
     wanted: Option<(Period, u64)>,
     verification: Option<Verification>,
@@ -304,6 +308,10 @@ impl AntiEntropy {
         let is_of_all = !self.failed && self.repair.as_ref().is_none_or(|r| r.keyspace.is_none());
         let is_complete = is_of_all && self.missed.is_empty();
         self.end_repair(is_of_all && self.missed.is_subset(&view.absent));
+        if self.inquiries.obstacle().is_some() {
+            // Once a lost write is settled, it would count as deleted if an operator put its file back.
+            self.verification = None;
+        }
         if let Some(done) = self.verification.take_if(|verification| verification.is_done(view)) {
             self.verified = done.period;
         }
@@ -387,8 +395,9 @@ impl AntiEntropy {
         if let StoreOutcome::Removed { oldest, unreadable, more } = outcome {
             self.oldest_delete = oldest.map(|millis| millis.saturating_sub(out.sender.ahead_millis));
             self.next_removal = more.then(|| out.now.monotonic + REMOVAL_PAUSE);
+            self.inquiries.on_reports(unreadable.iter().filter_map(Gaps::of_report).collect(), view, out);
             let here = |(keyspace, key)| DamagedRecord { keyspace, key, node: view.me };
-            return unreadable.into_iter().map(here).collect();
+            return unreadable.into_iter().filter(|entry| entry.0 != Gaps::REPORT).map(here).collect();
         }
         if self.given_up.on_store_outcome(ticket, &outcome, out.now.monotonic) {
             return Vec::new();
@@ -414,6 +423,9 @@ impl AntiEntropy {
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) -> Vec<DamagedRecord> {
+        if self.inquiries.on_answer(&answer, view, out) {
+            return Vec::new();
+        }
         let Some(comparison) = &mut self.comparison else { return Vec::new() };
         let progress = comparison.on_answer(answer, view, &mut self.counters, out);
         self.on_progress(progress, view, out)

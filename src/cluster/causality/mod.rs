@@ -28,6 +28,7 @@ pub use dot::{Actor, Dot};
 pub(crate) use hybrid_clock::is_of_wrong_clock;
 pub use hybrid_clock::{HybridClock, LEASE_MILLIS, MILLIS_SHIFT, millis_of};
 pub use period::{Period, PeriodReport, Periods};
+pub(crate) use rewrite::{LONGEST_REQUEST, room_for_rewrites};
 pub(crate) use shift::{Ends, Era, Shift};
 pub use sibling::{Body, Content, Sibling};
 pub use sibling_set::{ConflictMode, SiblingSet};

@@ -3,14 +3,16 @@
 //! - A coordinator that knows that the value was replaced writes nothing. The rewrite then counts as done just
 //!   before that.
 //! - In last-write-wins mode, the rewrite gets the earliest dot that is possible. So it also loses to a write
-//!   that is still on its way.
+//!   that is still on its way. No dot may lie before a promised period, so [promises wait](room_for_rewrites).
 //!
 //! The context says that a write is a rewrite. In last-write-wins mode, releases before 0.1.4 ignore that.
 
 use super::context::Context;
 use super::dot::{Actor, Dot};
 use super::hybrid_clock::MILLIS_SHIFT;
+use super::period::Periods;
 use super::sibling_set::{ConflictMode, SiblingSet};
+use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The exception that marks a context. It has the actor of the watermark, which no write has.
@@ -27,6 +29,19 @@ const SLOW_MOTION: u32 = 20;
 
 /// The actor of a store's rewrites is its own, without so many bits. A low actor loses among equal counters.
 const ACTOR_SHIFT: u32 = 16;
+
+/// Coordinators refuse a request with a longer timeout.
+pub(crate) const LONGEST_REQUEST: Duration = Duration::from_secs(60);
+
+/// Three requests: a write, a read that misses it, and the rewrite.
+const ROOM_MILLIS: u64 = 3 * LONGEST_REQUEST.as_millis() as u64;
+
+/// For how many milliseconds a period must have run before a node promises it. A write from before the period
+/// was then answered before the read of any rewrite that cannot be dated behind it. So that read has seen it,
+/// if their levels overlap. Periods that are shorter than this serve tests, which want to settle in seconds.
+pub(crate) fn room_for_rewrites(periods: Periods) -> u64 {
+    if ROOM_MILLIS < 1 << periods.log2_millis { ROOM_MILLIS } else { 0 }
+}
 
 impl Context {
     /// Turns the context of a read into that of a *rewrite*: a write that brings no new value, and gives way to

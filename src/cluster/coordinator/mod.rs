@@ -351,7 +351,7 @@ const MAX_ANSWER_TIME: Duration = Duration::from_secs(120);
 const MAX_HEALING: usize = 64;
 
 /// The longest timeout that a client may choose.
-pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const MAX_TIMEOUT: Duration = crate::causality::LONGEST_REQUEST;
 
 /// Begins the task that a valid request needs.
 fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {

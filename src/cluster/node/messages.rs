@@ -260,7 +260,9 @@ impl Node {
             vote: cluster.vote(&identity.stored),
             copying: data.copying.progress,
         };
-        let awaits_loss = data.copying.obstacle().is_some() || cluster.forgotten_text().is_some();
+        let awaits_loss = data.copying.obstacle().is_some()
+            || data.anti_entropy.inquiries.obstacle().is_some()
+            || cluster.forgotten_text().is_some();
         let Some(list) = &mut cluster.peers.list else { return };
         list.update_me(|mine| *mine = status);
         list.tell(note);

@@ -17,7 +17,7 @@
 mod model;
 
 use crate::anti_entropy::AntiEntropy;
-use crate::causality::{Period, PeriodReport, Periods, Shift, millis_of};
+use crate::causality::{ConflictMode, Period, PeriodReport, Periods, Shift, millis_of, room_for_rewrites};
 use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -135,7 +135,10 @@ impl Settling {
         // does not support watermarks.
         if reports().count() == view.others().count() {
             let reached = reached_millis.saturating_add(self.shift.millis(periods));
-            let present = periods.at(reached.min(out.write_millis()));
+            let dates_back =
+                view.keyspaces.iter().any(|keyspace| keyspace.mode == ConflictMode::LastWriteWins);
+            let room = if dates_back { room_for_rewrites(periods) } else { 0 };
+            let present = periods.at(reached.min(out.write_millis()).saturating_sub(room));
             let prepared =
                 reports().map(|other| other.prepared).fold(self.prepared.min(present), Period::min);
             if !protected!(config, Verification) {

@@ -1,6 +1,6 @@
 //! [`Store::execute`]: passes each [`StoreOperation`] to the part of the store that runs it.
 
-use super::damage::{Mended, heal};
+use super::damage::{Gaps, Mended, heal};
 use super::failure::{self, StoreFailure};
 use super::identity::left;
 use super::operation::{Copy, Executed, HintKey, StoreOperation, StoreOutcome};
@@ -69,6 +69,9 @@ impl Store {
             StoreOperation::Digests { keyspace, ranges, shared, settled } => {
                 StoreOutcome::Digests(records.keyspaces.get(keyspace)?.digests_of(&ranges, &shared, settled)?)
             }
+            StoreOperation::ListKeys { keyspace, leaves, from: Gaps::QUESTION, .. } => {
+                StoreOutcome::Keys(self.mender.gaps_among(keyspace, leaves)?)
+            }
             StoreOperation::ListKeys { keyspace, leaves, from, limit } => StoreOutcome::Keys(
                 records.keyspaces.get(keyspace)?.list_keys(self.db(), &leaves, from, limit),
             ),
@@ -98,6 +101,9 @@ impl Store {
             }
             StoreOperation::KeepLeft => left::keep(&records.engine.node).map(done)?,
             StoreOperation::KeepMarks(marks) => {
+                if let [(Gaps::GIVE_UP, table)] = marks[..] {
+                    return self.mender.give_up(table).map(|()| (StoreOutcome::Done, None));
+                }
                 if let [mark] = &marks[..]
                     && let Some(shift) = Shift::of_mark(mark)
                 {

@@ -66,6 +66,7 @@ mod votes;
 mod watermark;
 
 pub use config::StoreConfig;
+pub(crate) use damage::Gaps;
 pub use digests::{
     DIGEST_COLLECTOR_NAME, DigestRange, FANOUT, KeyDigest, KeyList, LAST_DEPTH, LISTED_KEYS, Parts,
 };

@@ -453,7 +453,8 @@ pub enum StoreOutcome {
         /// When the oldest tombstone was written or the oldest expired value expired, in milliseconds since 1970, rounded up.
         /// This counts only those that the store must keep because a replica may lack them. `None` if there are none.
         oldest: Option<u64>,
-        /// Keys with damaged values, which other replicas must heal.
+        /// Keys with damaged values, which other replicas must heal. Entries of the keyspace `u32::MAX` describe
+        /// damaged tables to the node.
         unreadable: Vec<(KeyspaceId, Slice)>,
         /// Whether more work is ready, so that the operation can be repeated immediately.
         more: bool,

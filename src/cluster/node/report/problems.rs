@@ -233,10 +233,17 @@ fn slow_members(seen: &NodeView<'_>) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Tells the operator why a rebuild is stuck, and what to do about it.
+/// Tells the operator why a rebuild or the mending of a table is stuck, and what to do about it.
 pub(super) fn obstacle_text(seen: &NodeView<'_>) -> Option<String> {
     let accept = format!("`esker cluster accept-loss {}`", seen.view.me);
-    Some(match seen.data.copying.obstacle()? {
+    let Some(obstacle) = seen.data.copying.obstacle() else {
+        return Some(format!(
+            "acknowledged writes may be gone: the same keys are damaged here and on {}, so reads of them fail. Put back the \
+             damaged files and restart those nodes; or go on with what is left: {accept}",
+            seen.cluster.name(seen.data.anti_entropy.inquiries.obstacle()?)
+        ));
+    };
+    Some(match obstacle {
         Obstacle::Absent(absent) => format!(
             "it waits for {}, which may have what is missing: start it again; if its data is lost too, say so with {accept}",
             names(seen, absent)

@@ -6,8 +6,8 @@
 //!
 //! - **Tables of records.** The store recomputes the digests of the table's key range, without the damaged records. The digests
 //!   then differ from those of other replicas, so anti-entropy finds the keys and heals them. Next, the store verifies a period
-//!   that begins after all writes in the table. That proves that the store has every write of the table that another replica has.
-//!   The store then gives up the table.
+//!   that begins after all writes in the table. That proves that the store has every write of the table that another replica can
+//!   read. The store reports the table's [`Gaps`], and gives it up once the node has found that they hide no loss.
 //! - **Tables of separate values.** The store reads the values of all records in the table's key range. If a value is damaged,
 //!   its record is healed from other replicas. Once all values can be read, the store gives up the table.
 //!   It reads the values once more when the table is gone, because a cache may have hidden the damage.
@@ -15,7 +15,9 @@
 //! The engine replaces the table with a new one that has only the intact entries. Then the store recomputes the digests of the
 //! range once more. Until that is done, a read that asks only this replica may return an older value of a lost key.
 
+use super::gaps::{self, GapSearch, Gaps};
 use crate::causality::{Content, Period};
+use crate::store::digests::KeyList;
 use crate::store::failure::Result;
 use crate::store::keys::Records;
 use crate::store::keyspace::KeyspaceId;
@@ -52,6 +54,7 @@ struct Mending {
 #[derive(Debug)]
 struct DamagedHeads {
     leaves: RangeInclusive<u16>,
+    search: GapSearch,
     /// All writes in the table are from this period or earlier.
     since: Period,
     is_given_up: bool,
@@ -76,7 +79,7 @@ struct DamagedBodies {
 /// The result of a step.
 #[derive(Debug, Default)]
 pub(crate) struct Mended {
-    /// Keys with damaged values.
+    /// Keys with damaged values, and reports of [`Gaps`].
     pub(crate) unreadable: Vec<(KeyspaceId, Slice)>,
     /// Whether more work is ready, so that the next step can follow immediately.
     pub(crate) more: bool,
@@ -105,13 +108,18 @@ impl Mender {
         }
         // Skip keyspaces with one replica: no other node can supply the lost data.
         for replicated in keyspaces.values().filter(|replicated| replicated.definition.replicas > 1) {
-            self.mend_heads(replicated, wall_millis)?;
+            self.mend_heads(replicated, wall_millis, &mut mended)?;
             self.mend_bodies(replicated, wall_millis, &mut mended)?;
         }
         Ok(mended)
     }
 
-    fn mend_heads(&self, replicated: &ReplicatedKeyspace, wall_millis: u64) -> Result<()> {
+    fn mend_heads(
+        &self,
+        replicated: &ReplicatedKeyspace,
+        wall_millis: u64,
+        mended: &mut Mended,
+    ) -> Result<()> {
         let (name, damaged) = (replicated.heads.name(), replicated.heads.unreadable_tables());
         // Find the latest period from which a table can have writes. Other nodes' clocks may be ahead, and this node's clock may
         // have been set back.
@@ -141,21 +149,58 @@ impl Mender {
                     self.progress.lost_since.fetch_max(since.0, Ordering::AcqRel);
                     self.progress.verify_again()?;
                     replicated.digests.count_range_again(&leaves);
-                    mending.heads.insert(id, DamagedHeads { leaves, since, is_given_up: false });
+                    let search = GapSearch::new(&replicated.heads, &table);
+                    mending.heads.insert(id, DamagedHeads { leaves, search, since, is_given_up: false });
                 }
-                Some(known) if !known.is_given_up && self.progress.settlement().verified > known.since => {
-                    // More data may be lost when the engine replaces the table. So ignore all verifications until it has done so.
-                    self.progress.lost_since.store(u32::MAX, Ordering::Release);
-                    self.progress.verify_again()?;
-                    self.records.author.change_actor()?;
-                    replicated.distrust_files()?;
-                    replicated.heads.give_up_unreadable(table.number);
-                    known.is_given_up = true;
+                Some(known) if known.is_given_up => {}
+                Some(known) => {
+                    if known.search.step(&replicated.heads) {
+                        let is_verified = self.progress.settlement().verified > known.since;
+                        let (keyspace, leaves) = (replicated.definition.id, known.search.gaps().to_vec());
+                        mended
+                            .unreadable
+                            .push(Gaps { keyspace, table: table.number, leaves, is_verified }.to_report());
+                    } else {
+                        mended.more = true;
+                    }
                 }
-                Some(_) => {}
             }
         }
         Ok(())
+    }
+
+    /// Lets the engine replace the damaged table of records with this number.
+    pub(crate) fn give_up(&self, number: u64) -> Result<()> {
+        let keyspaces = self.records.keyspaces.all().clone();
+        let mut mending = locked(&self.mending);
+        for replicated in keyspaces.values() {
+            let Some(known) = mending.heads.get_mut(&(replicated.heads.name().to_owned(), number)) else {
+                continue;
+            };
+            // More data may be lost when the engine replaces the table. So ignore all verifications until it has done so.
+            self.progress.lost_since.store(u32::MAX, Ordering::Release);
+            self.progress.verify_again()?;
+            self.records.author.change_actor()?;
+            replicated.distrust_files()?;
+            replicated.heads.give_up_unreadable(number);
+            known.is_given_up = true;
+        }
+        Ok(())
+    }
+
+    /// Tells another replica in which of these leaves this store may have lost records.
+    pub(crate) fn gaps_among(&self, keyspace: KeyspaceId, leaves: Vec<u16>) -> Result<KeyList> {
+        let heads = &self.records.keyspaces.get(keyspace)?.heads;
+        let mending = locked(&self.mending);
+        let tables = || mending.heads.iter().filter(|((name, _), _)| name == heads.name());
+        let is_gap = |leaf: &u16| {
+            // A damaged block also fails the reads of the leaves between its records. That loses nothing.
+            let is_explained =
+                |error: esker::Error| tables().any(|((_, number), _)| gaps::is_in_table(&error, *number));
+            tables().any(|(_, table)| table.search.gaps().binary_search(leaf).is_ok())
+                || gaps::count_records(heads, *leaf).is_err_and(|error| !is_explained(error))
+        };
+        Ok(gaps::answer(leaves.into_iter().filter(is_gap)))
     }
 
     fn mend_bodies(

@@ -234,13 +234,21 @@ fn header(property: &[u8], periods: Periods) -> Option<Header<'_>> {
 }
 
 /// Calls `visit` with the sums of a table. Returns `false` if the property does not include all entries, or cannot be read.
-pub(crate) fn each_sum(
-    property: &[u8],
-    ends: &Ends,
-    mut visit: impl FnMut(u16, Option<Period>, u64),
-) -> bool {
+pub(crate) fn each_sum(property: &[u8], ends: &Ends, visit: impl FnMut(u16, Option<Period>, u64)) -> bool {
     let header = header(property, ends.periods).filter(|header| header.tag == ends.tag());
-    let Some(Header { flags, items: mut reader, .. }) = header else { return false };
+    header.is_some_and(|header| each_item(header.items, visit) && header.flags == 0)
+}
+
+/// The leaves in which a table adds or replaces writes, in ascending order. `None` if the property cannot be read.
+pub(crate) fn leaves_with_sums(property: &[u8]) -> Option<Vec<u16>> {
+    let &[_, _, log2_millis, ..] = property else { return None };
+    let mut leaves = Vec::new();
+    let is_read = each_item(header(property, Periods { log2_millis })?.items, |leaf, _, _| leaves.push(leaf));
+    leaves.dedup();
+    is_read.then_some(leaves)
+}
+
+fn each_item(mut reader: Reader<'_>, mut visit: impl FnMut(u16, Option<Period>, u64)) -> bool {
     let mut leaf = 0u16;
     let mut item = |reader: &mut Reader<'_>| {
         leaf = leaf.checked_add(reader.number()?)?;
@@ -253,7 +261,7 @@ pub(crate) fn each_sum(
             return false;
         }
     }
-    flags == 0
+    true
 }
 
 #[cfg(test)]

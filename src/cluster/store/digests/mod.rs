@@ -29,7 +29,7 @@ mod sums;
 mod tree;
 
 pub use collector::DIGEST_COLLECTOR_NAME;
-pub(crate) use collector::TableDigests;
+pub(crate) use collector::{TableDigests, leaves_with_sums};
 pub use key_list::{KeyDigest, KeyList, LISTED_KEYS};
 pub(crate) use tree::{DigestChange, hash_of};
 pub use tree::{DigestRange, FANOUT, LAST_DEPTH, Parts};

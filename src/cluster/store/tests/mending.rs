@@ -4,6 +4,7 @@ use super::heal::heal;
 use super::settlement::settle_writes;
 use super::*;
 use crate::causality::Period;
+use crate::store::Gaps;
 
 const KEYS: usize = 1500;
 
@@ -72,7 +73,8 @@ fn a_table_of_records_is_given_up_once_a_later_period_is_verified() {
     let settlement = Settlement { promised: present, verified: present, settled: Period::default() };
     store.execute(StoreOperation::Settle { settlement, wall_millis: NOW });
     assert_eq!(store.settlement().verified, Period::default());
-    remove_ended(&store, NOW);
+    let gaps = || Gaps::of_report(&remove_ended(&store, NOW).0[0]).unwrap();
+    assert!(!gaps().is_verified);
     settle(&store);
     assert_eq!(heads.unreadable_tables().len(), 1);
 
@@ -80,7 +82,8 @@ fn a_table_of_records_is_given_up_once_a_later_period_is_verified() {
         assert!(heal(&store, key, &read(&other, key)));
     }
     settle_writes(&store);
-    remove_ended(&store, NOW);
+    assert!(gaps().is_verified);
+    store.execute(StoreOperation::KeepMarks(vec![(Gaps::GIVE_UP, gaps().table)]));
     assert_eq!(store.settlement().verified, Period::default(), "more may be lost with the table");
     settle_writes(&store);
     assert_eq!(store.settlement().verified, Period::default(), "it is not gone yet");
