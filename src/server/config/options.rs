@@ -236,25 +236,15 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         name: "compaction-rate",
         kind: "size",
         what: "Unless 0, the most bytes a second that compactions write. That leaves the disk to reads.",
-        set: |c, v| {
-            let text = v.text()?;
-            value::size(text, 0, 0)
-                .or_else(|_| value::size(text, 1 << 20, 1 << 40))
-                .map(|n| c.compaction_rate = n)
-        },
+        set: |c, v| value::rate(v.text()?, 1 << 20).map(|n| c.compaction_rate = n),
         show: |c| value::show_size(c.compaction_rate),
     },
     OptionInfo {
         name: "scrub-rate",
         kind: "size",
         what: "The bytes a second at which the node rereads its tables to find damage, after each start \
-               and then daily. 0 switches that off.",
-        set: |c, v| {
-            let text = v.text()?;
-            value::size(text, 0, 0)
-                .or_else(|_| value::size(text, 64 << 10, 1 << 40))
-                .map(|n| c.scrub_rate = n)
-        },
+               and then daily. `off` or 0 switches that off.",
+        set: |c, v| value::rate(v.text()?, 64 << 10).map(|n| c.scrub_rate = n),
         show: |c| value::show_size(c.scrub_rate),
     },
     OptionInfo {

@@ -117,6 +117,23 @@ pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValu
     within.ok_or_else(|| format!("`{text}` is not between {least} and {most} bytes"))
 }
 
+/// Parses bytes a second, such as `10MB/s` or `4MiB`, which must be at least `least`. Returns 0 for `off` or 0.
+pub(super) fn rate(text: &str, least: u64) -> Result<u64, InvalidValue> {
+    const MOST: u64 = 1 << 40;
+    let lower = text.trim().to_ascii_lowercase();
+    if boolean(text) == Ok(false) || ["none", "disabled"].contains(&lower.as_str()) {
+        return Ok(0);
+    }
+    let bytes = match lower.split_once('/') {
+        Some((bytes, time)) if ["s", "sec", "second"].contains(&time.trim()) => bytes.trim(),
+        _ => &lower,
+    };
+    parse_size(bytes).ok().filter(|rate| *rate == 0 || (least..=MOST).contains(rate)).ok_or_else(|| {
+        let (least, most) = (show_size(least), show_size(MOST));
+        format!("`{text}` is not a rate between {least}/s and {most}/s; write one like 10MB/s, or `off`")
+    })
+}
+
 /// Parses a duration from 1 ms to a year, such as `500ms`, `0.5s`, `5min` or `1m30s`. A number without a unit means seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     let bad = || format!("`{text}` is not a time; write one like 500ms, 5s, 2m or 1m30s");
@@ -206,6 +223,19 @@ mod tests {
         assert_eq!(level("local-quorum"), Ok(Level::LocalQuorum));
         assert_eq!((boolean("Yes"), boolean("on"), boolean(" off ")), (Ok(true), Ok(true), Ok(false)));
         assert!(boolean("maybe").is_err());
+    }
+
+    #[test]
+    fn a_rate_may_name_the_second_or_be_off() {
+        for text in ["10MB/s", "10MB", " 10 mb / sec ", "10000000/S"] {
+            assert_eq!(rate(text, 1024), Ok(10_000_000), "{text}");
+        }
+        for text in ["off", "OFF", "false", "none", "0", "0MiB/s"] {
+            assert_eq!(rate(text, 1024), Ok(0), "{text}");
+        }
+        for text in ["", "on", "10", "/s", "10MB/min", "10Mbps", "2TiB/s"] {
+            assert!(rate(text, 1024).is_err_and(|error| error.contains("like 10MB/s")), "{text}");
+        }
     }
 
     #[test]
