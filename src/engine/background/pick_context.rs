@@ -34,7 +34,6 @@ pub(super) fn with_pick_context<T>(
         has(table.number) || (reads_values && table.pointers.tables().any(has))
     };
     estimate_ranges(core, keyspace, &version);
-    ttl::follow_clock(core, keyspace);
     let expired = ttl::expired(core, keyspace);
     let (space, keepers) = (LazyCell::new(|| core.space()), Keepers::of(core, keyspace));
     let has_room_for = |merge: &Merge| {

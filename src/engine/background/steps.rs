@@ -8,7 +8,7 @@ use super::run::serve_log;
 use super::scheduler::compact_once;
 use super::space::{seal_expired, seal_for_space};
 use crate::error::Result;
-use crate::store::Core;
+use crate::store::{Core, ttl};
 use crate::workers::Duty;
 
 /// Does one piece of background work. Returns whether there was any.
@@ -48,6 +48,13 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     // The thread that flushes may be busy.
     serve_log(core)?;
     core.committer.trim_closed_segments();
+    for keyspace in core.all_keyspaces() {
+        match ttl::follow_clock(core, &keyspace) {
+            // The work below may free space.
+            Err(error) if error.is_out_of_space() => {}
+            followed => followed?,
+        }
+    }
     reclaim_wanted(core)?;
     let is_paused = || core.store.health.full_disk.is_paused(core.store.env.monotonic());
     if is_paused() {

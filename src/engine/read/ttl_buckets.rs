@@ -123,6 +123,18 @@ impl Buckets {
         self.durable = self.durable.max(newest);
     }
 
+    fn follow_clock(&mut self, newest: SeqNo, now: u64) {
+        let Some(ttl) = self.ttl else { return };
+        self.close(newest);
+        let last = self.newest();
+        // Readers up to `now` may have seen these entries again.
+        self.ended.iter_mut().for_each(|bucket| bucket.millis = bucket.millis.min(now.saturating_add(ttl)));
+        self.living.retain(|bucket| bucket.millis < now);
+        self.add(last, now);
+        self.durable = self.durable.max(newest);
+        self.behind_since = None;
+    }
+
     fn ages(&self, now: u64) -> Ages {
         let ended = self.ended.last().map_or(0, |last| last.seqno).max(self.horizon(now));
         let mut ages = Ages::default();
@@ -261,28 +273,34 @@ impl TtlBuckets {
         }
     }
 
-    /// Lets the buckets of the future count as written now, once the clock has been behind them for a whole time
-    /// to live. By then the entries from before it went back are due, whichever time was right. `latest`
-    /// returns the latest time of a reader, whose horizon must not change.
-    pub(crate) fn follow_clock(&self, monotonic: Duration, latest: impl FnOnce() -> u64) {
-        let Some(ttl) = self.read().ttl else { return };
-        let (last, now) = (self.read().living.last().map_or(0, |last| last.millis), latest().max(1));
+    /// Whether the clock has been behind the buckets for a whole time to live. By then the entries from before
+    /// it went back are due, whichever time was right. `latest` returns the latest time of a reader.
+    pub(crate) fn must_follow_clock(&self, monotonic: Duration, latest: impl FnOnce() -> u64) -> bool {
+        let Some(ttl) = self.read().ttl else { return false };
+        let last = self.read().living.last().map_or(0, |last| last.millis);
+        let is_behind = latest().max(1) < last;
         let mut buckets = self.write();
-        if last <= now {
-            buckets.behind_since = None;
-            return;
-        }
-        let behind = monotonic.saturating_sub(*buckets.behind_since.get_or_insert(monotonic));
-        if behind < Duration::from_millis(ttl).max(LEAST_BEHIND) {
-            return;
-        }
-        let newest = buckets.newest();
-        // Readers up to `now` may have seen these entries again.
-        buckets.ended.iter_mut().for_each(|bucket| bucket.millis = bucket.millis.min(now + ttl));
-        buckets.living.retain(|bucket| bucket.millis < now);
-        buckets.add(newest, now);
-        buckets.behind_since = None;
+        buckets.behind_since = is_behind.then(|| buckets.behind_since.unwrap_or(monotonic));
+        let least = Duration::from_millis(ttl).max(LEAST_BEHIND);
+        buckets.behind_since.is_some_and(|since| monotonic.saturating_sub(since) >= least)
+    }
+
+    /// Lets the buckets of the future count as written at the `latest` time of a reader, whose horizon must not
+    /// change. `newest` and `record` are as for [`change_ttl`](TtlBuckets::change_ttl).
+    pub(crate) fn follow_clock<E>(
+        &self,
+        newest: SeqNo,
+        clock: impl Fn() -> u64,
+        latest: impl Fn() -> u64,
+        record: impl FnOnce(Ages) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut changed = self.read().clone();
+        changed.follow_clock(newest, latest());
+        record(changed.ages(clock()))?;
+        let now = latest();
+        self.write().follow_clock(newest, now);
         self.open_millis.store(0, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns the ages for an edit of the MANIFEST that makes the sequence numbers up to `durable` durable. The MANIFEST must not

@@ -12,7 +12,7 @@ use crate::compaction::Expired;
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{Ages, KeyspaceEdit, VersionEdit};
-use crate::sync::std_lock;
+use crate::sync::{std_lock, std_try_lock};
 use esker_table::SeqNo;
 
 /// The sequence number up to which entries of this keyspace have expired by now. 0 if none have.
@@ -31,12 +31,29 @@ pub(crate) fn expired(core: &Core, keyspace: &KeyspaceState) -> Expired {
     Expired::new(snapshots.chain([present]).collect(), ends)
 }
 
-/// Lets the ages follow a clock that was set back for good.
-pub(crate) fn follow_clock(core: &Core, keyspace: &KeyspaceState) {
+/// Lets the ages follow a clock that was set back for good. The MANIFEST gets them first. Otherwise a crash
+/// would bring back the times of the future, and with them entries that have expired.
+pub(crate) fn follow_clock(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     let env = &core.store.env;
     let latest =
         || core.snapshots.instants().iter().map(|(_, millis)| *millis).fold(env.now_millis(), u64::max);
-    keyspace.ttl_buckets.follow_clock(env.monotonic(), latest);
+    if !keyspace.ttl_buckets.must_follow_clock(env.monotonic(), latest) {
+        return Ok(());
+    }
+    // Their holders record ages too, and may wait for background work. A later step tries again.
+    let Some(_ddl) = std_try_lock(&core.locks.ddl) else { return Ok(()) };
+    let Some(_flushing) = std_try_lock(&keyspace.flushing) else { return Ok(()) };
+    if keyspace.is_dropped() || core.store.health.check_writable().is_err() {
+        return Ok(());
+    }
+    let _pause = core.committer.pause();
+    core.sync_log()?;
+    let newest = core.committer.visible();
+    let record = |ages| {
+        let edit = VersionEdit::of(KeyspaceEdit { id: keyspace.id, ages, ..KeyspaceEdit::default() });
+        core.log_and_apply(VersionEdit { last_seqno: Some(newest), ..edit }, |_| ())
+    };
+    keyspace.ttl_buckets.follow_clock(newest, || env.now_millis(), latest, record)
 }
 
 /// Returns the ages for an edit of the MANIFEST that makes all writes up to `seqno` durable.

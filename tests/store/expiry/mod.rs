@@ -373,3 +373,24 @@ fn entries_expire_again_after_a_clock_was_years_ahead() {
         assert_eq!(["ahead", "later", "last"].map(|key| get(&db, key).is_some()), [false, false, true]);
     }
 }
+
+#[test]
+fn a_crash_revives_nothing_that_has_expired_after_a_clock_was_ahead() {
+    for is_flushed in [false, true] {
+        let env = SimEnv::new();
+        let db = open(&env, CompactionStrategy::tiered());
+        env.set_clock_error(10 * 365 * 86_400_000);
+        db.put("ahead", "1").unwrap();
+        if is_flushed { db.flush() } else { db.sync() }.unwrap();
+        env.set_clock_error(0);
+        for _ in 0..2 {
+            settle(&db);
+            assert!(get(&db, "ahead").is_some());
+            env.advance(TTL);
+        }
+        db.put("young", "2").and_then(|()| db.sync()).unwrap();
+        for db in [open(&env.kill(), CompactionStrategy::tiered()), db] {
+            assert_eq!(["ahead", "young"].map(|key| get(&db, key).is_some()), [false, true], "{is_flushed}");
+        }
+    }
+}
