@@ -8,25 +8,37 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs::is_of_damage;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{FileMeta, VersionEdit};
-use crate::scrub::{PacedFile, Pass};
+use crate::manifest::{DataFile, FileMeta, VersionEdit};
+use crate::metrics;
+use crate::scrub::{Listed, PacedFile, Pass, Queue};
 use crate::store::Core;
 use crate::sync::std_try_lock;
 use esker_table::BlockSource;
+use std::cmp::Reverse;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// A live table. Unlike its `FileMeta`, this does not keep the file.
 struct Target {
     keyspace: Arc<KeyspaceState>,
     number: u64,
-    size: u64,
+    listed: Weak<FileMeta>,
 }
 
 impl Target {
+    /// `None` if the table is gone.
+    fn of(core: &Core, table: &Listed) -> Option<Target> {
+        let _survey = core.survey();
+        table.guard.upgrade().filter(|guard| !guard.is_obsolete())?;
+        let keyspace = core.keyspaces.read().by_id.get(&table.keyspace)?.clone();
+        Some(Target { keyspace, number: table.number, listed: table.meta.clone() })
+    }
+
+    /// Searches all tables of the keyspace for its present record.
     fn meta(&self) -> Option<Arc<FileMeta>> {
         let version = self.keyspace.version();
-        let found = version.all_tables().find(|table| table.number == self.number);
+        let found =
+            version.all_tables().inspect(|_| metrics::step()).find(|table| table.number == self.number);
         found.filter(|_| !self.keyspace.is_dropped()).cloned()
     }
 }
@@ -34,12 +46,12 @@ impl Target {
 /// Does a step, if one is due. Returns whether it was.
 pub(crate) fn scrub_step(core: &Core) -> bool {
     let (scrubber, env) = (&core.scrubber, &core.store.env);
-    let Some(_turn) = std_try_lock(&scrubber.turn) else { return false };
+    let Some(mut queue) = std_try_lock(&scrubber.turn) else { return false };
     let requests = scrubber.state().requests;
     if !scrubber.state().is_due(env.monotonic()) {
         return false;
     }
-    match advance(core, requests) {
+    match advance(core, &mut queue, requests) {
         Ok(()) | Err(Error::Closed) => scrubber.state().stats.error = None,
         Err(error) => {
             scrubber.state().note_failure(&error, env.monotonic());
@@ -52,33 +64,51 @@ pub(crate) fn scrub_step(core: &Core) -> bool {
     true
 }
 
-fn advance(core: &Core, requests: u64) -> Result<()> {
+fn advance(core: &Core, queue: &mut Queue, requests: u64) -> Result<()> {
+    if queue.tables.is_empty() || queue.requests != requests {
+        let Some(tables) = tables_left(core, requests) else { return Ok(()) };
+        *queue = Queue { requests, tables };
+    }
+    let Some(table) = queue.tables.last() else { return end_pass(core, requests) };
+    if let Some(target) = Target::of(core, table) {
+        scrub_table(core, &target, requests)?;
+    }
+    let mut state = core.scrubber.state();
+    if state.requests == requests {
+        state.move_past(table.number);
+        state.stats.left_bytes -= table.size;
+        queue.tables.pop();
+    }
+    Ok(())
+}
+
+/// Begins a pass unless one is under way, and lists its tables. `None` after a further request.
+fn tables_left(core: &Core, requests: u64) -> Option<Vec<Listed>> {
     let (mut tables, env) = (live_tables(core), &core.store.env);
     let mut state = core.scrubber.state();
     if state.requests != requests {
-        return Ok(());
+        return None;
     }
     if state.bookmark.pass.is_none() {
         let end = tables.iter().map(|table| table.number + 1).max().unwrap_or(0);
         state.begin_pass(Pass { left: 0..end, began_millis: env.now_millis() }, env.monotonic());
     }
-    state.bookmark.suspects.retain(|&number| tables.iter().any(|table| table.number == number));
-    let suspects = state.bookmark.suspects.clone();
+    let numbers = tables.iter().map(|table| table.number);
+    state.bookmark.suspects = numbers.filter(|number| state.bookmark.suspects.contains(number)).collect();
+    let suspects = &state.bookmark.suspects;
     let left = state.bookmark.pass.as_ref().map(|pass| pass.left.clone()).unwrap_or_default();
     tables.retain(|table| left.contains(&table.number) || suspects.contains(&table.number));
+    tables.sort_by_key(|table| (suspects.contains(&table.number), Reverse(table.number)));
     state.stats.left_bytes = tables.iter().map(|table| table.size).sum();
-    drop(state);
-    match tables.into_iter().min_by_key(|table| (!suspects.contains(&table.number), table.number)) {
-        Some(table) => scrub_table(core, &table, requests),
-        None => end_pass(core, requests),
-    }
+    Some(tables)
 }
 
-fn live_tables(core: &Core) -> Vec<Target> {
+fn live_tables(core: &Core) -> Vec<Listed> {
     let (_survey, mut tables) = (core.survey(), Vec::new());
     for keyspace in core.all_keyspaces() {
-        for file in keyspace.version().files() {
-            tables.push(Target { keyspace: keyspace.clone(), number: file.number(), size: file.len() });
+        for DataFile::Table(meta) in keyspace.version().files() {
+            metrics::step();
+            tables.push(Listed::new(keyspace.id, meta));
         }
     }
     tables
@@ -92,17 +122,13 @@ fn scrub_table(core: &Core, table: &Target, requests: u64) -> Result<()> {
         Err(error) if spares_file(&error) => return Err(error),
         Err(damage) => note_damage(core, table, &damage),
     }
-    let mut state = core.scrubber.state();
-    if state.requests == requests {
-        state.move_past(table.number);
-    }
     Ok(())
 }
 
 /// Reads a table from the device. Fails with `Closed` if it has left the table before the end.
 fn verify(core: &Core, table: &Target, requests: u64) -> Result<()> {
     let survey = core.survey();
-    let Some(meta) = table.meta() else { return Ok(()) };
+    let Some(meta) = table.listed.upgrade().or_else(|| table.meta()) else { return Ok(()) };
     let (format, file) = core.caches.tables.open_direct(&meta)?;
     let file = Arc::new(PacedFile::new(file, &meta.guard, core.scrubber.clone(), requests));
     let path = core.caches.tables.path(table.number);

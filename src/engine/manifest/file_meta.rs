@@ -209,6 +209,10 @@ impl FileGuard {
         self.damaged.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn is_obsolete(&self) -> bool {
+        self.obsolete.load(Ordering::Acquire)
+    }
+
     /// Marks the file as obsolete: no new version names it.
     pub(crate) fn mark_obsolete(&self) {
         self.obsolete.store(true, Ordering::Release);

@@ -8,9 +8,11 @@
 
 mod bookmark;
 mod paced_file;
+mod queue;
 mod scrubber;
 
 pub(crate) use bookmark::Pass;
 pub(crate) use paced_file::PacedFile;
+pub(crate) use queue::{Listed, Queue};
 pub use scrubber::ScrubStats;
 pub(crate) use scrubber::Scrubber;

@@ -1,6 +1,7 @@
 //! [`Scrubber`]: the settings, the progress and the pace of a store's scrubbing.
 
 use super::bookmark::{Bookmark, Pass};
+use super::queue::Queue;
 use crate::error::{Error, Result};
 use crate::fs::{Background, Env};
 use crate::sync::std_lock;
@@ -104,7 +105,7 @@ impl State {
 pub(crate) struct Scrubber {
     env: Arc<dyn Env>,
     /// Held during a step.
-    pub(crate) turn: Mutex<()>,
+    pub(crate) turn: Mutex<Queue>,
     /// What this opening last wrote to the file. Held while it is written, and locked before `state`.
     saved: Mutex<Bookmark>,
     state: Mutex<State>,

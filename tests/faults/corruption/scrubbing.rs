@@ -215,3 +215,18 @@ fn a_cached_table_is_read_from_the_device() {
     assert!(before.is_none_or(|before| from_device().unwrap() - before >= u64::from(KEYS) * 5000));
     assert_eq!((db.stats().unreadable_tables, db.scrub_stats().mended_files), (0, 0));
 }
+
+#[test]
+#[cfg(debug_assertions)]
+fn the_cost_of_a_pass_is_in_proportion_to_its_tables() {
+    let [few, many] = [20u8, 200].map(|tables| {
+        let db = builder(&SimEnv::new()).open(STORE).unwrap();
+        (0..tables).for_each(|key| db.put([key], "v").and_then(|()| db.flush()).unwrap());
+        step(&db);
+        let before = esker::testing::steps();
+        scrub(&db);
+        assert_eq!((db.scrub_stats().passes, db.scrub_stats().left_bytes), (1, 0));
+        esker::testing::steps() - before
+    });
+    assert!(few >= 20 && many <= 12 * few, "{few}, {many}");
+}
