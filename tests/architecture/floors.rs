@@ -108,10 +108,11 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/retention", "frontier ledger"),
     ("src/engine/salvage", "entries < candidate"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
-    ("src/engine/scrub", "bookmark < scrubber < paced_file"),
+    ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
     (
         "src/engine/store",
-        "backup_lag descent directory marks reserve settings surveys < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
+        "store_id < openings < backup_lag descent directory marks reserve settings surveys < recorded \
+         < recovery < reader < core < disk_space ttl < catch_up < open",
     ),
     (
         "src/engine/tables",

@@ -119,7 +119,7 @@ impl SimBucket {
         BackupPlace::bucket(Arc::new(self.clone()))
     }
 
-    /// Like [`place`](SimBucket::place), and calls `interlude` before each plain put and each listing, with its name or folder.
+    /// Like [`place`](SimBucket::place), and calls `interlude` before each put and each listing, with its name or folder.
     pub fn place_with(&self, interlude: impl Fn(&str) + Send + Sync + 'static) -> BackupPlace {
         SimBucket { interlude: Some(Interlude(Arc::new(interlude))), ..self.clone() }.place()
     }
@@ -304,6 +304,7 @@ impl Bucket for SimBucket {
     }
 
     fn put_if_absent(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.pause_before(name);
         self.change(Change::PutIfAbsent(name.to_owned(), bytes.to_vec()))
     }
 

@@ -88,8 +88,7 @@ pub(crate) struct Locks {
     /// Held by the thread of a continuous backup. Otherwise the last generation of an earlier one could hide those of the next.
     pub(crate) shipping: Mutex<()>,
     /// Held while a backup changes the file with the identity of the store.
-    /// Says whether this opening was compared with the log archive.
-    pub(crate) identity: Mutex<bool>,
+    pub(crate) identity: Mutex<()>,
     /// Held while the store is being closed.
     pub(crate) closing: Mutex<()>,
     /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0, under this

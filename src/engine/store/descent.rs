@@ -1,5 +1,7 @@
 //! [`Descent`]: what a store remembers of where it came from, in the file `STORE-ORIGIN`.
 
+use super::openings::{Opening, Openings};
+use super::store_id::Identity;
 use crate::error::{Error, Result};
 use crate::fs::Env;
 use crate::fs::filename::{STORE_ID, STORE_ORIGIN};
@@ -44,28 +46,29 @@ impl Parent {
 }
 
 /// The content of the file.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Descent {
     pub(crate) parent: Option<Parent>,
     /// How far the store was backed up. This becomes the parent of a copy.
     pub(crate) reached: Option<Parent>,
-    /// The last write at the first opening that was not compared with the log archive yet.
-    pub(crate) opened_with: Option<u64>,
+    pub(crate) openings: Openings,
     /// The [last repair](crate::RecoveryReport::repaired) before the last backup, or in what was restored.
     pub(crate) repaired: Option<u64>,
 }
 
 impl Descent {
     /// Remembers a writable opening before its first write. A disk that was rolled back shows only now: later
-    /// writes take the numbers of the lost ones. Writes at most once between two continuous backups, and
-    /// never for a store that was neither backed up nor restored.
+    /// writes take the numbers of the lost ones. Writes nothing for a store that was neither backed up nor
+    /// restored.
     pub(super) fn note_opening(env: &dyn Env, dir: &Path, last_seqno: u64, repaired: u64) -> Result<()> {
         let names = env.read_dir(dir).map_err(|error| Error::io(dir, "list", error))?;
         let has = |file: &str| names.iter().any(|name| name == file);
         let before = if has(STORE_ORIGIN) { Descent::read(env, dir) } else { Descent::default() };
-        let mut descent = before;
-        if has(STORE_ID) {
-            descent.opened_with = Some(last_seqno.min(before.opened_with.unwrap_or(u64::MAX)));
+        let mut descent = before.clone();
+        if has(STORE_ID)
+            && let Some((_, own)) = Identity::read(env, dir)
+        {
+            descent.openings.add(own, last_seqno);
         }
         if descent.parent.is_some() {
             descent.repaired.get_or_insert(repaired);
@@ -80,7 +83,7 @@ impl Descent {
             match word {
                 "parent" => descent.parent = Some(Parent::decode(rest)?),
                 "reached" => descent.reached = Some(Parent::decode(rest)?),
-                "opened" => descent.opened_with = Some(rest.parse().ok()?),
+                "opened" => descent.openings.0.push(Opening::decode(rest)?),
                 "repaired" => descent.repaired = Some(rest.parse().ok()?),
                 _ => return None,
             }
@@ -93,9 +96,9 @@ impl Descent {
         let lines = [
             self.parent.map(|parent| format!("parent {}", parent.encode())),
             self.reached.map(|reached| format!("reached {}", reached.encode())),
-            self.opened_with.map(|seqno| format!("opened {seqno}")),
             self.repaired.map(|repaired| format!("repaired {repaired}")),
         ];
-        FORMAT.write(env, dir, STORE_ORIGIN, lines.into_iter().flatten())
+        let openings = self.openings.0.iter().map(|opening| format!("opened {}", opening.encode()));
+        FORMAT.write(env, dir, STORE_ORIGIN, lines.into_iter().flatten().chain(openings))
     }
 }

@@ -8,11 +8,13 @@ pub(crate) mod directory;
 mod disk_space;
 mod marks;
 mod open;
+pub(crate) mod openings;
 mod reader;
 pub(crate) mod recorded;
 mod recovery;
 mod reserve;
 mod settings;
+pub(crate) mod store_id;
 mod surveys;
 pub(crate) mod ttl;
 

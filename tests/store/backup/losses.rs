@@ -37,6 +37,62 @@ fn a_rollback_is_found_after_runs_without_a_backup() {
 }
 
 #[test]
+fn a_rollback_is_found_after_backups_to_another_place() {
+    let runs: [fn(&SimEnv, &SimBucket); 3] = [
+        |env, bucket| {
+            let backed = Backed::start(env.clone(), bucket, ContinuousOptions::new());
+            (0..2).for_each(|_| backed.put("k").unwrap());
+        },
+        |env, bucket| {
+            let db = builder(env).open("store").unwrap();
+            db.put("k", "v").and_then(|()| db.backup(bucket.place())).unwrap();
+        },
+        |env, bucket| {
+            builder(env).open("store").unwrap().put("k", "v").unwrap();
+            builder(env).read_only(true).open("store").unwrap().backup_for("store", bucket.place()).unwrap();
+        },
+    ];
+    for (kind, run) in runs.into_iter().enumerate() {
+        for (shared_runs, is_rolled_back) in [(0, true), (1, true), (0, false), (1, false)] {
+            let env = SimEnv::new();
+            let [first, other] = [0, 1].map(|seed| SimBucket::new(&env, seed));
+            (0..shared_runs).for_each(|_| run(&env, &first));
+            drop(builder(&env).open("store").unwrap());
+            let snapshot = env.kill();
+            run(&env, &first);
+            let env = if is_rolled_back { snapshot } else { env };
+            [&other, &other, &other, &first, &first].into_iter().for_each(|bucket| run(&env, bucket));
+            let restored = opened(&env, &first).restore(None, "restored");
+            let has_rivals = matches!(restored, Err(Error::Invalid { option: "history", .. }));
+            assert_eq!(has_rivals, is_rolled_back, "{kind}, {shared_runs}: {restored:?}");
+            assert_eq!(opened(&env, &first).histories().unwrap().len(), 1 + usize::from(is_rolled_back));
+        }
+    }
+}
+
+#[test]
+fn lost_log_is_found_after_a_continuous_backup_to_another_place() {
+    let first = with_writes(1);
+    let snapshot = first.env.kill();
+    first.put("waited for").unwrap();
+    for bucket in [&SimBucket::new(&snapshot, 0), &first.bucket] {
+        let backed = Backed::start(snapshot.clone(), bucket, ContinuousOptions::new());
+        (0..3).for_each(|_| backed.put("k").unwrap());
+    }
+    assert!(has_rivals(&first));
+}
+
+#[test]
+fn a_backup_that_remembers_nothing_is_no_sign_of_a_rollback() {
+    let env = SimEnv::new();
+    for is_read_only in [false, true, true, false, true, false] {
+        builder(&env).open("store").unwrap().put("k", "v").unwrap();
+        builder(&env).read_only(is_read_only).open("store").unwrap().backup("backups").unwrap();
+    }
+    assert_eq!(backups(&env).keep_newest(1).unwrap(), [1, 2, 3, 4, 5]);
+}
+
+#[test]
 fn a_store_with_backups_opens_on_a_full_disk() {
     let env = SimEnv::new();
     env.set_capacity(Some(100 << 20));

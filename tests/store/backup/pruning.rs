@@ -143,3 +143,40 @@ fn no_single_clock_that_jumps_ends_the_notice_of_a_backup() {
         assert_eq!(bucket.traffic().deleted, 0);
     }
 }
+
+#[test]
+fn a_backup_fails_if_clocks_that_jump_together_let_a_removal_take_its_files() {
+    for moment in ["MANIFEST", "generations/000003"] {
+        let (env, clock) = (SimEnv::new(), SimEnv::new());
+        let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&clock, 0));
+        (0..2).for_each(|_| drop(db.backup(bucket.place()).unwrap()));
+        write_day(&db, 1);
+        let remover = opened(&clock, &bucket);
+        let place = bucket.place_with(move |name| {
+            if name.contains(moment) {
+                clock.advance(100 * HOUR);
+                remover.remove(1).unwrap();
+            }
+        });
+        assert!(db.backup(place).is_err_and(|error| error.to_string().contains("a removal")), "{moment}");
+        let check = opened(&env, &bucket).verify(None).unwrap();
+        assert!(check.intact == [2] && check.is_intact(), "{moment}: {check:?}");
+    }
+}
+
+#[test]
+fn a_removal_ends_if_clocks_that_jump_together_let_a_backup_use_its_files() {
+    let env = SimEnv::new();
+    let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+    write_day(&db, 1);
+    db.backup(bucket.place()).unwrap();
+    let seen = bucket.clone();
+    // This is what such a backup does to the notice.
+    let place = bucket.place_with(move |folder| {
+        if folder == "generations" {
+            seen.objects("busy/removal").keys().for_each(|name| seen.delete(name).unwrap());
+        }
+    });
+    assert!(esker::Backups::open_in(Arc::new(env), place).unwrap().remove(1).is_err());
+    assert_eq!(bucket.traffic().deleted, 0);
+}

@@ -71,9 +71,19 @@ struct Presence {
 impl Presence {
     fn renew(&mut self, storage: &Storage) -> Result<()> {
         let new = Notice::of_backup(storage)?;
-        self.has_lapsed |= self.notice.as_ref().is_some_and(|old| !old.is_usable());
+        if let Some(old) = &self.notice {
+            self.has_lapsed |= !old.is_usable() || !old.stands()?;
+        }
         self.notice = new;
         Ok(())
+    }
+
+    /// Returns a new notice under which `catalog` can be completed.
+    fn renew_for(&mut self, catalog: &Catalog, storage: &Storage) -> Result<&Notice> {
+        self.renew(storage)?;
+        // A removal may have taken the first chunks of the archive, which no catalog lists.
+        let notice = self.notice.as_ref().filter(|_| !self.has_lapsed || catalog.archive.is_none());
+        notice.ok_or_else(|| storage.failed(GENERATIONS, "write")(lapsed()))
     }
 }
 
@@ -209,26 +219,45 @@ impl NewGeneration {
 
     /// Checks under a new notice that all files are there and will stay. So nothing depends on how long the copying took.
     fn complete_in_bucket(&self, catalog: &mut Catalog) -> Result<()> {
-        let (pool, storage) = (self.backups.pool(), &self.backups.storage);
-        let mut presence = std_lock(&self.presence);
-        presence.renew(storage)?;
-        // A removal may have taken the first chunks of the archive, which no catalog lists.
-        let Some(notice) =
-            presence.notice.as_ref().filter(|_| !presence.has_lapsed || catalog.archive.is_none())
-        else {
-            return Err(storage.failed(GENERATIONS, "write")(lapsed()));
-        };
+        let (storage, mut presence) = (&self.backups.storage, std_lock(&self.presence));
+        let notice = presence.renew_for(catalog, storage)?;
+        self.put_catalog(catalog, notice)?;
+        // A removal that ends the notice after this look sees the catalog.
+        if notice.stands()? {
+            return Ok(());
+        }
+        let checked =
+            presence.renew_for(catalog, storage).and_then(|notice| self.check_files(catalog, notice));
+        checked.map(drop).inspect_err(|_| self.withdraw(catalog))
+    }
+
+    /// Removes a catalog that is known to lack a file. A whole one may have replaced older ones already.
+    fn withdraw(&self, catalog: &Catalog) {
+        let lacks_file = |listing: Listing| catalog.pieces().any(|file| !listing.contains_key(file));
+        if self.backups.pool().list().is_ok_and(lacks_file) {
+            // After a failure, removals and restores name the missing file.
+            let _ = self.backups.delete(&[catalog.generation.number], &BTreeSet::new(), None);
+        }
+    }
+
+    /// Checks that the files are there, and stay while `notice` stands. Returns the condemned names.
+    fn check_files(&self, catalog: &Catalog, notice: &Notice) -> Result<BTreeSet<String>> {
+        let pool = self.backups.pool();
+        // In this order, whatever a removal has taken or may take is missing from the listing, or is condemned.
+        let (condemned, listing) = (notice.others()?.condemned, pool.list()?);
+        let is_gone = |file: &&Stored| condemned.contains(&file.full_name()) || !listing.contains_key(file);
+        if let Some(file) = catalog.pieces().find(is_gone) {
+            return Err(taken_by_removal(&pool.storage, &file.full_name()));
+        }
+        catalog.pieces().try_for_each(|file| pool.check_len(&listing, file))?;
+        Ok(condemned)
+    }
+
+    fn put_catalog(&self, catalog: &mut Catalog, notice: &Notice) -> Result<()> {
+        let storage = &self.backups.storage;
         let mut first_unseen = self.number;
         for _ in 0..MAX_NUMBERS {
-            // In this order, whatever a removal has taken or may take is missing from a listing, or is condemned.
-            let (taken, condemned, listing) =
-                (self.backups.numbers()?, notice.others()?.condemned, pool.list()?);
-            let is_gone =
-                |file: &&Stored| condemned.contains(&file.full_name()) || !listing.contains_key(file);
-            if let Some(file) = catalog.pieces().find(is_gone) {
-                return Err(taken_by_removal(storage, &file.full_name()));
-            }
-            catalog.pieces().try_for_each(|file| pool.check_len(&listing, file))?;
+            let (taken, condemned) = (self.backups.numbers()?, self.check_files(catalog, notice)?);
             let mut unseen = taken.iter().filter(|&&number| number >= first_unseen);
             unseen.try_for_each(|&number| self.check_not_overtaken(&catalog.generation, number))?;
             first_unseen = next_number(&taken, &condemned)?;

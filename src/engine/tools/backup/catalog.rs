@@ -1,6 +1,5 @@
 //! [`Catalog`]: the list of the files of a [`Generation`].
 
-use super::identity::Identity;
 use super::pool::Stored;
 use super::storage::Storage;
 use super::warning::RestoreWarning;
@@ -8,6 +7,7 @@ use crate::error::Result;
 use crate::fs::filename::{CURRENT, is_key_file};
 use crate::record::text::{TextFormat, numbers};
 use crate::store::descent::Parent;
+use crate::store::store_id::Identity;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

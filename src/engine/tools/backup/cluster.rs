@@ -3,7 +3,6 @@
 use super::adding::{BackupReport, NewGeneration};
 use super::catalog::{self, Catalog, Files, Head, is_node_name};
 use super::digest::{BackupSource, Content, Source};
-use super::identity::Identity;
 use super::in_place::{self, Original};
 use super::place::BackupPlace;
 use super::pool::{Stored, is_file_name};
@@ -14,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::fs::LocalEnv;
 use crate::fs::filename::{FileName, is_key_file};
 use crate::store::directory::UNFINISHED_CHECKPOINT;
+use crate::store::store_id::Identity;
 use crate::sync::std_lock;
 use crate::tools::verify::verify;
 use std::collections::{BTreeMap, BTreeSet};

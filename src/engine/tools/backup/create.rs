@@ -146,10 +146,7 @@ pub(super) fn backup(
     let archive = continued.map(|continued| continued.archive);
     let identity_file = IdentityFile::new(core, origin);
     let (identity, parent) =
-        identity_file.next(remembers, |id| last_count(&identity_file, remembers, &new.backups, id))?;
-    if continued.is_some() {
-        identity_file.note_compared();
-    }
+        identity_file.next(remembers, |id| is_rolled_back(&identity_file, remembers, &new.backups, id))?;
     let (known, found) = (Checksums::read(env, origin), Checksums::default());
     let scratch = MemoryEnv::within(core.store.env.clone());
     let (files, room_checked_in) = Default::default();
@@ -182,20 +179,22 @@ pub(super) fn backup(
     Ok(report)
 }
 
-/// Like [`Backups::last_count`], but beyond any count if the store was opened without writes that it had
-/// archived. It has then been rolled back, and uses their sequence numbers again.
-fn last_count(file: &IdentityFile<'_>, remembers: bool, backups: &Backups, id: u128) -> Result<u64> {
-    // The last test is for a continuous backup that has archived its first writes meanwhile.
-    if let Some(most) = file.most_archived()
-        && backups.last_archived(id)? > most
-        && file.most_archived() == Some(most)
-    {
-        if remembers {
-            file.note_rollback(most);
-        }
-        return Ok(u64::MAX);
+/// Whether `backups` have a past of the id that the store lacks. It then uses those sequence numbers again.
+fn is_rolled_back(file: &IdentityFile<'_>, remembers: bool, backups: &Backups, id: u128) -> Result<bool> {
+    // The place comes first, so that the store knows each of its own backups that is found there.
+    let newest = [backups.last_backed_up(id, |_| true)?, backups.last_archived(id)?];
+    let Some((own, openings)) = file.past(id) else { return Ok(false) };
+    let is_own = |count| openings.has_used(own, count);
+    // The count 0 is from before the store kept any record.
+    let is_kept = |(count, seqno)| count == 0 || (is_own(count) && seqno <= openings.kept_since(own, count));
+    if newest.into_iter().flatten().all(is_kept) {
+        return Ok(false);
     }
-    backups.last_count(id)
+    if remembers {
+        let (shared_count, _) = backups.last_backed_up(id, is_own)?.unwrap_or_default();
+        file.note_rollback(openings.kept_since(own, shared_count));
+    }
+    Ok(true)
 }
 
 /// The store at the moment of a backup.

@@ -194,23 +194,32 @@ impl Backups {
         Ok(None)
     }
 
-    /// The [count](super::identity::Identity::count) of the newest readable generation with this identity, or 0.
-    pub(super) fn last_count(&self, id: u128) -> Result<u64> {
-        let count = self.find_in_own(id, |catalog| Some(catalog.identity?.count))?;
-        Ok(count.unwrap_or(0))
+    /// The [count](crate::store::store_id::Identity::count) and the last write of the newest readable generation
+    /// with this identity whose count `is_wanted`.
+    pub(super) fn last_backed_up(
+        &self,
+        id: u128,
+        is_wanted: impl Fn(u64) -> bool,
+    ) -> Result<Option<(u64, u64)>> {
+        self.find_in_own(id, |catalog| {
+            let count = catalog.identity?.count;
+            is_wanted(count).then_some((count, catalog.generation.seqno))
+        })
     }
 
-    /// The last write that the newest continuous backup of this identity has had, or 0. Only for a backup,
-    /// because it writes the end mark that an earlier release has left out.
-    pub(super) fn last_archived(&self, id: u128) -> Result<u64> {
+    /// The count and the last write that the newest continuous backup of this identity has had. Only for a
+    /// backup, because it writes the end mark that an earlier release has left out.
+    pub(super) fn last_archived(&self, id: u128) -> Result<Option<(u64, u64)>> {
         if archive::list(&self.storage)?.is_empty() {
-            return Ok(0);
+            return Ok(None);
         }
-        let newest = self.find_in_own(id, |catalog| Some((catalog.archive?, catalog.generation.seqno)))?;
-        let Some((archive, seqno)) = newest else { return Ok(0) };
+        let head =
+            |catalog: Catalog| Some((catalog.archive?, catalog.identity?.count, catalog.generation.seqno));
+        let Some((archive, count, seqno)) = self.find_in_own(id, head)? else { return Ok(None) };
         let seqno = seqno.max(Reach::read(&self.storage, archive)?.seqno);
         self.storage.mark_end(&archive::folder(archive))?;
-        Ok(Chunk::list(&self.storage, archive)?.last().map_or(seqno, |chunk| chunk.last.max(seqno)))
+        let last = Chunk::list(&self.storage, archive)?.last().map_or(seqno, |chunk| chunk.last.max(seqno));
+        Ok(Some((count, last)))
     }
 
     /// The first result of `find` for the readable catalogs with this identity, from the newest on.

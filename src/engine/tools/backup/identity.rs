@@ -6,7 +6,7 @@
 //! - The [fingerprint](Env::fingerprint) of the file LOCK differs in a copy of the directory, but survives a rename. It is also the
 //!   first identity, so that a store has one even if no backup may write to it.
 //! - A count of the backups reveals a clone or an older snapshot of the whole volume, as soon as its twin has made a backup to the
-//!   same directory. So does archived log that the store lacks when it is opened.
+//!   same place. So do backed-up writes that the store lacked at an [opening](Descent::openings).
 //!
 //! A repaired store may lack any write. So it takes a new identity, and goes on from no backup.
 //!
@@ -15,33 +15,23 @@
 use super::checksums::Checksums;
 use crate::error::Result;
 use crate::fs::Env;
-use crate::fs::filename::{LOCK, STORE_ID};
-use crate::record::text::{TextFormat, numbers};
+use crate::fs::filename::LOCK;
 use crate::store::Core;
 use crate::store::descent::{Descent, Parent};
+use crate::store::openings::Openings;
+use crate::store::store_id::{Identity, random};
 use crate::sync::std_lock;
 use esker_table::key::filter_hash as xxh3;
-use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::Mutex;
-
-const FORMAT: TextFormat = TextFormat { name: "esker-store-id", version: 1, advice: "remove it" };
-
-/// Whose a generation is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Identity {
-    pub(super) id: u128,
-    /// How many backups the store has begun under this id.
-    pub(super) count: u64,
-}
 
 /// The files `STORE-ID` and `STORE-ORIGIN` of a store.
 pub(super) struct IdentityFile<'a> {
     core: &'a Core,
     env: &'a dyn Env,
     dir: &'a Path,
-    /// Held while they are changed. Says whether this opening of the store was compared with its log archive.
-    lock: &'a Mutex<bool>,
+    /// Held while they are changed.
+    lock: &'a Mutex<()>,
     /// The last write that the store had at this opening.
     opened_with: u64,
 }
@@ -58,37 +48,57 @@ impl<'a> IdentityFile<'a> {
         }
     }
 
-    /// Returns the identity and the parent for the next backup, and saves them if `may_write`. `last_count`
-    /// returns the count of the newest generation with an id, or 0.
+    /// Returns the identity and the parent for the next backup, and saves them if `may_write`.
+    /// `is_rolled_back` says whether the place has a past of an id that this store lacks.
     pub(super) fn next(
         &self,
         may_write: bool,
-        last_count: impl FnOnce(u128) -> Result<u64>,
+        is_rolled_back: impl FnOnce(u128) -> Result<bool>,
     ) -> Result<(Option<Identity>, Option<Parent>)> {
-        let of_lock = self.env.fingerprint(&self.dir.join(LOCK));
-        let fingerprint = of_lock.unwrap_or_else(|| xxh3(self.dir.as_os_str().as_encoded_bytes()));
-        let current = || match self.read() {
-            Some((written_by, identity)) if written_by == fingerprint => Some(identity),
-            _ => of_lock.map(|of_lock| Identity { id: u128::from(of_lock) << 64, count: 0 }),
-        };
-        let id = current().map(|identity| identity.id);
-        let last = id.map_or(Ok(0), last_count)?;
+        let id = self.current().map(|identity| identity.id);
+        let lost_id = if id.map_or(Ok(false), is_rolled_back)? { id } else { None };
         // A bucket has no lock, so another backup of this store may have changed the file meanwhile.
         let _alone = std_lock(self.lock);
         let before = Descent::read(self.env, self.dir);
         let is_repaired = self.is_newly_repaired(&before);
-        let own = current().filter(|own| !is_repaired && (Some(own.id) != id || own.count >= last));
-        let Identity { id, count } = own.unwrap_or_else(|| Identity { id: random(), count: 0 });
-        let next = Identity { id, count: count.saturating_add(1) };
-        let line = format!("store {fingerprint} {}", next.encode());
-        let is_saved = may_write && FORMAT.write(self.env, self.dir, STORE_ID, [line]).is_ok();
-        let mut descent = if is_repaired { Descent::default() } else { before };
+        let own = self.current().filter(|own| !is_repaired && Some(own.id) != lost_id);
+        let mut descent = if is_repaired { Descent::default() } else { before.clone() };
         descent.repaired = Some(self.core.recovery.repaired);
+        if let Some(first) = own.filter(|own| own.count == 0) {
+            // No opening is recorded before the first backup, and a lost past derives the same id.
+            descent.openings.add(first, 0);
+        }
+        let [next, unsaved] =
+            descent.openings.next(own.unwrap_or_else(|| Identity { id: random(), count: 0 }));
+        let is_saved = may_write && next.write(self.env, self.dir, self.fingerprint()).is_ok();
         if is_saved && descent != before {
             // After a failure, the next backup sees the same repair.
             let _ = descent.write(self.env, self.dir);
         }
-        Ok((if is_saved { Some(next) } else { own }, self.parent_of(id, descent)))
+        let unsaved = own.map(|own| if own.count == 0 { own } else { unsaved });
+        Ok((if is_saved { Some(next) } else { unsaved }, self.parent_of(next.id, &descent)))
+    }
+
+    fn fingerprint(&self) -> u64 {
+        let of_lock = self.env.fingerprint(&self.dir.join(LOCK));
+        of_lock.unwrap_or_else(|| xxh3(self.dir.as_os_str().as_encoded_bytes()))
+    }
+
+    fn current(&self) -> Option<Identity> {
+        match Identity::read(self.env, self.dir) {
+            Some((written_by, identity)) if written_by == self.fingerprint() => Some(identity),
+            _ => {
+                let of_lock = self.env.fingerprint(&self.dir.join(LOCK))?;
+                Some(Identity { id: u128::from(of_lock) << 64, count: 0 })
+            }
+        }
+    }
+
+    /// The identity and the openings of the store, if it still has this id.
+    pub(super) fn past(&self, id: u128) -> Option<(Identity, Openings)> {
+        let _alone = std_lock(self.lock);
+        let own = self.current().filter(|own| own.id == id)?;
+        Some((own, Descent::read(self.env, self.dir).openings))
     }
 
     /// Releases before 0.1.4 have recorded the last repair only with the checksums.
@@ -99,7 +109,7 @@ impl<'a> IdentityFile<'a> {
     }
 
     /// What was reached under another id is the past of this store.
-    fn parent_of(&self, id: u128, descent: Descent) -> Option<Parent> {
+    fn parent_of(&self, id: u128, descent: &Descent) -> Option<Parent> {
         let original = descent.reached.filter(|reached| reached.identity != Some(id));
         original
             .map(|original| {
@@ -111,50 +121,31 @@ impl<'a> IdentityFile<'a> {
 
     /// Takes note of how far the store is backed up.
     pub(super) fn note_reached(&self, reached: Parent) {
-        self.amend(|descent, _| {
+        self.amend(|descent| {
             if let Some(Identity { id, .. }) = self.saved().filter(|saved| Some(saved.id) == reached.identity)
             {
-                descent.parent = self.parent_of(id, *descent);
+                descent.parent = self.parent_of(id, descent);
                 descent.reached = Some(reached);
             }
         });
     }
 
-    /// Takes note that the store shares only the writes up to `shared` with its log archive. A backup to
+    /// Takes note that the store shares only the writes up to `shared` with a place. A backup to
     /// another place may have reached later ones.
     pub(super) fn note_rollback(&self, shared: u64) {
-        self.amend(|descent, _| {
+        self.amend(|descent| {
             if let Some(reached) = &mut descent.reached {
                 reached.seqno = reached.seqno.min(shared);
             }
         });
     }
 
-    /// The last write that the store's log archive may have. `None` once that has been compared.
-    pub(super) fn most_archived(&self) -> Option<u64> {
-        let is_compared = std_lock(self.lock);
-        if *is_compared {
-            return None;
-        }
-        // A reader or a checkpoint may be behind the archive.
-        let own = (!self.core.read_only).then_some(self.opened_with);
-        Descent::read(self.env, self.dir).opened_with.into_iter().chain(own).min()
-    }
-
-    /// From now on the store may archive later writes.
-    pub(super) fn note_compared(&self) {
-        self.amend(|descent, is_compared| {
-            *is_compared = true;
-            descent.opened_with = None;
-        });
-    }
-
     /// A failure stops no backup. It can make the store or its copy a rival.
-    fn amend(&self, change: impl FnOnce(&mut Descent, &mut bool)) {
-        let mut is_compared = std_lock(self.lock);
+    fn amend(&self, change: impl FnOnce(&mut Descent)) {
+        let _alone = std_lock(self.lock);
         let before = Descent::read(self.env, self.dir);
-        let mut descent = before;
-        change(&mut descent, &mut is_compared);
+        let mut descent = before.clone();
+        change(&mut descent);
         if descent != before {
             let _ = descent.write(self.env, self.dir);
         }
@@ -162,34 +153,6 @@ impl<'a> IdentityFile<'a> {
 
     /// The identity that the file has, whoever has written it.
     pub(super) fn saved(&self) -> Option<Identity> {
-        self.read().map(|(_, identity)| identity)
+        Identity::read(self.env, self.dir).map(|(_, identity)| identity)
     }
-
-    /// The fingerprint of the store that has written the file, and its identity.
-    fn read(&self) -> Option<(u64, Identity)> {
-        let mut found = None;
-        let read = FORMAT.read(self.env, &self.dir.join(STORE_ID), |word, rest| {
-            let ([fingerprint], identity) = numbers(rest).filter(|_| word == "store")?;
-            found = Some((fingerprint, Identity::decode(identity)?));
-            Some(())
-        });
-        read.ok().and(found)
-    }
-}
-
-impl Identity {
-    pub(super) fn encode(self) -> String {
-        format!("{} {:032x}", self.count, self.id)
-    }
-
-    pub(super) fn decode(text: &str) -> Option<Identity> {
-        let ([count], id) = numbers(text)?;
-        Some(Identity { id: u128::from_str_radix(id, 16).ok()?, count })
-    }
-}
-
-/// The standard library seeds its hashers from the system's randomness. Clones of a running process share the seed.
-pub(super) fn random() -> u128 {
-    let half = || u128::from(RandomState::new().hash_one((std::time::SystemTime::now(), std::process::id())));
-    half() << 64 | half()
 }

@@ -8,13 +8,16 @@
 //! A notice expires after an hour. The server's clock and those of the clients must agree on that, so one
 //! that jumps ends no notice. Its owner sends no request under it after half an hour, and a request arrives
 //! within 15 minutes or never. An owner leaves its notice behind if one of its requests may still arrive.
+//!
+//! Clocks can also jump together. So whoever ignores a notice deletes it first, and its owner looks whether it
+//! [still stands](Notice::stands).
 
 use super::bucket::{Bucket, is_in_doubt, retry};
-use super::identity::random;
 use super::listing::list_completely;
 use super::storage::Storage;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
+use crate::store::store_id::random;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -104,6 +107,13 @@ impl Notice {
         self.age_millis() < USABLE_FOR
     }
 
+    /// Whether nobody has taken it for expired so far.
+    pub(super) fn stands(&self) -> Result<bool> {
+        // That of a removal is long, and an empty object has no range.
+        let len = self.name.starts_with(REMOVAL).then_some(1);
+        Ok(self.storage.read_start(&in_folder(&self.name), len)?.is_some())
+    }
+
     /// Reads the other notices, and removes those that have expired.
     pub(super) fn others(&self) -> Result<Others> {
         let failed = self.storage.failed(BUSY, "list");
@@ -118,8 +128,9 @@ impl Notice {
             if entry.modified_millis.saturating_add(EXPIRES_AFTER) < own.modified_millis
                 && !self.is_of_same_hour(&entry.name)
             {
-                // The next one to see it tries again.
-                let _ = self.bucket.delete(&name);
+                // After a failure, the next one to see it tries again.
+                let is_deleted = self.bucket.delete(&name).is_ok();
+                others.has_backup |= !is_deleted && entry.name.starts_with(BACKUP);
             } else if entry.name.starts_with(REMOVAL) {
                 let text = self.storage.read(&name)?.unwrap_or_default();
                 others.condemned.extend(String::from_utf8_lossy(&text).lines().map(str::to_owned));

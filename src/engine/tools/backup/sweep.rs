@@ -6,8 +6,8 @@ use super::archive::{self, Chunk};
 use super::catalog::{self, Catalog, GENERATIONS};
 use super::generations::Backups;
 use super::listing::end_mark;
-use super::notice::Notice;
-use super::pool::Stored;
+use super::notice::{Notice, lapsed};
+use super::pool::{FILES, Stored};
 use super::reach::Reach;
 use crate::error::Result;
 use crate::fs::remove_if_there;
@@ -105,6 +105,10 @@ impl Backups {
     fn remove_files(&self, names: &[String], notice: Option<&Notice>) -> Result<()> {
         let storage = &self.storage;
         let remove = |name: &String| match notice {
+            // A backup that has ended the notice may rely on the file again.
+            Some(notice) if name.starts_with(FILES) && !notice.stands()? => {
+                Err(storage.failed(name, "remove")(lapsed()))
+            }
             Some(notice) => notice.send(|bucket| bucket.delete(name)).map_err(storage.failed(name, "remove")),
             None => remove_if_there(&*storage.env, &storage.path(name)).map(drop),
         };

@@ -3,7 +3,7 @@
 //! The monotonic clock measures the time since the backup started. Before that there are only the dates of
 //! the generations. A jump looks like a long pause between two of them, so the longest pauses do not count.
 
-use crate::tools::backup::identity::Identity;
+use crate::store::store_id::Identity;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;

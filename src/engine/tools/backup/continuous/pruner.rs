@@ -107,7 +107,12 @@ fn run(job: &Job, ages: &Ages, is_full: bool) {
 
 fn prune(job: &Job, ages: &Ages, is_full: bool) -> Result<()> {
     let backups = Backups::open_in(job.storage.env.clone(), job.storage.place.clone())?;
-    let (Some(own), _) = job.identity_file().next(false, |id| backups.last_count(id))? else {
+    let file = job.identity_file();
+    let has_twin = |id| {
+        let (count, _) = backups.last_backed_up(id, |_| true)?.unwrap_or_default();
+        Ok(file.past(id).is_some_and(|(own, openings)| !openings.has_used(own, count)))
+    };
+    let (Some(own), _) = file.next(false, has_twin)? else {
         return Ok(());
     };
     let mut age_of = ages.at(job.now());
