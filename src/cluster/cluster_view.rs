@@ -323,6 +323,12 @@ impl ClusterView {
         copies.and_then(|copies| self.shared_leaves.get(&(copies, other))).map_or(&[], Vec::as_slice)
     }
 
+    /// The replicas of a leaf. `None` if the keyspace is unknown.
+    pub(crate) fn replicas_of_leaf(&self, keyspace: KeyspaceId, leaf: u16) -> Option<KeyReplicas> {
+        let partition = Partition(u32::from(leaf) * self.partitions().len() as u32 / crate::store::LEAVES);
+        Some(self.replicas_of(partition, self.copies(self.keyspace(keyspace)?)))
+    }
+
     /// Computes the shared leaves, after the ring or the keyspaces changed.
     pub(crate) fn update_shared_leaves(&mut self) {
         let mut shared: BTreeMap<(Copies, NodeId), Vec<Range<u32>>> = BTreeMap::new();

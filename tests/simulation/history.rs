@@ -318,8 +318,14 @@ impl History {
         let mut machines: Vec<MachineId> = self
             .lost
             .iter()
-            .filter(|lost| lost.at >= from && lost.at <= to && counts(lost.loss))
-            .filter(|lost| replicas.contains(&lost.machine) || has_rotted(lost))
+            .filter(|lost| lost.at >= from && lost.at <= to)
+            .filter(|lost| {
+                if replicas.contains(&lost.machine) {
+                    return counts(lost.loss);
+                }
+                // A former replica could not pass on what had rotted. That excuses no more than a lost copy.
+                has_rotted(lost) && counts(Loss::Directory)
+            })
             .map(|lost| lost.machine)
             .collect();
         machines.sort_unstable();

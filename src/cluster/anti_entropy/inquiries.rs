@@ -110,16 +110,22 @@ impl Inquiry {
         };
         let (question, keyspace) = (out.question(Component::AntiEntropy), self.gaps.keyspace);
         (self.question, self.ask_at) = (Some(question), out.now.monotonic + PATIENCE);
-        if let Some(address) = view.address(node) {
+        // A member of 0.1.0 would close the connection.
+        if let Some(address) = view.address(node).filter(|_| super::peers(view).contains(&node)) {
             out.send(address, Message::ListKeys { question, keyspace, leaves, from: Gaps::QUESTION });
         }
     }
 
     fn decisive_damage(&self, view: &ClusterView) -> Option<NodeId> {
         self.shared.iter().find_map(|&(leaf, damaged)| {
-            let others = Vec::from_iter(view.others().filter(|node| stores(*node, leaf, &self.gaps, view)));
             let is_whole = |node: &NodeId| !self.shared.contains(&(leaf, *node));
-            (!view.have_acknowledged_writes(&others, view.me, is_whole, is_whole)).then_some(damaged)
+            // A node that only gains the leaf may never have had the record. So each ring counts by itself.
+            let has_writes = |replicas: &Vec<NodeId>| {
+                let others = Vec::from_iter(replicas.iter().copied().filter(|node| *node != view.me));
+                view.have_acknowledged_writes(&others, view.me, is_whole, is_whole)
+            };
+            let replicas = view.replicas_of_leaf(self.gaps.keyspace, leaf)?;
+            (!replicas.by_ring().filter(|ring| ring.contains(&view.me)).all(has_writes)).then_some(damaged)
         })
     }
 

@@ -64,6 +64,7 @@ pub(super) struct GapSearch {
     /// How many of them were read, and those that failed.
     searched: usize,
     failed: Vec<u16>,
+    is_repeated: bool,
 }
 
 impl GapSearch {
@@ -73,7 +74,20 @@ impl GapSearch {
             leaves_with_sums(found.collected.as_deref()?)
         });
         let all = || (leaf_of(&table.first_key)..=leaf_of(&table.last_key)).collect();
-        GapSearch { leaves: listed.unwrap_or_else(all), searched: 0, failed: Vec::new() }
+        GapSearch { leaves: listed.unwrap_or_else(all), searched: 0, failed: Vec::new(), is_repeated: false }
+    }
+
+    /// Begins again, at the first call. More blocks may have rotted or left a cache while the table waited.
+    pub(super) fn repeat_once(&mut self) {
+        if !self.is_repeated {
+            (self.searched, self.is_repeated) = (0, true);
+            self.failed.clear();
+        }
+    }
+
+    /// Whether the table may have records in this leaf.
+    pub(super) fn may_have(&self, leaf: u16) -> bool {
+        self.leaves.binary_search(&leaf).is_ok()
     }
 
     /// Reads the next leaves. Returns whether the search has ended.

@@ -154,8 +154,11 @@ impl Mender {
                 }
                 Some(known) if known.is_given_up => {}
                 Some(known) => {
+                    let is_verified = self.progress.settlement().verified > known.since;
+                    if is_verified {
+                        known.search.repeat_once();
+                    }
                     if known.search.step(&replicated.heads) {
-                        let is_verified = self.progress.settlement().verified > known.since;
                         let (keyspace, leaves) = (replicated.definition.id, known.search.gaps().to_vec());
                         mended
                             .unreadable
@@ -195,8 +198,11 @@ impl Mender {
         let tables = || mending.heads.iter().filter(|((name, _), _)| name == heads.name());
         let is_gap = |leaf: &u16| {
             // A damaged block also fails the reads of the leaves between its records. That loses nothing.
-            let is_explained =
-                |error: esker::Error| tables().any(|((_, number), _)| gaps::is_in_table(&error, *number));
+            let is_explained = |error: esker::Error| {
+                tables().any(|((_, number), table)| {
+                    gaps::is_in_table(&error, *number) && !table.search.may_have(*leaf)
+                })
+            };
             tables().any(|(_, table)| table.search.gaps().binary_search(leaf).is_ok())
                 || gaps::count_records(heads, *leaf).is_err_and(|error| !is_explained(error))
         };
