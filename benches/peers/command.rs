@@ -24,6 +24,8 @@ pub(crate) enum Action {
     Run(Run),
     /// Load a store that is much larger than memory, read it, and print a table of medians.
     Large(Large),
+    /// Seek, overwrite and delete at once, as other stores do, and print tables of medians.
+    Mixed(crate::mixed::Mixed),
     /// Print the tables of earlier measurements, also of an interrupted campaign.
     Table(Table),
     /// Draw plots of earlier measurements.

@@ -18,8 +18,7 @@ impl DeviceBytes {
     }
 
     fn parse(io: &str) -> Option<DeviceBytes> {
-        let field = |name| io.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok();
-        Some(DeviceBytes { read: field("read_bytes:")?, written: field("write_bytes:")? })
+        Some(DeviceBytes { read: field(io, "read_bytes:")?, written: field(io, "write_bytes:")? })
     }
 
     /// The difference from an earlier reading.
@@ -29,6 +28,16 @@ impl DeviceBytes {
             written: self.written.saturating_sub(before.written),
         }
     }
+}
+
+/// The bytes that this process has written, less those whose file was deleted before they reached the device.
+pub(crate) fn bytes_to_device() -> Option<u64> {
+    let io = fs::read_to_string("/proc/self/io").ok()?;
+    Some(field(&io, "write_bytes:")?.saturating_sub(field(&io, "cancelled_write_bytes:")?))
+}
+
+fn field(io: &str, name: &str) -> Option<u64> {
+    io.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@
 //! | [`device`] | its reads and writes |
 //! | [`campaign`] | rounds, directories and child processes |
 //! | [`large`] | the comparison on a store much larger than memory |
+//! | [`mixed`] | the comparison on stores that are read and written at once |
+//! | [`mod@rerun`] | the child processes of these two |
 //! | [`header`] | time, settings and versions |
 //! | [`machine`] | the machine |
 //! | [`date`] | the time in UTC |
@@ -51,10 +53,12 @@ mod lines;
 mod machine;
 mod measured;
 mod memory;
+mod mixed;
 mod named;
 mod pace;
 mod peer;
 mod plot;
+mod rerun;
 mod series;
 mod spent;
 mod table;
@@ -146,6 +150,7 @@ fn main() -> ExitCode {
     let result = match Command::parse().action {
         Action::Run(arguments) => run(&arguments),
         Action::Large(arguments) => large::run(&arguments),
+        Action::Mixed(arguments) => mixed::run(&arguments),
         Action::Table(arguments) => table(&arguments),
         Action::Plot(arguments) => plot(&arguments),
         Action::Child(arguments) => child(&arguments),

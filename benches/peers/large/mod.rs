@@ -16,9 +16,9 @@ use crate::confinement::Confinement;
 use crate::machine::Machine;
 use crate::named::Named as _;
 use crate::peer::{PeerName, Result};
+use crate::rerun::rerun;
 use crate::table::{heading, row};
 use phases::Figures;
-use std::process::{Command, Stdio};
 use subject::Open;
 
 /// Runs the rounds, and prints the table of medians. In a child, runs one store and prints its figures.
@@ -38,7 +38,7 @@ pub(crate) fn run(large: &Large) -> Result<()> {
         for turn in 0..large.peers.len() {
             let at = (round + turn) % large.peers.len();
             eprintln!("round {} of {}: {}", round + 1, large.rounds, large.peers[at].name());
-            measured[at].extend(child(large.peers[at])?);
+            measured[at].extend(rerun::<Figures>(large.peers[at], &[])?);
         }
     }
     let Large { pairs, keyspaces, churn, memory_limit, budget, rounds, .. } = large;
@@ -56,24 +56,6 @@ fn opener(peer: PeerName) -> Result<Open> {
         PeerName::Rocksdb => Ok(rocksdb::open),
         _ => Err("`large` takes the peer esker, and rocksdb if built with `--features rocksdb`".into()),
     }
-}
-
-/// Runs this program again with the same arguments, for one store.
-fn child(peer: PeerName) -> Result<Figures> {
-    let child = Command::new(std::env::current_exe()?)
-        .args(std::env::args_os().skip(1))
-        .args(["--child", &peer.name()])
-        .stdout(Stdio::piped())
-        .spawn()?;
-    let process = child.id();
-    let output = child.wait_with_output()?;
-    if Confinement::clear_after(process) {
-        return Err(format!("{} needed more memory than `--memory-limit`", peer.name()).into());
-    }
-    if !output.status.success() {
-        return Err(format!("the child ended with {}", output.status).into());
-    }
-    Ok(serde_json::from_slice(&output.stdout)?)
 }
 
 /// One column for each peer. `measured` has the figures of all its rounds.

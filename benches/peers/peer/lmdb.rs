@@ -8,7 +8,7 @@
 
 #![expect(unsafe_code, reason = "heed's open is unsafe")]
 
-use super::{Keys, Order, Peer, Result, Setup, Store, Visit};
+use super::{Keys, Order, Peer, Result, Store, Visit};
 use heed::types::{Bytes, DecodeIgnore};
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions};
 use std::ops::Bound;
@@ -17,19 +17,19 @@ use std::path::Path;
 /// More than any workload needs. The file is sparse.
 const MAP_BYTES: usize = 64 << 30;
 
-pub(super) struct Lmdb {
-    env: Env,
-    pairs: Database<'static, Bytes, Bytes>,
+pub(crate) struct Lmdb {
+    pub(crate) env: Env,
+    pub(crate) pairs: Database<'static, Bytes, Bytes>,
 }
 
 impl Lmdb {
-    pub(super) fn open(dir: &Path, setup: Setup) -> Result<Lmdb> {
+    pub(crate) fn open(dir: &Path, is_synced: bool, is_limited: bool) -> Result<Lmdb> {
         let mut options = EnvOpenOptions::new();
         options.map_size(MAP_BYTES).max_readers(64);
         let mut flags = EnvFlags::WRITE_MAP;
-        flags.set(EnvFlags::NO_SYNC, !setup.synced);
+        flags.set(EnvFlags::NO_SYNC, !is_synced);
         // With limited memory, pages that are read ahead would displace others that are needed sooner.
-        flags.set(EnvFlags::NO_READ_AHEAD, setup.limited);
+        flags.set(EnvFlags::NO_READ_AHEAD, is_limited);
         // SAFETY: the process opens one environment, in a directory that nobody else uses. The writes of a killed process are in
         // the system's cache, so its files can be opened again.
         // After a crash of the system, the next campaign deletes the files before it opens a store.

@@ -12,7 +12,7 @@ mod esker;
 #[cfg(feature = "fjall")]
 mod fjall;
 #[cfg(feature = "lmdb")]
-mod lmdb;
+pub(crate) mod lmdb;
 #[cfg(feature = "redb")]
 mod redb;
 #[cfg(feature = "rocksdb")]
@@ -267,7 +267,7 @@ impl PeerName {
             #[cfg(feature = "fjall")]
             PeerName::Fjall => Box::new(fjall::Fjall::open(dir, setup)?),
             #[cfg(feature = "lmdb")]
-            PeerName::Lmdb => Box::new(lmdb::Lmdb::open(dir, setup)?),
+            PeerName::Lmdb => Box::new(lmdb::Lmdb::open(dir, setup.synced, setup.limited)?),
             #[cfg(feature = "redb")]
             PeerName::Redb => Box::new(redb::Redb::open(dir, setup)?),
             #[cfg(feature = "bf-tree")]
