@@ -86,7 +86,14 @@ impl World {
         let is_damaged = machine.spoiled || machine.damaged_table.is_some();
         let may_fail = is_damaged
             || backup.is_err() && (machine.env.faults_fired() > 0 || process.store.is_writable().is_err());
-        match backup.and_then(|_| restore(&machine.env)) {
+        // A store that was repaired or has lost log begins a rival history. An operator must choose then.
+        let may_have_rival = self
+            .history
+            .lost
+            .iter()
+            .any(|lost| lost.machine == id && matches!(lost.loss, Loss::Bits | Loss::Directory));
+        match backup.and_then(|made| restore(&machine.env, may_have_rival.then_some(made.generation.number)))
+        {
             Err(_) if may_fail => self.note_upkeep(REFUSED, id),
             Err(error) => self.violated(RESTORES, format!("machine {id}: {error}")),
             Ok((_, restored)) if held.is_ok_and(|held| held != restored) => {
@@ -152,10 +159,10 @@ fn contents(db: &Db) -> esker::Result<Contents> {
     Ok(contents)
 }
 
-/// Restores the newest backup on `disk` as the store of a new disk.
-fn restore(disk: &SimEnv) -> esker::Result<(SimEnv, Contents)> {
+/// Restores a generation on `disk`, or else the newest, as the store of a new disk.
+fn restore(disk: &SimEnv, generation: Option<u64>) -> esker::Result<(SimEnv, Contents)> {
     let (copy, new) = (disk.kill(), SimEnv::new());
-    Backups::open_in(Arc::new(copy.clone()), BACKUPS)?.restore(None, RESTORED)?;
+    Backups::open_in(Arc::new(copy.clone()), BACKUPS)?.restore(generation, RESTORED)?;
     new.create_dir_all(STORE.as_ref()).unwrap();
     new.sync_dir(".".as_ref()).unwrap();
     for (path, _) in copy.files() {

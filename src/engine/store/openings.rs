@@ -7,8 +7,16 @@
 use super::store_id::{Identity, random};
 use crate::record::text::numbers;
 
-/// An opening skips more counts than this, and at most twice as many.
+/// An opening skips more counts than this.
 const LEAST_SKIP: u64 = 1_000_000_000;
+
+/// The first count of an id is 1, or a random multiple of this.
+const FIRST_COUNT_UNIT: u64 = LEAST_SKIP.next_power_of_two();
+
+/// Whether this is the count of the first backup under an id.
+pub(crate) fn is_first_count(count: u64) -> bool {
+    count == 1 || count.is_multiple_of(FIRST_COUNT_UNIT)
+}
 
 /// A store disowns its backups from before so many openings with backups.
 const MAX_OPENINGS: usize = 1000;
@@ -62,7 +70,8 @@ impl Openings {
         // Its count is drawn anew, because a lost past may have used it.
         let unused = self.0.pop_if(|last| last.before == own);
         let seqno = unused.map_or(seqno, |unused| unused.seqno.min(seqno));
-        let skip = LEAST_SKIP + 1 + random() as u64 % LEAST_SKIP;
+        let drawn = 1 + random() as u64 % LEAST_SKIP;
+        let skip = if own.count == 0 { drawn * FIRST_COUNT_UNIT } else { drawn + LEAST_SKIP };
         self.0.push(Opening { seqno, before: own, next_count: own.count.saturating_add(skip) });
         if self.0.len() > MAX_OPENINGS {
             self.0.remove(0);
@@ -79,6 +88,11 @@ impl Openings {
         counts.map(|count| Identity { count, ..own })
     }
 
+    /// Whether this count is from before the oldest opening that is still recorded.
+    pub(crate) fn has_forgotten(&self, count: u64) -> bool {
+        self.0.len() == MAX_OPENINGS && count < self.0[0].next_count
+    }
+
     /// Whether the store `own` has given this count to a backup.
     pub(crate) fn has_used(&self, own: Identity, count: u64) -> bool {
         let skipping = self.of(own).find(|opening| opening.skips(count));
@@ -89,5 +103,24 @@ impl Openings {
     pub(crate) fn kept_since(&self, own: Identity, count: u64) -> u64 {
         let later = self.of(own).filter(|opening| opening.before.count >= count);
         later.map(|opening| opening.seqno).min().unwrap_or(u64::MAX)
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_count_is_known_as_such_and_is_forgotten_first() {
+        let (mut openings, mut own, mut counts) =
+            (Openings::default(), Identity { id: 1, count: 0 }, Vec::new());
+        for seqno in 0..=MAX_OPENINGS as u64 {
+            openings.add(own, seqno);
+            [own, _] = openings.next(own);
+            counts.push(own.count);
+        }
+        assert!(is_first_count(counts[0]) && !is_first_count(counts[0] + 1) && !is_first_count(counts[1]));
+        assert!(openings.has_forgotten(counts[0]) && !openings.has_forgotten(counts[1]));
+        assert!(counts[1..].iter().all(|count| openings.has_used(own, *count)));
     }
 }

@@ -129,6 +129,8 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     let env = core.store.env.as_ref();
     let _keep = KeepLog::new(core);
     let moment = Moment::of(core)?;
+    // A backup of the copy must hold no write that a power loss undoes here: that would look like a rollback.
+    core.sync_log()?;
     debug_assert!(moment.segments.is_sorted(), "the segments of a copy are out of order");
     debug_assert!(
         [moment.state.oldest_wal, moment.state.newest_wal]

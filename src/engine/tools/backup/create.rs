@@ -182,12 +182,14 @@ pub(super) fn backup(
 /// Whether `backups` have a past of the id that the store lacks. It then uses those sequence numbers again.
 fn is_rolled_back(file: &IdentityFile<'_>, remembers: bool, backups: &Backups, id: u128) -> Result<bool> {
     // The place comes first, so that the store knows each of its own backups that is found there.
-    let newest = [backups.last_backed_up(id, |_| true)?, backups.last_archived(id)?];
+    let (backed_up, archived) = (backups.last_backed_up(id, |_| true)?, backups.last_archived(id)?);
     let Some((own, openings)) = file.past(id) else { return Ok(false) };
     let is_own = |count| openings.has_used(own, count);
     // The count 0 is from before the store kept any record.
     let is_kept = |(count, seqno)| count == 0 || (is_own(count) && seqno <= openings.kept_since(own, count));
-    if newest.into_iter().flatten().all(is_kept) {
+    // Such an old archive was compared when a later generation was made.
+    let archived = archived.filter(|(count, _)| !openings.has_forgotten(*count));
+    if backed_up.into_iter().chain(archived).all(is_kept) {
         return Ok(false);
     }
     if remembers {

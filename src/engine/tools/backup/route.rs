@@ -8,6 +8,7 @@ use super::lineage::Lineage;
 use super::timeline::{Limit, Point, Source, Timeline};
 use super::warning::RestoreWarning;
 use crate::error::{Error, Result};
+use crate::store::openings::is_first_count;
 use esker_table::SeqNo;
 
 /// What the user has chosen.
@@ -153,7 +154,7 @@ impl Search<'_> {
     fn is_before_forks(&self, mut tip: usize, index: usize, state: &Point) -> bool {
         while let Some(link) = self.lineage.links[tip].filter(|_| tip != index) {
             // If the child's first generations are pruned, its clock may have shown this time too.
-            let is_whole = self.lineage.timelines[tip].entries[0].count <= 1;
+            let is_whole = is_first_count(self.lineage.timelines[tip].entries[0].count);
             if self.limit.seqno > link.parent.seqno && !(is_whole && state.last < link.parent.seqno) {
                 return false;
             }
