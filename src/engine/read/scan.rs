@@ -43,7 +43,7 @@ impl ReadState {
             tombstones.add_level(sources.len(), view, &bounds);
             sources.push(Source::level(view.clone(), bounds.clone(), options, largest));
         }
-        let skipped = SkippedDeletes::new(self, held, point);
+        let skipped = SkippedDeletes::new(self, held, point, options.skip_damaged);
         VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, point, bounds, *options)
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct SkippedDeletes {
     point: ReadPoint,
     /// Whether the scan has met an entry that had expired. Its gaps then hold only from its time on.
     has_met_expired: bool,
+    /// Whether the scan skips damage. It then cannot tell that a range is empty.
+    skips_damage: bool,
     /// The known gaps of the snapshot and of the keyspace. Loaded at the first deleted entry.
     known: Option<[Option<Arc<GapList>>; 2]>,
     /// The number of entries stepped over in the current series.
@@ -49,12 +51,14 @@ impl SkippedDeletes {
         state: Arc<ReadState>,
         snapshot: Option<Arc<SnapshotGuard>>,
         point: ReadPoint,
+        skips_damage: bool,
     ) -> SkippedDeletes {
         SkippedDeletes {
             state,
             snapshot,
             point,
             has_met_expired: false,
+            skips_damage,
             known: None,
             steps: 0,
             begun: false,
@@ -171,6 +175,9 @@ impl SkippedDeletes {
 
     /// Records the series up to `to` as a gap.
     fn note(&self, to: &[u8], forward: bool) {
+        if self.skips_damage {
+            return;
+        }
         let (start, end) = if forward { (&*self.from, to) } else { (to, &*self.from) };
         let millis = if self.has_met_expired { self.point.millis } else { 0 };
         let found = FoundGap { start, end, steps: self.steps, seqno: self.point.seqno, millis };

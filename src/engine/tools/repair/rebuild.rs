@@ -1,7 +1,7 @@
 //! Decides where tables go in the repaired store: each in its old place, or all tables of a keyspace in a new order.
 
 use super::{Error, Repair, Result};
-use crate::entry::is_operand;
+use crate::entry::{is_lasting, is_operand};
 use crate::fs::filename::FileName;
 use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
@@ -71,6 +71,17 @@ impl Repair<'_> {
         Ok(lost)
     }
 
+    /// Removes the log `entries` for a table that a write after the table's newest entry has deleted, or replaced
+    /// by a value that expires. A compaction may have dropped both, so that nothing would hide them.
+    fn drop_deleted_later(&self, id: KeyspaceId, table: &FileMeta, entries: &mut Vec<Entry>) -> Result<()> {
+        let (later, tombstones) = self.log.entries(id, table.max_seqno + 1..=MAX_SEQNO, Some(table))?;
+        let ending = later.iter().filter(|entry| !is_lasting(entry.trailer) && !is_operand(entry.trailer));
+        let (keys, ranges) = (BTreeSet::from_iter(ending.map(|entry| &entry.key)), newest(&tombstones));
+        entries
+            .retain(|entry| !keys.contains(&entry.key) && ranges.covering(&entry.key, MAX_SEQNO).is_none());
+        Ok(())
+    }
+
     /// Writes the tables that replace a damaged or missing one. `files` are all tables of its keyspace.
     fn replace(
         &mut self,
@@ -107,6 +118,7 @@ impl Repair<'_> {
             let what = "its keyspace has a merge operator, so values in its range may lack older operands";
             rewrite.damaged.iter_mut().for_each(|damaged| damaged.what.push(what.to_owned()));
         }
+        self.drop_deleted_later(id, meta, &mut entries)?;
         rewrite.tombstones.extend(clip(&newest(&tombstones), meta).iter());
         rewrite.streams.push(Stream::Sorted(entries.into_iter()));
         let is_damaged = !rewrite.damaged.is_empty();
