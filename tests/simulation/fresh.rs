@@ -45,3 +45,9 @@ fn fresh_seeds() {
         report.failing.keys()
     );
 }
+
+/// A replica is down when a join looks for other copies of damaged keys, and returns before that search ends.
+#[test]
+fn a_join_asks_a_replica_that_has_returned_meanwhile() {
+    crate::all_pass_from(1_798_737_331_025, any_plan, 1, |_| true);
+}

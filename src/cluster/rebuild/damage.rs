@@ -19,8 +19,9 @@ pub(super) struct Damage {
     /// The sources that could not read all of a leaf.
     by_leaf: BTreeMap<(KeyspaceId, u32), BTreeSet<NodeId>>,
     pub(super) obstacle: Option<Obstacle>,
-    /// The members that answered reads when the obstacle arose, with their generations.
-    witnesses: BTreeSet<(NodeId, u64)>,
+    /// The members that have answered reads throughout the rebuild, with their generations. Any other may not
+    /// have been asked. `None` before the first tick.
+    witnesses: Option<BTreeSet<(NodeId, u64)>>,
 }
 
 impl Damage {
@@ -45,9 +46,15 @@ impl Damage {
         !self.by_leaf.is_empty()
     }
 
-    /// Whether a member has returned or restarted since the obstacle arose. It may have the records now.
+    pub(super) fn note_witnesses(&mut self, view: &ClusterView) {
+        let steady = self.witnesses.get_or_insert_with(|| witnesses(view).collect_tree());
+        steady.retain(|(node, _)| view.is_readable(*node));
+    }
+
+    /// Whether there is an obstacle, and a member that has returned or restarted may have the records.
     pub(super) fn is_outdated(&self, view: &ClusterView) -> bool {
-        self.obstacle.is_some() && witnesses(view).any(|witness| !self.witnesses.contains(&witness))
+        let is_new = |witness| self.witnesses.as_ref().is_some_and(|steady| !steady.contains(&witness));
+        self.obstacle.is_some() && witnesses(view).any(is_new)
     }
 
     /// The damaged leaves of a partition, each with the sources that could not read it.
@@ -101,7 +108,6 @@ impl Rebuild {
             }
         }
         self.damage.obstacle = self.decisive_damage(state, view, has_read_one_copy).map(Obstacle::Damage);
-        self.damage.witnesses = witnesses(view).collect_tree();
         self.damage.obstacle.is_none()
     }
 

@@ -218,6 +218,7 @@ impl Rebuild {
     /// done. If that number grows, the node is serving clients, so the rebuild pauses between pages; see
     /// [`copy_pause`](crate::NodeConfig::copy_pause).
     pub(crate) fn tick(&mut self, served: u64, copy_pause: u32, view: &ClusterView, out: &mut Outbox<'_>) {
+        self.damage.note_witnesses(view);
         let now = out.now.monotonic;
         self.served = served;
         if !self.is_of_gained && self.keyspaces.len() < view.keyspaces.len() {
