@@ -51,3 +51,9 @@ fn fresh_seeds() {
 fn a_join_asks_a_replica_that_has_returned_meanwhile() {
     crate::all_pass_from(1_798_737_331_025, any_plan, 1, |_| true);
 }
+
+/// After a wrong clock, each of 21 keyspaces needs a recount.
+#[test]
+fn many_keyspaces_recover_from_a_wrong_clock_in_time() {
+    crate::all_pass_from(1_798_740_567_144, any_plan, 1, |_| true);
+}

@@ -121,6 +121,8 @@ struct Repair {
 #[derive(Debug)]
 struct Recount {
     keyspace: KeyspaceId,
+    /// The keyspaces whose turn comes next. After a wrong clock, all need one.
+    waiting: BTreeSet<KeyspaceId>,
     ticket: Option<Ticket>,
     asked_at: Duration,
     next_at: Duration,
@@ -410,7 +412,12 @@ impl AntiEntropy {
         if matches!(outcome, StoreOutcome::Digests(None)) {
             let (_, keyspace) = comparison.subject();
             let now = out.now.monotonic;
-            self.recount.get_or_insert(Recount { keyspace, ticket: None, asked_at: now, next_at: now });
+            let new =
+                Recount { keyspace, waiting: BTreeSet::new(), ticket: None, asked_at: now, next_at: now };
+            let recount = self.recount.get_or_insert(new);
+            if recount.keyspace != keyspace {
+                recount.waiting.insert(keyspace);
+            }
         }
         let progress = comparison.on_store_outcome(ticket, outcome, view, out);
         self.on_progress(progress, view, out)
@@ -469,7 +476,10 @@ impl AntiEntropy {
         recount.ticket = None;
         recount.next_at = now + (now - recount.asked_at) * (RECOUNT_SHARE - 1);
         if !matches!(outcome, StoreOutcome::Recounted { complete: false }) {
-            self.recount = None;
+            match recount.waiting.pop_first() {
+                Some(next) => recount.keyspace = next,
+                None => self.recount = None,
+            }
             // The last round could not use these digests. Repeat the round immediately, before a newly settled period can
             // invalidate them again. Only every other round may begin early, so rounds cannot loop without a pause.
             if !self.in_round && self.counters.rounds != self.repetition {
