@@ -159,6 +159,18 @@ fn a_moment_without_log_is_named() {
 }
 
 #[test]
+fn log_without_a_generation_is_named_after_a_clock_was_ahead() {
+    let child = child_of(&with_writes(1), Until::End);
+    child.env.set_clock_error(YEARS);
+    child.put("ahead").unwrap();
+    child.env.set_clock_error(0);
+    child.db.ingest(|writer| writer.put("ingested", "v")).unwrap();
+    ["after", "last"].into_iter().for_each(|key| child.put(key).unwrap());
+    child.bucket.delete("generations/000003").unwrap();
+    assert_eq!(result(&child, Until::End), (2, vec![RestoreWarning::LogWithoutGeneration { last: 5 }]));
+}
+
+#[test]
 fn listings_that_end_early_shorten_no_restore_and_remove_nothing() {
     let backed = with_writes(3);
     (0..2).for_each(|_| drop(backed.db.backup(backed.bucket.place()).unwrap()));

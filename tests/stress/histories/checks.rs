@@ -90,7 +90,7 @@ impl Service {
             )?;
             let last = self.moments.last().map(|moment| moment.seqno);
             ensure!(
-                warnings.is_empty() && Some(seqno) == last,
+                warnings.iter().all(|warning| self.known_orphans.contains(warning)) && Some(seqno) == last,
                 "the only line ends at {seqno}: {warnings:?}"
             );
         }

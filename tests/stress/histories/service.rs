@@ -5,7 +5,7 @@ use crate::recovery::Check;
 use esker::operator::Counter;
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
-use esker::tools::{Backups, Until};
+use esker::tools::{Backups, RestoreWarning, Until};
 use esker::{Background, Db, Env, Error};
 use esker_tests::bucket::{SimBucket, Weather};
 use esker_tests::tally::count;
@@ -64,6 +64,8 @@ pub(super) struct Service {
     /// The moments from this index on are of the machine's store.
     pub(super) first_own: usize,
     pub(super) story: String,
+    /// The log without a generation of which the restore of a store has warned. Later restores may repeat that.
+    pub(super) known_orphans: Vec<RestoreWarning>,
     saved_disk: Option<SimEnv>,
     next_key: u64,
 }
@@ -88,6 +90,7 @@ impl Service {
             moments: Vec::new(),
             first_own: 0,
             story: format!("{background:?}"),
+            known_orphans: Vec::new(),
             saved_disk: None,
             next_key: 0,
         }
@@ -280,7 +283,10 @@ impl Service {
         let backups = self.frozen(&env)?;
         let history = backups.histories()?.pop().ok_or("the place has no history")?;
         let until = if is_early { Until::Seqno(*history.spans[0].seqnos.start()) } else { Until::End };
-        backups.restore_history(history.number, until, builder(&env, self.is_encrypted), STORE)?;
+        let restored =
+            backups.restore_history(history.number, until, builder(&env, self.is_encrypted), STORE)?;
+        let is_orphan = |warning: &_| matches!(warning, RestoreWarning::LogWithoutGeneration { .. });
+        self.known_orphans.extend(restored.warnings.into_iter().filter(is_orphan));
         Ok(env)
     }
 

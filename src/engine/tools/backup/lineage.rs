@@ -126,15 +126,10 @@ impl Lineage {
     }
 
     /// Names the log without a generation that goes beyond a `state` of a timeline, up to the time `millis`.
-    pub(super) fn orphan_after(
-        &self,
-        timeline: &Timeline,
-        state: &Point,
-        millis: u64,
-    ) -> Option<RestoreWarning> {
-        // The restore that made a store has warned of older log.
-        let since = timeline.entries[0].generation.parent.map_or(0, |_| state.millis);
-        let is_missed = |chunk: &&Chunk| chunk.last > state.last && (since..=millis).contains(&chunk.millis);
+    ///
+    /// Such log may be an ancestor's, of which an earlier restore has warned. Only clocks could tell, so it counts.
+    pub(super) fn orphan_after(&self, state: &Point, millis: u64) -> Option<RestoreWarning> {
+        let is_missed = |chunk: &&Chunk| chunk.last > state.last && chunk.millis <= millis;
         let last = self.orphans.iter().filter(is_missed).map(|chunk| chunk.last).max()?;
         Some(RestoreWarning::LogWithoutGeneration { last })
     }

@@ -209,7 +209,7 @@ impl Search<'_> {
             let gap = || RestoreWarning::Gap { first: state.last + 1, last: seqno };
             return Vec::from_iter((state.last < seqno).then(gap));
         }
-        let missed = self.lineage.orphan_after(timeline, state, millis);
+        let missed = self.lineage.orphan_after(state, millis);
         timeline.doubt_time(state, self.limit).into_iter().chain(missed).collect()
     }
 }

@@ -99,7 +99,7 @@ impl Backups {
         let lineage = Lineage::read(self)?;
         let after_end = |tip: usize| {
             let timeline = &lineage.timelines[tip];
-            lineage.orphan_after(timeline, timeline.points.values().next_back()?, u64::MAX)
+            lineage.orphan_after(timeline.points.values().next_back()?, u64::MAX)
         };
         Ok(lineage.tips().into_iter().map(after_end).reduce(Option::and).flatten())
     }
