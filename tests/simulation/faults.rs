@@ -188,7 +188,7 @@ impl World {
         let is_doubtful = machine.spoiled
             || machine.astray
             || machine.restored
-            || machine.damaged_table.is_some()
+            || !machine.damaged_tables.is_empty()
             || !machine.damaged.is_empty();
         let may = machine.process.as_ref().filter(|_| !is_doubtful).is_some_and(|process| {
             let status = process.node.status();
@@ -337,7 +337,7 @@ impl World {
         let started = self.machines[target].start(now, &plan, join, &mut self.random);
         if let Err(why) = started {
             self.trace.note(now, || format!("machine {target} cannot be started: {why}"));
-            if self.machines[target].damaged_table.is_some() {
+            if !self.machines[target].damaged_tables.is_empty() {
                 // The store needs the damaged part to open. An operator replaces the disk.
                 self.machines[target].spoiled = true;
                 let while_ = self.short_while();
@@ -384,7 +384,7 @@ impl World {
         if let Some(destroyed) = self.budget.destroyed() {
             self.machines[destroyed].look_at_damage();
             let machine = &self.machines[destroyed];
-            let is_damaged = !machine.damaged.is_empty() || machine.damaged_table.is_some();
+            let is_damaged = !machine.damaged.is_empty() || !machine.damaged_tables.is_empty();
             // Only other members can tell a node that its directory is an older copy. So it must have heard from a majority.
             let has_heard = || machine.process.as_ref().is_some_and(|p| p.node.status().had_majority);
             if !is_damaged && machine.is_ready() && !machine.spoiled && has_heard() {

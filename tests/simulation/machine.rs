@@ -97,8 +97,8 @@ pub(crate) struct Machine {
     pub(crate) repaired: bool,
     /// Whether bits of the directory were flipped.
     pub(crate) spoiled: bool,
-    /// The number of a damaged table of records or values, until it is replaced.
-    pub(crate) damaged_table: Option<u64>,
+    /// The damaged tables that the store still has.
+    pub(crate) damaged_tables: Vec<u64>,
     /// Keys whose record is damaged.
     pub(crate) damaged: Vec<Slice>,
     /// Whether its node answers reads whatever happened to its directory.
@@ -146,7 +146,7 @@ impl Machine {
             restored: false,
             repaired: false,
             spoiled: false,
-            damaged_table: None,
+            damaged_tables: Vec::new(),
             damaged: Vec::new(),
             trusts_itself: false,
             forgets: false,
@@ -295,7 +295,7 @@ impl Machine {
         self.continuity.fingerprint = random.next();
         self.born = random.next();
         (self.copy, self.spoiled, self.forgets, self.astray) = (None, false, false, false);
-        self.damaged_table = None;
+        self.damaged_tables.clear();
         self.damaged.clear();
     }
 
@@ -420,14 +420,14 @@ impl Machine {
         let name = format!("{number:06}.sst");
         let (path, _) = self.files().find(|(path, _)| path.ends_with(&name))?;
         self.env.flip(&path, random.below(bytes / 2), 1 << random.below(8)).ok()?;
-        self.damaged_table = Some(number);
-        self.damaged_table
+        self.damaged_tables.push(number);
+        Some(number)
     }
 
     /// Checks which records are still damaged, and whether a damaged table is still there.
     pub(crate) fn look_at_damage(&mut self) {
         if let Some(tables) = self.tables() {
-            self.damaged_table.take_if(|damaged| tables.iter().all(|(number, _)| number != damaged));
+            self.damaged_tables.retain(|damaged| tables.iter().any(|(number, _)| number == damaged));
         }
         let Some(process) = &self.process else { return };
         let read = |key: &Slice| StoreOperation::Read { keyspace: KEYSPACE, key: key.clone(), bodies: true };

@@ -265,7 +265,7 @@ impl World {
     fn end_deletes(&mut self) {
         // It takes long, so not every schedule does it.
         let count = self.plan.machines.len();
-        let is_damaged = |machine: &Machine| machine.damaged_table.is_some();
+        let is_damaged = |machine: &Machine| !machine.damaged_tables.is_empty();
         let damaged = self.machines[..count].iter().any(is_damaged);
         if !matches!(self.plan.focus, Focus::Deletes | Focus::Clocks)
             && !self.plan.seed.is_multiple_of(4)
@@ -339,7 +339,7 @@ impl World {
         loop {
             let machines = &mut self.machines[..count];
             machines.iter_mut().for_each(Machine::look_at_damage);
-            let Some(machine) = machines.iter().position(|machine| machine.damaged_table.is_some()) else {
+            let Some(machine) = machines.iter().position(|machine| !machine.damaged_tables.is_empty()) else {
                 return;
             };
             if self.now >= end {

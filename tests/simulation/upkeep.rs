@@ -83,7 +83,7 @@ impl World {
         };
         let (db, born, life, is_ready) = (process.store.db(), machine.born, machine.life, machine.is_ready());
         let (held, backup) = (contents(db), db.backup(BACKUPS));
-        let is_damaged = machine.spoiled || machine.damaged_table.is_some();
+        let is_damaged = machine.spoiled || !machine.damaged_tables.is_empty();
         let may_fail = is_damaged
             || backup.is_err() && (machine.env.faults_fired() > 0 || process.store.is_writable().is_err());
         // A store that was repaired or has lost log begins a rival history. An operator must choose then.
