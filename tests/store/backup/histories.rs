@@ -159,6 +159,20 @@ fn a_moment_without_log_is_named() {
 }
 
 #[test]
+fn a_single_backup_does_not_stand_for_the_pruned_log_of_its_millisecond() {
+    let backed = with_writes(1);
+    backed.db.backup(backed.bucket.place()).unwrap();
+    let moment = backed.now();
+    backed.db.put("in the same millisecond", "v").unwrap();
+    backed.wait();
+    backed.env.advance(HOUR / 60);
+    backed.db.ingest(|writer| writer.put("ingested", "v")).unwrap();
+    backed.wait();
+    backed.backups().remove(1).unwrap();
+    assert_eq!(result(&backed, moment), (1, vec![RestoreWarning::Gap { first: 2, last: 3 }]));
+}
+
+#[test]
 fn log_without_a_generation_is_named_after_a_clock_was_ahead() {
     let child = child_of(&with_writes(1), Until::End);
     child.env.set_clock_error(YEARS);

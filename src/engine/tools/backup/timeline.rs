@@ -190,6 +190,10 @@ impl Timeline {
         let was_idle = self.reaches.iter().any(|reach| {
             reach.seqno == state.last && limit.millis < reach.millis && reach.millis <= next.millis
         });
-        (!goes_on && !was_idle && state.millis < limit.millis).then_some(gap)
+        // A single backup outlives the log around it, which may have had more writes in the same millisecond.
+        let is_beside_log =
+            !self.archives.is_empty() && self.base_of(state).is_some_and(|base| base.archive.is_none());
+        let is_exact = state.millis == limit.millis && !is_beside_log;
+        (!goes_on && !was_idle && !is_exact).then_some(gap)
     }
 }
