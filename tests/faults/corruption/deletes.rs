@@ -3,7 +3,7 @@
 use super::STORE;
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{Db, Env as _, KeyspaceOptions, ReadOptions, RepairOptions};
+use esker::{Db, Env as _, KeyspaceOptions, ReadOptions, RepairOptions, WriteOptions};
 use std::sync::Arc;
 
 fn open(env: &SimEnv) -> Db {
@@ -41,4 +41,18 @@ fn a_repair_takes_no_put_from_the_log_that_was_compacted_with_its_delete() {
     env.remove_file(last_table(&env).0.as_ref()).unwrap();
     esker::repair(STORE, RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
     assert_eq!(Vec::from_iter(open(&env).keys().map(Result::unwrap)), ["a", "z"]);
+}
+
+#[test]
+fn a_repair_says_that_the_log_does_not_know_all_deletes() {
+    let env = SimEnv::new();
+    let db = open(&env);
+    db.create_keyspace("other", KeyspaceOptions::new()).unwrap().put("keeps", "the log").unwrap();
+    ["a", "deleted", "z"].into_iter().for_each(|key| db.put(key, "v").unwrap());
+    db.delete_with("deleted", WriteOptions::default().unlogged(true)).unwrap();
+    db.keyspace("default").unwrap().compact(..).unwrap();
+    let env = env.kill();
+    env.remove_file(last_table(&env).0.as_ref()).unwrap();
+    let notes = esker::repair(STORE, RepairOptions::new().env(Arc::new(env))).unwrap().notes;
+    assert!(notes.iter().any(|note| note.contains("deleted without the log")), "{notes:?}");
 }

@@ -9,7 +9,7 @@ use crate::manifest::{
 use crate::salvage::{Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream, clip};
 use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
-use esker_table::{Fragments, RangeTombstone};
+use esker_table::{Fragments, RangeTombstone, SeqNo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -33,7 +33,8 @@ impl Repair<'_> {
                     self.report.tables_kept += 1;
                     keyspace.added.push(file.clone());
                 } else {
-                    keyspace.added.extend(self.replace(keyspace.id, &record, file, &files)?);
+                    let bypassed = keyspace.bypassed_seqno.unwrap_or(0);
+                    keyspace.added.extend(self.replace(keyspace.id, &record, bypassed, file, &files)?);
                 }
             }
         }
@@ -82,11 +83,25 @@ impl Repair<'_> {
         Ok(())
     }
 
+    /// Reports that the log's `entries` may have been deleted by a change up to `bypassed`, of which no trace is
+    /// left. They are kept, because they may as well be the only copy.
+    fn note_unlogged_deletes(&mut self, record: &KeyspaceRecord, bypassed: SeqNo, entries: &[Entry]) {
+        let name = &record.name;
+        let note = format!(
+            "pairs of `{name}` that were deleted without the log may be back, because tables are lost or damaged"
+        );
+        if entries.iter().any(|entry| entry.trailer.seqno() <= bypassed) && !self.report.notes.contains(&note)
+        {
+            self.report.notes.push(note);
+        }
+    }
+
     /// Writes the tables that replace a damaged or missing one. `files` are all tables of its keyspace.
     fn replace(
         &mut self,
         id: KeyspaceId,
         record: &KeyspaceRecord,
+        bypassed: SeqNo,
         file: &AddedFile,
         files: &[AddedFile],
     ) -> Result<Vec<AddedFile>> {
@@ -119,6 +134,7 @@ impl Repair<'_> {
             rewrite.damaged.iter_mut().for_each(|damaged| damaged.what.push(what.to_owned()));
         }
         self.drop_deleted_later(id, meta, &mut entries)?;
+        self.note_unlogged_deletes(record, bypassed, &entries);
         rewrite.tombstones.extend(clip(&newest(&tombstones), meta).iter());
         rewrite.streams.push(Stream::Sorted(entries.into_iter()));
         let is_damaged = !rewrite.damaged.is_empty();
@@ -364,10 +380,7 @@ impl Repair<'_> {
         let takes_all = losses || damaged;
         let first = if takes_all { 0 } else { bypassed + 1 };
         let (entries, tombstones) = self.log.entries(id, first..=flushed, None)?;
-        if entries.iter().any(|entry| entry.trailer.seqno() <= bypassed) {
-            let name = &record.name;
-            self.report.notes.push(format!("pairs of `{name}` that were deleted without the log may be back, because tables are lost or damaged"));
-        }
+        self.note_unlogged_deletes(record, bypassed, &entries);
         let mut rescued = (Vec::new(), Vec::new());
         for entry in entries {
             if takes_all
