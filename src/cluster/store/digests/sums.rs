@@ -16,6 +16,9 @@ use std::sync::{OnceLock, RwLock};
 /// Sums older than this many periods are merged into one. This limits the memory while a replica is absent and no period is
 /// settled, because each period needs up to 512 KiB.
 const SEPARATE_PERIODS: u32 = 32;
+/// So many periods after a settled one are not merged either. While clocks differ, settling follows far behind the
+/// present. Each of its steps would otherwise cut into the merged sum, and cost a recount.
+const NEXT_PERIODS: u32 = 16;
 
 type Chunk = Box<[AtomicU64]>;
 
@@ -65,7 +68,9 @@ pub(super) struct Sums {
 struct Ending {
     /// The last settled period. Deletes and expiries from before it are no longer counted.
     settled: Period,
-    /// The sums of all earlier periods are merged into the sums of this period.
+    /// The last period that stays separate because it may be settled soon.
+    last_separate: Period,
+    /// The sums of the periods between `last_separate` and this one are merged into the sums of this one.
     merged: Period,
     /// The first period whose sums were merged, as a number; `u32::MAX` if there was none.
     oldest: AtomicU32,
@@ -74,8 +79,21 @@ struct Ending {
 
 impl Default for Ending {
     fn default() -> Ending {
-        let (settled, merged) = Default::default();
-        Ending { settled, merged, oldest: AtomicU32::new(u32::MAX), by_period: BTreeMap::new() }
+        let (settled, last_separate, merged) = Default::default();
+        Ending {
+            settled,
+            last_separate,
+            merged,
+            oldest: AtomicU32::new(u32::MAX),
+            by_period: BTreeMap::new(),
+        }
+    }
+}
+
+impl Ending {
+    /// The period under which the sums for `end` are kept.
+    fn place_of(&self, end: Period) -> Period {
+        if end <= self.last_separate { end } else { end.max(self.merged) }
     }
 }
 
@@ -90,16 +108,16 @@ impl Sums {
         if end <= ending.settled {
             return;
         }
-        if end < ending.merged {
+        if end < ending.place_of(end) {
             ending.oldest.fetch_min(end.0, Ordering::Relaxed);
         }
-        if let Some(sums) = ending.by_period.get(&end.max(ending.merged)) {
+        if let Some(sums) = ending.by_period.get(&ending.place_of(end)) {
             return sums.add(leaf, by);
         }
         drop(ending);
         let mut ending = write_locked(&self.ending);
         if end > ending.settled {
-            let end = end.max(ending.merged);
+            let end = ending.place_of(end);
             ending.by_period.entry(end).or_default().add(leaf, by);
         }
     }
@@ -129,7 +147,7 @@ impl Sums {
     /// `None` if `end` is settled and no longer counted.
     pub(super) fn counted_in(&self, end: Period) -> Option<Period> {
         let ending = read_locked(&self.ending);
-        (end > ending.settled).then_some(end.max(ending.merged))
+        (end > ending.settled).then_some(ending.place_of(end))
     }
 
     pub(super) fn settled(&self) -> Period {
@@ -156,10 +174,15 @@ impl Sums {
         if settled <= ending.settled {
             return true;
         }
-        let is_right = settled >= ending.merged || !ending.by_period.contains_key(&ending.merged);
+        ending.settled = settled;
+        ending.by_period.retain(|end, _| *end > settled);
         let merged = ending.merged;
-        ending.by_period.retain(|end, _| *end > settled && (is_right || *end != merged));
-        (ending.settled, ending.merged) = (settled, settled);
+        if settled <= ending.last_separate && ending.last_separate < merged {
+            return true;
+        }
+        let is_right = ending.by_period.remove(&merged).is_none();
+        ending.merged = settled;
+        ending.last_separate = Period(settled.0.saturating_add(NEXT_PERIODS));
         *ending.oldest.get_mut() = u32::MAX;
         is_right
     }
@@ -168,12 +191,13 @@ impl Sums {
     pub(super) fn merge_old(&self, present: Period) {
         let old = Period(present.0.saturating_sub(SEPARATE_PERIODS));
         let mut ending = write_locked(&self.ending);
-        if old <= ending.merged {
+        if old <= ending.merged.max(ending.last_separate) {
             return;
         }
         ending.merged = old;
-        let later = ending.by_period.split_off(&Period(old.0 + 1));
-        let earlier = std::mem::replace(&mut ending.by_period, later);
+        let from = ending.last_separate.next();
+        let mut earlier = ending.by_period.split_off(&from);
+        ending.by_period.append(&mut earlier.split_off(&old.next()));
         let Some((first, _)) = earlier.first_key_value() else { return };
         ending.oldest.fetch_min(first.0, Ordering::Relaxed);
         let merged = LeafSums::default();
@@ -225,7 +249,21 @@ mod tests {
         assert!(sums.settle(Period(80)));
         assert_eq!((digest(&sums, 5), digest(&sums, 80), digest(&sums, 81)), (0, 0, 1));
         sums.merge_old(Period(130));
-        assert!(!sums.settle(Period(90)), "the sums until period 98 cannot be divided");
-        assert_eq!((digest(&sums, 95), digest(&sums, 99)), (0, 1));
+        assert!(sums.settle(Period(90)));
+        assert_eq!([90, 91, 97].map(|leaf| digest(&sums, leaf)), [0, 1, 1]);
+        assert!(!sums.settle(Period(97)), "the sums of the periods 97 and 98 cannot be divided");
+        assert_eq!((digest(&sums, 98), digest(&sums, 99)), (0, 1));
+    }
+
+    #[test]
+    fn settling_far_behind_the_present_seldom_needs_a_recount() {
+        let sums = Sums::default();
+        let mut recounts = 0;
+        for settled in 1..=100 {
+            recounts += u32::from(!sums.settle(Period(settled)));
+            sums.merge_old(Period(settled + 1000));
+            sums.add(7, Some(Period(settled + 500)), 1);
+        }
+        assert_eq!(recounts, 100 / (NEXT_PERIODS + 1));
     }
 }
