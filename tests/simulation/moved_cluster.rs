@@ -28,7 +28,9 @@ fn is_at_home(world: &World) -> bool {
 
 #[test]
 fn all_nodes_come_back_however_their_starts_are_spread() {
-    for seed in 0..crate::schedules(100) {
+    // In these, gossip from before the move arrives after it.
+    let with_late_gossip = [123, 143, 487];
+    for seed in (0..crate::schedules(100)).chain(with_late_gossip) {
         let members = if seed % 4 == 3 { 5 } else { 3 };
         let mut world = filled(seed, members, 0, 3);
         move_to_copies(&mut world);

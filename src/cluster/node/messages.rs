@@ -42,7 +42,8 @@ impl Node {
             if theirs == 0 {
                 // Such a node knows only its `join` addresses, which may lack the leader's.
                 cluster.formation.pass_to_leader(info.clone(), reply_to, out);
-            } else if let Some(list) = cluster.peers.list.as_mut().filter(|list| list.info(info.id).is_none())
+            } else if let Some(list) = &mut cluster.peers.list
+                && list.info(info.id).is_none_or(|known| known.peer != info.peer)
             {
                 // If all members have moved, the sender may have nobody to gossip with. Seeds are tried seldom.
                 let gossip = list.introduce(info.peer.clone(), cluster.clocks.walls.own_millis);
