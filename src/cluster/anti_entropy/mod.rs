@@ -491,7 +491,7 @@ impl AntiEntropy {
 
 /// Requests the next [`StoreOperation::RemoveEnded`].
 fn remove_ended(out: &mut Outbox<'_>) {
-    let wall_millis = out.write_millis();
+    let wall_millis = out.write_millis() | Gaps::WANTED;
     out.store(Component::AntiEntropy, StoreOperation::RemoveEnded { wall_millis });
 }
 

@@ -119,9 +119,18 @@ impl Store {
 
     /// Removes a batch of records whose separate values expired before the watermark. Then deals with damaged hints and tables.
     fn remove_ended(&self, wall_millis: u64) -> Result<StoreOutcome, StoreFailure> {
+        let wants_gaps = wall_millis & Gaps::WANTED != 0;
+        let wall_millis = wall_millis & !Gaps::WANTED;
         self.progress.remove_ended()?;
         self.hints.drop_damaged().map_err(failure::of_write)?;
-        let Mended { unreadable, more } = self.mender.mend(wall_millis)?;
+        let Mended { mut unreadable, gaps, more } = self.mender.mend(wall_millis)?;
+        for gaps in gaps {
+            if wants_gaps {
+                unreadable.push(gaps.to_report());
+            } else if gaps.is_verified {
+                self.mender.give_up(gaps.table)?;
+            }
+        }
         let more = more || self.progress.has_ended();
         Ok(StoreOutcome::Removed { oldest: self.progress.oldest_ended(wall_millis), unreadable, more })
     }

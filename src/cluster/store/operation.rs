@@ -260,7 +260,8 @@ pub enum StoreOperation {
     /// Removes a batch of records whose separate values expired before the settled period. Then runs the next step of replacing
     /// each damaged table. The outcome is [`StoreOutcome::Removed`].
     RemoveEnded {
-        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong. The highest
+        /// bit is reserved for the node.
         wall_millis: u64,
     },
     /// Removes keys of partitions that this node gave up. The outcome is [`StoreOutcome::Tidied`].
@@ -453,8 +454,8 @@ pub enum StoreOutcome {
         /// When the oldest tombstone was written or the oldest expired value expired, in milliseconds since 1970, rounded up.
         /// This counts only those that the store must keep because a replica may lack them. `None` if there are none.
         oldest: Option<u64>,
-        /// Keys with damaged values, which other replicas must heal. Entries of the keyspace `u32::MAX` describe
-        /// damaged tables to the node.
+        /// Keys with damaged values, which other replicas must heal. A node also asks for entries of the keyspace
+        /// `u32::MAX`, which describe damaged tables.
         unreadable: Vec<(KeyspaceId, Slice)>,
         /// Whether more work is ready, so that the operation can be repeated immediately.
         more: bool,

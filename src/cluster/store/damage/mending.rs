@@ -79,8 +79,10 @@ struct DamagedBodies {
 /// The result of a step.
 #[derive(Debug, Default)]
 pub(crate) struct Mended {
-    /// Keys with damaged values, and reports of [`Gaps`].
+    /// Keys with damaged values.
     pub(crate) unreadable: Vec<(KeyspaceId, Slice)>,
+    /// Those of each damaged table of records whose search has ended.
+    pub(crate) gaps: Vec<Gaps>,
     /// Whether more work is ready, so that the next step can follow immediately.
     pub(crate) more: bool,
 }
@@ -160,9 +162,7 @@ impl Mender {
                     }
                     if known.search.step(&replicated.heads) {
                         let (keyspace, leaves) = (replicated.definition.id, known.search.gaps().to_vec());
-                        mended
-                            .unreadable
-                            .push(Gaps { keyspace, table: table.number, leaves, is_verified }.to_report());
+                        mended.gaps.push(Gaps { keyspace, table: table.number, leaves, is_verified });
                     } else {
                         mended.more = true;
                     }

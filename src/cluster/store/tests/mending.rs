@@ -73,7 +73,8 @@ fn a_table_of_records_is_given_up_once_a_later_period_is_verified() {
     let settlement = Settlement { promised: present, verified: present, settled: Period::default() };
     store.execute(StoreOperation::Settle { settlement, wall_millis: NOW });
     assert_eq!(store.settlement().verified, Period::default());
-    let gaps = || Gaps::of_report(&remove_ended(&store, NOW).0[0]).unwrap();
+    assert_eq!(remove_ended(&store, NOW).0, []);
+    let gaps = || Gaps::of_report(&remove_ended(&store, NOW | Gaps::WANTED).0[0]).unwrap();
     assert!(!gaps().is_verified);
     settle(&store);
     assert_eq!(heads.unreadable_tables().len(), 1);
@@ -83,7 +84,8 @@ fn a_table_of_records_is_given_up_once_a_later_period_is_verified() {
     }
     settle_writes(&store);
     assert!(gaps().is_verified);
-    store.execute(StoreOperation::KeepMarks(vec![(Gaps::GIVE_UP, gaps().table)]));
+    assert_ne!(store.settlement().verified, Period::default(), "who asks for gaps decides");
+    remove_ended(&store, NOW);
     assert_eq!(store.settlement().verified, Period::default(), "more may be lost with the table");
     settle_writes(&store);
     assert_eq!(store.settlement().verified, Period::default(), "it is not gone yet");
