@@ -103,7 +103,7 @@ impl RangeDigests {
     /// Returns whether all digests are correct, that is, no recount is pending or running.
     pub(crate) fn are_complete(&self) -> bool {
         let uncounted = locked(&self.uncounted);
-        uncounted.chunks.is_empty() && !uncounted.counting
+        uncounted.chunks.is_empty() && uncounted.counting.is_none()
     }
 
     /// Whether a store with equal digests has all records of this one, also those that cannot be read here.
@@ -154,7 +154,7 @@ impl RangeDigests {
         {
             chunk.correct(&self.sums, || self.doubt_files());
             *count = None;
-            locked(&self.uncounted).counting = false;
+            locked(&self.uncounted).counting = None;
         }
         if self.are_complete() { complete().map(|()| true) } else { Ok(false) }
     }
@@ -178,8 +178,13 @@ impl RangeDigests {
     /// Removes the tombstones and expired values from before the period `settled` from the digests. `present` is the current
     /// period.
     pub(crate) fn settle(&self, settled: Period, present: Period) {
+        let Uncounted { chunks, counting } = &mut *locked(&self.uncounted);
+        if settled > self.sums.settled() {
+            // That recount may have filed ends that are settled now under a later, merged period.
+            chunks.extend(*counting);
+        }
         if !self.sums.settle(settled) {
-            self.count_all_again();
+            chunks.extend(0..=u8::MAX);
         }
         self.sums.merge_old(present);
     }
@@ -222,6 +227,16 @@ impl RangeDigests {
 mod tests {
     use super::*;
     use crate::store::LEAVES;
+
+    #[test]
+    fn a_recount_that_meets_a_newly_settled_period_is_repeated() {
+        let digests = RangeDigests::default();
+        digests.count_again(0);
+        for next in [Some(0), Some(0), None] {
+            assert_eq!(locked(&digests.uncounted).begin(), next);
+            digests.settle(Period(1), Period(100));
+        }
+    }
 
     #[test]
     fn parts_count_only_shared_leaves() {

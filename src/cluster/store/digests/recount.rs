@@ -16,16 +16,14 @@ const COUNTED_RECORDS: usize = 5_000;
 #[derive(Debug, Default)]
 pub(super) struct Uncounted {
     pub(super) chunks: BTreeSet<u8>,
-    /// Whether a chunk is being recomputed. That chunk was removed from `chunks`, and is added again only if it needs another
-    /// recount.
-    pub(super) counting: bool,
+    /// The chunk that is being recomputed. It was removed from `chunks`, and is added again only if it needs another recount.
+    pub(super) counting: Option<u8>,
 }
 
 impl Uncounted {
     pub(super) fn begin(&mut self) -> Option<u8> {
-        let chunk = self.chunks.pop_first();
-        self.counting = chunk.is_some();
-        chunk
+        self.counting = self.chunks.pop_first();
+        self.counting
     }
 }
 
