@@ -95,7 +95,10 @@ const FLOORS: &[(&str, &str)] = &[
         "ages pointers < file_meta < data_file edit run_tables value_table < encoding version < stamp state < \
          inventory replayed < log < bypassed < set",
     ),
-    ("src/engine/memtable", "block gaps < arena < bloom range_delete_index < range_deletes tree < cursor"),
+    (
+        "src/engine/memtable",
+        "block gaps < arena < bloom range_delete_index versions < range_deletes tree < cursor",
+    ),
     ("src/engine/operator", "built_in operands"),
     ("src/engine/options", "chosen lent"),
     (

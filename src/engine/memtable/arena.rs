@@ -12,22 +12,19 @@
 //!                │ block 1 │ block 2 │ free │ filter words │ node │ node │ node │ free  │
 //!                └─────────┴─────────┴──────┴──────────────┴──────┴──────┴──────┴───────┘
 //!
-//!   unit     n-1      n     n+1     n+2                           n+3
-//!            ┌────────┬─────────────┬─────────────────────────────┬─────────────┬─────┐
-//!   Node(n)  │ link   │ trailer u64 │ key len u16 │ value len u16 │ key │ value │ pad │
-//!            │ or none│             │             │               │     │       │     │
-//!            └────────┴─────────────┴─────────────────────────────┴─────────────┴─────┘
+//!   unit     n-2        n-1    n     n+1     n+2                           n+3
+//!            ┌──────────┬──────┬─────────────┬─────────────┬───────────────┬─────┬───────┬─────┐
+//!   Node(n)  │ shortcut │ link │ trailer u64 │ key len u16 │ value len u16 │ key │ value │ pad │
+//!            └──────────┴──────┴─────────────┴─────────────┴───────────────┴─────┴───────┴─────┘
 //!   a value length of 65,535 means that a u32 with the true length lies before the key
 //! ```
 //!
 //! This file contains `unsafe` code. It is sound for these reasons:
 //! - *In bounds.* [`Arena::node`] creates a [`Node`] after it has checked that the whole node lies in the map. Every other
-//!   `Node` is loaded from a word in which a `Node` was stored earlier: a node's link, a leaf's slot, or a block's bounds.
+//!   `Node` is loaded from a word in which a `Node` was stored earlier: a node's links, a leaf's slot, or a block's bounds.
 //!   Words that hold blocks (the slots of inner blocks, the links of splits) are never read as nodes, because a search
 //!   knows its level. Nodes of two arenas are never mixed: an arena belongs to one memtable, and only the memtable's
 //!   modules see nodes. Blocks are checked at each access.
-//! - *Linked.* Not every node has a link, and the code accesses a link only if the node was created with one. Only range deletes
-//!   and the sentinel on top of their stack have links, and only `range_deletes` handles these nodes. Debug builds check this.
 //! - *No races.* A thread writes a node's trailer, lengths, key and value before any other thread can reach the
 //!   node. A node becomes reachable through a word that is stored with release and loaded with acquire order.
 //!   After that the node's content is only read. Links, the words of blocks and the words of the filter are
@@ -56,6 +53,12 @@ pub(super) use native::Arena;
 const UNIT: usize = 4;
 /// The size of a node's header (trailer and lengths), in units.
 const HEADER_UNITS: usize = 3;
+/// How many units before the header a node's two links lie.
+#[cfg(not(loom))]
+const NEXT: usize = 1;
+const SHORTCUT: usize = 2;
+/// The units of both.
+const LINK_UNITS: usize = SHORTCUT;
 /// A marker in the header's value length field. It means that the real length is in an extra unit after the header.
 const LONG: u16 = u16::MAX;
 /// The bytes reserved for nodes that are not entries, such as the top of the stack of range deletes.
@@ -95,12 +98,6 @@ fn is_long(value_len: usize) -> bool {
     value_len >= usize::from(LONG)
 }
 
-/// Whether a node with this trailer has a link. Only range deletes and the sentinel on top of their stack have one.
-#[cfg(not(loom))]
-fn is_linked(trailer: Trailer) -> bool {
-    trailer == Trailer::FIRST || crate::entry::is_range_delete(trailer)
-}
-
 /// Starts to load `lines` lines from `start` on into the processor's cache. Does nothing where Rust has no stable intrinsic for it.
 #[inline(always)]
 pub(super) fn prefetch<T>(start: *const T, lines: usize) {
@@ -115,8 +112,8 @@ pub(super) fn prefetch<T>(start: *const T, lines: usize) {
 }
 
 /// The size of a node in bytes.
-pub(super) fn node_bytes(linked: bool, key_len: usize, value_len: usize) -> usize {
-    let before = usize::from(linked) + HEADER_UNITS + usize::from(is_long(value_len));
+pub(super) fn node_bytes(key_len: usize, value_len: usize) -> usize {
+    let before = LINK_UNITS + HEADER_UNITS + usize::from(is_long(value_len));
     (before + (key_len + value_len).div_ceil(UNIT)) * UNIT
 }
 
@@ -317,14 +314,14 @@ mod native {
             unsafe { self.filter.add(index).as_ref() }
         }
 
-        /// Allocates and fills a node. If `linked` is set, the node gets a link, which is initially empty.
+        /// Allocates and fills a node. Its links are empty.
         ///
         /// # Panics
         /// If the key or the value is too long, or if there is no space. Callers first reserve `entry_bound` bytes.
         #[inline]
-        pub(crate) fn node(&self, linked: bool, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
+        pub(crate) fn node(&self, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
             assert!(key.len() <= usize::from(u16::MAX) && value.len() <= u32::MAX as usize);
-            let units = node_bytes(linked, key.len(), value.len()) / UNIT;
+            let units = node_bytes(key.len(), value.len()) / UNIT;
             assert!(units <= self.unit_limit);
             let start = self.used.0.fetch_add(1 << 32 | units as u64, Ordering::AcqRel) as u32 as usize;
             // A panic here does not undo the addition to `used`. That addition could overflow into the node count only
@@ -332,7 +329,7 @@ mod native {
             assert!(start + units <= self.unit_limit, "an insert without a reservation");
             #[cfg(windows)]
             self.unit_area.commit(start + units);
-            let address = start + usize::from(linked);
+            let address = start + LINK_UNITS;
             let short = if is_long(value.len()) { LONG } else { value.len() as u16 };
             // SAFETY: the units from `start` lie in the map (checked above) and belong to this call alone. They
             // hold the header, a long length, the key and the value.
@@ -361,28 +358,38 @@ mod native {
         }
 
         #[inline]
-        fn link(&self, node: Node) -> &AtomicU32 {
-            debug_assert!(is_linked(self.trailer(node)), "only range deletions are linked");
-            // SAFETY: the node is linked (see the head of this file), so the unit before it is its link, which
-            // is only accessed as an atomic.
-            unsafe { AtomicU32::from_ptr(self.units.as_ptr().add(node.0.get() as usize - 1)) }
+        fn link<const BEFORE: usize>(&self, node: Node) -> &AtomicU32 {
+            const { assert!(BEFORE > 0 && BEFORE <= LINK_UNITS) };
+            // SAFETY: the units before a node's header are its links, which are only accessed as atomics.
+            unsafe { AtomicU32::from_ptr(self.units.as_ptr().add(node.0.get() as usize - BEFORE)) }
+        }
+
+        /// The node that this node's shortcut refers to.
+        #[inline]
+        pub(crate) fn shortcut(&self, node: Node) -> Option<Node> {
+            Node::from_link(self.link::<SHORTCUT>(node).load(Ordering::Relaxed))
+        }
+
+        /// Sets the shortcut of a node that no other thread can reach.
+        pub(crate) fn set_shortcut(&self, node: Node, to: Option<Node>) {
+            self.link::<SHORTCUT>(node).store(to.map_or(0, Node::to_link), Ordering::Relaxed);
         }
 
         /// The node that this node's link refers to.
         #[inline]
         pub(crate) fn next(&self, node: Node) -> Option<Node> {
-            Node::from_link(self.link(node).load(Ordering::Acquire))
+            Node::from_link(self.link::<NEXT>(node).load(Ordering::Acquire))
         }
 
         /// Sets the link of a node that no other thread can reach.
         pub(crate) fn set_next(&self, node: Node, next: Option<Node>) {
-            self.link(node).store(next.map_or(0, Node::to_link), Ordering::Release);
+            self.link::<NEXT>(node).store(next.map_or(0, Node::to_link), Ordering::Release);
         }
 
         /// Sets the node's link to `next` if it still equals `expected`. Returns whether it did so.
         pub(crate) fn exchange_next(&self, node: Node, expected: Option<Node>, next: Node) -> bool {
             let expected = expected.map_or(0, Node::to_link);
-            self.link(node)
+            self.link::<NEXT>(node)
                 .compare_exchange(expected, next.to_link(), Ordering::AcqRel, Ordering::Relaxed)
                 .is_ok()
         }
@@ -397,7 +404,7 @@ mod native {
         /// Starts to load the beginning of a node into the processor's cache.
         #[inline]
         pub(crate) fn prefetch(&self, node: Node) {
-            super::prefetch(self.header(node), 3);
+            super::prefetch(self.header(node).wrapping_sub(NEXT), 3);
         }
 
         /// Returns the key length and the value length from the header. The value length may be the marker [`LONG`].
@@ -548,6 +555,7 @@ mod modelled {
         trailer: Trailer,
         key: Box<[u8]>,
         value: Box<[u8]>,
+        shortcut: Option<Node>,
     }
 
     /// See the head of this file.
@@ -597,12 +605,12 @@ mod modelled {
             &self.filter
         }
 
-        pub(crate) fn node(&self, linked: bool, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
-            let units = (node_bytes(linked, key.len(), value.len()) / UNIT) as u64;
+        pub(crate) fn node(&self, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
+            let units = (node_bytes(key.len(), value.len()) / UNIT) as u64;
             let index = (self.used.fetch_add(1 << 32 | units, Ordering::AcqRel) >> 32) as usize;
             self.nodes[index].1.with_mut(|body| {
                 // SAFETY: the index belongs to this call alone, and no other thread knows it yet.
-                unsafe { *body = Body { trailer, key: key.into(), value: value.into() } }
+                unsafe { *body = Body { trailer, key: key.into(), value: value.into(), shortcut: None } }
             });
             NonZeroU32::new(index as u32 + 1).map(Node).unwrap()
         }
@@ -629,6 +637,15 @@ mod modelled {
             self.link(node)
                 .compare_exchange(expected, next.to_link(), Ordering::AcqRel, Ordering::Relaxed)
                 .is_ok()
+        }
+
+        pub(crate) fn shortcut(&self, node: Node) -> Option<Node> {
+            self.body(node).shortcut
+        }
+
+        pub(crate) fn set_shortcut(&self, node: Node, to: Option<Node>) {
+            // SAFETY: no other thread can reach the node yet. The cell checks this.
+            self.nodes[node.0.get() as usize - 1].1.with_mut(|body| unsafe { (*body).shortcut = to });
         }
 
         pub(crate) fn prefetch(&self, _node: Node) {}

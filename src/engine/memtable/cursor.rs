@@ -4,31 +4,50 @@
 //! current leaf, and searches the tree only when it leaves that leaf. A step into another leaf prefetches the entries
 //! ahead. A seek does not prefetch, because callers often read only one entry after a seek.
 //!
-//! The cursor may or may not show entries that are inserted while it moves. It shows every version of every key. Higher
-//! layers decide which version a reader sees.
+//! The cursor may or may not show entries that are inserted while it moves. It shows every version of every key,
+//! unless it was made [for a snapshot](Memtable::cursor_at). Higher layers decide which version a reader sees.
 
 use super::Memtable;
 use super::arena::Node;
 use super::tree::TreePosition;
+use super::versions::Versions;
 use esker_table::{Slice, Trailer};
 use std::sync::Arc;
 
 /// A bidirectional cursor over a memtable. It skips range deletes; for those, see [`Memtable::range_delete_indexes`].
 pub(crate) struct MemtableCursor {
     memtable: Arc<Memtable>,
-    /// The current entry, and the position before it.
-    at: Option<(Node, TreePosition)>,
+    /// If set, the cursor shows only the version at this trailer of each slot.
+    snapshot: Option<Trailer>,
+    at: Option<Place>,
+}
+
+#[derive(Clone, Copy)]
+struct Place {
+    node: Node,
+    /// The anchor of the entry's versions, and the position before its slot.
+    anchor: Node,
+    position: TreePosition,
 }
 
 impl MemtableCursor {
-    pub(super) fn new(memtable: Arc<Memtable>) -> MemtableCursor {
-        MemtableCursor { memtable, at: None }
+    pub(super) fn new(memtable: Arc<Memtable>, snapshot: Option<Trailer>) -> MemtableCursor {
+        MemtableCursor { memtable, snapshot, at: None }
     }
 
-    /// Moves to the entry after `position`.
     #[inline]
-    fn stand_before(&mut self, position: TreePosition) -> bool {
-        self.at = self.memtable.tree.after(position).map(|node| (node, position));
+    fn versions(&self, anchor: Node) -> Versions<'_> {
+        Versions { arena: &self.memtable.arena, anchor }
+    }
+
+    /// Moves to the slot after `position`: to the snapshot's version, or else to the one that `choose` returns.
+    #[inline(always)]
+    fn enter(&mut self, position: TreePosition, choose: impl FnOnce(Versions<'_>) -> Node) -> bool {
+        self.at = self.memtable.tree.after(position).map(|anchor| {
+            let versions = self.versions(anchor);
+            let node = self.snapshot.map_or_else(|| choose(versions), |snapshot| versions.at(snapshot));
+            Place { node, anchor, position }
+        });
         self.at.is_some()
     }
 
@@ -36,7 +55,7 @@ impl MemtableCursor {
     #[inline]
     fn stand_after(&mut self, position: TreePosition) -> bool {
         match self.memtable.tree.back(position) {
-            Some(position) => self.stand_before(position),
+            Some(position) => self.enter(position, |versions| versions.anchor),
             None => {
                 self.at = None;
                 false
@@ -48,13 +67,25 @@ impl MemtableCursor {
     #[inline]
     pub(crate) fn seek(&mut self, user_key: &[u8], trailer: Trailer) -> bool {
         let position = self.memtable.tree.position(user_key, trailer);
-        self.stand_before(position)
+        self.enter(position, |versions| {
+            if versions.arena.key(versions.anchor) == user_key {
+                versions.at(trailer)
+            } else {
+                versions.newest()
+            }
+        })
     }
 
     /// Moves to the last entry before `(user_key, trailer)`.
     #[inline]
     pub(crate) fn seek_before(&mut self, user_key: &[u8], trailer: Trailer) -> bool {
         let position = self.memtable.tree.position(user_key, trailer);
+        if self.snapshot.is_none()
+            && let Some(versions) = self.memtable.tree.versions_after(position, user_key)
+            && let Some(node) = versions.before(trailer)
+        {
+            return self.enter(position, |_| node);
+        }
         self.stand_after(position)
     }
 
@@ -72,29 +103,36 @@ impl MemtableCursor {
     /// Moves to the next entry. An invalid cursor stays invalid, both here and in [`prev`](Self::prev).
     #[inline]
     pub(crate) fn next(&mut self) -> bool {
-        let Some((node, position)) = self.at else { return false };
+        let Some(Place { node, anchor, position }) = self.at else { return false };
+        if self.snapshot.is_none() && node != anchor {
+            self.at = Some(Place { node: self.versions(anchor).follow(node), anchor, position });
+            return true;
+        }
         let tree = &self.memtable.tree;
         let position = tree.further(position).unwrap_or_else(|| {
-            let position = tree.position_after(node);
+            let position = tree.position_after(anchor);
             tree.prefetch_after(position);
             position
         });
-        self.stand_before(position)
+        self.enter(position, |versions| versions.newest())
     }
 
     /// Moves to the previous entry.
     #[inline]
     pub(crate) fn prev(&mut self) -> bool {
-        let Some((node, position)) = self.at else { return false };
+        let Some(Place { node, anchor, mut position }) = self.at else { return false };
         let (arena, tree) = (&self.memtable.arena, &self.memtable.tree);
-        match tree.back(position) {
-            Some(position) => self.stand_before(position),
-            None => {
-                let position = tree.position(arena.key(node), arena.trailer(node));
-                tree.prefetch_before(position);
-                self.stand_after(position)
-            }
+        if self.snapshot.is_none()
+            && let Some(node) = self.versions(anchor).before(arena.trailer(node))
+        {
+            self.at = Some(Place { node, anchor, position });
+            return true;
         }
+        if tree.back(position).is_none() {
+            position = tree.position(arena.key(anchor), arena.trailer(anchor));
+            tree.prefetch_before(position);
+        }
+        self.stand_after(position)
     }
 
     /// Whether the cursor is positioned on an entry.
@@ -106,30 +144,30 @@ impl MemtableCursor {
     /// The user key of the entry; empty if there is none.
     #[inline]
     pub(crate) fn key(&self) -> &[u8] {
-        self.at.map_or(&[], |(node, _)| self.memtable.arena.key(node))
+        self.at.map_or(&[], |Place { node, .. }| self.memtable.arena.key(node))
     }
 
     /// The trailer of the entry; [`Trailer::LAST`] if there is none.
     #[inline]
     pub(crate) fn trailer(&self) -> Trailer {
-        self.at.map_or(Trailer::LAST, |(node, _)| self.memtable.arena.trailer(node))
+        self.at.map_or(Trailer::LAST, |Place { node, .. }| self.memtable.arena.trailer(node))
     }
 
     /// The value of the entry; empty if there is none.
     #[inline]
     pub(crate) fn value(&self) -> &[u8] {
-        self.at.map_or(&[], |(node, _)| self.memtable.arena.value(node))
+        self.at.map_or(&[], |Place { node, .. }| self.memtable.arena.value(node))
     }
 
     /// The value of the entry as a slice that shares the memtable's memory.
     #[inline]
     pub(crate) fn value_slice(&self) -> Slice {
-        self.at.map_or_else(Slice::new, |(node, _)| self.memtable.arena.value_slice(node))
+        self.at.map_or_else(Slice::new, |Place { node, .. }| self.memtable.arena.value_slice(node))
     }
 
     /// The user key of the entry as a slice that shares the memtable's memory.
     #[inline]
     pub(crate) fn key_slice(&self) -> Slice {
-        self.at.map_or_else(Slice::new, |(node, _)| self.memtable.arena.key_slice(node))
+        self.at.map_or_else(Slice::new, |Place { node, .. }| self.memtable.arena.key_slice(node))
     }
 }

@@ -47,7 +47,7 @@ fn prepared(keys: &[&str]) -> Arc<Memtable> {
 /// split.
 #[test]
 fn loom_no_insert_is_lost() {
-    let before: [&'static [&'static str]; 4] = [&[], &["m"], &["m", "c"], &["c", "m", "p", "d"]];
+    let before: [&'static [&'static str]; 5] = [&[], &["m"], &["m", "c"], &["c", "m", "p", "d"], &["k", "k"]];
     for before in before {
         for (first, second) in [("j", "k"), ("k", "j"), ("k", "k")] {
             check(3, move || {
@@ -75,6 +75,24 @@ fn loom_no_insert_is_lost() {
                 }
             });
         }
+    }
+}
+
+/// One writer makes an anchor and a version above it. The version of the other belongs between these.
+#[test]
+fn loom_no_anchor_comes_to_lie_among_versions() {
+    let before: [&'static [&'static str]; 3] = [&[], &["m"], &["m", "c"]];
+    for before in before {
+        check(3, move || {
+            let memtable = prepared(before);
+            let other = memtable.clone();
+            let writer = thread::spawn(move || insert(&other, "k", 5));
+            insert(&memtable, "k", 3);
+            insert(&memtable, "k", 7);
+            assert_eq!(memtable.get(&LookupKey::new(b"k", 4)).unwrap().trailer.seqno(), 3);
+            writer.join().unwrap();
+            assert_eq!(contents(&memtable).len(), before.len() + 3);
+        });
     }
 }
 

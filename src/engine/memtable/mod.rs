@@ -5,6 +5,7 @@
 //! | [`Memtable`] | the entries of one keyspace over a range of sequence numbers, in one arena |
 //! | `arena` | the memory, with the nodes and blocks in it |
 //! | `tree`, `block` | the ordered index of the entries |
+//! | `versions` | the entries of one key |
 //! | `bloom` | a Bloom filter of the keys |
 //! | `range_deletes` | the range deletes |
 //! | [`RangeDeleteIndex`] | an index of some range deletes |
@@ -28,6 +29,7 @@ mod gaps;
 mod range_delete_index;
 mod range_deletes;
 mod tree;
+mod versions;
 
 #[cfg(all(test, loom))]
 mod loom_tests;
@@ -60,7 +62,7 @@ const LEAST_HUGE: usize = 4 << 20;
 
 /// Returns the memory to reserve for an entry: its own bytes, plus an allowance for the index.
 pub(crate) fn entry_bound(key_len: usize, value_len: usize) -> usize {
-    arena::node_bytes(true, key_len, value_len) + tree::ENTRY_SHARE
+    arena::node_bytes(key_len, value_len) + tree::ENTRY_SHARE
 }
 
 /// The entries of one keyspace over a range of sequence numbers. See the head of this file.
@@ -223,7 +225,7 @@ impl Memtable {
     }
 
     /// Estimates how many entries have keys from `from` to `to`, not counting range deletes. Large estimates are accurate
-    /// to within a factor of about three.
+    /// to within a factor of about three, if all keys have about as many versions.
     pub(crate) fn entries_between(&self, from: &[u8], to: &[u8]) -> u64 {
         let share = (self.tree.share_before(to) - self.tree.share_before(from)).max(0.0);
         (share * self.entries().saturating_sub(self.range_deletes.count()) as f64) as u64
@@ -246,7 +248,13 @@ impl Memtable {
 
     /// Returns an unpositioned cursor over all entries except range deletes.
     pub(crate) fn cursor(self: &Arc<Self>) -> MemtableCursor {
-        MemtableCursor::new(self.clone())
+        MemtableCursor::new(self.clone(), None)
+    }
+
+    /// Like [`cursor`](Self::cursor), for a reader that needs only the newest version of each key that `snapshot`
+    /// sees. The cursor leaves out nearly all others. It must not be sent to a version older than the snapshot.
+    pub(crate) fn cursor_at(self: &Arc<Self>, snapshot: SeqNo) -> MemtableCursor {
+        MemtableCursor::new(self.clone(), Some(Trailer::lookup(snapshot)))
     }
 
     /// The memory used by the entries and their index.

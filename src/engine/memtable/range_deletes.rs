@@ -61,7 +61,7 @@ struct IndexedRun {
 
 impl RangeDeletes {
     pub(super) fn new(arena: Arc<Arena>) -> RangeDeletes {
-        let top = arena.node(true, b"", Trailer::FIRST, b"");
+        let top = arena.node(b"", Trailer::FIRST, b"");
         RangeDeletes {
             arena,
             top,
@@ -90,7 +90,7 @@ impl RangeDeletes {
 
     /// Deletes every key from `start` to `end` (exclusive).
     pub(super) fn insert(&self, start: &[u8], seqno: SeqNo, end: &[u8]) {
-        let node = self.arena.node(true, start, entry::range_delete(seqno), end);
+        let node = self.arena.node(start, entry::range_delete(seqno), end);
         loop {
             let younger = self.youngest();
             self.arena.set_next(node, younger);

@@ -465,3 +465,31 @@ fn the_entries_between_two_keys_are_estimated() {
         }
     }
 }
+
+#[test]
+fn versions_arrive_in_any_order_and_each_snapshot_finds_its_own_in_few_steps() {
+    const VERSIONS: u64 = 20_000;
+    let (memtable, mut random) = (Arc::new(Memtable::new(4 << 20)), Random::new(1));
+    let mut seqnos = Vec::from_iter(1..=VERSIONS);
+    seqnos.sort_by_cached_key(|seqno| seqno + random.below(50));
+    seqnos.iter().for_each(|&seqno| memtable.insert(b"k", Trailer::new(seqno, Kind::Put), b""));
+    let (mut forwards, mut backwards) = (memtable.cursor(), memtable.cursor());
+    assert!(forwards.first() && backwards.last());
+    for seqno in 1..=VERSIONS {
+        assert_eq!((forwards.trailer().seqno(), backwards.trailer().seqno()), (VERSIONS + 1 - seqno, seqno));
+        assert_eq!((forwards.next(), backwards.prev()), (seqno < VERSIONS, seqno < VERSIONS));
+        let before = crate::metrics::steps();
+        assert_eq!(memtable.get(&LookupKey::new(b"k", seqno)).unwrap().trailer.seqno(), seqno);
+        assert!(crate::metrics::steps() - before < 200);
+    }
+}
+
+#[test]
+fn a_scan_passes_all_versions_of_a_key_in_one_step() {
+    let memtable = Arc::new(Memtable::new(1 << 20));
+    (1..=3000).for_each(|seqno| memtable.insert(&[(seqno % 3) as u8], Trailer::new(seqno, Kind::Put), b""));
+    let mut cursor = memtable.cursor_at(302);
+    let moves = [MemtableCursor::first, MemtableCursor::next, MemtableCursor::next, MemtableCursor::prev];
+    let met = moves.map(|step| step(&mut cursor).then(|| cursor.trailer().seqno()));
+    assert_eq!(met, [300, 301, 302, 301].map(Some));
+}

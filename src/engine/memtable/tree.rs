@@ -1,12 +1,13 @@
 //! [`EntryTree`]: the ordered index of a memtable.
 //!
-//! It is a tree of blocks. The slots of a leaf refer to entries. The slots of an inner block refer to blocks of the level
+//! It is a tree of blocks. The slots of a leaf refer to entries, each with the newer [`Versions`] of its key.
+//! The slots of an inner block refer to blocks of the level
 //! below, each with the *head* (four key bytes, see `block`) of that block's lower bound:
 //!
 //! ```text
 //!   level 1                 ┌ ─∞ │ f@3 │ m@7 ┐
 //!                             │      │     ╰──────────────────╮
-//!   level 0   ┌ a@4 │ b@9 │ b@2 ┐  ┌ f@3 │ f@1 │ h@8 ┐  ┌ m@7 │ p@5 ┐
+//!   level 0   ┌ a@4 │ b@9 │ c@2 ┐  ┌ f@3 │ g@1 │ h@8 ┐  ┌ m@7 │ p@5 ┐
 //!             bounds  ─∞ .. f@3       f@3 .. m@7           m@7 .. ∞
 //! ```
 //!
@@ -38,6 +39,7 @@
 use super::arena::{Arena, Node, prefetch};
 use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, common, head, link, link_head};
 use super::bloom::Filter;
+use super::versions::Versions;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock};
 use esker_table::Trailer;
 use esker_table::key::{compare, filter_hash};
@@ -300,7 +302,12 @@ impl EntryTree {
     /// The first entry at or after `(key, trailer)`, if its key is `key`.
     #[inline]
     pub(super) fn find(&self, key: &[u8], trailer: Trailer) -> Option<Node> {
-        let position = self.position(key, trailer);
+        self.versions_after(self.position(key, trailer), key).map(|versions| versions.at(trailer))
+    }
+
+    /// The versions in the slot after the position, if their key is `key`. The leaf must cover that key.
+    #[inline(always)]
+    pub(super) fn versions_after(&self, position: TreePosition, key: &[u8]) -> Option<Versions<'_>> {
         if position.rank < position.order.count() {
             let slot = self
                 .arena
@@ -310,15 +317,15 @@ impl EntryTree {
             if link_head(slot) != head(key, position.order.skip()) {
                 return None;
             }
-            return Node::from_word(slot).filter(|&node| self.arena.key(node) == key);
         }
-        self.after(position).filter(|&node| self.arena.key(node) == key)
+        let anchor = self.after(position).filter(|&node| self.arena.key(node) == key)?;
+        Some(Versions { arena: &self.arena, anchor })
     }
 
     /// Adds an entry, and its key to the filter. The tree must not contain this key with this trailer.
     #[inline]
     pub(super) fn insert(&self, key: &[u8], trailer: Trailer, value: &[u8], filter: &Filter) {
-        let node = self.arena.node(false, key, trailer, value);
+        let node = self.arena.node(key, trailer, value);
         // Load the filter word before the search, so that it reaches the CPU cache during the search. Update the word just
         // before the leaf's slots, because each atomic update waits for all earlier writes. The key must be in the filter
         // before the insert returns.
@@ -326,7 +333,7 @@ impl EntryTree {
         let target = SearchKey { key, trailer };
         let mut position = self.insert_position(target);
         prepared.add();
-        while !self.add(position, node, target) && !self.add_by_splitting(node, target) {
+        while !self.add(position, node, target) {
             position = self.insert_position(target);
         }
     }
@@ -371,35 +378,29 @@ impl EntryTree {
         is_less.then_some(TreePosition { leaf, order, rank })
     }
 
-    /// Adds an entry to the leaf that covers it, if the leaf has a free slot.
+    /// Adds an entry at its position. Returns `false` if another thread has changed the leaf since the search.
     #[inline]
     fn add(&self, position: TreePosition, node: Node, target: SearchKey<'_>) -> bool {
-        let words = self.arena.block(position.leaf);
-        let mut order = position.order;
-        let link = link(head(target.key, order.skip()), node.word());
-        let mut rank = Some(position.rank);
-        loop {
-            let count = order.count();
-            if count == FANOUT {
-                return false;
-            }
-            match words.slot(count).compare_exchange(0, link, Ordering::AcqRel, Ordering::Acquire) {
-                Ok(_) => {
-                    self.put_in_order(words, order, rank, target);
-                    return true;
-                }
-                // Another thread has claimed this slot. Make sure that it is in the order, and try the next
-                // one.
-                Err(other) => {
-                    if let Some(node) = Node::from_word(other) {
-                        let (key, trailer) = (self.arena.key(node), self.arena.trailer(node));
-                        self.put_in_order(words, order, None, SearchKey { key, trailer });
-                    }
-                    order = SlotOrder(words.order.load(Ordering::Acquire));
-                    rank = None;
-                }
+        if let Some(versions) = self.versions_after(position, target.key) {
+            versions.add(node);
+            return true;
+        }
+        let TreePosition { leaf, order, rank } = position;
+        if order.count() == FANOUT {
+            return self.add_by_splitting(leaf, node, target);
+        }
+        let (words, link) = (self.arena.block(leaf), link(head(target.key, order.skip()), node.word()));
+        let claimed =
+            words.slot(order.count()).compare_exchange(0, link, Ordering::AcqRel, Ordering::Acquire);
+        match claimed.err().and_then(Node::from_word) {
+            None => self.put_in_order(words, order, Some(rank), target),
+            // Another thread has claimed the slot, perhaps for the same key. The next search must see its entry.
+            Some(other) => {
+                let (key, trailer) = (self.arena.key(other), self.arena.trailer(other));
+                self.put_in_order(words, order, None, SearchKey { key, trailer });
             }
         }
+        claimed.is_ok()
     }
 
     /// Adds the next slot, which a writer has just claimed, to the order word. `target` is that slot's key, and `rank` is
@@ -415,11 +416,11 @@ impl EntryTree {
 
     /// Adds an entry to a full leaf. Returns `false` if another thread has split the leaf meanwhile.
     #[cold]
-    fn add_by_splitting(&self, node: Node, target: SearchKey<'_>) -> bool {
+    fn add_by_splitting(&self, leaf: Block, node: Node, target: SearchKey<'_>) -> bool {
         let _guard = lock(&self.splitting);
         let mut path = [(Block::at(0), 0); LEVELS];
         let position = self.descend(target, |level, block, rank| path[level] = (block, rank));
-        if position.order.count() < FANOUT {
+        if position.leaf != leaf {
             return false;
         }
         let root_level = (self.root.load(Ordering::Relaxed) >> 32) as usize;

@@ -98,7 +98,7 @@ impl ReadState {
             })
         });
         for (mut source, bounds) in
-            memtables.map(|memtable| (Source::memtable(memtable), bounds.clone())).chain(in_tables)
+            memtables.map(|memtable| (Source::memtable(memtable, None), bounds.clone())).chain(in_tables)
         {
             source.seek(bounds.lower().unwrap_or_default(), Trailer::FIRST)?;
             while source.valid() && !bounds.is_above(source.key()) {

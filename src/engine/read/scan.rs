@@ -33,7 +33,7 @@ impl ReadState {
             for index in memtable.range_delete_indexes(snapshot) {
                 tombstones.add_memtable(sources.len(), index);
             }
-            sources.push(Source::memtable(memtable));
+            sources.push(Source::memtable(memtable, Some(snapshot)));
         }
         let largest = self.runs.iter().map(|view| view.entries()).max().unwrap_or(0);
         for view in &*self.runs {

@@ -39,10 +39,11 @@ macro_rules! either {
 }
 
 impl Source {
-    /// The entries of a memtable.
-    pub(crate) fn memtable(memtable: &Arc<Memtable>) -> Source {
+    /// The entries of a memtable: all, or those that a scan [at `snapshot`](Memtable::cursor_at) needs.
+    pub(crate) fn memtable(memtable: &Arc<Memtable>, snapshot: Option<SeqNo>) -> Source {
+        let cursor = snapshot.map_or_else(|| memtable.cursor(), |snapshot| memtable.cursor_at(snapshot));
         let max_seqno = memtable.max_seqno();
-        Source::Memtable(MemtableSource { cursor: memtable.cursor(), after_last: false, max_seqno })
+        Source::Memtable(MemtableSource { cursor, after_last: false, max_seqno })
     }
 
     /// The entries of a sorted run, from its tables that overlap `bounds`. `largest` is the number of entries

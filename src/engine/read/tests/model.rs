@@ -166,7 +166,7 @@ fn merged(random: &mut Random, state: &Arc<ReadState>) {
     let sources = || -> Vec<Source> {
         let options = esker_table::ReadOptions::default();
         let levels = state.runs().iter().map(|v| Source::level(v.clone(), Bounds::all(), &options, 0));
-        state.memtables().map(Source::memtable).chain(levels).collect()
+        state.memtables().map(|memtable| Source::memtable(memtable, None)).chain(levels).collect()
     };
     let mut all = Vec::new();
     for source in sources() {
