@@ -129,7 +129,25 @@ impl fmt::Debug for Trailer {
 /// Compares two internal keys: user key ascending, trailer descending.
 #[inline]
 pub fn compare(a_key: &[u8], a: Trailer, b_key: &[u8], b: Trailer) -> Ordering {
-    a_key.cmp(b_key).then_with(|| b.cmp(&a))
+    compare_bytes(a_key, b_key).then_with(|| b.cmp(&a))
+}
+
+/// `a.cmp(b)`. For keys of a few words, a call of `memcmp` would take longer than the comparison.
+#[inline(always)]
+fn compare_bytes(a: &[u8], b: &[u8]) -> Ordering {
+    const WORD: usize = size_of::<u64>();
+    let len = a.len().min(b.len());
+    if !(WORD..=3 * WORD).contains(&len) {
+        return a.cmp(b);
+    }
+    // The words may overlap.
+    for at in [0, WORD.min(len - WORD), len - WORD] {
+        let (of_a, of_b) = (head(&a[at..at + WORD]), head(&b[at..at + WORD]));
+        if of_a != of_b {
+            return of_a.cmp(&of_b);
+        }
+    }
+    a.len().cmp(&b.len())
 }
 
 /// The first eight bytes of a key as a big-endian number, padded with zero bytes.
@@ -195,6 +213,16 @@ impl<'a> LookupKey<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn words_give_the_order_of_bytes() {
+        let keys =
+            (0..28).flat_map(|len| (0..=len).map(move |at| (0..len).map(move |i| u8::from(i == at) << 7)));
+        let keys = Vec::from_iter(keys.map(Vec::from_iter));
+        for a in &keys {
+            assert!(keys.iter().all(|b| compare_bytes(a, b) == a.cmp(b)), "{a:?}");
+        }
+    }
 
     #[test]
     fn newest_version_sorts_first() {

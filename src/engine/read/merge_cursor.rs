@@ -1,6 +1,6 @@
 //! [`MergeCursor`]: merges the entries of several sources in internal key order, in both directions.
 //!
-//! It uses a loser tree over key *heads* (the first eight bytes of a key, as a number). Each inner node stores the source that
+//! It uses a loser tree over key *heads* (the first 32 bytes of a key, as numbers). Each inner node stores the source that
 //! lost there, so a step compares along one path only. Most comparisons need only the heads, which are machine words. One source
 //! needs no comparison, and two sources need one. Usually one run has most of the entries. While it leads, it is compared only with
 //! the nearest other source, the *rival*, and the tree stays as it is.
@@ -19,11 +19,36 @@ use crate::error::{Error, Result};
 use esker_table::{SeqNo, Slice, Trailer, key};
 use std::path::Path;
 
-/// What a comparison checks first: the first eight bytes of a source's current key, and whether the source has a current entry.
+const WORD: usize = size_of::<u64>();
+const HEAD_WORDS: usize = 4;
+
+/// What a comparison needs of a source's current entry, unless its key is long.
 #[derive(Clone, Copy, Debug, Default)]
 struct SourceHead {
-    head: u64,
+    /// The first bytes of the key, big-endian and padded with zeros.
+    words: [u64; HEAD_WORDS],
+    len: usize,
+    trailer: Trailer,
+    /// Whether the source has a current entry.
     live: bool,
+}
+
+impl SourceHead {
+    #[inline(always)]
+    fn of(key: &[u8], trailer: Trailer) -> SourceHead {
+        let mut words = [0; HEAD_WORDS];
+        match key.len().checked_sub(WORD) {
+            None => words[0] = key::head(key),
+            Some(last) => {
+                for (i, word) in words.iter_mut().enumerate() {
+                    // A word that would pass the end is read from further left, and shifted.
+                    let at = last.min(i * WORD);
+                    *word = key::head(&key[at..at + WORD]).unbounded_shl(u8::BITS * (i * WORD - at) as u32);
+                }
+            }
+        }
+        SourceHead { words, len: key.len(), trailer, live: true }
+    }
 }
 
 /// The entries of several sources, with all versions of every key. If two sources hold the same internal key,
@@ -326,7 +351,7 @@ impl MergeCursor {
     fn look(&mut self, i: usize) {
         let source = &self.sources[i];
         self.heads[i] = if source.valid() {
-            SourceHead { head: key::head(source.key()), live: true }
+            SourceHead::of(source.key(), source.trailer())
         } else {
             SourceHead::default()
         };
@@ -335,15 +360,19 @@ impl MergeCursor {
     /// Whether the entry of source `a` comes before that of `b` in the cursor's direction.
     #[inline]
     fn before(&self, a: usize, b: usize) -> bool {
-        let (x, y) = (self.heads[a], self.heads[b]);
+        let (x, y) = (&self.heads[a], &self.heads[b]);
         if !(x.live && y.live) {
             return x.live;
         }
-        if x.head != y.head {
-            return (x.head < y.head) == self.forward;
+        if let Some((of_a, of_b)) = x.words.iter().zip(&y.words).find(|(of_a, of_b)| of_a != of_b) {
+            return (of_a < of_b) == self.forward;
         }
-        let (a_source, b_source) = (&self.sources[a], &self.sources[b]);
-        let order = key::compare(a_source.key(), a_source.trailer(), b_source.key(), b_source.trailer());
+        let by_key = if x.len.min(y.len) <= HEAD_WORDS * WORD {
+            x.len.cmp(&y.len)
+        } else {
+            self.sources[a].key().cmp(self.sources[b].key())
+        };
+        let order = by_key.then(y.trailer.cmp(&x.trailer));
         order.then(a.cmp(&b)).is_lt() == self.forward
     }
 
