@@ -148,7 +148,12 @@ impl Gaps {
 
     /// The current gaps. A reader must load its sequence number before this call, or it must not use the result.
     pub(crate) fn list(&self) -> Option<Arc<GapList>> {
-        (self.state.0.load(Ordering::Acquire) & 1 != 0).then(|| self.list.load())
+        self.has_any().then(|| self.list.load())
+    }
+
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.state.0.load(Ordering::Acquire) & 1 != 0
     }
 
     /// Registers a new active memtable. Called before anybody writes to it.
@@ -178,7 +183,7 @@ impl Gaps {
 
     #[inline(never)]
     fn cut(&self, key: &[u8]) {
-        if !self.list.load().holds(key) {
+        if !self.list.with(|list| list.holds(key)) {
             return;
         }
         let mut changing = lock(&self.changing);
@@ -303,6 +308,11 @@ impl Gap {
 }
 
 impl GapList {
+    /// To record another gap copies the list. That takes about as long as this many steps of a scan.
+    pub(crate) fn steps_to_copy(&self) -> u64 {
+        self.gaps.len() as u64 / 2
+    }
+
     /// The index of the first gap that ends after the key.
     fn first_after(&self, key: &[u8]) -> usize {
         self.gaps.partition_point(|gap| &*gap.end <= key)

@@ -82,30 +82,9 @@ impl SkippedDeletes {
     /// Called for each deleted key. If the key lies in a known gap, returns where to continue: at the returned
     /// key when going forwards, before it when going backwards. Looks for a gap only now and then, unless `must_look` is set.
     pub(crate) fn step(&mut self, key: &[u8], forward: bool, must_look: bool) -> Option<&[u8]> {
-        if must_look || self.steps < 2 || self.steps.is_multiple_of(LOOK_UP_EVERY) {
-            let known = match self.known.take() {
-                Some(known) => known,
-                None => self.gaps_by_now(),
-            };
-            let around = known
-                .iter()
-                .flatten()
-                .find_map(|known| known.around(key, self.point.seqno, self.point.millis));
-            let is_known = around.is_some();
-            if let Some((start, end)) = around {
-                // The entries between two gaps are recorded even if they are few, so that the gaps can join.
-                let (near, far) = if forward { (start, end) } else { (end, start) };
-                if self.begun && (self.steps >= WORTH_NOTING || (self.at_gap && self.steps > 0)) {
-                    self.note(near, forward);
-                }
-                put(&mut self.from, far);
-                self.count();
-                (self.begun, self.at_gap, self.steps) = (true, true, 0);
-            }
-            self.known = Some(known);
-            if is_known {
-                return Some(&self.from);
-            }
+        let looks = must_look || self.steps < 2 || self.steps.is_multiple_of(LOOK_UP_EVERY);
+        if looks && self.enter_gap(key, forward) {
+            return Some(&self.from);
         }
         if !self.begun {
             put(&mut self.from, key);
@@ -117,6 +96,43 @@ impl SkippedDeletes {
         put(&mut self.last, key);
         (self.steps, self.has_jumped) = (self.steps + 1, false);
         None
+    }
+
+    /// Whether a known gap holds `key`. A seek forwards then goes to [its end](Self::series_start) at once.
+    #[inline]
+    pub(crate) fn skips_seek(&mut self, key: &[u8]) -> bool {
+        self.state.active().gaps().is_some_and(|gaps| gaps.has_any()) && self.enter_gap(key, true)
+    }
+
+    pub(crate) fn series_start(&self) -> &[u8] {
+        &self.from
+    }
+
+    /// Notes that a seek forwards to `key` has landed on a delete. A gap begins at `key` then, so that the next
+    /// such seek finds it before it asks any source.
+    pub(crate) fn begin_at(&mut self, key: &[u8]) {
+        put(&mut self.from, key);
+        self.begun = true;
+    }
+
+    /// If `key` lies in a known gap, begins a new series at its far end, and returns `true`.
+    fn enter_gap(&mut self, key: &[u8], forward: bool) -> bool {
+        let known = self.known.take().unwrap_or_else(|| self.gaps_by_now());
+        let around =
+            known.iter().flatten().find_map(|known| known.around(key, self.point.seqno, self.point.millis));
+        let is_known = around.is_some();
+        if let Some((start, end)) = around {
+            // The entries between two gaps are recorded even if they are few, so that the gaps can join.
+            let (near, far) = if forward { (start, end) } else { (end, start) };
+            if self.begun && (self.steps >= WORTH_NOTING || (self.at_gap && self.steps > 0)) {
+                self.note(near, forward);
+            }
+            put(&mut self.from, far);
+            self.count();
+            (self.begun, self.at_gap, self.steps) = (true, true, 0);
+        }
+        self.known = Some(known);
+        is_known
     }
 
     /// Notes that the key of the last step begins a jump to `to`, over this many range tombstones.
@@ -136,7 +152,8 @@ impl SkippedDeletes {
 
     #[cold]
     fn end_begun(&mut self, live: Option<&[u8]>, forward: bool) {
-        if self.steps >= WORTH_NOTING {
+        let cost = self.known.iter().flatten().flatten().map(|list| list.steps_to_copy()).sum();
+        if self.steps >= WORTH_NOTING.max(cost) {
             let mut to = std::mem::take(&mut self.last);
             match live {
                 Some(live) if forward => put(&mut to, live),

@@ -208,12 +208,25 @@ impl VisibleCursor {
         if self.bounds.is_empty() {
             return self.end(Position::AfterLast);
         }
-        let placed = match self.bounds.lower().inspect(|lower| self.state().before_seek(lower, &self.options))
-        {
-            Some(lower) => self.merge.seek(lower, Trailer::FIRST),
-            None => self.merge.first(),
-        };
-        placed.map_err(|e| self.fail(e))?;
+        if self.bounds.lower().is_some() {
+            return self.seek_forward(None);
+        }
+        self.merge.first().map_err(|e| self.fail(e))?;
+        self.find_forward(false)
+    }
+
+    /// Moves to the first key at or after `key`, which is within the bounds. `None` means the lower bound.
+    fn seek_forward(&mut self, key: Option<&[u8]>) -> Result<bool> {
+        let key = key.or(self.bounds.lower()).unwrap_or_default();
+        let is_in_gap = self.skipped.skips_seek(key);
+        let target = if is_in_gap { self.bounds.clamp(self.skipped.series_start(), true) } else { key };
+        self.skipped.state().before_seek(target, &self.options);
+        if let Err(error) = self.merge.seek(target, Trailer::lookup(self.point.seqno)) {
+            return Err(self.fail(error));
+        }
+        if !is_in_gap && self.merge.valid() && is_delete(self.merge.trailer()) {
+            self.skipped.begin_at(key);
+        }
         self.find_forward(false)
     }
 
@@ -240,9 +253,7 @@ impl VisibleCursor {
         if self.bounds.is_above(key) {
             return self.end(Position::AfterLast);
         }
-        self.state().before_seek(key, &self.options);
-        self.merge.seek(key, Trailer::lookup(self.point.seqno)).map_err(|e| self.fail(e))?;
-        self.find_forward(false)
+        self.seek_forward(Some(key))
     }
 
     /// Moves to the last key at or before `key`.
