@@ -97,7 +97,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/memtable",
-        "block gaps < arena < bloom range_delete_index versions < range_deletes tree < cursor",
+        "block gaps < arena < bloom range_delete_index versions < range_deletes tree < cursor inserter",
     ),
     ("src/engine/operator", "built_in operands"),
     ("src/engine/options", "chosen lent"),

@@ -200,7 +200,7 @@ fn loom_range_deletions_are_seen_once_inserted() {
         assert_eq!(memtable.range_deletes().map(|range| range.2).collect::<Vec<_>>(), [2, 1]);
         assert!(
             memtable
-                .range_delete_indexes(MAX_SEQNO)
+                .range_delete_indexes(MAX_SEQNO, |_, _| true)
                 .iter()
                 .any(|cut| cut.interval(b"c", MAX_SEQNO).seqno == Some(2))
         );

@@ -9,6 +9,7 @@
 //! | `bloom` | a Bloom filter of the keys |
 //! | `range_deletes` | the range deletes |
 //! | [`RangeDeleteIndex`] | an index of some range deletes |
+//! | [`Inserter`] | the inserts of one batch |
 //! | [`MemtableCursor`] | iteration in both directions |
 //! | [`Gaps`] | key ranges in which a reader found only deleted entries |
 //!
@@ -26,6 +27,7 @@ mod block;
 mod bloom;
 mod cursor;
 mod gaps;
+mod inserter;
 mod range_delete_index;
 mod range_deletes;
 mod tree;
@@ -38,11 +40,13 @@ mod tests;
 
 pub(crate) use cursor::MemtableCursor;
 pub(crate) use gaps::{FoundGap, GapList, Gaps};
+pub(crate) use inserter::Inserter;
 pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 
 use crate::entry::{Entry, is_lasting, is_range_delete};
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
 use arena::Arena;
+use block::Block;
 use bloom::Filter;
 use esker_table::{Found, LookupKey, SeqNo, Trailer};
 use gaps::GapsLink;
@@ -170,11 +174,31 @@ impl Memtable {
     /// the end.
     #[inline]
     pub(crate) fn insert(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
-        if is_range_delete(trailer) {
+        self.insert_near(user_key, trailer, value, || None);
+    }
+
+    /// Like [`insert`](Self::insert). `near` may name a leaf to try first. Returns the entry's leaf.
+    #[inline]
+    fn insert_near(
+        &self,
+        user_key: &[u8],
+        trailer: Trailer,
+        value: &[u8],
+        near: impl Fn() -> Option<Block>,
+    ) -> Option<Block> {
+        let leaf = if is_range_delete(trailer) {
             self.range_deletes.insert(user_key, trailer.seqno(), value);
+            None
         } else {
-            self.tree.insert(user_key, trailer, value, &self.filter);
-        }
+            Some(self.tree.insert(user_key, trailer, value, &self.filter, near))
+        };
+        self.count(user_key, trailer, value);
+        leaf
+    }
+
+    /// Updates the counters and the gaps for an entry that was just inserted.
+    #[inline(always)]
+    fn count(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
         // `SeqCst` orders this update against readers that are recording a gap. See the `gaps` module.
         self.written.0.max_seqno.fetch_max(trailer.seqno(), Ordering::SeqCst);
         if is_lasting(trailer) {
@@ -194,16 +218,6 @@ impl Memtable {
                 self.note_put(user_key);
             }
             _ => self.note_put(user_key),
-        }
-    }
-
-    /// Starts to load what the inserts of `keys` will need. Does nothing if the memtable is small enough for the processor's cache, or if
-    /// the keys ascend, and so probably share their leaves.
-    pub(crate) fn prefetch_for<const N: usize>(&self, keys: &[&[u8]; N]) {
-        const CACHED_ENTRIES: u64 = 16 << 10;
-        if self.arena.nodes() > CACHED_ENTRIES && !keys.is_sorted() {
-            keys.iter().for_each(|key| self.filter.prefetch(esker_table::key::filter_hash(key)));
-            self.tree.prefetch_leaves(keys);
         }
     }
 
@@ -231,9 +245,13 @@ impl Memtable {
         (share * self.entries().saturating_sub(self.range_deletes.count()) as f64) as u64
     }
 
-    /// Returns indexes of the range deletes that a scan at `snapshot` sees.
-    pub(crate) fn range_delete_indexes(&self, snapshot: SeqNo) -> Vec<Arc<RangeDeleteIndex>> {
-        self.range_deletes.indexes(snapshot)
+    /// Returns indexes of the range deletes that a scan at `snapshot` sees. Those that it never `meets` may be missing.
+    pub(crate) fn range_delete_indexes(
+        &self,
+        snapshot: SeqNo,
+        meets: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> Vec<Arc<RangeDeleteIndex>> {
+        self.range_deletes.indexes(snapshot, meets)
     }
 
     /// The number of range deletes.

@@ -186,11 +186,21 @@ impl RangeDeletes {
     }
 
     /// Returns indexes of all tombstones that a scan at `snapshot` sees. Builds a temporary index for the few tombstones
-    /// that are not in a run yet.
-    pub(super) fn indexes(&self, snapshot: SeqNo) -> Vec<Arc<RangeDeleteIndex>> {
+    /// that are not in a run yet, if the scan `meets` the range from their start to their end.
+    pub(super) fn indexes(
+        &self,
+        snapshot: SeqNo,
+        meets: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> Vec<Arc<RangeDeleteIndex>> {
+        if self.is_empty() {
+            return Vec::new();
+        }
         let runs = self.runs.load();
-        let mut loose =
-            self.loose(&runs).filter(|&node| self.arena.trailer(node).seqno() <= snapshot).peekable();
+        let mut loose = self
+            .loose(&runs)
+            .filter(|&node| self.arena.trailer(node).seqno() <= snapshot)
+            .filter(|&node| meets(self.arena.key(node), self.arena.value(node)))
+            .peekable();
         let loose = loose.peek().is_some().then(|| Arc::new(RangeDeleteIndex::new(&self.arena, loose)));
         let seen = runs.iter().rev().filter(|run| !run.index.is_hidden_from(snapshot));
         loose.into_iter().chain(seen.map(|run| run.index.clone())).collect()

@@ -156,7 +156,10 @@ fn an_empty_memtable_has_nothing() {
     assert!(memtable.is_empty() && memtable.bytes_used() == 0);
     assert!(memtable.get(&LookupKey::new(b"", MAX_SEQNO)).is_none());
     assert_eq!(memtable.covering_tombstone(b"a", MAX_SEQNO), None);
-    assert!(memtable.range_deletes().next().is_none() && memtable.range_delete_indexes(MAX_SEQNO).is_empty());
+    assert!(
+        memtable.range_deletes().next().is_none()
+            && memtable.range_delete_indexes(MAX_SEQNO, |_, _| true).is_empty()
+    );
     let mut cursor = memtable.cursor();
     assert!(!cursor.first() && !cursor.last() && !cursor.next() && !cursor.prev());
     assert!(!cursor.seek(b"", Trailer::FIRST) && !cursor.seek_before(b"\xff", Trailer::LAST));
@@ -236,7 +239,7 @@ fn ranges(model: &[RangeTombstone]) -> impl Iterator<Item = (&[u8], &[u8], u64)>
 /// reaches.
 fn cuts_agree(memtable: &Memtable, model: &[RangeTombstone], random: &mut Random) {
     let snapshot = random.below(model.len() as u64 + 2);
-    let cuts = memtable.range_delete_indexes(snapshot);
+    let cuts = memtable.range_delete_indexes(snapshot, |_, _| true);
     let key_of = |n: u64| (n as u16).to_be_bytes();
     let within = |key: &[u8; 2], start: Option<&[u8]>, end: Option<&[u8]>| {
         start.is_none_or(|start| start <= &key[..]) && end.is_none_or(|end| &key[..] < end)
@@ -278,7 +281,7 @@ fn nested_range_deletions_take_little_more_than_their_number() {
                 memtable.insert(&i.to_be_bytes(), trailer, &n.to_be_bytes());
             }
         }
-        let cuts = memtable.range_delete_indexes(MAX_SEQNO);
+        let cuts = memtable.range_delete_indexes(MAX_SEQNO, |_, _| true);
         println!("{} bytes, {} cuts", memtable.bytes_used(), cuts.len());
         assert!(memtable.bytes_used() < n as usize * 300, "{} bytes", memtable.bytes_used());
         assert!(cuts.len() < 20, "{} cuts", cuts.len());
@@ -492,4 +495,18 @@ fn a_scan_passes_all_versions_of_a_key_in_one_step() {
     let moves = [MemtableCursor::first, MemtableCursor::next, MemtableCursor::next, MemtableCursor::prev];
     let met = moves.map(|step| step(&mut cursor).then(|| cursor.trailer().seqno()));
     assert_eq!(met, [300, 301, 302, 301].map(Some));
+}
+
+#[test]
+fn a_batch_may_guess_the_leaves_of_its_keys_wrongly() {
+    let (memtable, mut random) = (Arc::new(Memtable::new(4 << 20)), Random::new(1));
+    // All keys look like neighbours. Some are, and some come again.
+    let keys = Vec::from_iter((0..9000).map(|i| format!("{}/the same{:02}", i / 9 % 50, random.below(99))));
+    let mut inserter = Inserter::new(&memtable);
+    for (key, seqno) in keys.iter().zip(1..) {
+        inserter.insert(key.as_bytes(), Trailer::new(seqno, Kind::Put), b"");
+    }
+    for (key, seqno) in keys.iter().zip(1..) {
+        assert_eq!(memtable.get(&LookupKey::new(key.as_bytes(), seqno)).unwrap().trailer.seqno(), seqno);
+    }
 }

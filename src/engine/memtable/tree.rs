@@ -114,6 +114,7 @@ impl EntryTree {
 
     /// Breaks a tie between equal key heads by comparing the full keys. Returns whether the slot's entry or block sorts
     /// before `target`.
+    #[inline(always)]
     fn tied_is_less(&self, slot: u64, level: usize, target: SearchKey<'_>) -> bool {
         let node = if level == 0 { Node::from_word(slot) } else { self.lower_bound(slot) };
         // A block without a lower bound comes before everything.
@@ -121,6 +122,7 @@ impl EntryTree {
     }
 
     /// The lower bound of the block in a slot.
+    #[inline]
     fn lower_bound(&self, slot: u64) -> Option<Node> {
         let block = Block::from_word(slot)?;
         Node::from_word(self.arena.block(block).bounds.load(Ordering::Relaxed))
@@ -172,8 +174,18 @@ impl EntryTree {
     /// Descends to the leaf that covers `target`. For each inner block on the way, calls `above` with the level, the block
     /// and the rank of the chosen slot.
     #[inline(always)]
-    fn descend(&self, target: SearchKey<'_>, mut above: impl FnMut(usize, Block, usize)) -> TreePosition {
-        let root = self.root.load(Ordering::Acquire);
+    fn descend(&self, target: SearchKey<'_>, above: impl FnMut(usize, Block, usize)) -> TreePosition {
+        self.descend_from(self.root.load(Ordering::Acquire), target, above)
+    }
+
+    /// The same from any block that covers `target`. It is given as `root` is, with its level.
+    #[inline(always)]
+    fn descend_from(
+        &self,
+        root: u64,
+        target: SearchKey<'_>,
+        mut above: impl FnMut(usize, Block, usize),
+    ) -> TreePosition {
         let (mut level, mut at) = ((root >> 32) as usize, root);
         loop {
             let Some(block) = Block::from_word(at) else { unreachable!("slots in use lead somewhere") };
@@ -323,19 +335,34 @@ impl EntryTree {
     }
 
     /// Adds an entry, and its key to the filter. The tree must not contain this key with this trailer.
+    /// `near` may name a leaf to try first. Returns a leaf that covers the entry.
     #[inline]
-    pub(super) fn insert(&self, key: &[u8], trailer: Trailer, value: &[u8], filter: &Filter) {
+    pub(super) fn insert(
+        &self,
+        key: &[u8],
+        trailer: Trailer,
+        value: &[u8],
+        filter: &Filter,
+        near: impl Fn() -> Option<Block>,
+    ) -> Block {
         let node = self.arena.node(key, trailer, value);
         // Load the filter word before the search, so that it reaches the CPU cache during the search. Update the word just
         // before the leaf's slots, because each atomic update waits for all earlier writes. The key must be in the filter
         // before the insert returns.
         let prepared = filter.prepare(filter_hash(key), self.arena.nodes());
         let target = SearchKey { key, trailer };
-        let mut position = self.insert_position(target);
+        let mut position = self.insert_position(target, near);
         prepared.add();
         while !self.add(position, node, target) {
-            position = self.insert_position(target);
+            position = self.position_again(position.leaf, target);
         }
+        position.leaf
+    }
+
+    /// The position of `target` after another thread has changed its leaf.
+    #[cold]
+    fn position_again(&self, leaf: Block, target: SearchKey<'_>) -> TreePosition {
+        self.descend_from(leaf.word(), target, |_, _, _| {})
     }
 
     /// Starts to load the leaves of `keys`. All keys descend together, one level at a time, so that their cache misses overlap. A split
@@ -356,8 +383,19 @@ impl EntryTree {
 
     /// The position for a new entry.
     #[inline]
-    fn insert_position(&self, target: SearchKey<'_>) -> TreePosition {
-        self.position_at_end(target).unwrap_or_else(|| self.descend(target, |_, _, _| {}))
+    fn insert_position(&self, target: SearchKey<'_>, near: impl Fn() -> Option<Block>) -> TreePosition {
+        self.position_at_end(target).unwrap_or_else(|| {
+            let leaf = near().filter(|&leaf| self.covers(leaf, target));
+            let from = leaf.map_or_else(|| self.root.load(Ordering::Acquire), Block::word);
+            self.descend_from(from, target, |_, _, _| {})
+        })
+    }
+
+    /// Whether a search for `target` would enter this block, or one that was split from it.
+    fn covers(&self, block: Block, target: SearchKey<'_>) -> bool {
+        let bounds = self.arena.block(block).bounds.load(Ordering::Relaxed);
+        Node::from_word(bounds).is_none_or(|lower| self.node_is_less(lower, target))
+            && Node::from_word(bounds >> 32).is_none_or(|upper| !self.node_is_less(upper, target))
     }
 
     /// Returns the position after the last entry if `target` belongs there. This is the fast path for keys inserted in

@@ -30,7 +30,8 @@ impl ReadState {
             if memtable.is_empty() {
                 continue;
             }
-            for index in memtable.range_delete_indexes(snapshot) {
+            let meets = |start: &[u8], end: &[u8]| !bounds.is_above(start) && !bounds.is_below(end);
+            for index in memtable.range_delete_indexes(snapshot, meets) {
                 tombstones.add_memtable(sources.len(), index);
             }
             sources.push(Source::memtable(memtable, Some(snapshot)));

@@ -7,7 +7,7 @@ use crate::conflicts::{ExpiryConflicts, RecentWrites, Searches};
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
-use crate::memtable::{Memtable, entry_bound};
+use crate::memtable::{Inserter, Memtable, entry_bound};
 use crate::options::Durability;
 use crate::watches::Watches;
 use esker_table::SeqNo;
@@ -85,13 +85,13 @@ impl Reserved {
     /// Inserts the operations and ends the reservations.
     #[inline]
     pub(super) fn insert(self, ops: &Ops<'_>, first_seqno: SeqNo) {
-        let mut rest = ops.iter().zip(first_seqno..);
         if let Reserved::Many(shares) = &self
             && let [share] = &shares[..]
         {
-            insert_groups(&share.mem, &mut rest, ops.count() as usize / GROUP);
+            insert_batch(&share.mem, ops, first_seqno);
+            return share.mem.release(share.bound);
         }
-        for (op, seqno) in rest {
+        for (op, seqno) in ops.iter().zip(first_seqno..) {
             let trailer = op.trailer(seqno);
             match &self {
                 Reserved::One(mem, _) => mem.insert(op.key, trailer, op.value),
@@ -109,14 +109,16 @@ impl Reserved {
     }
 }
 
-/// Inserts so many groups of operations. The memtable prefetches for a whole group, because an insert mostly waits for memory.
+/// Inserts a batch for one memtable. It prefetches for a whole group, because an insert mostly waits for memory.
 #[inline(never)]
-fn insert_groups<'a>(mem: &Memtable, ops: &mut impl Iterator<Item = (Op<'a>, SeqNo)>, groups: usize) {
-    for _ in 0..groups {
-        let group: [_; GROUP] = std::array::from_fn(|_| ops.next());
-        mem.prefetch_for(&group.map(|next| next.map_or(&[][..], |(op, _)| op.key)));
-        group.iter().flatten().for_each(|(op, seqno)| mem.insert(op.key, op.trailer(*seqno), op.value));
+fn insert_batch(mem: &Memtable, ops: &Ops<'_>, first_seqno: SeqNo) {
+    let (mut inserter, mut rest) = (Inserter::new(mem), ops.iter().zip(first_seqno..));
+    for _ in 0..ops.count() as usize / GROUP {
+        let group: [_; GROUP] = std::array::from_fn(|_| rest.next());
+        inserter.prefetch_for(&group.map(|next| next.map_or(&[][..], |(op, _)| op.key)));
+        group.iter().flatten().for_each(|(op, seqno)| inserter.insert(op.key, op.trailer(*seqno), op.value));
     }
+    rest.for_each(|(op, seqno)| inserter.insert(op.key, op.trailer(seqno), op.value));
 }
 
 /// What the keyspaces of a write need.
