@@ -59,6 +59,9 @@ const STEPS_PER_CUT: u64 = 8;
 /// the list has `n` gaps.
 const GAPS_PER_CUT: usize = 64;
 
+/// A new gap must save one step for so many gaps in the list.
+const GAPS_PER_STEP: usize = 6;
+
 /// The key ranges of a keyspace that are known to hold only deleted entries. Scans skip them. See the module documentation.
 pub(crate) struct Gaps {
     /// The lowest bit says whether there is any gap. The other bits count the changes of `list`. Every put reads this.
@@ -308,9 +311,9 @@ impl Gap {
 }
 
 impl GapList {
-    /// To record another gap copies the list. That takes about as long as this many steps of a scan.
+    /// To record another gap copies the list. A gap of fewer steps than this is not worth that.
     pub(crate) fn steps_to_copy(&self) -> u64 {
-        self.gaps.len() as u64 / 2
+        (self.gaps.len() / GAPS_PER_STEP) as u64
     }
 
     /// The index of the first gap that ends after the key.

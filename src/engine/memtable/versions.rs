@@ -77,6 +77,8 @@ impl Versions<'_> {
     fn around(self, trailer: Trailer) -> (Node, Node) {
         let (mut before, mut after) = (self.anchor, self.newest());
         while self.is_newer(after, trailer) {
+            // Other tests take a search for one step, as in the tree.
+            #[cfg(test)]
             crate::metrics::step();
             before = after;
             let far = self.arena.shortcut(before).filter(|&far| self.is_newer(far, trailer));

@@ -42,10 +42,10 @@ pub(super) struct ActiveMemtable {
     pub(super) bytes_of_others: usize,
 }
 
-/// The estimated memory of an entry, besides its key and value. In a memtable an entry takes 42 bytes if keys come in
-/// random order, and 34 if they ascend. During the flush, the table's filter also keeps a hash of 8 bytes for each
+/// The estimated memory of an entry, besides its key and value. In a memtable an entry takes 50 bytes if keys come in
+/// random order, and 42 if they ascend. During the flush, the table's filter also keeps a hash of 8 bytes for each
 /// entry. After a recovery, memtables are counted with their real memory use instead.
-pub(crate) const ENTRY_BYTES: usize = 48;
+pub(crate) const ENTRY_BYTES: usize = 56;
 
 /// The estimated extra memory of a range delete, compared with other entries. This is the average size per range delete of
 /// the memtable's range delete index.
@@ -54,7 +54,7 @@ const RANGE_DELETE_BYTES: usize = 128;
 /// If a range delete covers more entries of the active memtable than this, the memtable is sealed first.
 const COVERED_ENTRIES: u64 = 16 << 10;
 
-/// The number of operations in a [group](insert_groups).
+/// The number of operations in a [group](insert_batch).
 const GROUP: usize = 16;
 
 /// The estimated memory of an operation.
