@@ -10,9 +10,9 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A longer object goes up in parts. S3 takes at most [`MOST_PARTS`] of at least 5 MiB, R2 only equal ones.
+/// A longer object goes up in parts. S3 takes at most [`MAX_PARTS`] of at least 5 MiB, R2 only equal ones.
 pub(crate) const PART_BYTES: u64 = 8 << 20;
-const MOST_PARTS: u64 = 10_000;
+const MAX_PARTS: u64 = 10_000;
 
 #[derive(Default)]
 pub(crate) struct Uploads {
@@ -70,7 +70,7 @@ impl Uploads {
 
 impl Upload {
     fn send(&self, client: &Client, len: u64, content: &mut dyn io::Read) -> io::Result<()> {
-        let part_len = PART_BYTES.max(len.div_ceil(MOST_PARTS));
+        let part_len = PART_BYTES.max(len.div_ceil(MAX_PARTS));
         let mut parts = Vec::new();
         for number in 0..len.div_ceil(part_len) {
             let bytes = read_payload(content, part_len.min(len - number * part_len))?;

@@ -64,6 +64,12 @@ fn noise(seed: u64, len: u64) -> Vec<u8> {
 }
 
 #[test]
+fn a_continuous_backup_can_be_used_in_catch_unwind() {
+    fn check<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    check::<esker::tools::ContinuousBackup>();
+}
+
+#[test]
 fn everything_goes_from_thread_to_thread() {
     fn check<T: Send + Sync>() {}
     check::<Db>();

@@ -32,6 +32,7 @@ use backlog::Backlog;
 use job::Job;
 use shipper::Shipper;
 use signals::Signals;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -48,7 +49,8 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 pub struct ContinuousBackup {
     signals: Arc<Signals>,
     /// Weak, so that the memory of a closed store is freed.
-    job: Weak<Job>,
+    /// Only the drop uses it, so a panic cannot show it half changed.
+    job: AssertUnwindSafe<Weak<Job>>,
     /// The store shows it in its statistics while this exists.
     _lag: Arc<Mutex<BackupLag>>,
     /// Set if the environment has no threads. The caller of `wait` then does the work.
@@ -105,7 +107,7 @@ impl Db {
                 .and_then(|_| env.spawn("esker-backup", Box::new(move || shipper.run())))
                 .map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?;
         }
-        let job = Arc::downgrade(&job);
+        let job = AssertUnwindSafe(Arc::downgrade(&job));
         Ok(ContinuousBackup { signals, job, _lag: lag, stepped, origin: Origin::default() })
     }
 }
