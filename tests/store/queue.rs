@@ -51,6 +51,23 @@ fn a_queue_is_popped_as_fast_at_its_end_as_at_its_beginning() {
 }
 
 #[test]
+fn an_open_cursor_keeps_keys_that_later_scans_find_deleted() {
+    let env = SimEnv::new();
+    let db = Db::builder().env(Arc::new(env.clone())).open("/store").unwrap();
+    (0..100u8).for_each(|key| db.put([key], "old").unwrap());
+    db.flush().unwrap();
+    let lifetime = std::time::Duration::from_secs(1);
+    db.delete([0]).unwrap();
+    (1..100u8).for_each(|key| db.put_expiring([key], "new", lifetime).unwrap());
+    let open = [db.range(..), db.range([1]..)];
+    env.advance(2 * lifetime);
+    // This turns the expired entries into deletes.
+    db.flush().unwrap();
+    assert_eq!(db.range(..).count(), 0);
+    assert_eq!(open.map(Iterator::count), [99, 99]);
+}
+
+#[test]
 fn a_queue_with_random_keys_is_popped_as_fast() {
     let (db, mut random) = (open(), Random::new(1));
     for round in 0..4 {

@@ -59,7 +59,13 @@ impl Layers {
         self.sealed.iter().rev().map(|sealed| sealed.mem.clone()).collect()
     }
 
-    fn read_state(&self, views: Views, cache: &TableCache, ttl_buckets: &Arc<TtlBuckets>) -> Arc<ReadState> {
+    fn next_read_state(
+        &mut self,
+        views: Views,
+        cache: &TableCache,
+        ttl_buckets: &Arc<TtlBuckets>,
+    ) -> Arc<ReadState> {
+        self.context.generation += 1;
         let state = ReadState::with_views(
             self.mem.clone(),
             self.sealed_memtables(),
@@ -229,7 +235,7 @@ impl KeyspaceState {
             // Give readers the operator first, so that they can apply every operand that a writer stores.
             let mut layers = lock(&self.layers);
             layers.context.operator = Some(operator.clone());
-            self.show(&layers);
+            self.show(&mut layers);
             self.operator.get_or_init(|| operator.clone());
         }
         self.limit_backlog(&options);
@@ -319,7 +325,7 @@ impl KeyspaceState {
     /// Lets readers know that the keyspace has got or lost a time to live.
     pub(crate) fn show_ttl_buckets(&self) {
         self.note_expiring();
-        self.show(&lock(&self.layers));
+        self.show(&mut lock(&self.layers));
     }
 
     /// Must be called before anything that expires becomes visible.
@@ -404,19 +410,12 @@ impl KeyspaceState {
         self.read.store(Arc::new(state));
     }
 
-    /// Publishes a version with ingested tables to readers. Must be called before `seqno`, the tables' sequence number,
-    /// becomes visible.
+    /// Publishes a version with tables that were ingested, or made by another process. Must be called before `seqno`, the tables'
+    /// sequence number, becomes visible.
     pub(crate) fn install_ingested(&self, version: Arc<Version>, seqno: SeqNo) {
         self.gaps.iter().for_each(|gaps| gaps.forget(seqno));
         lock(&self.layers).context.ingested = seqno;
         self.install(version, 0);
-    }
-
-    /// Publishes a version that a writer in another process has made, for reads at `seqno` and later. That writer knows nothing of
-    /// the earlier reads here, so they and the later ones must not share gaps.
-    pub(crate) fn install_foreign(&self, version: Arc<Version>, seqno: SeqNo) {
-        std::mem::take(&mut lock(&self.layers).context.is_left_behind).store(true, Ordering::Release);
-        self.install_ingested(version, seqno);
     }
 
     /// The memtables that wait to be flushed, oldest first.
@@ -449,13 +448,13 @@ impl KeyspaceState {
         }
         layers.version = version.clone();
         self.backlog.note_version(&version);
-        self.read.store(layers.read_state(views, &self.cache, &self.ttl_buckets));
+        self.read.store(layers.next_read_state(views, &self.cache, &self.ttl_buckets));
     }
 
     /// Builds a read state from `layers` and publishes it to readers.
-    fn show(&self, layers: &Layers) {
+    fn show(&self, layers: &mut Layers) {
         let views = self.read_state().views_for(&layers.version);
-        self.read.store(layers.read_state(views, &self.cache, &self.ttl_buckets));
+        self.read.store(layers.next_read_state(views, &self.cache, &self.ttl_buckets));
     }
 }
 

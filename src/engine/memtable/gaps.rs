@@ -32,6 +32,8 @@
 //! Once neither is among the newest few, they are joined in any case.
 //!
 //! A gap with expired entries also has a time. Readers with an earlier instant may still see these entries, and do not use it.
+//! Keys also vanish without a write, when a compaction drops expired or filtered ones. So a gap has the *generation* of
+//! its reader's tables too, and readers of older tables do not use it.
 //!
 //! A snapshot also has gaps of its own. They need no checks, because a snapshot never changes.
 
@@ -112,9 +114,11 @@ struct Gap {
     start: Arc<[u8]>,
     /// Exclusive.
     end: Arc<[u8]>,
-    /// Readers at this sequence number or later find no key here, if they are also at the time `millis` or later.
+    /// Readers at this sequence number or later find no key here, if they are also at the time `millis` and the
+    /// `generation`, or later.
     seqno: SeqNo,
     millis: u64,
+    generation: u64,
     /// The approximate number of entries that readers stepped over to find this gap. If the list of gaps was full, this also
     /// includes the steps of earlier gaps that did not fit; see `has_room`.
     steps: u64,
@@ -140,6 +144,8 @@ pub(crate) struct FoundGap<'a> {
     pub(crate) seqno: SeqNo,
     /// The reader's time in milliseconds since 1970, or 0 if the range is empty at any time.
     pub(crate) millis: u64,
+    /// The generation of the reader's tables.
+    pub(crate) generation: u64,
 }
 
 impl Gaps {
@@ -275,6 +281,7 @@ impl FoundGap<'_> {
             end: self.end.into(),
             seqno: self.seqno,
             millis: self.millis,
+            generation: self.generation,
             steps: self.steps,
             cuts: self.steps / STEPS_PER_CUT,
         }
@@ -294,6 +301,7 @@ impl Gap {
             end: self.end.max(other.end),
             seqno: self.seqno.max(other.seqno),
             millis: self.millis.max(other.millis),
+            generation: self.generation.max(other.generation),
             steps,
             // Both parts of a cut gap keep its allowance, so the sum alone would grow without end.
             cuts: self.cuts.saturating_add(other.cuts).min(steps / STEPS_PER_CUT),
@@ -304,7 +312,7 @@ impl Gap {
     /// no longer use the older gap. So the gaps are joined only if their instants are equal, or if the newer one
     /// hides at least as many entries.
     fn joins(&self, other: &Gap) -> bool {
-        let instant = |gap: &Gap| (gap.seqno, gap.millis);
+        let instant = |gap: &Gap| (gap.seqno, gap.millis, gap.generation);
         let (older, newer) = if instant(self) <= instant(other) { (self, other) } else { (other, self) };
         newer.steps >= older.steps || instant(newer) == instant(older)
     }
@@ -325,10 +333,17 @@ impl GapList {
         self.unconfirmed.iter().chain(self.gaps.get(self.first_after(key))).any(|gap| gap.holds(key))
     }
 
-    /// Returns the largest range around `key` that is known to be empty for a reader at `seqno` and the time `millis`. The
-    /// range may span adjacent gaps.
-    pub(crate) fn around(&self, key: &[u8], seqno: SeqNo, millis: u64) -> Option<(&[u8], &[u8])> {
-        let is_usable = |gap: &&Gap| gap.seqno <= seqno && gap.millis <= millis;
+    /// Returns the largest range around `key` that is known to be empty for a reader at `seqno`, the time `millis` and this
+    /// `generation`. The range may span adjacent gaps.
+    pub(crate) fn around(
+        &self,
+        key: &[u8],
+        seqno: SeqNo,
+        millis: u64,
+        generation: u64,
+    ) -> Option<(&[u8], &[u8])> {
+        let is_usable =
+            |gap: &&Gap| gap.seqno <= seqno && gap.millis <= millis && gap.generation <= generation;
         let at = self.first_after(key);
         let gap = self.gaps.get(at).filter(|gap| is_usable(gap) && gap.holds(key))?;
         let (mut start, mut end) = (&gap.start, &gap.end);

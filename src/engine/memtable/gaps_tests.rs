@@ -10,13 +10,13 @@ fn found(start: &str, end: &str, steps: u64, seqno: SeqNo) -> (Vec<u8>, Vec<u8>,
 }
 
 fn keep(gaps: &Gaps, (start, end, steps, seqno): (Vec<u8>, Vec<u8>, u64, SeqNo)) {
-    gaps.keep(&FoundGap { start: &start, end: &end, steps, seqno, millis: 0 });
+    gaps.keep(&FoundGap { start: &start, end: &end, steps, seqno, millis: 0, generation: 0 });
 }
 
 fn around(gaps: &Gaps, key: &str, seqno: SeqNo) -> Option<(String, String)> {
     let list = gaps.list()?;
     let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
-    list.around(key.as_bytes(), seqno, 0).map(|(start, end)| (text(start), text(end)))
+    list.around(key.as_bytes(), seqno, 0, 0).map(|(start, end)| (text(start), text(end)))
 }
 
 fn gap(start: &str, end: &str) -> Option<(String, String)> {
@@ -99,7 +99,7 @@ fn a_gap_is_confirmed_by_the_reader_that_has_shown_it() {
                 let _ = may_go.recv();
                 None::<&Arc<Memtable>>
             };
-            let found = FoundGap { start: b"a", end, steps: 20, seqno, millis: 0 };
+            let found = FoundGap { start: b"a", end, steps: 20, seqno, millis: 0, generation: 0 };
             let reader = scope.spawn(move || gaps.learn(&found, (0, seqno), std::iter::from_fn(look)));
             let _ = is_shown.recv();
             move || {
@@ -130,7 +130,14 @@ fn what_a_reader_missed_is_no_gap() {
         memtable.release(entry_bound(key.len(), 0));
     };
     let learn = |start: &str, end: &str, seqno| {
-        let found = FoundGap { start: start.as_bytes(), end: end.as_bytes(), steps: 20, seqno, millis: 0 };
+        let found = FoundGap {
+            start: start.as_bytes(),
+            end: end.as_bytes(),
+            steps: 20,
+            seqno,
+            millis: 0,
+            generation: 0,
+        };
         memtable.learn_gap(&found, seqno, std::iter::once(&memtable));
     };
     put(b"c", 1, Kind::Put);
@@ -159,7 +166,7 @@ fn a_gap_from_before_an_ingestion_comes_too_late() {
     let gaps = Arc::new(Gaps::new());
     memtable.join(&gaps);
     let learn = |seqno| {
-        let found = FoundGap { start: b"a", end: b"f", steps: 20, seqno, millis: 0 };
+        let found = FoundGap { start: b"a", end: b"f", steps: 20, seqno, millis: 0, generation: 0 };
         memtable.learn_gap(&found, seqno, std::iter::once(&memtable));
     };
     learn(5);

@@ -15,7 +15,7 @@ use crate::value_tables::ValueTables;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{LookupKey, ReadOptions, SeqNo};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 /// A prime, so that the sample does not follow a program that seeks in a fixed pattern.
 const SAMPLED: u64 = 127;
@@ -56,8 +56,8 @@ pub(crate) struct ReadContext {
     /// The sequence number of the memtable that was flushed last. 0 if none was since the store was opened.
     pub(crate) flushed: SeqNo,
     pub(crate) operator: Option<Arc<dyn MergeOperator>>,
-    /// Set when a reader in another process moves on to tables that may lack keys of this state. The keyspace's gaps are then theirs.
-    pub(crate) is_left_behind: Arc<AtomicBool>,
+    /// Counts the changes of the tables and of the time to live. Later generations may lack keys that no write has deleted.
+    pub(crate) generation: u64,
 }
 
 impl ReadState {

@@ -1,17 +1,16 @@
 //! [`SkippedDeletes`]: the deleted entries that a scan steps over.
 //!
 //! When a scan has stepped over a long series of deleted entries, it records their range as a
-//! [gap](crate::memtable::Gaps). It also jumps over gaps that earlier scans recorded. Only scans that meet
-//! deleted entries pay for this.
+//! [gap](crate::memtable::Gaps). It also jumps over gaps that earlier scans recorded. It looks for one at each
+//! seek forwards, and at deleted entries.
 
 use super::point::ReadPoint;
 use super::read_state::ReadState;
 use super::snapshot_list::SnapshotGuard;
 use crate::memtable::{FoundGap, GapList};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-/// A series of deleted entries is recorded as a gap if it has at least this many entries. Small in tests, so that short histories
+/// A series of deleted entries needs at least this many entries to be recorded as a gap. Small in tests, so that short histories
 /// have gaps.
 const WORTH_NOTING: u64 = if cfg!(test) { 2 } else { 16 };
 
@@ -28,7 +27,7 @@ pub(crate) struct SkippedDeletes {
     has_met_expired: bool,
     /// Whether the scan skips damage. It then cannot tell that a range is empty.
     skips_damage: bool,
-    /// The known gaps of the snapshot and of the keyspace. Loaded at the first deleted entry.
+    /// The known gaps of the snapshot and of the keyspace. Loaded at the first look.
     known: Option<[Option<Arc<GapList>>; 2]>,
     /// The number of entries stepped over in the current series.
     steps: u64,
@@ -118,8 +117,11 @@ impl SkippedDeletes {
     /// If `key` lies in a known gap, begins a new series at its far end, and returns `true`.
     fn enter_gap(&mut self, key: &[u8], forward: bool) -> bool {
         let known = self.known.take().unwrap_or_else(|| self.gaps_by_now());
-        let around =
-            known.iter().flatten().find_map(|known| known.around(key, self.point.seqno, self.point.millis));
+        let generation = self.state.context.generation;
+        let around = known
+            .iter()
+            .flatten()
+            .find_map(|known| known.around(key, self.point.seqno, self.point.millis, generation));
         let is_known = around.is_some();
         if let Some((start, end)) = around {
             // The entries between two gaps are recorded even if they are few, so that the gaps can join.
@@ -186,8 +188,7 @@ impl SkippedDeletes {
     /// The gaps that this scan may use.
     fn gaps_by_now(&self) -> [Option<Arc<GapList>>; 2] {
         let Some(gaps) = self.state.active().gaps() else { return [None, None] };
-        let shared = gaps.list().filter(|_| !self.state.context.is_left_behind.load(Ordering::Acquire));
-        [self.snapshot.as_ref().and_then(|snapshot| snapshot.gaps(gaps).list()), shared]
+        [self.snapshot.as_ref().and_then(|snapshot| snapshot.gaps(gaps).list()), gaps.list()]
     }
 
     /// Records the series up to `to` as a gap.
@@ -197,7 +198,8 @@ impl SkippedDeletes {
         }
         let (start, end) = if forward { (&*self.from, to) } else { (to, &*self.from) };
         let millis = if self.has_met_expired { self.point.millis } else { 0 };
-        let found = FoundGap { start, end, steps: self.steps, seqno: self.point.seqno, millis };
+        let generation = self.state.context.generation;
+        let found = FoundGap { start, end, steps: self.steps, seqno: self.point.seqno, millis, generation };
         let active = self.state.active();
         if let (Some(snapshot), Some(gaps)) = (&self.snapshot, active.gaps()) {
             snapshot.gaps(gaps).keep(&found);

@@ -86,7 +86,7 @@ fn follow_manifest(core: &Core, reader: &Reader, earlier: Option<Recovered>) -> 
     for keyspace in core.all_keyspaces() {
         let version = &state.keyspaces[&keyspace.id].version;
         if !Arc::ptr_eq(version, &keyspace.version()) {
-            keyspace.install_foreign(version.clone(), recovered.last_seqno);
+            keyspace.install_ingested(version.clone(), recovered.last_seqno);
         }
     }
     publish(core, reader, recovered.last_seqno, retention)?;
@@ -147,7 +147,7 @@ fn replace_keyspaces(core: &Core, recovered: &Recovered) -> KeyspaceMap {
 fn publish(core: &Core, reader: &Reader, seqno: SeqNo, retention: Retention) -> Result<()> {
     ttl::date_recovered(core)?;
     for keyspace in core.all_keyspaces().iter().filter(|keyspace| has_other_horizon(core, reader, keyspace)) {
-        keyspace.install_foreign(keyspace.version(), seqno);
+        keyspace.install_ingested(keyspace.version(), seqno);
     }
     std_lock(&core.retention).catch_up(retention);
     if seqno > core.committer.visible() {
