@@ -27,3 +27,12 @@ fn only_deletes_that_end_a_key_lower_the_estimate() {
         }
     }
 }
+
+#[test]
+fn a_key_with_many_versions_misleads_no_estimate() {
+    let db = Db::builder().env(Arc::new(SimEnv::new())).open("store").unwrap();
+    (0..20_000).for_each(|_| db.put("lock", "").and_then(|()| db.delete("lock")).unwrap());
+    (0..1000).for_each(|i| db.delete(format!("absent/{i}")).unwrap());
+    db.put("key", "").unwrap();
+    assert_eq!(db.approximate_len().unwrap(), 1);
+}

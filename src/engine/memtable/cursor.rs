@@ -108,6 +108,13 @@ impl MemtableCursor {
             self.at = Some(Place { node: self.versions(anchor).follow(node), anchor, position });
             return true;
         }
+        self.next_slot()
+    }
+
+    /// Like [`next`](Self::next), but leaves out nearly all older versions of the current key.
+    #[inline]
+    pub(super) fn next_slot(&mut self) -> bool {
+        let Some(Place { anchor, position, .. }) = self.at else { return false };
         let tree = &self.memtable.tree;
         let position = tree.further(position).unwrap_or_else(|| {
             let position = tree.position_after(anchor);

@@ -498,7 +498,7 @@ impl Memtable {
             if trailer.seqno() > found.seqno && !is_delete(trailer) {
                 return true;
             }
-            valid = cursor.next();
+            valid = if trailer.seqno() > found.seqno { cursor.next() } else { cursor.next_slot() };
         }
         true
     }

@@ -44,9 +44,9 @@ impl<'a> Inserter<'a> {
     }
 }
 
-/// A guess by the eight bytes before the tail. A wrong one costs two comparisons.
+/// A guess by the first eight bytes, and the eight before the tail. A wrong one costs two comparisons.
 #[inline]
 fn are_neighbours(a: &[u8], b: &[u8]) -> bool {
     let before_tail = |key: &[u8]| key[..key.len().saturating_sub(TAIL)].last_chunk::<8>().copied();
-    a.len() == b.len() && before_tail(a).is_some_and(|of_a| Some(of_a) == before_tail(b))
+    a.len() == b.len() && before_tail(a).is_some_and(|of_a| Some(of_a) == before_tail(b)) && a[..8] == b[..8]
 }

@@ -239,10 +239,16 @@ impl Memtable {
     }
 
     /// Estimates how many entries have keys from `from` to `to`, not counting range deletes. Large estimates are accurate
-    /// to within a factor of about three, if all keys have about as many versions.
+    /// to within a factor of about three. A key with many versions counts as a few entries.
     pub(crate) fn entries_between(&self, from: &[u8], to: &[u8]) -> u64 {
         let share = (self.tree.share_before(to) - self.tree.share_before(from)).max(0.0);
-        (share * self.entries().saturating_sub(self.range_deletes.count()) as f64) as u64
+        let entries = self.entries().saturating_sub(self.range_deletes.count());
+        (share * entries.min(self.tree.max_keys()) as f64) as u64
+    }
+
+    /// The deletes of keys that already had an entry here.
+    pub(crate) fn later_deletes(&self) -> &versions::LaterDeletes {
+        &self.tree.later_deletes.0
     }
 
     /// Returns indexes of the range deletes that a scan at `snapshot` sees. Those that it never `meets` may be missing.

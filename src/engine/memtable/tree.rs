@@ -39,7 +39,8 @@
 use super::arena::{Arena, Node, prefetch};
 use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, common, head, link, link_head};
 use super::bloom::Filter;
-use super::versions::Versions;
+use super::versions::{LaterDeletes, Versions};
+use crate::entry::is_delete;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock};
 use esker_table::Trailer;
 use esker_table::key::{compare, filter_hash};
@@ -57,7 +58,7 @@ const LEVELS: usize = 16;
 /// A split makes two blocks, and sometimes one for a new root. At least half of a leaf's slots are filled between one split and
 /// the next split at the same position. So all levels together have at most 0.34 blocks for each entry. All blocks count towards
 /// the memtable's used bytes, even those that were split. The worst case is a tree of full leaves, built from the smallest
-/// entries in ascending order, followed by one batch that adds an entry to each leaf. That makes one block for each 107 bytes.
+/// entries in ascending order, followed by one batch that adds an entry to each leaf. That makes less than one block for each 100 bytes.
 pub(super) fn blocks_for(bytes: usize) -> usize {
     bytes / 80 + 64
 }
@@ -75,6 +76,7 @@ pub(super) struct EntryTree {
     /// The number of blocks in use. Only the thread that splits changes it.
     blocks: Apart<AtomicU64>,
     splitting: Mutex<()>,
+    pub(super) later_deletes: Apart<LaterDeletes>,
 }
 
 /// A position between two entries. `order` is the leaf's order word at the time of the search. `rank` is the number of
@@ -98,13 +100,25 @@ impl EntryTree {
     pub(super) fn new(arena: Arc<Arena>) -> EntryTree {
         // A block of zeros is an empty leaf without bounds.
         let [root, last_leaf] = [Block::at(0).word(); 2].map(AtomicU64::new);
-        EntryTree { arena, root, last_leaf, blocks: Apart(AtomicU64::new(1)), splitting: Mutex::new(()) }
+        EntryTree {
+            arena,
+            root,
+            last_leaf,
+            blocks: Apart(AtomicU64::new(1)),
+            splitting: Mutex::new(()),
+            later_deletes: Apart(LaterDeletes::default()),
+        }
     }
 
     /// The size of the blocks in bytes.
     #[inline]
     pub(super) fn used(&self) -> usize {
         self.blocks.0.load(Ordering::Acquire) as usize * BLOCK_BYTES
+    }
+
+    /// An upper bound of the slots in leaves, and so of the keys.
+    pub(super) fn max_keys(&self) -> u64 {
+        self.blocks.0.load(Ordering::Acquire) * FANOUT as u64
     }
 
     #[inline]
@@ -420,7 +434,10 @@ impl EntryTree {
     #[inline]
     fn add(&self, position: TreePosition, node: Node, target: SearchKey<'_>) -> bool {
         if let Some(versions) = self.versions_after(position, target.key) {
-            versions.add(node);
+            let older = versions.add(node);
+            if is_delete(target.trailer) {
+                self.later_deletes.0.count(is_delete(self.arena.trailer(older)));
+            }
             return true;
         }
         let TreePosition { leaf, order, rank } = position;

@@ -18,6 +18,30 @@
 
 use super::arena::{Arena, Node};
 use esker_table::Trailer;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Counts the deletes that are no anchors. A sample of the slots would miss them.
+#[derive(Default)]
+pub(crate) struct LaterDeletes {
+    repeated: AtomicU64,
+    ending: AtomicU64,
+}
+
+impl LaterDeletes {
+    pub(super) fn count(&self, follows_delete: bool) {
+        let counter = if follows_delete { &self.repeated } else { &self.ending };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn all(&self) -> u64 {
+        self.repeated.load(Ordering::Relaxed) + self.ending()
+    }
+
+    /// Those that follow a write, and so end a key.
+    pub(crate) fn ending(&self) -> u64 {
+        self.ending.load(Ordering::Relaxed)
+    }
+}
 
 /// See the head of this file.
 #[derive(Clone, Copy)]
@@ -51,8 +75,8 @@ impl Versions<'_> {
         self.is_newer(self.newest(), trailer).then(|| self.around(trailer).0)
     }
 
-    /// Adds an entry that is newer than the anchor, and that no other thread can reach yet.
-    pub(super) fn add(self, node: Node) {
+    /// Adds an entry that is newer than the anchor, and that no other thread can reach yet. Returns the next older one.
+    pub(super) fn add(self, node: Node) -> Node {
         loop {
             let (before, older) = self.around(self.arena.trailer(node));
             let link = Some(older).filter(|&older| older != self.anchor);
@@ -63,7 +87,7 @@ impl Versions<'_> {
             self.arena.set_shortcut(node, shortcut);
             self.arena.set_next(node, link);
             if self.arena.exchange_next(before, link, node) {
-                return;
+                return older;
             }
         }
     }

@@ -29,17 +29,20 @@ enum Part<'a> {
 }
 
 impl Part<'_> {
-    /// Its entries, without range deletes.
+    /// Its entries, without range deletes. A memtable also leaves out its later deletes, and the writes that they end.
     fn entries(&self) -> u64 {
         match self {
-            Part::Memtable(mem) => mem.entries().saturating_sub(mem.range_delete_count()),
+            Part::Memtable(mem) => {
+                let later = mem.later_deletes();
+                mem.entries().saturating_sub(mem.range_delete_count() + later.all() + later.ending())
+            }
             Part::Table(slot) => slot.meta().entries,
         }
     }
 
     fn deletes(&self) -> u64 {
         match self {
-            Part::Memtable(mem) => mem.deletes().saturating_sub(mem.expiring()),
+            Part::Memtable(mem) => mem.deletes().saturating_sub(mem.expiring() + mem.later_deletes().all()),
             Part::Table(slot) => slot.meta().deletes,
         }
     }
@@ -50,7 +53,8 @@ impl Part<'_> {
         let mut entries = Vec::new();
         match self {
             Part::Memtable(mem) => {
-                let (mut cursor, mut last) = (mem.cursor(), mem.cursor());
+                // Before all writes, a cursor shows the oldest entry of each key.
+                let (mut cursor, mut last) = (mem.cursor_at(0), mem.cursor());
                 if cursor.first() && last.last() {
                     let key = key_at(share, cursor.key(), last.key(), |key| mem.entries_between(&[], key));
                     cursor.seek(&key, Trailer::FIRST);

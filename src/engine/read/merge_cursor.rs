@@ -51,7 +51,7 @@ impl SourceHead {
     }
 }
 
-/// The entries of several sources, with all versions of every key. If two sources hold the same internal key,
+/// The entries of several sources, with all versions that these show. If two sources hold the same internal key,
 /// the earlier source comes first.
 ///
 /// A new cursor has no position: `next` goes to the first entry and `prev` to the last. After an error every
