@@ -1,46 +1,64 @@
-//! [`Inserter`]: inserts the entries of one batch.
+//! Inserts the entries of one batch, a group at a time.
 //!
 //! A batch often has a series of keys that differ only at their ends, or takes turns between two such series. The
-//! search for such a key begins at the leaf of its neighbour, and not at the root.
+//! search for such a key begins at the leaf of its neighbour, and not at the root. Scattered keys mostly wait for
+//! memory, so a group of them searches together.
 
 use super::Memtable;
 use super::block::Block;
-use esker_table::Trailer;
+use super::tree::NewEntry;
 use esker_table::key::filter_hash;
+
+/// The number of entries in a full group.
+const GROUP: usize = 16;
 
 /// Neighbours differ only in so many last bytes.
 const TAIL: usize = 2;
 
-/// A memtable of up to this many entries fits into the processor's cache.
-const CACHED_ENTRIES: u64 = 16 << 10;
+/// A memtable of up to this many entries fits into the processor's cache. None does in tests.
+const CACHED_ENTRIES: u64 = if cfg!(test) { 0 } else { 16 << 10 };
 
-/// See the head of this file.
-pub(crate) struct Inserter<'a> {
-    memtable: &'a Memtable,
-    /// The last two keys with their leaves, the earlier one first.
-    recent: [(&'a [u8], Option<Block>); 2],
-}
-
-impl<'a> Inserter<'a> {
-    pub(crate) fn new(memtable: &'a Memtable) -> Inserter<'a> {
-        Inserter { memtable, recent: Default::default() }
-    }
-
-    /// Starts to load what the inserts of `keys` will need, unless they probably share their leaves.
-    pub(crate) fn prefetch_for<const N: usize>(&self, keys: &[&[u8]; N]) {
-        let Memtable { arena, filter, tree, .. } = self.memtable;
-        if arena.nodes() > CACHED_ENTRIES && !keys.is_sorted() && !are_neighbours(keys[0], keys[2]) {
-            keys.iter().for_each(|key| filter.prefetch(filter_hash(key)));
-            tree.prefetch_leaves(keys);
+impl Memtable {
+    /// Like [`insert`](Self::insert) for each entry.
+    #[inline(never)]
+    pub(crate) fn insert_batch<'a>(&self, mut entries: impl Iterator<Item = NewEntry<'a>>) {
+        let mut group = [NewEntry::default(); GROUP];
+        // The last two keys with their leaves, the earlier one first.
+        let mut recent: [(&[u8], Option<Block>); 2] = Default::default();
+        loop {
+            let mut len = 0;
+            for entry in entries.by_ref().take(GROUP) {
+                group[len] = entry;
+                len += 1;
+            }
+            for (&(key, trailer, value), found) in
+                group[..len].iter().zip(self.leaves_if_scattered(&group[..len]))
+            {
+                let of_neighbour = || {
+                    let (_, leaf) = recent.iter().find(|(other, _)| are_neighbours(other, key))?;
+                    leaf.filter(|&leaf| self.tree.covers(leaf, key, trailer))
+                };
+                let leaf = self.insert_into(key, trailer, value, || found.or_else(of_neighbour));
+                recent = [recent[1], (key, leaf)];
+            }
+            if len < GROUP {
+                return;
+            }
         }
     }
 
-    /// See [`Memtable::insert`].
-    #[inline]
-    pub(crate) fn insert(&mut self, key: &'a [u8], trailer: Trailer, value: &[u8]) {
-        let near = || self.recent.iter().find(|(other, _)| are_neighbours(other, key))?.1;
-        let leaf = self.memtable.insert_near(key, trailer, value, near);
-        self.recent = [self.recent[1], (key, leaf)];
+    /// Finds the leaves of a group, unless its entries probably share them.
+    fn leaves_if_scattered(&self, group: &[NewEntry<'_>]) -> [Option<Block>; GROUP] {
+        let mut leaves = [None; GROUP];
+        if let [(first, ..), _, (third, ..), ..] = group
+            && self.arena.nodes() > CACHED_ENTRIES
+            && !are_neighbours(first, third)
+            && !group.is_sorted_by_key(|(key, ..)| key)
+        {
+            group.iter().for_each(|(key, ..)| self.filter.prefetch(filter_hash(key)));
+            self.tree.find_leaves(group, &mut leaves[..group.len()]);
+        }
+        leaves
     }
 }
 

@@ -96,6 +96,22 @@ fn loom_no_anchor_comes_to_lie_among_versions() {
     }
 }
 
+/// A batch finds its leaves while another writer splits them and their parent.
+#[test]
+fn loom_a_batch_keeps_its_leaves_through_splits() {
+    check(2, || {
+        let memtable = prepared(&["c", "m", "p"]);
+        let other = memtable.clone();
+        let writer = thread::spawn(move || insert(&other, "k", 5));
+        let batch: [(&[u8], &[u8]); 3] = [(b"n", &[6]), (b"d", &[7]), (b"k", &[8])];
+        memtable.insert_batch(
+            batch.into_iter().map(|(key, value)| (key, Trailer::new(value[0].into(), Kind::Put), value)),
+        );
+        writer.join().unwrap();
+        assert_eq!(contents(&memtable).len(), 7);
+    });
+}
+
 /// Runs a reader at the same time as a writer that adds `keys` one after the other. `read` receives the memtable and the
 /// sequence number up to which all entries were inserted.
 fn beside_a_writer(

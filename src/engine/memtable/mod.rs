@@ -9,7 +9,7 @@
 //! | `bloom` | a Bloom filter of the keys |
 //! | `range_deletes` | the range deletes |
 //! | [`RangeDeleteIndex`] | an index of some range deletes |
-//! | [`Inserter`] | the inserts of one batch |
+//! | `inserter` | the inserts of one batch |
 //! | [`MemtableCursor`] | iteration in both directions |
 //! | [`Gaps`] | key ranges in which a reader found only deleted entries |
 //!
@@ -40,7 +40,6 @@ mod tests;
 
 pub(crate) use cursor::MemtableCursor;
 pub(crate) use gaps::{FoundGap, GapList, Gaps};
-pub(crate) use inserter::Inserter;
 pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 
 use crate::entry::{Entry, is_lasting, is_range_delete};
@@ -174,23 +173,23 @@ impl Memtable {
     /// the end.
     #[inline]
     pub(crate) fn insert(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
-        self.insert_near(user_key, trailer, value, || None);
+        self.insert_into(user_key, trailer, value, || None);
     }
 
-    /// Like [`insert`](Self::insert). `near` may name a leaf to try first. Returns the entry's leaf.
+    /// Like [`insert`](Self::insert). `leaf` may name one that covers the entry. Returns the entry's leaf.
     #[inline]
-    fn insert_near(
+    fn insert_into(
         &self,
         user_key: &[u8],
         trailer: Trailer,
         value: &[u8],
-        near: impl Fn() -> Option<Block>,
+        leaf: impl Fn() -> Option<Block>,
     ) -> Option<Block> {
         let leaf = if is_range_delete(trailer) {
             self.range_deletes.insert(user_key, trailer.seqno(), value);
             None
         } else {
-            Some(self.tree.insert(user_key, trailer, value, &self.filter, near))
+            Some(self.tree.insert(user_key, trailer, value, &self.filter, leaf))
         };
         self.count(user_key, trailer, value);
         leaf

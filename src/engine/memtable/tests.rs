@@ -500,13 +500,32 @@ fn a_scan_passes_all_versions_of_a_key_in_one_step() {
 #[test]
 fn a_batch_may_guess_the_leaves_of_its_keys_wrongly() {
     let (memtable, mut random) = (Arc::new(Memtable::new(4 << 20)), Random::new(1));
-    // All keys look like neighbours. Some are, and some come again.
-    let keys = Vec::from_iter((0..9000).map(|i| format!("{}/the same{:02}", i / 9 % 50, random.below(99))));
-    let mut inserter = Inserter::new(&memtable);
-    for (key, seqno) in keys.iter().zip(1..) {
-        inserter.insert(key.as_bytes(), Trailer::new(seqno, Kind::Put), b"");
-    }
+    // Keys of one length look like neighbours. Some are, and some come again.
+    let keys =
+        Vec::from_iter((0..9000).map(|i| format!("the same/{}/the same{:02}", i / 9 % 20, random.below(99))));
+    memtable.insert_batch(
+        keys.iter().zip(1..).map(|(key, seqno)| (key.as_bytes(), Trailer::new(seqno, Kind::Put), &b""[..])),
+    );
     for (key, seqno) in keys.iter().zip(1..) {
         assert_eq!(memtable.get(&LookupKey::new(key.as_bytes(), seqno)).unwrap().trailer.seqno(), seqno);
+    }
+}
+
+#[test]
+fn batches_of_several_threads_find_their_leaves_during_splits() {
+    const EACH: u64 = 10_000;
+    let memtable = Memtable::new(8 << 20);
+    let keys = Vec::from_iter(
+        (0..4 * EACH).map(|i| (Random::new(i).below(EACH).to_le_bytes(), Trailer::new(i + 1, Kind::Put))),
+    );
+    std::thread::scope(|scope| {
+        for part in keys.chunks(EACH as usize) {
+            scope.spawn(|| {
+                memtable.insert_batch(part.iter().map(|(key, trailer)| (&key[..], *trailer, &b""[..])))
+            });
+        }
+    });
+    for (key, trailer) in &keys {
+        assert_eq!(memtable.get(&LookupKey::new(key, trailer.seqno())).unwrap().trailer, *trailer);
     }
 }

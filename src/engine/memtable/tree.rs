@@ -88,6 +88,9 @@ pub(super) struct TreePosition {
     rank: usize,
 }
 
+/// The key, the trailer and the value of an entry.
+pub(crate) type NewEntry<'a> = (&'a [u8], Trailer, &'a [u8]);
+
 /// The internal key that a search looks for.
 #[derive(Clone, Copy)]
 struct SearchKey<'a> {
@@ -349,7 +352,7 @@ impl EntryTree {
     }
 
     /// Adds an entry, and its key to the filter. The tree must not contain this key with this trailer.
-    /// `near` may name a leaf to try first. Returns a leaf that covers the entry.
+    /// `leaf` may name one that [covers](Self::covers) the entry. Returns such a leaf.
     #[inline]
     pub(super) fn insert(
         &self,
@@ -357,7 +360,7 @@ impl EntryTree {
         trailer: Trailer,
         value: &[u8],
         filter: &Filter,
-        near: impl Fn() -> Option<Block>,
+        leaf: impl Fn() -> Option<Block>,
     ) -> Block {
         let node = self.arena.node(key, trailer, value);
         // Load the filter word before the search, so that it reaches the CPU cache during the search. Update the word just
@@ -365,7 +368,7 @@ impl EntryTree {
         // before the insert returns.
         let prepared = filter.prepare(filter_hash(key), self.arena.nodes());
         let target = SearchKey { key, trailer };
-        let mut position = self.insert_position(target, near);
+        let mut position = self.insert_position(target, leaf);
         prepared.add();
         while !self.add(position, node, target) {
             position = self.position_again(position.leaf, target);
@@ -379,16 +382,19 @@ impl EntryTree {
         self.descend_from(leaf.word(), target, |_, _, _| {})
     }
 
-    /// Starts to load the leaves of `keys`. All keys descend together, one level at a time, so that their cache misses overlap. A split
-    /// in progress may lead to another leaf, which does no harm.
-    pub(super) fn prefetch_leaves<const N: usize>(&self, keys: &[&[u8]; N]) {
+    /// Finds a leaf that covers each of the `targets`, and starts to load it. All descend together, one level at a time, so
+    /// that their cache misses overlap. A target that meets a split gets `None`.
+    pub(super) fn find_leaves(&self, targets: &[NewEntry<'_>], blocks: &mut [Option<Block>]) {
         let root = self.root.load(Ordering::Acquire);
-        let mut blocks = [Block::from_word(root); N];
+        blocks.fill(Block::from_word(root));
         for level in (1..=(root >> 32) as usize).rev() {
-            for (block, key) in blocks.iter_mut().zip(keys) {
-                let Some(words) = block.map(|block| self.arena.block(block)) else { continue };
+            for (block, &(key, trailer, _)) in blocks.iter_mut().zip(targets) {
+                let words = block.take().map(|block| self.arena.block(block));
+                let Some(words) = words.filter(|words| words.split.load(Ordering::Acquire) == 0) else {
+                    continue;
+                };
                 let order = SlotOrder(words.order.load(Ordering::Acquire));
-                let rank = self.rank(words, order, level, SearchKey { key, trailer: Trailer::FIRST });
+                let rank = self.rank(words, order, level, SearchKey { key, trailer });
                 *block = self.below(words, order, rank.saturating_sub(1)).and_then(Block::from_word);
                 block.inspect(|&below| prefetch(self.arena.block(below), 2));
             }
@@ -397,16 +403,16 @@ impl EntryTree {
 
     /// The position for a new entry.
     #[inline]
-    fn insert_position(&self, target: SearchKey<'_>, near: impl Fn() -> Option<Block>) -> TreePosition {
+    fn insert_position(&self, target: SearchKey<'_>, leaf: impl Fn() -> Option<Block>) -> TreePosition {
         self.position_at_end(target).unwrap_or_else(|| {
-            let leaf = near().filter(|&leaf| self.covers(leaf, target));
-            let from = leaf.map_or_else(|| self.root.load(Ordering::Acquire), Block::word);
+            let from = leaf().map_or_else(|| self.root.load(Ordering::Acquire), Block::word);
             self.descend_from(from, target, |_, _, _| {})
         })
     }
 
-    /// Whether a search for `target` would enter this block, or one that was split from it.
-    fn covers(&self, block: Block, target: SearchKey<'_>) -> bool {
+    /// Whether a search for `(key, trailer)` would enter this block, or one that was split from it.
+    pub(super) fn covers(&self, block: Block, key: &[u8], trailer: Trailer) -> bool {
+        let target = SearchKey { key, trailer };
         let bounds = self.arena.block(block).bounds.load(Ordering::Relaxed);
         Node::from_word(bounds).is_none_or(|lower| self.node_is_less(lower, target))
             && Node::from_word(bounds >> 32).is_none_or(|upper| !self.node_is_less(upper, target))

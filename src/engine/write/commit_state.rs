@@ -7,7 +7,7 @@ use crate::conflicts::{ExpiryConflicts, RecentWrites, Searches};
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
-use crate::memtable::{Inserter, Memtable, entry_bound};
+use crate::memtable::{Memtable, entry_bound};
 use crate::options::Durability;
 use crate::watches::Watches;
 use esker_table::SeqNo;
@@ -54,9 +54,6 @@ const RANGE_DELETE_BYTES: usize = 128;
 /// If a range delete covers more entries of the active memtable than this, the memtable is sealed first.
 const COVERED_ENTRIES: u64 = 16 << 10;
 
-/// The number of operations in a [group](insert_batch).
-const GROUP: usize = 16;
-
 /// The estimated memory of an operation.
 #[inline]
 fn memory_of(op: &Op<'_>) -> usize {
@@ -88,7 +85,9 @@ impl Reserved {
         if let Reserved::Many(shares) = &self
             && let [share] = &shares[..]
         {
-            insert_batch(&share.mem, ops, first_seqno);
+            share.mem.insert_batch(
+                ops.iter().zip(first_seqno..).map(|(op, seqno)| (op.key, op.trailer(seqno), op.value)),
+            );
             return share.mem.release(share.bound);
         }
         for (op, seqno) in ops.iter().zip(first_seqno..) {
@@ -107,18 +106,6 @@ impl Reserved {
             Reserved::Many(shares) => shares.iter().for_each(|share| share.mem.release(share.bound)),
         }
     }
-}
-
-/// Inserts a batch for one memtable. It prefetches for a whole group, because an insert mostly waits for memory.
-#[inline(never)]
-fn insert_batch(mem: &Memtable, ops: &Ops<'_>, first_seqno: SeqNo) {
-    let (mut inserter, mut rest) = (Inserter::new(mem), ops.iter().zip(first_seqno..));
-    for _ in 0..ops.count() as usize / GROUP {
-        let group: [_; GROUP] = std::array::from_fn(|_| rest.next());
-        inserter.prefetch_for(&group.map(|next| next.map_or(&[][..], |(op, _)| op.key)));
-        group.iter().flatten().for_each(|(op, seqno)| inserter.insert(op.key, op.trailer(*seqno), op.value));
-    }
-    rest.for_each(|(op, seqno)| inserter.insert(op.key, op.trailer(seqno), op.value));
 }
 
 /// What the keyspaces of a write need.
