@@ -29,6 +29,7 @@ use esker::Slice;
 use esker::encryption::shown;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -63,6 +64,10 @@ pub struct Collector {
     /// How many of them it has removed.
     pub removed: usize,
 }
+
+// A pulse is a `Slice`, whose bytes never change.
+impl UnwindSafe for Collector {}
+impl RefUnwindSafe for Collector {}
 
 impl Collector {
     /// A collector that waits for no writer. That is as safe, but makes commands fail.
