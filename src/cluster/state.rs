@@ -239,21 +239,22 @@ impl ClusterState {
     ///
     /// If no reshaping is under way, the result is:
     /// - empty, if `before` is `None` or the reshaping in `before` has completed;
+    /// - empty, if the node is the last member, because no write can come from elsewhere;
     /// - `None` otherwise, because the node may still lack writes in leaves that it gained earlier.
     pub fn gained_since(&self, before: Option<&ClusterState>, node: NodeId) -> Option<KeyspaceLeaves> {
-        let copies = |keyspace: &KeyspaceDefinition| (keyspace.id, keyspace.replicas);
+        // The node may have missed the state in which the reshaping ended, so the rings tell nothing.
         let has_ended = |before: &ClusterState| {
-            let holds = match before.reshaping() {
-                Some(Reshaping::Leaves(_)) => before.ring == self.ring,
-                // Compare the numbers of copies, not the rings: rows may be shorter now, but they begin with the same nodes.
-                Some(Reshaping::Resizes(_)) => {
-                    before.keyspaces.iter().map(copies).eq(self.keyspaces.iter().map(copies))
-                }
-                None => false,
-            };
-            holds && !before.is_copying()
+            let of_others = self.placements().filter(|placed| !placed.previous.contains(&node));
+            let of_others: BTreeSet<_> =
+                of_others.map(|placed| (placed.keyspace, placed.partition.0)).collect_tree();
+            let mut gains = before.placements().filter(|placed| before.gains(node, placed));
+            !gains.any(|placed| of_others.contains(&(placed.keyspace, placed.partition.0)))
         };
-        let is_certain = self.reshaping().is_some() || before.is_none_or(has_ended);
+        let is_certain = self.reshaping().is_some()
+            || self.voters().eq([node])
+            || before.is_none_or(|before| {
+                before.reshaping().is_some() && !before.is_copying() && has_ended(before)
+            });
         is_certain.then(|| self.gained_leaves(node))
     }
 

@@ -163,6 +163,20 @@ mod tests {
     }
 
     #[test]
+    fn gains_end_for_the_last_member_and_for_one_that_missed_their_end() {
+        let (me, ended) = (NodeId(1), Some(Default::default()));
+        let (copying, _) = Step::Begin(NodeId(3)).apply(state(4), &nodes([])).unwrap();
+        let alone = nodes([2, 3, 4]).into_iter().try_fold(copying.clone(), forget).unwrap();
+        assert_eq!(alone.gained_since(Some(&copying), me), ended);
+
+        let (moving, _) = Step::Move.apply(copying, &nodes([])).unwrap();
+        let mut later = mended(moving.clone());
+        join(&mut later, newcomer(&moving), &nodes([1])).unwrap();
+        later.ring = later.other_ring.take();
+        assert_eq!(later.gained_since(Some(&moving), me), ended);
+    }
+
+    #[test]
     fn a_state_from_before_a_removal_has_missed_its_gains() {
         let before = state(5);
         let (copying, _) = Step::Begin(NodeId(3)).apply(before.clone(), &nodes([])).unwrap();
