@@ -137,13 +137,17 @@ impl<'a, E: Env> Carrier<'a, E> {
     }
 
     /// Returns what the key holds, once that is no longer the header that the round with `receipt` has doomed.
-    async fn delete_doomed(&self, receipt: Option<&Receipt>) -> Result<Response, Response> {
+    async fn delete_doomed(&mut self, receipt: Option<&Receipt>) -> Result<Response, Response> {
         let mut response = self.insist(self.key, Condition::Any, None, 0).await?;
+        let mut are_filed = false;
         while let Some(held) = value_in(&response)
             && let Receipted { receipts, is_doomed: true, .. } = Receipted::of(&held.value)
             && receipts.last() == receipt
         {
-            self.file(&receipts).await?;
+            if !are_filed {
+                self.file(&receipts).await?;
+                are_filed = true;
+            }
             response = self.insist(self.key, holds(Some(&held)), Some(Change::Delete), 0).await?;
         }
         Ok(self.as_read(response))
@@ -164,9 +168,13 @@ impl<'a, E: Env> Carrier<'a, E> {
     }
 
     /// Files those of `receipts` that other processes may still ask for. They must come from a chosen value.
-    async fn file(&self, receipts: &[Receipt]) -> Result<(), Response> {
-        for receipt in receipts.iter().filter(|receipt| self.is_foreign(receipt)) {
-            let Some(key) = self.file_of(receipt.writer) else { continue };
+    ///
+    /// Each is a step with its own time. A new attempt asks for all again, so on slow links one timeout would never do.
+    async fn file(&mut self, receipts: &[Receipt]) -> Result<(), Response> {
+        for receipt in receipts {
+            let Some(key) = self.file_of(receipt.writer).filter(|_| self.is_foreign(receipt)) else {
+                continue;
+            };
             let value = Slice::copy_from(&receipt.number.to_le_bytes());
             let put = Change::Put { value, expires_at: Some(self.env.now_ms() + LIFETIME_MS) };
             let mut filed = None;
@@ -177,6 +185,7 @@ impl<'a, E: Env> Carrier<'a, E> {
                     read => filed = value_in(&read),
                 }
             }
+            self.deadline = E::now() + self.env.timeout();
         }
         Ok(())
     }

@@ -57,3 +57,21 @@ fn a_join_asks_a_replica_that_has_returned_meanwhile() {
 fn many_keyspaces_recover_from_a_wrong_clock_in_time() {
     crate::all_pass_from(1_798_740_567_144, any_plan, 1, |_| true);
 }
+
+/// Settling follows far behind the time of some nodes.
+#[test]
+fn recounts_end_while_clocks_differ() {
+    crate::all_pass_from(1_798_742_718_179, any_plan, 1, |_| true);
+}
+
+/// All other members are forgotten while one gains partitions.
+#[test]
+fn the_last_member_frees_the_deletes_of_what_it_gained() {
+    crate::all_pass_from(1_798_748_864_072, any_plan, 1, |_| true);
+}
+
+/// To file all receipts of a collection takes longer than a request may.
+#[test]
+fn a_collection_with_many_receipts_is_deleted_over_slow_links() {
+    crate::all_pass_from(1_798_749_942_239, any_plan, 1, |_| true);
+}
