@@ -10,7 +10,7 @@ use crate::trace::short;
 use crate::world::{ScheduledEvent, World};
 use esker::Durability;
 use esker_cluster::causality::{Context, VectorClock};
-use esker_cluster::formation::kept;
+use esker_cluster::formation::{kept, kept_decisions};
 use esker_cluster::message::Envelope;
 use esker_cluster::message::encoding::{decode, encode};
 use esker_cluster::store::{Change, Copy, Store, StoreFailure, StoreOperation, StoreOutcome};
@@ -200,14 +200,16 @@ impl World {
         };
         self.trace.note(self.now, || format!("{machine} runs {ticket:?} {}", short(&operation)));
         let state = match &operation {
-            StoreOperation::KeepClusterState { bytes, .. } => kept(bytes).ok().map(|(state, _)| state),
+            StoreOperation::KeepClusterState { bytes, .. } => {
+                kept(bytes).ok().map(|(state, _)| state).zip(kept_decisions(bytes).ok())
+            }
             _ => None,
         };
         let Some(process) = &self.machines[machine].process else { return };
         let (outcome, commit) = process.store.execute(operation);
         self.trace.note(self.now, || format!("{machine} has {ticket:?} {}", short(&outcome)));
-        if let (Some(state), StoreOutcome::Done) = (state, &outcome) {
-            self.learn_state(machine, state);
+        if let (Some((state, decisions)), StoreOutcome::Done) = (state, &outcome) {
+            self.learn_state(machine, state, decisions);
         }
         let mut note = None;
         if let Some(subject) = subject {

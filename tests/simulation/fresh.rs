@@ -75,3 +75,9 @@ fn the_last_member_frees_the_deletes_of_what_it_gained() {
 fn a_collection_with_many_receipts_is_deleted_over_slow_links() {
     crate::all_pass_from(1_798_749_942_239, any_plan, 1, |_| true);
 }
+
+/// A node promises a new leader, restarts from a backup, and then stores the last state of the old leader.
+#[test]
+fn a_node_that_forgot_its_promise_decides_no_keyspace() {
+    crate::all_pass_from(1_798_751_690_112, any_plan, 1, |_| true);
+}

@@ -20,6 +20,7 @@ use crate::upkeep::Upkeep;
 use crate::workload::Clients;
 use esker_cluster::ClusterState;
 use esker_cluster::causality::VectorClock;
+use esker_cluster::formation::Decisions;
 use esker_cluster::request::Request;
 use esker_cluster::store::{StoreOperation, StoreOutcome};
 use esker_cluster::{Address, Event, NodeId, RequestId, Ticket};
@@ -119,7 +120,9 @@ pub(crate) struct World {
     pub(crate) epochs: BTreeMap<(u128, u64), ClusterState>,
     /// The nodes that have or had each of them.
     holders: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
-    /// The keyspaces of the states that a majority has stored.
+    /// Those of them that knew their promises then.
+    acceptors: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
+    /// The keyspaces of the states that a majority has accepted, or that a node takes for decided.
     confirmed: BTreeMap<(u128, u64), Vec<String>>,
     /// What each store has reported as synced, by machine and key.
     pub(crate) synced: BTreeMap<(MachineId, KeyIndex), VectorClock>,
@@ -167,6 +170,7 @@ impl World {
             state: None,
             epochs: BTreeMap::new(),
             holders: BTreeMap::new(),
+            acceptors: BTreeMap::new(),
             confirmed: BTreeMap::new(),
             synced: BTreeMap::new(),
             history: History { keys, atomic, ..History::default() },
@@ -291,10 +295,13 @@ impl World {
     }
 
     /// Records that a majority of the voters has stored a state. Later states that a majority stores must have its keyspaces.
-    fn confirm(&mut self, machine: MachineId, state: &ClusterState) {
+    fn confirm(&mut self, machine: MachineId, state: &ClusterState, decisions: Decisions) {
         let node = self.machines[machine].process.as_ref().map(|process| process.node.id());
         let holders = self.holders.entry((state.cluster, state.epoch)).or_default();
         holders.extend(node);
+        let acceptors = self.acceptors.entry((state.cluster, state.epoch)).or_default();
+        acceptors.extend(node.filter(|_| !decisions.promise.is_forgetful));
+        let accepted = state.voters().filter(|node| acceptors.contains(node)).count();
         let (voters, has) =
             (state.voters().count(), state.voters().filter(|node| holders.contains(node)).count());
         if state.ring.is_none() || has <= voters / 2 {
@@ -308,7 +315,10 @@ impl World {
         let earlier = self.confirmed.range(..(state.cluster, state.epoch));
         let missing =
             earlier.flat_map(|(_, names)| names).find(|name| !names.contains(name.as_str())).cloned();
-        self.confirmed.insert((state.cluster, state.epoch), names.into_iter().map(str::to_owned).collect());
+        if accepted > voters / 2 || decisions.undecided == 0 {
+            self.confirmed
+                .insert((state.cluster, state.epoch), names.into_iter().map(str::to_owned).collect());
+        }
         if let Some(name) = missing {
             self.violated("no keyspace is lost", format!("{name} is missing from epoch {}", state.epoch));
         }
@@ -322,8 +332,8 @@ impl World {
     }
 
     /// Records a cluster state that a machine has stored. Its ring says which machines store which key.
-    pub(crate) fn learn_state(&mut self, machine: MachineId, state: ClusterState) {
-        self.confirm(machine, &state);
+    pub(crate) fn learn_state(&mut self, machine: MachineId, state: ClusterState, decisions: Decisions) {
+        self.confirm(machine, &state, decisions);
         self.machines[machine].astray =
             self.state.as_ref().is_some_and(|known| known.cluster != state.cluster);
         let known = self.epochs.entry((state.cluster, state.epoch)).or_insert_with(|| state.clone());

@@ -27,7 +27,7 @@
 //!
 //! **A member with a lost or restored directory** may have forgotten promises. It makes no new ones until all other members have
 //! sent it their promises and states, or an operator accepts the loss. The answers reveal every claim, because each candidate
-//! first promises its own claim.
+//! first promises its own claim. Until then it stores states, but counts towards no majority that commits one.
 //!
 //! Before the ring is sealed there is no data yet, and only the founder leads. Members that run 0.1.0 do not understand
 //! claims and make no promises. So a claim needs a majority without them.

@@ -45,7 +45,7 @@ use crate::component::Component;
 use crate::config::NodeConfig;
 use crate::event::{Notice, Ticket};
 use crate::id::{Address, NodeId};
-use crate::membership::MemberInfo;
+use crate::membership::{MemberInfo, Vote};
 use crate::message::{JoinAnswer, Message};
 use crate::outbox::Outbox;
 use crate::request::majority;
@@ -104,6 +104,10 @@ pub(crate) struct Formation {
     pending: Option<PendingChange>,
     /// Members that have stored the current state, or a later one of the same [term](leadership).
     stored_by: BTreeSet<NodeId>,
+    /// Those of them that know their promises. Another one may have promised a new leader to reject this state.
+    accepted_by: BTreeSet<NodeId>,
+    /// Whether this node's vote was [lost](Vote::Lost) at the last tick.
+    had_lost_vote: bool,
     /// New keyspaces whose definition a majority may not have stored yet. They cannot be used until a majority has, because a new
     /// leader might not know them.
     undecided: BTreeSet<KeyspaceId>,
@@ -236,26 +240,48 @@ impl Formation {
     }
 
     /// Records that a member has stored the state of this epoch.
-    pub(crate) fn on_stored_by(&mut self, node: NodeId, epoch: u64) {
+    pub(crate) fn on_stored_by(&mut self, node: NodeId, epoch: u64, knows_promises: bool) {
         let Some(state) = &self.state else { return };
         let is_voter = state.voters().any(|voter| voter == node);
-        if state.ring.is_some() && is_successor(state.epoch, epoch) && is_voter && self.stored_by.insert(node)
-        {
+        if state.ring.is_some() && is_successor(state.epoch, epoch) && is_voter {
+            self.stored_by.insert(node);
+            if knows_promises || self.address_changes.all_move() {
+                self.accepted_by.insert(node);
+            }
             self.confirm();
         }
     }
 
-    /// Whether a majority is known to have stored the current state.
-    pub(crate) fn is_state_decided(&self) -> bool {
-        let voters = self.state.as_ref().map_or(0, |state| state.voters().count());
-        self.is_sealed() && self.stored_by.len() >= majority(voters)
+    fn knows_promises(&self) -> bool {
+        !self.had_lost_vote && !self.leadership.promise.is_forgetful
     }
 
-    /// If a majority has stored the current state, marks the sealed ring and the new keyspaces as usable.
+    /// Tells others what this node has stored. They count it as accepted, so a node that may have forgotten promises
+    /// names no epoch.
+    pub(crate) fn state_kept(&self) -> Message {
+        Message::StateKept { epoch: if self.knows_promises() { self.epoch() } else { 0 } }
+    }
+
+    fn voter_count(&self) -> usize {
+        self.state.as_ref().map_or(0, |state| state.voters().count())
+    }
+
+    /// Whether every later leader will know the current state: a majority has accepted it, or all voters have it.
+    pub(crate) fn is_state_decided(&self) -> bool {
+        let voters = self.voter_count();
+        self.is_sealed() && (self.accepted_by.len() >= majority(voters) || self.stored_by.len() == voters)
+    }
+
+    /// Marks the sealed ring and the new keyspaces as usable, once enough members have them. Promises do not matter for
+    /// the ring, because no state without one can replace it.
     fn confirm(&mut self) {
-        if self.is_state_decided() && (!self.confirmed || !self.undecided.is_empty()) {
-            self.confirmed = true;
+        let opens = !self.confirmed && self.stored_by.len() >= majority(self.voter_count());
+        let decides = !self.undecided.is_empty() && self.is_state_decided();
+        if decides {
             self.undecided.clear();
+        }
+        if opens || decides {
+            self.confirmed = true;
             self.queue.push_back(StateChange::Confirm);
         }
     }
@@ -279,10 +305,11 @@ impl Formation {
         out: &mut Outbox<'_>,
     ) {
         let me = mine.id;
-        if self.is_sealed() && self.pending.is_none() && !self.stored_by.contains(&me) {
+        self.had_lost_vote = known.vote == Vote::Lost;
+        if self.is_sealed() && self.pending.is_none() && !self.accepted_by.contains(&me) {
             // This node counts as having stored its state: a state is used only once it is durable, even one loaded after a
             // restart.
-            self.on_stored_by(me, self.epoch());
+            self.on_stored_by(me, self.epoch(), self.knows_promises());
         }
         self.contact_join_addresses(mine, config, out);
         if self.state.is_none() && self.is_idle() {
@@ -335,7 +362,7 @@ impl Formation {
     /// node therefore needs epoch reports that members sent after they learned of the loss. It waits until every majority
     /// contains a member that sent such a report.
     fn may_create_epoch(&self, others: &OtherStates) -> bool {
-        let voters = self.state.as_ref().map_or(0, |state| state.voters().count());
+        let voters = self.voter_count();
         let Some(state) = self.state.as_ref().filter(|_| voters > 1) else { return true };
         if others.has_later {
             false
@@ -376,7 +403,7 @@ impl Formation {
             if !self.stored_by.contains(&member.id) {
                 out.send(&address, Message::State(state.clone()));
             }
-            out.send(&address, Message::StateKept { epoch: state.epoch });
+            out.send(&address, self.state_kept());
         }
     }
 
@@ -406,9 +433,12 @@ impl Formation {
     /// The keyspaces of the next state that a majority may not have stored.
     fn undecided_in(&self, next: &ClusterState) -> BTreeSet<KeyspaceId> {
         let known = self.state.as_ref().filter(|state| state.ring.is_some());
+        // A member that has lost its directory may get its first state from a leader that was replaced. A keyspace has
+        // the number of the epoch that defines it.
+        let is_first = self.state.is_none() && next.ring.is_some();
         let is_undecided = |id: &KeyspaceId| {
             let is_new = known.is_some_and(|state| state.keyspaces.iter().all(|keyspace| keyspace.id != *id));
-            is_new || self.undecided.contains(id)
+            is_new || (is_first && u64::from(id.0) == next.epoch) || self.undecided.contains(id)
         };
         next.keyspaces.iter().map(|keyspace| keyspace.id).filter(is_undecided).collect_tree()
     }
@@ -476,6 +506,7 @@ impl Formation {
         self.undecided = self.undecided_in(&state);
         if self.state.as_ref().is_none_or(|before| before.epoch != state.epoch) {
             self.stored_by.clear();
+            self.accepted_by.clear();
             self.leadership.recalled.clear();
         }
         self.state = Some(state.clone());
@@ -508,7 +539,7 @@ impl Formation {
             }
             _ => {}
         }
-        self.on_stored_by(me, state.epoch);
+        self.on_stored_by(me, state.epoch, self.knows_promises());
         self.broadcast(me, out);
         Some(StateUpdate::Changed)
     }

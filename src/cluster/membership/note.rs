@@ -84,7 +84,7 @@ impl Note {
     }
 
     /// Decodes the note of `node` from the marks that it sent. Ignores unknown flags, which a later release may add.
-    pub(super) fn among(marks: &[(NodeId, u64)], node: NodeId) -> Option<Note> {
+    pub(crate) fn among(marks: &[(NodeId, u64)], node: NodeId) -> Option<Note> {
         let [first, second, third, fourth] = pseudo_ids(node);
         let number = |id| marks.iter().find(|(mark, _)| *mark == id).map(|(_, number)| *number);
         let (flags, periods) = (number(first)?, number(second).unwrap_or_default());

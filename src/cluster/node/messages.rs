@@ -10,7 +10,7 @@ use crate::config::protected;
 use crate::coordinator::Requester;
 use crate::event::{Effect, Moment, Notice};
 use crate::id::{Address, NodeId};
-use crate::membership::{Change, Entry, Gossip, Note, Status, Target};
+use crate::membership::{self, Change, Entry, Gossip, Note, Status, Target};
 use crate::message::{Envelope, Message, Refusal};
 use crate::request::Response;
 use crate::store::{KeyspaceId, Vote};
@@ -182,7 +182,7 @@ impl Node {
                 out.send(reply_to, Message::NotSealed { probe });
             }
             Message::NotSealed { probe } => self.queue.on_not_sealed(from, probe),
-            Message::StateKept { epoch } => formation.on_stored_by(from, epoch),
+            Message::StateKept { epoch } => formation.on_stored_by(from, epoch, true),
             // A node that may run on a copy of a member's directory makes no promises until its new address is ready to be recorded.
             Message::Claim { epoch, state }
                 if identity.stored.vouched && (!view.address_mismatch || formation.is_moving(view.me)) =>
@@ -227,7 +227,9 @@ impl Node {
             }
         }
         if info.status.sealed {
-            cluster.formation.on_stored_by(info.id, info.status.ring_epoch);
+            let knows_promises =
+                Note::among(&gossip.marks, info.id).is_none_or(|note| note.vote != membership::Vote::Lost);
+            cluster.formation.on_stored_by(info.id, info.status.ring_epoch, knows_promises);
         }
         if info.status.ring_epoch > cluster.formation.epoch() {
             out.send(&Address::from(info.peer.as_str()), Message::StateWanted);

@@ -179,7 +179,7 @@ impl Strangers {
 /// listens only for a moment, and the next gossip would come too late.
 pub(super) fn claim(address: &Address, cluster: &Cluster, out: &mut Outbox<'_>) {
     if cluster.view.members.values().any(|member| member.address == *address) {
-        out.send(address, Message::StateKept { epoch: cluster.formation.epoch() });
+        out.send(address, cluster.formation.state_kept());
     }
 }
 

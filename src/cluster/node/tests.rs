@@ -334,6 +334,21 @@ fn a_keyspace_is_used_once_a_majority_has_stored_its_definition() {
 }
 
 #[test]
+fn an_older_copy_does_not_count_itself_towards_a_new_keyspace() {
+    let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
+    bench.node.cluster.formation.set_directory_lost();
+    let mut next = state(2, 5);
+    let (id, name, mode) = (KeyspaceId(5), "new".to_owned(), ConflictMode::Causal);
+    next.keyspaces.push(KeyspaceDefinition { id, name, mode, replicas: 3 });
+    bench.receive(2, Message::State(next));
+    assert!(matches!(bench.node.cluster.formation.state_kept(), Message::StateKept { epoch: 0 }));
+    for (member, is_undecided) in [(2, true), (3, false)] {
+        bench.receive(member, Message::StateKept { epoch: 5 });
+        assert_eq!(bench.node.undecided_keyspaces().contains(&id), is_undecided);
+    }
+}
+
+#[test]
 fn before_the_seal_a_founder_that_lost_its_directory_waits_for_the_epochs_of_others() {
     let unsealed = |epoch| ClusterState { ring: None, ..state(1, epoch) };
     let mut bench = Bench::start(&SimEnv::new(), &unsealed(4), 1);
