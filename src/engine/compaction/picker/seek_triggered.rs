@@ -20,6 +20,10 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
         return None;
     }
     l0::first_of_stacks(leveled, Reason::Seeks, 0.4, |stack| {
+        // Heavy writes would soon fill L0 again.
+        if context.is_filling && stack.level() == 0 {
+            return None;
+        }
         let seeks = stack.tables().map(context.seeks).fold(0, u64::saturating_add);
         if seeks < LEAST {
             return None;
@@ -67,7 +71,6 @@ mod tests {
         assert_eq!(picked(&mut sketch, &[(9, LEAST), (4, 32 * 1024)]), [2, 4]);
         sketch.is_filling = true;
         sketch.damaged = None;
-        assert_eq!(picked(&mut sketch, &[(9, LEAST)]), [3, 9], "seeks count during heavy writes too");
-        assert_eq!(picked(&mut sketch, &[]), [0u64; 0]);
+        assert_eq!(picked(&mut sketch, &[(9, LEAST)]), [0u64; 0]);
     }
 }
