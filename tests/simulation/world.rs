@@ -315,7 +315,7 @@ impl World {
         let earlier = self.confirmed.range(..(state.cluster, state.epoch));
         let missing =
             earlier.flat_map(|(_, names)| names).find(|name| !names.contains(name.as_str())).cloned();
-        if accepted > voters / 2 || decisions.undecided == 0 {
+        if accepted > voters / 2 || has == voters || decisions.undecided == 0 {
             self.confirmed
                 .insert((state.cluster, state.epoch), names.into_iter().map(str::to_owned).collect());
         }

@@ -252,6 +252,15 @@ impl Formation {
         }
     }
 
+    /// Records that a member with the state of this epoch knows all its keyspaces to be decided. They may be old, and
+    /// the majority that has accepted them out of reach.
+    pub(crate) fn on_keyspaces_decided(&mut self, epoch: u64) {
+        if epoch == self.epoch() && !self.undecided.is_empty() {
+            self.undecided.clear();
+            self.queue.push_back(StateChange::Confirm);
+        }
+    }
+
     fn knows_promises(&self) -> bool {
         !self.had_lost_vote && !self.leadership.promise.is_forgetful
     }
@@ -435,7 +444,7 @@ impl Formation {
         let known = self.state.as_ref().filter(|state| state.ring.is_some());
         // A member that has lost its directory may get its first state from a leader that was replaced. A keyspace has
         // the number of the epoch that defines it.
-        let is_first = self.state.is_none() && next.ring.is_some();
+        let is_first = known.is_none() && next.ring.is_some();
         let is_undecided = |id: &KeyspaceId| {
             let is_new = known.is_some_and(|state| state.keyspaces.iter().all(|keyspace| keyspace.id != *id));
             is_new || (is_first && u64::from(id.0) == next.epoch) || self.undecided.contains(id)

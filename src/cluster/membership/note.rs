@@ -84,7 +84,7 @@ impl Note {
     }
 
     /// Decodes the note of `node` from the marks that it sent. Ignores unknown flags, which a later release may add.
-    pub(crate) fn among(marks: &[(NodeId, u64)], node: NodeId) -> Option<Note> {
+    pub(super) fn among(marks: &[(NodeId, u64)], node: NodeId) -> Option<Note> {
         let [first, second, third, fourth] = pseudo_ids(node);
         let number = |id| marks.iter().find(|(mark, _)| *mark == id).map(|(_, number)| *number);
         let (flags, periods) = (number(first)?, number(second).unwrap_or_default());
@@ -113,6 +113,12 @@ impl Note {
 /// The pseudo id under which a node sends its [traits](super::Membership::tell_traits).
 pub(super) fn id_of_traits(node: NodeId) -> NodeId {
     NodeId(xxh3_64_with_seed(&node.0.to_le_bytes(), 0x006e_6f74_6535))
+}
+
+/// The traits of `node` in the marks of its gossip.
+pub(crate) fn traits_among(marks: &[(NodeId, u64)], node: NodeId) -> Option<u64> {
+    let id = id_of_traits(node);
+    marks.iter().find(|(mark, _)| *mark == id).map(|(_, traits)| *traits)
 }
 
 /// The pseudo ids under which a node sends its note.

@@ -4,7 +4,7 @@ use super::config::MEMBERS_MAX;
 use super::detector;
 use super::gossip::{Entry, Gossip, GossipError, Target};
 use super::member::{Member, MergeResult};
-use super::note::{Note, Vote, id_of_traits};
+use super::note::{Note, Vote, traits_among};
 use super::state::{Change, Membership};
 use crate::NodeId;
 use std::time::Duration;
@@ -40,10 +40,10 @@ impl Membership {
         if self.members.contains_key(&gossip.from.info.id)
             && let Some(note) = Note::among(&gossip.marks, gossip.from.info.id)
         {
-            let (sender, id) = (gossip.from.info.id, id_of_traits(gossip.from.info.id));
+            let sender = gossip.from.info.id;
             self.notes.insert(sender, note);
-            match gossip.marks.iter().find(|(mark, _)| *mark == id) {
-                Some((_, traits)) => self.traits.insert(sender, *traits),
+            match traits_among(&gossip.marks, sender) {
+                Some(traits) => self.traits.insert(sender, traits),
                 None => self.traits.remove(&sender),
             };
         }

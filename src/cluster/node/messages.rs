@@ -3,14 +3,14 @@
 use super::Node;
 use super::address::{is_fenced, on_moved_member};
 use super::cluster::Cluster;
-use super::peers::{AWAITS_LOSS, MENDS};
+use super::peers::{AWAITS_LOSS, DECIDED, MENDS};
 use super::report::join_delay_text;
 use super::strangers::send_notice;
 use crate::config::protected;
 use crate::coordinator::Requester;
 use crate::event::{Effect, Moment, Notice};
 use crate::id::{Address, NodeId};
-use crate::membership::{self, Change, Entry, Gossip, Note, Status, Target};
+use crate::membership::{Change, Entry, Gossip, Note, Status, Target, traits_among};
 use crate::message::{Envelope, Message, Refusal};
 use crate::request::Response;
 use crate::store::{KeyspaceId, Vote};
@@ -182,7 +182,7 @@ impl Node {
                 out.send(reply_to, Message::NotSealed { probe });
             }
             Message::NotSealed { probe } => self.queue.on_not_sealed(from, probe),
-            Message::StateKept { epoch } => formation.on_stored_by(from, epoch, true),
+            Message::StateKept { epoch } => formation.on_stored_by(from, epoch, peers.knows_promises(from)),
             // A node that may run on a copy of a member's directory makes no promises until its new address is ready to be recorded.
             Message::Claim { epoch, state }
                 if identity.stored.vouched && (!view.address_mismatch || formation.is_moving(view.me)) =>
@@ -227,9 +227,14 @@ impl Node {
             }
         }
         if info.status.sealed {
-            let knows_promises =
-                Note::among(&gossip.marks, info.id).is_none_or(|note| note.vote != membership::Vote::Lost);
-            cluster.formation.on_stored_by(info.id, info.status.ring_epoch, knows_promises);
+            cluster.formation.on_stored_by(
+                info.id,
+                info.status.ring_epoch,
+                cluster.peers.knows_promises(info.id),
+            );
+            if traits_among(&gossip.marks, info.id).is_some_and(|traits| traits & DECIDED != 0) {
+                cluster.formation.on_keyspaces_decided(info.status.ring_epoch);
+            }
         }
         if info.status.ring_epoch > cluster.formation.epoch() {
             out.send(&Address::from(info.peer.as_str()), Message::StateWanted);
@@ -269,7 +274,10 @@ impl Node {
         let Some(list) = &mut cluster.peers.list else { return };
         list.update_me(|mine| *mine = status);
         list.tell(note);
-        list.tell_traits(cluster.peers.drivers_traits | MENDS | if awaits_loss { AWAITS_LOSS } else { 0 });
+        let decided = if cluster.formation.undecided().is_empty() { DECIDED } else { 0 };
+        list.tell_traits(
+            cluster.peers.drivers_traits | MENDS | decided | if awaits_loss { AWAITS_LOSS } else { 0 },
+        );
         let mut gossip = Vec::new();
         let changes = list.tick(now.monotonic, cluster.clocks.walls.own_millis, &mut gossip);
         self.on_round(now, gossip, changes, effects);

@@ -7,6 +7,7 @@ use super::report::{self, NodeStatus, NodeView, Problem};
 use crate::causality::ConflictMode;
 use crate::clocks::TimeOfDay;
 use crate::id::NodeId;
+use crate::membership::Vote;
 use crate::message::WantedChange;
 use crate::request::Level;
 use crate::state::ClusterState;
@@ -43,8 +44,12 @@ impl Node {
     }
 
     /// The keyspaces of the cluster state that cannot be used yet, because a majority may not have stored their definitions.
+    ///
+    /// A node that has lost its directory names none, because they may be old and have data. It refuses their requests as not ready.
     pub fn undecided_keyspaces(&self) -> &BTreeSet<KeyspaceId> {
-        self.cluster.formation.undecided()
+        static NONE: BTreeSet<KeyspaceId> = BTreeSet::new();
+        let formation = &self.cluster.formation;
+        if formation.vote() == Vote::Lost { &NONE } else { formation.undecided() }
     }
 
     /// Asks for a new replicated keyspace. The request is handled with the next event. An existing keyspace of this name stays as

@@ -2,7 +2,7 @@
 
 use crate::causality::Actor;
 use crate::id::NodeId;
-use crate::membership::{Liveness, MemberInfo, Membership, Note};
+use crate::membership::{Liveness, MemberInfo, Membership, Note, Vote};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,6 +10,8 @@ use std::time::Duration;
 pub(super) const MENDS: u64 = 1;
 /// The trait of a node that waits for `accept-loss`, or for a member that is down.
 pub(super) const AWAITS_LOSS: u64 = 2;
+/// The trait of a node that knows all keyspaces of its state to be decided.
+pub(super) const DECIDED: u64 = 4;
 /// The traits below this bit are the node's own. The others are [its driver's](crate::Node::announce).
 pub(super) const DRIVER_SHIFT: u32 = 16;
 
@@ -42,6 +44,11 @@ impl Peers {
 
     pub(super) fn traits(&self, node: NodeId) -> Option<u64> {
         self.list.as_ref()?.traits(node)
+    }
+
+    /// False if the last note of a node says that it may have forgotten promises.
+    pub(super) fn knows_promises(&self, node: NodeId) -> bool {
+        self.note(node).is_none_or(|note| note.vote != Vote::Lost)
     }
 
     pub(super) fn liveness(&self, node: NodeId) -> Option<Liveness> {

@@ -342,9 +342,11 @@ fn an_older_copy_does_not_count_itself_towards_a_new_keyspace() {
     next.keyspaces.push(KeyspaceDefinition { id, name, mode, replicas: 3 });
     bench.receive(2, Message::State(next));
     assert!(matches!(bench.node.cluster.formation.state_kept(), Message::StateKept { epoch: 0 }));
-    for (member, is_undecided) in [(2, true), (3, false)] {
-        bench.receive(member, Message::StateKept { epoch: 5 });
-        assert_eq!(bench.node.undecided_keyspaces().contains(&id), is_undecided);
+    bench.receive(2, Message::StateKept { epoch: 5 });
+    assert!(bench.node.undecided_keyspaces().is_empty(), "a server would take it for empty");
+    for (epoch, is_decided) in [(4, false), (5, true)] {
+        bench.node.cluster.formation.on_keyspaces_decided(epoch);
+        assert_eq!(bench.node.cluster.formation.is_decided(id), is_decided);
     }
 }
 
