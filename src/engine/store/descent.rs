@@ -63,11 +63,15 @@ impl Descent {
     pub(super) fn note_opening(env: &dyn Env, dir: &Path, last_seqno: u64, repaired: u64) -> Result<()> {
         let names = env.read_dir(dir).map_err(|error| Error::io(dir, "list", error))?;
         let has = |file: &str| names.iter().any(|name| name == file);
-        let before = if has(STORE_ORIGIN) { Descent::read(env, dir) } else { Descent::default() };
+        let before = if has(STORE_ORIGIN) { Descent::read(env, dir) } else { Ok(Some(Descent::default())) };
+        let identity = if has(STORE_ID) { Identity::read(env, dir) } else { Ok(None) };
+        let (Ok(Some(before)), Ok(identity)) = (before, identity) else {
+            // This opening cannot be recorded, so the next backup must begin a new history.
+            crate::fs::remove_if_there(env, &dir.join(STORE_ID))?;
+            return env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error));
+        };
         let mut descent = before.clone();
-        if has(STORE_ID)
-            && let Some((_, own)) = Identity::read(env, dir)
-        {
+        if let Some((_, own)) = identity {
             descent.openings.add(own, last_seqno);
         }
         if descent.parent.is_some() {
@@ -76,8 +80,8 @@ impl Descent {
         if descent == before { Ok(()) } else { descent.write(env, dir) }
     }
 
-    /// A file that cannot be read counts as empty. The store is then a rival of its parent.
-    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Descent {
+    /// `None` if the file is damaged. A missing one counts as empty.
+    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Result<Option<Descent>> {
         let mut descent = Descent::default();
         let read = FORMAT.read(env, &dir.join(STORE_ORIGIN), |word, rest| {
             match word {
@@ -89,7 +93,10 @@ impl Descent {
             }
             Some(())
         });
-        if read.is_ok() { descent } else { Descent::default() }
+        match read {
+            Err(error @ Error::Io { .. }) => Err(error),
+            read => Ok(read.is_ok().then_some(descent)),
+        }
     }
 
     pub(crate) fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {

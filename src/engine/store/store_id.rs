@@ -1,6 +1,6 @@
 //! [`Identity`]: the id of a store and the count of its backups, in the file `STORE-ID`.
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::fs::Env;
 use crate::fs::filename::STORE_ID;
 use crate::record::text::{TextFormat, numbers};
@@ -18,15 +18,18 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The fingerprint of the store that has written the file, and its identity.
-    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Option<(u64, Identity)> {
+    /// The fingerprint of the store that has written the file, and its identity. `None` if it is missing or damaged.
+    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Result<Option<(u64, Identity)>> {
         let mut found = None;
         let read = FORMAT.read(env, &dir.join(STORE_ID), |word, rest| {
             let ([fingerprint], identity) = numbers(rest).filter(|_| word == "store")?;
             found = Some((fingerprint, Identity::decode(identity)?));
             Some(())
         });
-        read.ok().and(found)
+        match read {
+            Err(error @ Error::Io { .. }) => Err(error),
+            read => Ok(read.ok().and(found)),
+        }
     }
 
     pub(crate) fn write(self, env: &dyn Env, dir: &Path, fingerprint: u64) -> Result<()> {

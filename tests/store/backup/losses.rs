@@ -218,3 +218,20 @@ fn short_listings_hide_no_generation_in_a_folder_without_an_end_mark() {
     let backups = Backups::open_in(Arc::new(env), BackupPlace::bucket(Arc::new(CutShort(bucket)))).unwrap();
     assert!(backups.restore(None, "restored").is_err_and(|error| error.to_string().contains("end early")));
 }
+
+#[test]
+fn no_failed_call_of_an_opening_or_a_backup_hides_a_rollback() {
+    for call in 0..200 {
+        let first = with_writes(1);
+        let env = first.env.kill();
+        first.put("waited for").unwrap();
+        env.fail_at(env.calls() + call, esker::testing::Fault::Io);
+        let run = || {
+            let db = builder(&env).open("store")?;
+            db.put("a", "v").and_then(|()| db.put("b", "v"))?;
+            db.backup(first.bucket.place())
+        };
+        run().or_else(|_| run()).unwrap();
+        assert!(has_rivals(&first), "call {call}");
+    }
+}

@@ -183,7 +183,7 @@ pub(super) fn backup(
 fn is_rolled_back(file: &IdentityFile<'_>, remembers: bool, backups: &Backups, id: u128) -> Result<bool> {
     // The place comes first, so that the store knows each of its own backups that is found there.
     let (backed_up, archived) = (backups.last_backed_up(id, |_| true)?, backups.last_archived(id)?);
-    let Some((own, openings)) = file.past(id) else { return Ok(false) };
+    let Some((own, openings)) = file.past(id)? else { return Ok(false) };
     let is_own = |count| openings.has_used(own, count);
     // The count 0 is from before the store kept any record.
     let is_kept = |(count, seqno)| count == 0 || (is_own(count) && seqno <= openings.kept_since(own, count));

@@ -55,23 +55,29 @@ impl<'a> IdentityFile<'a> {
         may_write: bool,
         is_rolled_back: impl FnOnce(u128) -> Result<bool>,
     ) -> Result<(Option<Identity>, Option<Parent>)> {
-        let id = self.current().map(|identity| identity.id);
+        let id = self.current()?.map(|identity| identity.id);
         let lost_id = if id.map_or(Ok(false), is_rolled_back)? { id } else { None };
         // A bucket has no lock, so another backup of this store may have changed the file meanwhile.
         let _alone = std_lock(self.lock);
-        let before = Descent::read(self.env, self.dir);
-        let is_repaired = self.is_newly_repaired(&before);
-        let own = self.current().filter(|own| !is_repaired && Some(own.id) != lost_id);
-        let mut descent = if is_repaired { Descent::default() } else { before.clone() };
+        let before = Descent::read(self.env, self.dir)?;
+        // A damaged file may have recorded a rollback.
+        let lacks_writes = before.as_ref().is_none_or(|before| self.is_newly_repaired(before));
+        let before = before.unwrap_or_default();
+        let own = self.current()?.filter(|own| !lacks_writes && Some(own.id) != lost_id);
+        let mut descent = if lacks_writes { Descent::default() } else { before.clone() };
         descent.repaired = Some(self.core.recovery.repaired);
-        if let Some(first) = own.filter(|own| own.count == 0) {
+        let first = own.filter(|own| own.count == 0);
+        if let Some(first) = first {
             // No opening is recorded before the first backup, and a lost past derives the same id.
             descent.openings.add(first, 0);
         }
         let [next, unsaved] =
             descent.openings.next(own.unwrap_or_else(|| Identity { id: random(), count: 0 }));
-        let is_saved = may_write && next.write(self.env, self.dir, self.fingerprint()).is_ok();
-        if is_saved && descent != before {
+        // Without its opening, a first count would vouch for all lower ones.
+        let is_saved = may_write
+            && (first.is_none() || descent.write(self.env, self.dir).is_ok())
+            && next.write(self.env, self.dir, self.fingerprint()).is_ok();
+        if is_saved && first.is_none() && descent != before {
             // After a failure, the next backup sees the same repair.
             let _ = descent.write(self.env, self.dir);
         }
@@ -84,21 +90,21 @@ impl<'a> IdentityFile<'a> {
         of_lock.unwrap_or_else(|| xxh3(self.dir.as_os_str().as_encoded_bytes()))
     }
 
-    fn current(&self) -> Option<Identity> {
-        match Identity::read(self.env, self.dir) {
+    fn current(&self) -> Result<Option<Identity>> {
+        Ok(match Identity::read(self.env, self.dir)? {
             Some((written_by, identity)) if written_by == self.fingerprint() => Some(identity),
             _ => {
-                let of_lock = self.env.fingerprint(&self.dir.join(LOCK))?;
-                Some(Identity { id: u128::from(of_lock) << 64, count: 0 })
+                let of_lock = self.env.fingerprint(&self.dir.join(LOCK));
+                of_lock.map(|of_lock| Identity { id: u128::from(of_lock) << 64, count: 0 })
             }
-        }
+        })
     }
 
     /// The identity and the openings of the store, if it still has this id.
-    pub(super) fn past(&self, id: u128) -> Option<(Identity, Openings)> {
+    pub(super) fn past(&self, id: u128) -> Result<Option<(Identity, Openings)>> {
         let _alone = std_lock(self.lock);
-        let own = self.current().filter(|own| own.id == id)?;
-        Some((own, Descent::read(self.env, self.dir).openings))
+        let own = self.current()?.filter(|own| own.id == id);
+        Ok(own.zip(Descent::read(self.env, self.dir)?.map(|descent| descent.openings)))
     }
 
     /// Releases before 0.1.4 have recorded the last repair only with the checksums.
@@ -143,7 +149,7 @@ impl<'a> IdentityFile<'a> {
     /// A failure stops no backup. It can make the store or its copy a rival.
     fn amend(&self, change: impl FnOnce(&mut Descent)) {
         let _alone = std_lock(self.lock);
-        let before = Descent::read(self.env, self.dir);
+        let Ok(Some(before)) = Descent::read(self.env, self.dir) else { return };
         let mut descent = before.clone();
         change(&mut descent);
         if descent != before {
@@ -153,6 +159,6 @@ impl<'a> IdentityFile<'a> {
 
     /// The identity that the file has, whoever has written it.
     pub(super) fn saved(&self) -> Option<Identity> {
-        Identity::read(self.env, self.dir).map(|(_, identity)| identity)
+        Identity::read(self.env, self.dir).ok()?.map(|(_, identity)| identity)
     }
 }

@@ -110,7 +110,7 @@ fn prune(job: &Job, ages: &Ages, is_full: bool) -> Result<()> {
     let file = job.identity_file();
     let has_twin = |id| {
         let (count, _) = backups.last_backed_up(id, |_| true)?.unwrap_or_default();
-        Ok(file.past(id).is_some_and(|(own, openings)| !openings.has_used(own, count)))
+        Ok(file.past(id)?.is_some_and(|(own, openings)| !openings.has_used(own, count)))
     };
     let (Some(own), _) = file.next(false, has_twin)? else {
         return Ok(());
