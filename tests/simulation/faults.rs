@@ -410,9 +410,6 @@ impl World {
             FaultKind::PutBack if self.machines[target].copy.is_some() => {
                 let in_place = self.random.chance(800) && self.machines[target].has_told(self.now);
                 self.trace.note(self.now, || format!("put back, in place: {in_place}"));
-                if in_place {
-                    self.forget_unshared_states(target);
-                }
                 self.machines[target].restore_copy(in_place, &mut self.random);
                 self.start_on_older_copy(target);
             }

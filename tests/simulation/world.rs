@@ -324,13 +324,6 @@ impl World {
         }
     }
 
-    /// Forgets the states that only `machine` has stored, before its directory is rolled back in place. If no news of
-    /// them got out, no node can tell that they were made. One that still arrives somewhere counts again.
-    pub(crate) fn forget_unshared_states(&mut self, machine: MachineId) {
-        let node = self.machines[machine].process.as_ref().map(|process| process.node.id());
-        self.epochs.retain(|epoch, _| self.holders[epoch].iter().copied().ne(node));
-    }
-
     /// Records a cluster state that a machine has stored. Its ring says which machines store which key.
     pub(crate) fn learn_state(&mut self, machine: MachineId, state: ClusterState, decisions: Decisions) {
         self.confirm(machine, &state, decisions);
