@@ -81,3 +81,9 @@ fn a_collection_with_many_receipts_is_deleted_over_slow_links() {
 fn a_node_that_forgot_its_promise_decides_no_keyspace() {
     crate::all_pass_from(1_798_751_690_112, any_plan, 1, |_| true);
 }
+
+/// A leader behind slow links is rolled back in place, before its newer state or mark has reached anybody.
+#[test]
+fn a_rollback_that_nobody_can_see_leaves_one_state() {
+    crate::all_pass_from(1_798_750_936_139, any_plan, 1, |_| true);
+}

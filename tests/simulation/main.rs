@@ -33,6 +33,7 @@ mod random;
 mod recovery;
 mod requests;
 mod rewrites;
+mod rollbacks;
 mod schedule;
 mod seeds;
 mod silent_damage;

@@ -15,6 +15,7 @@ use crate::plan::{Focus, Plan};
 use crate::random::Random;
 use crate::recovery::{Recovery, Step};
 use crate::requests::Requests;
+use crate::rollbacks::Rollbacks;
 use crate::trace::{Trace, TraceMode};
 use crate::upkeep::Upkeep;
 use crate::workload::Clients;
@@ -119,11 +120,12 @@ pub(crate) struct World {
     /// All cluster states that stores have or had, by cluster and epoch.
     pub(crate) epochs: BTreeMap<(u128, u64), ClusterState>,
     /// The nodes that have or had each of them.
-    holders: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
+    pub(crate) holders: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
     /// Those of them that knew their promises then.
     acceptors: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
     /// The keyspaces of the states that a majority has accepted, or that a node takes for decided.
     confirmed: BTreeMap<(u128, u64), Vec<String>>,
+    pub(crate) rollbacks: Rollbacks,
     /// What each store has reported as synced, by machine and key.
     pub(crate) synced: BTreeMap<(MachineId, KeyIndex), VectorClock>,
     pub(crate) history: History,
@@ -172,6 +174,7 @@ impl World {
             holders: BTreeMap::new(),
             acceptors: BTreeMap::new(),
             confirmed: BTreeMap::new(),
+            rollbacks: Rollbacks::default(),
             synced: BTreeMap::new(),
             history: History { keys, atomic, ..History::default() },
             trace: Trace::new(keep),
