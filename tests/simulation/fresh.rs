@@ -87,3 +87,9 @@ fn a_node_that_forgot_its_promise_decides_no_keyspace() {
 fn a_rollback_that_nobody_can_see_leaves_one_state() {
     crate::all_pass_from(1_798_750_936_139, any_plan, 1, |_| true);
 }
+
+/// A node repeats a generation that had run only briefly, and its heartbeat passes that one's at once.
+#[test]
+fn a_node_from_a_backup_replaces_its_lost_generation() {
+    crate::all_pass_from(1_798_764_793_107, any_plan, 1, |_| true);
+}

@@ -48,6 +48,8 @@ pub(super) enum MergeResult {
     Unchanged,
     /// The entry comes from another node that uses the same id in the same generation.
     Duplicate,
+    /// The same, but the known node was silent, so the other one has taken its place.
+    Replaced { revived: bool },
     /// The entry was newer.
     Newer { restarted: bool, updated: bool, revived: bool },
 }
@@ -111,7 +113,7 @@ impl Member {
         if same_generation && !entry.info.same_life(&self.info) {
             // The node that was known first is kept while it is alive, so that the two do not alternate.
             if self.liveness != Liveness::Alive && entry.heartbeat > self.heartbeat {
-                self.advance(now, entry, suspect_after);
+                return MergeResult::Replaced { revived: self.advance(now, entry, suspect_after) };
             }
             return MergeResult::Duplicate;
         }
@@ -132,7 +134,7 @@ impl Member {
 
     /// Replaces the entry by a newer one. Returns whether a suspected member, or one that was down, is alive again.
     fn advance(&mut self, now: Duration, entry: &Entry, suspect_after: Duration) -> bool {
-        if entry.info.generation != self.info.generation {
+        if !entry.info.same_life(&self.info) {
             self.skew = Skew::default();
         }
         self.info = entry.info.clone();

@@ -66,29 +66,30 @@ impl Membership {
         }
         let Some(member) = self.members.get_mut(&id) else { return self.add_member(now, entry, changes) };
         let known = member.info.clone();
-        match member.merge(now, entry, self.config.suspect_after) {
-            MergeResult::Unchanged => {}
-            MergeResult::Duplicate => {
-                changes.extend(self.conflicts.add(&known, &entry.info).map(Change::Conflict))
-            }
-            MergeResult::Newer { restarted, updated, revived } => {
-                if restarted {
-                    // Reset the parts of the note that described the process before the restart.
-                    if let Some(note) = self.notes.get_mut(&id) {
-                        (note.drained, note.compared, note.copying, note.empty) = (false, 0, None, true);
-                        if note.vote != Vote::None {
-                            note.vote = Vote::Lost;
-                        }
-                    }
-                    changes.push(Change::Restarted(id));
-                }
-                if updated {
-                    changes.push(Change::Updated(id));
-                }
-                if revived {
-                    changes.push(Change::Alive(id));
+        let merged = member.merge(now, entry, self.config.suspect_after);
+        if matches!(merged, MergeResult::Duplicate | MergeResult::Replaced { .. }) {
+            changes.extend(self.conflicts.add(&known, &entry.info).map(Change::Conflict));
+        }
+        let (restarted, updated, revived) = match merged {
+            MergeResult::Unchanged | MergeResult::Duplicate => return,
+            MergeResult::Replaced { revived } => (true, false, revived),
+            MergeResult::Newer { restarted, updated, revived } => (restarted, updated, revived),
+        };
+        if restarted {
+            // Reset the parts of the note that described the process before the restart.
+            if let Some(note) = self.notes.get_mut(&id) {
+                (note.drained, note.compared, note.copying, note.empty) = (false, 0, None, true);
+                if note.vote != Vote::None {
+                    note.vote = Vote::Lost;
                 }
             }
+            changes.push(Change::Restarted(id));
+        }
+        if updated {
+            changes.push(Change::Updated(id));
+        }
+        if revived {
+            changes.push(Change::Alive(id));
         }
     }
 

@@ -176,7 +176,8 @@ fn of_two_nodes_with_one_id_the_first_is_kept_while_it_is_alive() {
         node.tick(ms(at), 0, &mut Vec::new());
     }
     assert_eq!(node.liveness(NodeId(2)), Some(Liveness::Down));
-    hear(&mut node, ms(2200), &gossip(duplicate("second", 10), vec![], vec![]));
+    let changes = hear(&mut node, ms(2200), &gossip(duplicate("second", 10), vec![], vec![]));
+    assert_eq!(changes, [Change::Restarted(NodeId(2)), Change::Alive(NodeId(2))]);
     assert_eq!((node.info(NodeId(2)).unwrap().peer.as_str(), node.alive(NodeId(2))), ("second", true));
 }
 
