@@ -6,6 +6,7 @@ use crate::conflicts::ReadSet;
 use crate::error::{Error, Result};
 use crate::write::WriteOptions;
 use crate::write::committer::Until;
+use esker_table::LookupKey;
 
 impl Snapshot {
     /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had. Only if the key
@@ -15,7 +16,16 @@ impl Snapshot {
     /// `Invalid` if the keyspace belongs to another store. Those of [`Keyspace::get`].
     pub fn has_changed(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<bool> {
         self.check(keyspace)?;
-        keyspace.newest()?.read_state().is_changed(key.as_ref(), self.seqno())
+        let newest = keyspace.newest()?.read_state();
+        let is_changed = newest.is_changed(key.as_ref(), self.seqno())?;
+        if is_changed || keyspace.core().reader.is_none() {
+            return Ok(is_changed);
+        }
+        // The writer knows no snapshot of a reader, so it may have dropped a delete together with the value.
+        let (options, key) = (self.options(), LookupKey::new(key.as_ref(), self.seqno()));
+        let (then, point) = keyspace.cursor_parts(&options)?;
+        Ok(then.has(&key, Some(&point), &options.tables)?
+            && !newest.has(&key, Some(&point), &options.tables)?)
     }
 
     /// Writes the batch, unless one of `keys` has changed. Each comes with the [sequence number](crate::Db::seqno) after which changes

@@ -329,3 +329,17 @@ fn a_store_that_was_made_in_the_emptied_directory_is_not_continued() {
     let expected = if reader.catch_up().is_ok() { (false, 3) } else { (true, 1) };
     assert_eq!((reader.contains_key("old").unwrap(), reader.range(..).count()), expected);
 }
+
+#[test]
+fn a_snapshot_notices_a_delete_that_the_writer_has_dropped() {
+    let Pair { writer, reader, .. } = Pair::new(|builder| builder);
+    writer.put("goes", "").unwrap();
+    writer.put("stays", "").unwrap();
+    reader.catch_up().unwrap();
+    let snapshot = reader.snapshot();
+    writer.delete("goes").unwrap();
+    writer.compact(..).unwrap();
+    reader.catch_up().unwrap();
+    let changed = ["goes", "stays", "never"].map(|key| snapshot.has_changed(&reader, key).unwrap());
+    assert_eq!(changed, [true, false, false]);
+}
