@@ -355,17 +355,25 @@ impl<'a> Block<'a> {
         let Layout { value_ends_at, value_width, value_size, .. } = self.layout;
         let tails = self.body.get(tails_at..values_at)?;
         let prefix_len = self.prefix.len();
-        let mut key = [0; SHORT + HEAD + SHORT];
+        let mut key = [0; SHORT + HEAD + 2 * SHORT];
         if prefix_len <= SHORT {
             key[..prefix_len].copy_from_slice(self.prefix);
         }
         let mut tail_start = self.range(tail_ends_at, tail_width, tail_size, from).start;
         let mut value_start = self.range(value_ends_at, value_width, value_size, from).start;
+        // The stored tail of the group's first entry.
+        let mut leader = self.range(tail_ends_at, tail_width, tail_size, from - from % GROUP);
+        // A short tail is copied as an array of fixed size. The bytes after it are ignored.
+        let padded = |start: usize| self.body.get(tails_at + start..)?.first_chunk::<SHORT>();
         for i in from..limit {
             let tail_end = self.end(tail_ends_at, tail_width, tail_size, i);
             let value_end = self.end(value_ends_at, value_width, value_size, i);
             let own = tails.get(tail_start..tail_end)?;
-            let shared = if self.layout.has_shared { self.tail(i)?.0 } else { &[][..] };
+            if i % GROUP == 0 {
+                leader = tail_start..tail_end;
+            }
+            let shared_len = if self.layout.has_shared { self.body[self.layout.shared_at + i] } else { 0 };
+            let shared = tails.get(leader.clone())?.get(..usize::from(shared_len))?;
             let head = self.heads[i].get(..self.head_len(i))?;
             if value_start > value_end || value_end > body_len - values_at {
                 return None;
@@ -375,13 +383,13 @@ impl<'a> Block<'a> {
                 return Some(i);
             }
             let (trailer, value) = (self.trailer(i), (values_at + value_start, value_end - value_start));
-            // Copy a short tail as a fixed-size array. The extra bytes after the tail are ignored.
-            let padded =
-                self.body.get(tails_at + tail_start..).and_then(|bytes| bytes.first_chunk::<SHORT>());
-            match padded {
-                Some(tail) if prefix_len <= SHORT && own.len() <= SHORT && shared.is_empty() => {
+            match (padded(leader.start), padded(tail_start)) {
+                (Some(front), Some(back))
+                    if prefix_len <= SHORT && shared.len() <= SHORT && own.len() <= SHORT =>
+                {
                     key[prefix_len..][..HEAD].copy_from_slice(&self.heads[i]);
-                    key[prefix_len + head.len()..][..SHORT].copy_from_slice(tail);
+                    key[prefix_len + head.len()..][..SHORT].copy_from_slice(front);
+                    key[prefix_len + head.len() + shared.len()..][..SHORT].copy_from_slice(back);
                     run.push_short(&key, key_len, trailer, value.0, value.1);
                 }
                 _ => run.push([self.prefix, head, shared, own], trailer, value.0, value.1),

@@ -79,9 +79,15 @@ impl IndexBuilder {
 }
 
 /// The handle in entry `i` of an index block.
+#[inline(always)]
 pub(crate) fn handle_at(block: &Block<'_>, i: usize, at: u64) -> Result<Handle> {
     match block.value(i).and_then(Handle::decode) {
         Some(handle) => Ok(handle),
-        None => Err(TableError::corruption(at, format!("entry {i} of an index block is no handle"))),
+        None => Err(no_handle(i, at)),
     }
+}
+
+#[cold]
+fn no_handle(i: usize, at: u64) -> TableError {
+    TableError::corruption(at, format!("entry {i} of an index block is no handle"))
 }

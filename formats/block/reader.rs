@@ -48,7 +48,7 @@ pub(crate) struct Root {
 }
 
 impl Root {
-    #[inline]
+    #[inline(always)]
     fn block(&self) -> Result<Block<'_>> {
         match Block::with_layout(&self.body, self.at, self.layout) {
             Some(block) => Ok(block),
@@ -116,7 +116,7 @@ impl BlockTable {
     }
 
     /// The root index block, if there are data blocks.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn root(&self) -> Result<Option<Block<'_>>> {
         match &self.root {
             Some(root) => root.block().map(Some),
