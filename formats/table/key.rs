@@ -132,9 +132,9 @@ pub fn compare(a_key: &[u8], a: Trailer, b_key: &[u8], b: Trailer) -> Ordering {
     compare_bytes(a_key, b_key).then_with(|| b.cmp(&a))
 }
 
-/// `a.cmp(b)`. For keys of a few words, a call of `memcmp` would take longer than the comparison.
+/// Compares two user keys, like `a.cmp(b)`. It is faster for keys of a few words, because it calls no `memcmp`.
 #[inline(always)]
-fn compare_bytes(a: &[u8], b: &[u8]) -> Ordering {
+pub fn compare_bytes(a: &[u8], b: &[u8]) -> Ordering {
     const WORD: usize = size_of::<u64>();
     let len = a.len().min(b.len());
     if !(WORD..=3 * WORD).contains(&len) {

@@ -91,8 +91,15 @@ impl<'a> Reader<'a> {
     }
 
     /// The next variable-length number. `None` also if it does not fit into 64 bits.
-    #[inline]
+    #[inline(always)]
     pub fn varint(&mut self) -> Option<u64> {
+        let [byte @ ..0x80, rest @ ..] = self.bytes else { return self.long_varint() };
+        self.bytes = rest;
+        Some(u64::from(*byte))
+    }
+
+    #[inline]
+    fn long_varint(&mut self) -> Option<u64> {
         let mut number = 0u64;
         for (i, &byte) in self.bytes.iter().enumerate().take(MAX_LEN) {
             if i == MAX_LEN - 1 && byte > 1 {

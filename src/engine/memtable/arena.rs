@@ -149,6 +149,9 @@ mod native {
         unit_area: Area<u32>,
     }
 
+    /// How far ahead of a new node the arena is prefetched.
+    const UNITS_AHEAD: usize = 1024 / UNIT;
+
     /// The sizes of an arena's areas.
     #[derive(Clone, Copy)]
     struct Limits {
@@ -329,6 +332,8 @@ mod native {
             assert!(start + units <= self.unit_limit, "an insert without a reservation");
             #[cfg(windows)]
             self.unit_area.commit(start + units);
+            // The atomic updates of an insert wait for its writes, so later nodes should find their lines in the cache.
+            super::prefetch(self.units.as_ptr().wrapping_add(start + UNITS_AHEAD), 3);
             let address = start + LINK_UNITS;
             let short = if is_long(value.len()) { LONG } else { value.len() as u16 };
             // SAFETY: the units from `start` lie in the map (checked above) and belong to this call alone. They

@@ -1,18 +1,20 @@
 //! [`MemtableCursor`]: ordered iteration over a memtable, in both directions.
 //!
 //! The cursor holds a reference to its memtable. It is either positioned on an entry or invalid. It keeps a view of the
-//! current leaf, and searches the tree only when it leaves that leaf. A step into another leaf prefetches the entries
-//! ahead. A seek does not prefetch, because callers often read only one entry after a seek.
+//! current leaf, and searches the tree only when it leaves that leaf's parent. A step into another leaf prefetches the
+//! entries ahead, and so does the second step after a seek. Callers often read only one entry after a seek.
 //!
 //! The cursor may or may not show entries that are inserted while it moves. It shows every version of every key,
 //! unless it was made [for a snapshot](Memtable::cursor_at). Higher layers decide which version a reader sees.
 
 use super::Memtable;
 use super::arena::Node;
-use super::tree::TreePosition;
+use super::tree::{Parent, TreePosition};
 use super::versions::Versions;
 use esker_table::{Slice, Trailer};
 use std::sync::Arc;
+
+const PREFETCHING_STEP: usize = 2;
 
 /// A bidirectional cursor over a memtable. It skips range deletes; for those, see [`Memtable::range_delete_indexes`].
 pub(crate) struct MemtableCursor {
@@ -20,6 +22,9 @@ pub(crate) struct MemtableCursor {
     /// If set, the cursor shows only the version at this trailer of each slot.
     snapshot: Option<Trailer>,
     at: Option<Place>,
+    parent: Parent,
+    /// The steps since the last seek.
+    steps: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -32,7 +37,7 @@ struct Place {
 
 impl MemtableCursor {
     pub(super) fn new(memtable: Arc<Memtable>, snapshot: Option<Trailer>) -> MemtableCursor {
-        MemtableCursor { memtable, snapshot, at: None }
+        MemtableCursor { memtable, snapshot, at: None, parent: Parent::default(), steps: 0 }
     }
 
     #[inline]
@@ -51,6 +56,12 @@ impl MemtableCursor {
         self.at.is_some()
     }
 
+    #[inline]
+    fn search(&mut self, user_key: &[u8], trailer: Trailer) -> TreePosition {
+        self.steps = 0;
+        self.memtable.tree.position_below(user_key, trailer, &mut self.parent)
+    }
+
     /// Moves to the entry before `position`.
     #[inline]
     fn stand_after(&mut self, position: TreePosition) -> bool {
@@ -66,7 +77,7 @@ impl MemtableCursor {
     /// Moves to the first entry at or after `(user_key, trailer)`. Like all moves, returns whether it found an entry.
     #[inline]
     pub(crate) fn seek(&mut self, user_key: &[u8], trailer: Trailer) -> bool {
-        let position = self.memtable.tree.position(user_key, trailer);
+        let position = self.search(user_key, trailer);
         self.enter(position, |versions| {
             if versions.arena.key(versions.anchor) == user_key {
                 versions.at(trailer)
@@ -79,7 +90,7 @@ impl MemtableCursor {
     /// Moves to the last entry before `(user_key, trailer)`.
     #[inline]
     pub(crate) fn seek_before(&mut self, user_key: &[u8], trailer: Trailer) -> bool {
-        let position = self.memtable.tree.position(user_key, trailer);
+        let position = self.search(user_key, trailer);
         if self.snapshot.is_none()
             && let Some(versions) = self.memtable.tree.versions_after(position, user_key)
             && let Some(node) = versions.before(trailer)
@@ -116,11 +127,12 @@ impl MemtableCursor {
     pub(super) fn next_slot(&mut self) -> bool {
         let Some(Place { anchor, position, .. }) = self.at else { return false };
         let tree = &self.memtable.tree;
-        let position = tree.further(position).unwrap_or_else(|| {
-            let position = tree.position_after(anchor);
+        let in_leaf = tree.further(position);
+        let position = in_leaf.unwrap_or_else(|| tree.position_after(anchor, &mut self.parent));
+        self.steps += 1;
+        if in_leaf.is_none() || self.steps == PREFETCHING_STEP {
             tree.prefetch_after(position);
-            position
-        });
+        }
         self.enter(position, |versions| versions.newest())
     }
 
@@ -135,8 +147,12 @@ impl MemtableCursor {
             self.at = Some(Place { node, anchor, position });
             return true;
         }
-        if tree.back(position).is_none() {
-            position = tree.position(arena.key(anchor), arena.trailer(anchor));
+        let leaves = tree.back(position).is_none();
+        if leaves {
+            position = tree.position_before(anchor, &mut self.parent);
+        }
+        self.steps += 1;
+        if leaves || self.steps == PREFETCHING_STEP {
             tree.prefetch_before(position);
         }
         self.stand_after(position)

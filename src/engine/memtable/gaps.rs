@@ -38,9 +38,11 @@
 //! A snapshot also has gaps of its own. They need no checks, because a snapshot never changes.
 
 use super::Memtable;
-use crate::entry::is_delete;
+use super::tree::NewEntry;
+use crate::entry::{is_delete, is_range_delete};
 use crate::pin::Pinned;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock, try_lock};
+use esker_table::key::compare_bytes;
 use esker_table::{SeqNo, Trailer};
 use std::sync::Arc;
 
@@ -180,24 +182,27 @@ impl Gaps {
         self.change(&mut changing, GapList::default());
     }
 
-    /// Cuts the gap that holds a new key. Called after the memtable's `max_seqno` was updated, and before the
-    /// entry becomes visible.
+    /// Cuts the gaps that hold the keys of new puts. Called after the memtable's `max_seqno` was updated, and before the
+    /// entries become visible.
     #[inline]
-    fn note_put(&self, key: &[u8]) {
+    fn note_puts(&self, entries: &[NewEntry<'_>]) {
         order();
         if self.state.0.load(Ordering::SeqCst) & 1 != 0 {
-            self.cut(key);
+            self.cut(entries);
         }
     }
 
     #[inline(never)]
-    fn cut(&self, key: &[u8]) {
-        if !self.list.with(|list| list.holds(key)) {
+    fn cut(&self, entries: &[NewEntry<'_>]) {
+        let puts =
+            entries.iter().filter(|&&(_, trailer, _)| !is_delete(trailer) && !is_range_delete(trailer));
+        let (keys, near) = (puts.map(|&(key, ..)| key), &mut 0);
+        if !self.list.with(|list| keys.clone().any(|key| list.holds(key, near))) {
             return;
         }
         let mut changing = lock(&self.changing);
         let mut list = GapList::clone(&self.list.load());
-        list.cut(key);
+        keys.for_each(|key| list.cut(key));
         self.change(&mut changing, list);
     }
 
@@ -290,7 +295,7 @@ impl FoundGap<'_> {
 
 impl Gap {
     fn holds(&self, key: &[u8]) -> bool {
-        &*self.start <= key && key < &*self.end
+        compare_bytes(&self.start, key).is_le() && compare_bytes(key, &self.end).is_lt()
     }
 
     /// Merges two gaps. A reader may use the result only if it may use both gaps.
@@ -324,27 +329,35 @@ impl GapList {
         (self.gaps.len() / GAPS_PER_STEP) as u64
     }
 
-    /// The index of the first gap that ends after the key.
-    fn first_after(&self, key: &[u8]) -> usize {
-        self.gaps.partition_point(|gap| &*gap.end <= key)
+    /// The index of the first gap that ends after the key. `near` keeps the last answer, which is often right again.
+    fn first_after(&self, key: &[u8], near: &mut usize) -> usize {
+        let is_passed = |gap: &Gap| compare_bytes(&gap.end, key).is_le();
+        let is_right = self.gaps.split_at_checked(*near).is_some_and(|(before, after)| {
+            before.last().is_none_or(is_passed) && !after.first().is_some_and(is_passed)
+        });
+        if !is_right {
+            *near = self.gaps.partition_point(is_passed);
+        }
+        *near
     }
 
-    fn holds(&self, key: &[u8]) -> bool {
-        self.unconfirmed.iter().chain(self.gaps.get(self.first_after(key))).any(|gap| gap.holds(key))
+    fn holds(&self, key: &[u8], near: &mut usize) -> bool {
+        self.unconfirmed.iter().chain(self.gaps.get(self.first_after(key, near))).any(|gap| gap.holds(key))
     }
 
     /// Returns the largest range around `key` that is known to be empty for a reader at `seqno`, the time `millis` and this
-    /// `generation`. The range may span adjacent gaps.
+    /// `generation`. The range may span adjacent gaps. For `near`, see [`first_after`](Self::first_after).
     pub(crate) fn around(
         &self,
         key: &[u8],
         seqno: SeqNo,
         millis: u64,
         generation: u64,
+        near: &mut usize,
     ) -> Option<(&[u8], &[u8])> {
         let is_usable =
             |gap: &&Gap| gap.seqno <= seqno && gap.millis <= millis && gap.generation <= generation;
-        let at = self.first_after(key);
+        let at = self.first_after(key, near);
         let gap = self.gaps.get(at).filter(|gap| is_usable(gap) && gap.holds(key))?;
         let (mut start, mut end) = (&gap.start, &gap.end);
         for before in self.gaps[..at].iter().rev().take_while(is_usable) {
@@ -413,7 +426,7 @@ impl GapList {
         if let Some(gap) = self.unconfirmed.as_mut().filter(|gap| gap.holds(key)) {
             gap.end = key.into();
         }
-        let at = self.first_after(key);
+        let at = self.first_after(key, &mut 0);
         if !self.gaps.get(at).is_some_and(|gap| gap.holds(key)) {
             return;
         }
@@ -472,11 +485,11 @@ impl Memtable {
         }
     }
 
-    /// Cuts the gap that holds this key, after the key was put into the memtable.
+    /// Cuts the gaps that hold keys which these new entries put.
     #[inline]
-    pub(super) fn note_put(&self, key: &[u8]) {
+    pub(super) fn note_puts(&self, entries: &[NewEntry<'_>]) {
         if let Some(link) = self.gaps_link.get() {
-            link.gaps.note_put(key);
+            link.gaps.note_puts(entries);
         }
     }
 

@@ -16,11 +16,15 @@ fn keep(gaps: &Gaps, (start, end, steps, seqno): (Vec<u8>, Vec<u8>, u64, SeqNo))
 fn around(gaps: &Gaps, key: &str, seqno: SeqNo) -> Option<(String, String)> {
     let list = gaps.list()?;
     let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
-    list.around(key.as_bytes(), seqno, 0, 0).map(|(start, end)| (text(start), text(end)))
+    list.around(key.as_bytes(), seqno, 0, 0, &mut 0).map(|(start, end)| (text(start), text(end)))
 }
 
 fn gap(start: &str, end: &str) -> Option<(String, String)> {
     Some((start.to_owned(), end.to_owned()))
+}
+
+fn note_put(gaps: &Gaps, key: &[u8]) {
+    gaps.note_puts(&[(key, Trailer::new(1, esker_table::Kind::Put), b"")]);
 }
 
 #[test]
@@ -44,17 +48,17 @@ fn neighbours_are_passed_as_one_by_those_who_know_both() {
 fn a_put_cuts_the_gap_around_it_and_many_forget_it() {
     let gaps = Gaps::new();
     keep(&gaps, found("b", "k", 3 * STEPS_PER_CUT, 10));
-    gaps.note_put(b"a");
-    gaps.note_put(b"k");
+    note_put(&gaps, b"a");
+    note_put(&gaps, b"k");
     assert_eq!(around(&gaps, "b", 10), gap("b", "k"));
-    gaps.note_put(b"d");
+    note_put(&gaps, b"d");
     assert_eq!((around(&gaps, "c", 10), around(&gaps, "d", 10)), (gap("b", "d"), None));
     assert_eq!(around(&gaps, "e", 10), gap("d\0", "k"));
-    gaps.note_put(b"b");
+    note_put(&gaps, b"b");
     assert_eq!((around(&gaps, "b", 10), around(&gaps, "c", 10)), (None, gap("b\0", "d")));
-    gaps.note_put(b"c");
+    note_put(&gaps, b"c");
     assert!(around(&gaps, "b\0\0", 10).is_some());
-    gaps.note_put(b"b\0\0");
+    note_put(&gaps, b"b\0\0");
     assert_eq!(around(&gaps, "b\0", 10), None, "this was one put too many");
     assert!(around(&gaps, "e", 10).is_some(), "what lies apart is cut by other puts");
 }
@@ -81,7 +85,7 @@ fn the_least_are_forgotten_when_there_are_many() {
 fn what_puts_left_of_a_gap_makes_room_for_others() {
     let gaps = Gaps::new();
     keep(&gaps, found("a", "b", 1_000_000, 10));
-    (0..2 * MOST).for_each(|i| gaps.note_put(format!("a{i:03}").as_bytes()));
+    (0..2 * MOST).for_each(|i| note_put(&gaps, format!("a{i:03}").as_bytes()));
     assert!(around(&gaps, "a999", 10).is_some());
     keep(&gaps, found("x", "y", 20, 10));
     assert!(around(&gaps, "x", 10).is_some());

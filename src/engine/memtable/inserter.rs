@@ -6,7 +6,7 @@
 
 use super::Memtable;
 use super::block::Block;
-use super::tree::NewEntry;
+use super::tree::{NewEntry, TreePosition};
 use esker_table::key::filter_hash;
 
 /// The number of entries in a full group.
@@ -23,24 +23,30 @@ impl Memtable {
     #[inline(never)]
     pub(crate) fn insert_batch<'a>(&self, mut entries: impl Iterator<Item = NewEntry<'a>>) {
         let mut group = [NewEntry::default(); GROUP];
-        // The last two keys with their leaves, the earlier one first.
-        let mut recent: [(&[u8], Option<Block>); 2] = Default::default();
+        // The last two keys with their positions, the earlier one first.
+        let mut recent: [(&[u8], Option<TreePosition>); 2] = Default::default();
         loop {
             let mut len = 0;
             for entry in entries.by_ref().take(GROUP) {
+                self.filter.prefetch(filter_hash(entry.0));
                 group[len] = entry;
                 len += 1;
             }
             for (&(key, trailer, value), found) in
                 group[..len].iter().zip(self.leaves_if_scattered(&group[..len]))
             {
-                let of_neighbour = || {
-                    let (_, leaf) = recent.iter().find(|(other, _)| are_neighbours(other, key))?;
-                    leaf.filter(|&leaf| self.tree.covers(leaf, key, trailer))
+                let search = || match found {
+                    Some(leaf) => Some(self.tree.position_in(leaf, key, trailer)),
+                    None => {
+                        let mut neighbours =
+                            recent.iter().rev().filter(|(other, _)| are_neighbours(other, key));
+                        neighbours.find_map(|&(_, earlier)| self.tree.position_near(earlier?, key, trailer))
+                    }
                 };
-                let leaf = self.insert_into(key, trailer, value, || found.or_else(of_neighbour));
-                recent = [recent[1], (key, leaf)];
+                let position = self.insert_into(key, trailer, value, search);
+                recent = [recent[1], (key, position)];
             }
+            self.count(&group[..len]);
             if len < GROUP {
                 return;
             }
@@ -55,7 +61,6 @@ impl Memtable {
             && !are_neighbours(first, third)
             && !group.is_sorted_by_key(|(key, ..)| key)
         {
-            group.iter().for_each(|(key, ..)| self.filter.prefetch(filter_hash(key)));
             self.tree.find_leaves(group, &mut leaves[..group.len()]);
         }
         leaves

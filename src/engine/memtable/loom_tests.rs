@@ -281,9 +281,9 @@ fn loom_a_gap_never_hides_a_put() {
         let found = FoundGap { start: b"a", end: b"z", steps: 100, seqno: 1, millis: 0, generation: 0 };
         memtable.learn_gap(&found, 0, std::iter::once(&memtable));
         let seqno = visible.load(Ordering::Acquire);
-        let hidden = gaps.list().is_some_and(|list| list.around(b"k", seqno, 0, 0).is_some());
+        let hidden = gaps.list().is_some_and(|list| list.around(b"k", seqno, 0, 0, &mut 0).is_some());
         assert!(seqno == 1 || !hidden);
         writer.join().unwrap();
-        assert!(gaps.list().is_none_or(|list| list.around(b"k", 2, 0, 0).is_none()));
+        assert!(gaps.list().is_none_or(|list| list.around(b"k", 2, 0, 0, &mut 0).is_none()));
     });
 }

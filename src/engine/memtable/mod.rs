@@ -45,14 +45,13 @@ pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 use crate::entry::{Entry, is_lasting, is_range_delete};
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
 use arena::Arena;
-use block::Block;
 use bloom::Filter;
 use esker_table::{Found, LookupKey, SeqNo, Trailer};
 use gaps::GapsLink;
 use range_deletes::RangeDeletes;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use tree::EntryTree;
+use tree::{EntryTree, NewEntry, TreePosition};
 
 /// The largest capacity of a memtable. An arena counts units of 4 bytes in 32 bits, and needs some space
 /// besides the entries.
@@ -174,50 +173,49 @@ impl Memtable {
     #[inline]
     pub(crate) fn insert(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
         self.insert_into(user_key, trailer, value, || None);
+        self.count(&[(user_key, trailer, value)]);
     }
 
-    /// Like [`insert`](Self::insert). `leaf` may name one that covers the entry. Returns the entry's leaf.
+    /// Inserts an entry, which must then be [counted](Self::count). See [`EntryTree::insert`].
     #[inline]
     fn insert_into(
         &self,
         user_key: &[u8],
         trailer: Trailer,
         value: &[u8],
-        leaf: impl Fn() -> Option<Block>,
-    ) -> Option<Block> {
-        let leaf = if is_range_delete(trailer) {
+        search: impl Fn() -> Option<TreePosition>,
+    ) -> Option<TreePosition> {
+        if is_range_delete(trailer) {
             self.range_deletes.insert(user_key, trailer.seqno(), value);
-            None
-        } else {
-            Some(self.tree.insert(user_key, trailer, value, &self.filter, leaf))
-        };
-        self.count(user_key, trailer, value);
-        leaf
+            return None;
+        }
+        Some(self.tree.insert(user_key, trailer, value, &self.filter, search))
     }
 
-    /// Updates the counters and the gaps for an entry that was just inserted.
+    /// Updates the counters and the gaps for entries that were just inserted.
     #[inline(always)]
-    fn count(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
+    fn count(&self, entries: &[NewEntry<'_>]) {
+        let newest = entries.iter().map(|(_, trailer, _)| trailer.seqno()).max().unwrap_or(0);
         // `SeqCst` orders this update against readers that are recording a gap. See the `gaps` module.
-        self.written.0.max_seqno.fetch_max(trailer.seqno(), Ordering::SeqCst);
-        if is_lasting(trailer) {
-            return self.note_put(user_key);
-        }
-        match Entry::decode(trailer, value) {
-            Some(Entry::Delete) => {
-                self.written.0.deletes.fetch_add(1, Ordering::Relaxed);
+        self.written.0.max_seqno.fetch_max(newest, Ordering::SeqCst);
+        let (mut deletes, mut expiring) = (0, 0);
+        for &(_, trailer, value) in entries.iter().filter(|(_, trailer, _)| !is_lasting(*trailer)) {
+            match Entry::decode(trailer, value) {
+                Some(Entry::Delete) => deletes += 1,
+                Some(Entry::Value { expires_at: Some(_), .. }) => expiring += 1,
+                _ => {}
             }
-            Some(Entry::RangeDelete { .. }) => {}
-            Some(Entry::Value { expires_at: Some(_), .. }) => {
-                self.written.0.deletes.fetch_add(1, Ordering::Relaxed);
-                self.written.0.expiring.fetch_add(1, Ordering::Relaxed);
-                if !self.has_expiring() {
-                    self.has_expiring.store(true, Ordering::Relaxed);
-                }
-                self.note_put(user_key);
-            }
-            _ => self.note_put(user_key),
         }
+        if deletes + expiring > 0 {
+            self.written.0.deletes.fetch_add(deletes + expiring, Ordering::Relaxed);
+        }
+        if expiring > 0 {
+            self.written.0.expiring.fetch_add(expiring, Ordering::Relaxed);
+            if !self.has_expiring() {
+                self.has_expiring.store(true, Ordering::Relaxed);
+            }
+        }
+        self.note_puts(entries);
     }
 
     /// The newest entry of the key that the lookup's snapshot sees. The entry may be a delete. Range deletes

@@ -18,6 +18,7 @@
 
 use super::arena::{Arena, Node};
 use esker_table::SeqNo;
+use esker_table::key::compare_bytes;
 use esker_table::key::head;
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -160,7 +161,7 @@ impl RangeDeleteIndex {
 
     /// The number of bounds at or before a key.
     fn bounds_to(&self, user_key: &[u8]) -> usize {
-        self.bounds.partition_point(|bound| bound.key(&self.arena) <= user_key)
+        self.bounds.partition_point(|bound| compare_bytes(bound.key(&self.arena), user_key).is_le())
     }
 
     /// The index of the interval that holds a key. `None` if the key lies before all bounds. Nothing deletes the

@@ -43,7 +43,7 @@ use super::versions::{LaterDeletes, Versions};
 use crate::entry::is_delete;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock};
 use esker_table::Trailer;
-use esker_table::key::{compare, filter_hash};
+use esker_table::key::{compare, compare_bytes, filter_hash};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -87,6 +87,10 @@ pub(super) struct TreePosition {
     order: SlotOrder,
     rank: usize,
 }
+
+/// A block of level 1, and the rank that a cursor's leaf probably has there.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Parent(Option<(Block, usize)>);
 
 /// The key, the trailer and the value of an entry.
 pub(crate) type NewEntry<'a> = (&'a [u8], Trailer, &'a [u8]);
@@ -207,6 +211,8 @@ impl EntryTree {
         loop {
             let Some(block) = Block::from_word(at) else { unreachable!("slots in use lead somewhere") };
             let words = self.arena.block(block);
+            // The slots in the first line are read only once the second has told their number.
+            prefetch(words, 1);
             let split = words.split.load(Ordering::Acquire);
             if let Some(half) = self.half(words, split, target) {
                 at = half.word();
@@ -247,12 +253,49 @@ impl EntryTree {
         path.iter().fold(0.0, share).clamp(0.0, 1.0)
     }
 
-    /// The position right after an entry.
+    /// Like [`position`](Self::position), and notes where the leaf hangs.
     #[inline]
-    pub(super) fn position_after(&self, node: Node) -> TreePosition {
-        // Trailers sort in descending order, so subtracting one gives the next greater internal key. No entry has trailer zero.
-        let trailer = Trailer(self.arena.trailer(node).0.saturating_sub(1));
-        self.position(self.arena.key(node), trailer)
+    pub(super) fn position_below(&self, key: &[u8], trailer: Trailer, parent: &mut Parent) -> TreePosition {
+        self.descend(SearchKey { key, trailer }, |_, block, rank| *parent = Parent(Some((block, rank))))
+    }
+
+    /// The position right after `bound`, an entry that begins a leaf.
+    pub(super) fn position_after(&self, bound: Node, parent: &mut Parent) -> TreePosition {
+        self.sibling(parent, bound, true).unwrap_or_else(|| {
+            // Trailers descend, so subtracting one gives the next greater internal key. No entry has trailer zero.
+            let trailer = Trailer(self.arena.trailer(bound).0.saturating_sub(1));
+            self.position_below(self.arena.key(bound), trailer, parent)
+        })
+    }
+
+    /// The position right before such an entry, in the previous leaf.
+    pub(super) fn position_before(&self, bound: Node, parent: &mut Parent) -> TreePosition {
+        self.sibling(parent, bound, false)
+            .unwrap_or_else(|| self.position_below(self.arena.key(bound), self.arena.trailer(bound), parent))
+    }
+
+    /// Enters the leaf in the parent's next or previous slot. The parent may be outdated, so the leaf must prove by
+    /// its `bound` that it is the neighbour.
+    #[inline]
+    fn sibling(&self, parent: &mut Parent, bound: Node, forward: bool) -> Option<TreePosition> {
+        let (block, rank) = parent.0.as_mut()?;
+        let (above, step) = (self.arena.block(*block), if forward { 1 } else { -1 });
+        let slots = SlotOrder(above.order.load(Ordering::Acquire));
+        let leaf_at = |rank: usize| {
+            let slot = (rank < slots.count()).then(|| above.slot(slots.slot(rank)))?;
+            Block::from_word(slot.load(Ordering::Acquire))
+        };
+        *rank = rank.wrapping_add_signed(step);
+        let leaf = leaf_at(*rank)?;
+        leaf_at(rank.wrapping_add_signed(step)).inspect(|&next| prefetch(self.arena.block(next), 2));
+        let words = self.arena.block(leaf);
+        let bounds = words.bounds.load(Ordering::Relaxed);
+        let near = Node::from_word(if forward { bounds } else { bounds >> 32 });
+        if near != Some(bound) || words.split.load(Ordering::Acquire) != 0 {
+            return None;
+        }
+        let order = SlotOrder(words.order.load(Ordering::Acquire));
+        Some(TreePosition { leaf, order, rank: if forward { 1 } else { order.count() } })
     }
 
     /// The position after the last entry.
@@ -291,11 +334,11 @@ impl EntryTree {
     /// in memory in the order of insertion, so neighbours by key are far apart.
     #[inline]
     pub(super) fn prefetch_after(&self, position: TreePosition) {
-        self.prefetch(position, position.rank..position.order.count());
         let bounds = self.arena.block(position.leaf).bounds.load(Ordering::Relaxed);
         if let Some(next) = Node::from_word(bounds >> 32) {
             self.arena.prefetch(next);
         }
+        self.prefetch(position, position.rank..position.order.count());
     }
 
     /// Prefetches the entries before the position in its leaf.
@@ -307,11 +350,11 @@ impl EntryTree {
     #[inline]
     fn prefetch(&self, position: TreePosition, ranks: Range<usize>) {
         let words = self.arena.block(position.leaf);
-        for rank in ranks {
-            if let Some(node) = Node::from_word(words.slot(position.order.slot(rank)).load(Ordering::Acquire))
-            {
-                self.arena.prefetch(node);
-            }
+        let anchor_at = |rank| Node::from_word(words.slot(position.order.slot(rank)).load(Ordering::Acquire));
+        ranks.clone().filter_map(anchor_at).for_each(|anchor| self.arena.prefetch(anchor));
+        // This waits for all anchors together.
+        for newest in ranks.filter_map(|rank| self.arena.next(anchor_at(rank)?)) {
+            self.arena.prefetch(newest);
         }
     }
 
@@ -347,12 +390,12 @@ impl EntryTree {
                 return None;
             }
         }
-        let anchor = self.after(position).filter(|&node| self.arena.key(node) == key)?;
+        let anchor = self.after(position).filter(|&node| compare_bytes(self.arena.key(node), key).is_eq())?;
         Some(Versions { arena: &self.arena, anchor })
     }
 
     /// Adds an entry, and its key to the filter. The tree must not contain this key with this trailer.
-    /// `leaf` may name one that [covers](Self::covers) the entry. Returns such a leaf.
+    /// `search` may have a quick way to its position. Returns the position before the insert.
     #[inline]
     pub(super) fn insert(
         &self,
@@ -360,26 +403,27 @@ impl EntryTree {
         trailer: Trailer,
         value: &[u8],
         filter: &Filter,
-        leaf: impl Fn() -> Option<Block>,
-    ) -> Block {
+        search: impl Fn() -> Option<TreePosition>,
+    ) -> TreePosition {
         let node = self.arena.node(key, trailer, value);
         // Load the filter word before the search, so that it reaches the CPU cache during the search. Update the word just
         // before the leaf's slots, because each atomic update waits for all earlier writes. The key must be in the filter
         // before the insert returns.
         let prepared = filter.prepare(filter_hash(key), self.arena.nodes());
         let target = SearchKey { key, trailer };
-        let mut position = self.insert_position(target, leaf);
+        let mut position =
+            search().or_else(|| self.position_at_end(target)).unwrap_or_else(|| self.position(key, trailer));
         prepared.add();
         while !self.add(position, node, target) {
-            position = self.position_again(position.leaf, target);
+            position = self.position_in(position.leaf, key, trailer);
         }
-        position.leaf
+        position
     }
 
-    /// The position of `target` after another thread has changed its leaf.
-    #[cold]
-    fn position_again(&self, leaf: Block, target: SearchKey<'_>) -> TreePosition {
-        self.descend_from(leaf.word(), target, |_, _, _| {})
+    /// The position of `(key, trailer)`, given a leaf that [covers](Self::covers) it.
+    #[inline(never)]
+    pub(super) fn position_in(&self, leaf: Block, key: &[u8], trailer: Trailer) -> TreePosition {
+        self.descend_from(leaf.word(), SearchKey { key, trailer }, |_, _, _| {})
     }
 
     /// Finds a leaf that covers each of the `targets`, and starts to load it. All descend together, one level at a time, so
@@ -401,18 +445,26 @@ impl EntryTree {
         }
     }
 
-    /// The position for a new entry.
+    /// The position of `(key, trailer)`, if it is in the leaf of an `earlier` insert. Mostly it follows that entry.
     #[inline]
-    fn insert_position(&self, target: SearchKey<'_>, leaf: impl Fn() -> Option<Block>) -> TreePosition {
-        self.position_at_end(target).unwrap_or_else(|| {
-            let from = leaf().map_or_else(|| self.root.load(Ordering::Acquire), Block::word);
-            self.descend_from(from, target, |_, _, _| {})
+    pub(super) fn position_near(
+        &self,
+        earlier: TreePosition,
+        key: &[u8],
+        trailer: Trailer,
+    ) -> Option<TreePosition> {
+        let (target, words) = (SearchKey { key, trailer }, self.arena.block(earlier.leaf));
+        let is_split = words.split.load(Ordering::Acquire) != 0;
+        let earlier = TreePosition { order: SlotOrder(words.order.load(Ordering::Acquire)), ..earlier };
+        let is_passed = |position| self.after(position).is_some_and(|node| self.node_is_less(node, target));
+        let next = self.further(earlier).filter(|&next| !is_split && is_passed(earlier) && !is_passed(next));
+        next.or_else(|| {
+            self.covers(earlier.leaf, target).then(|| self.position_in(earlier.leaf, key, trailer))
         })
     }
 
-    /// Whether a search for `(key, trailer)` would enter this block, or one that was split from it.
-    pub(super) fn covers(&self, block: Block, key: &[u8], trailer: Trailer) -> bool {
-        let target = SearchKey { key, trailer };
+    /// Whether a search for `target` would enter this block, or one that was split from it.
+    fn covers(&self, block: Block, target: SearchKey<'_>) -> bool {
         let bounds = self.arena.block(block).bounds.load(Ordering::Relaxed);
         Node::from_word(bounds).is_none_or(|lower| self.node_is_less(lower, target))
             && Node::from_word(bounds >> 32).is_none_or(|upper| !self.node_is_less(upper, target))

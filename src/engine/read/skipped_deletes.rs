@@ -29,6 +29,8 @@ pub(crate) struct SkippedDeletes {
     skips_damage: bool,
     /// The known gaps of the snapshot and of the keyspace. Loaded at the first look.
     known: Option<[Option<Arc<GapList>>; 2]>,
+    /// Where the last look ended in the list of gaps.
+    near: usize,
     /// The number of entries stepped over in the current series.
     steps: u64,
     /// Whether a series of deleted entries has begun. A series may begin with a gap, before any entry was stepped
@@ -59,6 +61,7 @@ impl SkippedDeletes {
             has_met_expired: false,
             skips_damage,
             known: None,
+            near: 0,
             steps: 0,
             begun: false,
             at_gap: false,
@@ -118,10 +121,9 @@ impl SkippedDeletes {
     fn enter_gap(&mut self, key: &[u8], forward: bool) -> bool {
         let known = self.known.take().unwrap_or_else(|| self.gaps_by_now());
         let generation = self.state.context.generation;
-        let around = known
-            .iter()
-            .flatten()
-            .find_map(|known| known.around(key, self.point.seqno, self.point.millis, generation));
+        let around = known.iter().flatten().find_map(|known| {
+            known.around(key, self.point.seqno, self.point.millis, generation, &mut self.near)
+        });
         let is_known = around.is_some();
         if let Some((start, end)) = around {
             // The entries between two gaps are recorded even if they are few, so that the gaps can join.
