@@ -116,7 +116,8 @@ impl<'a> DataBlock<'a> {
             Arranged::Columns(block) if block.most_key_bytes(to - limit) > MAX_RUN_KEYS => {
                 self.ok(block.fitting_backwards(to, limit, MAX_RUN_KEYS))
             }
-            _ => Ok(limit),
+            Arranged::Columns(_) => Ok(limit),
+            Arranged::Rows(_) => Ok(Rows::start_of_run(limit, to)),
         }
     }
 

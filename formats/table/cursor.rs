@@ -87,6 +87,8 @@ pub struct Run {
     /// The value that was decoded last, in the first `decoded_len` bytes.
     decoded: Option<Box<DecodeBuffer>>,
     decoded_len: usize,
+    /// Whether [`prefetch_values`](Run::prefetch_values) has work to do.
+    has_cold_values: bool,
 }
 
 /// Where a [`Coding`] writes a value. Values are shorter, because decoders write beyond their end.
@@ -196,6 +198,31 @@ impl Run {
         Ok(())
     }
 
+    /// For formats: says that the values follow each other in the block, and were not touched while the run was filled.
+    #[inline]
+    pub fn set_cold_values(&mut self) {
+        self.has_cold_values = true;
+    }
+
+    /// Starts to load [cold](Run::set_cold_values) values into the processor's cache. Call it before a value is read.
+    /// Of the runs that a seek fills, most never get so far.
+    #[inline(always)]
+    pub fn prefetch_values(&mut self) {
+        if self.has_cold_values {
+            self.warm_values();
+        }
+    }
+
+    #[inline(never)]
+    fn warm_values(&mut self) {
+        const MOST: usize = 2048;
+        self.has_cold_values = false;
+        let Some(last) = self.len().checked_sub(1) else { return };
+        let start = self.value_range(0).start;
+        let end = self.value_range(last).end.min(start + MOST);
+        crate::slice::prefetch(self.block.get(start..end).unwrap_or_default());
+    }
+
     /// The value that was decoded last.
     #[inline]
     pub fn decoded(&self) -> &[u8] {
@@ -226,6 +253,7 @@ impl Run {
         self.entries.clear();
         self.block = block;
         self.borrowed = false;
+        self.has_cold_values = false;
         self.coding = None;
     }
 

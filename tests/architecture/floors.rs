@@ -97,13 +97,13 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/memtable",
-        "block gaps < arena < bloom range_delete_index versions < range_deletes tree < cursor inserter",
+        "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps inserter",
     ),
     ("src/engine/operator", "built_in operands"),
     ("src/engine/options", "chosen lent"),
     (
         "src/engine/read",
-        "bounds point spare < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
+        "bounds key_head point spare toll < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
          merge_cursor snapshot_list < estimate newer_writes operand_chain options skipped_deletes < \
          saved_value tombstones < visible < cursor scan < count range",
     ),

@@ -21,6 +21,7 @@ mod forks;
 mod going_back;
 mod hot_pairs;
 mod in_memory;
+mod in_use;
 mod instants;
 mod keyspaces;
 mod kinds;

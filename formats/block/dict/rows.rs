@@ -43,14 +43,6 @@ pub(crate) fn prefetch_front(body: &[u8]) {
     }
 }
 
-/// Starts to load about `len` bytes of values.
-#[inline]
-fn prefetch_values(values: &[u8], len: usize) {
-    const LEAST: usize = 256;
-    const MOST: usize = 2048;
-    prefetch(&values[..len.clamp(LEAST, MOST).min(values.len())]);
-}
-
 /// A body of rows, with the offsets of its parts.
 #[derive(Clone)]
 pub(crate) struct Rows<'a> {
@@ -250,6 +242,13 @@ impl<'a> Rows<'a> {
         }
     }
 
+    /// The start of a run within `limit..to` that ends at `to`. It is cheaper if it begins with a group.
+    #[inline]
+    pub(crate) fn start_of_run(limit: usize, to: usize) -> usize {
+        let group = limit.next_multiple_of(GROUP);
+        if group + 1 < to { group } else { limit }
+    }
+
     /// Begins `run` with up to `want` entries at or after `(user_key, trailer)`, and returns their indexes. Their values are as stored.
     #[inline]
     pub(crate) fn seek(
@@ -290,8 +289,8 @@ impl<'a> Rows<'a> {
     ) -> Option<()> {
         let values_at = row.value.start;
         (row.shared + row.suffix.len() <= MAX_KEY_LEN && row.value.end <= body.len()).then_some(())?;
-        prefetch_values(&self.body[values_at..], entries.len() * row.value.len());
         run.begin(body.clone());
+        run.set_cold_values();
         let key = [earlier.get(..row.shared)?, row.suffix];
         run.push(key, self.trailer(entries.start), values_at, row.value.len());
         for i in entries.start + 1..entries.end {
@@ -312,6 +311,9 @@ impl<'a> Rows<'a> {
     /// Decodes the stored values of a run, or tells the run how to if they `may_stay_coded`. `at` is the offset of the block.
     #[inline]
     pub(crate) fn finish_values(&self, run: &mut Run, may_stay_coded: bool, at: u64) -> Option<()> {
+        if !may_stay_coded {
+            run.prefetch_values();
+        }
         if self.is_coded && may_stay_coded {
             run.set_coding(Coding { decode, dictionary: self.dictionary.clone(), at });
         } else if self.is_coded {

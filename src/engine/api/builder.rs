@@ -206,7 +206,8 @@ impl Builder {
     /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only flushes and the others
     /// merge. If the system supports it, all of them then run at a lower priority than the program's own threads, and the
     /// merging threads at the lowest. By default one thread merges for each core that the process may use, and for each
-    /// 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large merge is divided among those that are free.
+    /// 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large merge is divided among those that are free,
+    /// but takes all cores only if writers wait for it.
     pub fn background_threads(mut self, threads: usize) -> Self {
         self.settings.background_threads = Some(threads);
         self

@@ -178,7 +178,11 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
         core.committer.wait_visible(flush.seqno());
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
         let mems: Vec<_> = flush.sealed.iter().map(|s| s.mem.clone()).collect();
-        let context = job_context(core, flush.keyspace, None);
+        let mut context = job_context(core, flush.keyspace, None);
+        if flush.keyspace.options.log && flush.sealed.iter().any(|sealed| sealed.last_unlogged.is_some()) {
+            // Keep all deletes. A repair could find a put in the log, but not its delete.
+            context.in_tables = Box::new(|_| true);
+        }
         let segments = core.committer.take_value_segments(&flush.sealed)?;
         let (added, tables) = core.note_failure(compaction::flush(&context, &mems, segments))?;
         flush.added = added;

@@ -11,6 +11,9 @@ use crate::store::{Core, ttl};
 use esker_table::ReadOptions;
 use std::sync::Arc;
 
+/// The least budget for each merging thread that allows [large buffers](JobContext::has_large_buffers).
+const BUDGET_FOR_LARGE_BUFFERS: usize = 64 << 20;
+
 /// Creates the context for a flush or compaction of `keyspace`. Long jobs call `between` from time to time.
 pub(crate) fn job_context<'a>(
     core: &'a Core,
@@ -27,6 +30,9 @@ pub(crate) fn job_context<'a>(
     };
     JobContext {
         lookup: Box::new(lookup),
+        has_large_buffers: core.settings.memory_budget / core.committer.workers.load().merging_threads()
+            >= BUDGET_FOR_LARGE_BUFFERS,
+        in_tables: Box::new(|key| keyspace.with_read_state(|state| state.may_be_in_tables(key))),
         panics: panics(core, keyspace),
         env: &core.store.env,
         dir: &core.store.dir,

@@ -10,7 +10,6 @@ use crate::store::{Core, ttl};
 use esker_table::Fragments;
 use std::cell::LazyCell;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Calls `pick` with the version and the context of this keyspace, as if no compaction were running.
 pub(super) fn with_pick_context<T>(
@@ -59,7 +58,7 @@ pub(super) fn with_pick_context<T>(
         expired: expired.clone(),
         snapshots: &snapshots,
         tombstones: &tombstones,
-        seeks: &|meta| core.caches.tables.slot(meta).seeks.load(Ordering::Relaxed),
+        credit: &|meta| core.caches.tables.slot(meta).credit(),
         is_unreadable: &is_unreadable,
     };
     pick(&version, &context)

@@ -11,6 +11,7 @@ use crate::hook::CompactionInfo;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::Core;
+use crate::tables::TableSlot;
 use crate::workers::stand_in;
 use esker_table::SeqNo;
 use std::path::Path;
@@ -80,7 +81,9 @@ pub(super) fn run_pick(
     let is_at_bottom =
         matches!(&pick.choice, Choice::Merge(merge) if merge.below(&keyspace.version()).is_empty());
     report.overwrites.into_iter().for_each(|share| keyspace.backlog.note_overwrites(share));
+    let heirs = pass_credit_on(core, &pick.choice, &added);
     replace_tables(core, keyspace, done.edit)?;
+    drop(heirs);
     if let Choice::Drop { .. } = pick.choice {
         keyspace.estimates.note_drop();
     }
@@ -97,7 +100,10 @@ pub(super) fn run_pick(
         }
     }
     let took = core.store.env.monotonic().saturating_sub(began);
+    // Writers would never wait for these.
+    let is_only_for_scans = pick.reason == Reason::Seeks && pick.choice.bytes_out_of_l0() == 0;
     if report.bytes_read > 0
+        && !is_only_for_scans
         && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::OldKey | Reason::ExpiredEntries)
     {
         // Merges that run side by side share their time.
@@ -105,6 +111,18 @@ pub(super) fn run_pick(
     }
     tell_compacted(core, keyspace, pick.choice.output_level(), tables, &report, began);
     Ok(())
+}
+
+/// Divides the credit of a merge's oldest run among the `added` tables, which still cost scans a run. Returns their
+/// slots, which must live until a version has them.
+fn pass_credit_on(core: &Core, choice: &Choice, added: &[Arc<FileMeta>]) -> Vec<Arc<TableSlot>> {
+    let Choice::Merge(merge) = choice else { return Vec::new() };
+    let oldest = merge.inputs.last().into_iter().flat_map(|run| &run.tables);
+    let credit = oldest.map(|table| core.caches.tables.slot(table).credit()).fold(0, u64::saturating_add);
+    let tables = added.iter().filter(|table| credit > 0 && !table.is_value_table());
+    let heirs: Vec<_> = tables.map(|table| core.caches.tables.slot(table)).collect();
+    heirs.iter().for_each(|heir| heir.add_credit(credit / heirs.len() as u64));
+    heirs
 }
 
 /// What a merge does between its entries. If it may sleep for a rate limit, its thread first leaves the pool.

@@ -118,12 +118,25 @@ impl Scheduler<'_> {
         let has_spare_thread = self.duty != Duty::Compaction
             || (self.has_room && self.core.committer.workers.load().spare(Lane::Deeper, self.is_filling) > 0);
         let pick = with_pick_context(self.core, keyspace, |version, context| {
-            compaction::pick(version, &PickContext { running, has_spare_thread, ..context.clone() })
+            // A merge for the sake of readers must not take their core.
+            let has_core = self.core.committer.workers.has_spare_core();
+            let credit = if has_core { context.credit } else { &|_: &_| 0 };
+            compaction::pick(version, &PickContext { running, has_spare_thread, credit, ..context.clone() })
         });
         if pick.is_none() && self.may_rewrite && has_spare_thread && running.is_empty() {
             return outdated::pick(self.core, keyspace);
         }
         pick
+    }
+
+    /// One merge takes all cores only if writers wait for it.
+    fn threads_for(&self, keyspace: &KeyspaceState, pick: &Pick) -> usize {
+        let most = pick.choice.most_threads();
+        if keyspace.backlog.slows_writers() {
+            most
+        } else {
+            most.min(self.core.committer.workers.cores_for_merges())
+        }
     }
 
     /// Claims and does what a keyspace proposes now. Returns the size of the work in bytes, which is 0 only if there was none.
@@ -133,7 +146,7 @@ impl Scheduler<'_> {
         let claimed = keyspace.claims.try_claim(|running| {
             let work = self.propose(keyspace, running)?;
             let (lane, wanted) = match &work {
-                Work::Compact(pick) => (pick.choice.lane(), pick.choice.most_threads()),
+                Work::Compact(pick) => (pick.choice.lane(), self.threads_for(keyspace, pick)),
                 _ => (Lane::Deeper, 1),
             };
             // Work that may sleep does not count as that of a pool. Its limit bounds the merges instead.

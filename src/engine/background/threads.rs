@@ -37,6 +37,7 @@ impl Threads {
     /// Starts the background threads. There are none if the store is read-only or in a pool, or if the environment leaves background
     /// work to the caller ([`crate::Background::Stepped`]).
     pub(crate) fn start(core: &Arc<Core>) -> Result<Threads> {
+        core.caches.tables.set_workers(&core.committer.workers);
         let duties = &core.committer.workers.duties;
         if duties.is_empty() || core.committer.workers.are_shared {
             return Ok(Threads::default());

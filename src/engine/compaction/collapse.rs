@@ -20,6 +20,7 @@
 //! - An entry is dropped if a range tombstone of its own stripe deletes it.
 //! - A delete is dropped if no older version of its key survives in the stream and none can exist below. In a keyspace
 //!   with a fold, the fold may keep such a delete.
+//! - In a flush, a delete of the oldest stripe is dropped with the entries that it hides, if no table's filter has the key.
 //! - A range tombstone is dropped if a newer one of its stripe covers the same keys. It is also dropped if it is in the oldest
 //!   stripe and no older table outside the merge overlaps its range.
 //! - An entry that has [expired for every reader](Expired) becomes a delete.
@@ -59,6 +60,9 @@ const REWRITE_SHARE: usize = 4;
 
 /// Returns the value that a key had at a point. `None` if it cannot be read.
 pub(crate) type Lookup<'a> = dyn Fn(&[u8], &ReadPoint) -> Option<Value> + Sync + 'a;
+
+/// Returns `false` only if no table of the keyspace has an entry of a key.
+pub(crate) type InTables<'a> = dyn Fn(&[u8]) -> bool + Sync + 'a;
 
 /// Receives the surviving entries, in internal key order.
 pub(crate) trait Sink {
@@ -156,6 +160,10 @@ pub(crate) struct Collapse<'a> {
     stripes: Stripes,
     tombstones: Arc<Fragments>,
     below: OlderTables,
+    /// Set in a flush.
+    pub(super) in_tables: Option<&'a InTables<'a>>,
+    /// Whether an older version of the current key was dropped.
+    has_shadowed: bool,
     filter: Option<&'a dyn CompactionFilter>,
     /// The level that the entries go to, for the filter.
     pub(crate) level: usize,
@@ -462,6 +470,7 @@ impl<'a> Collapse<'a> {
         self.begun = true;
         self.stripe = None;
         self.opaque = false;
+        self.has_shadowed = false;
     }
 
     /// Ends the current key.
@@ -483,6 +492,7 @@ impl<'a> Collapse<'a> {
     /// Drops an entry that a newer entry of the same stripe hides. Passes both to the fold, if there is one.
     #[inline]
     fn shadow(&mut self, trailer: Trailer, stored: &[u8], sink: &mut impl Sink) -> Result<()> {
+        self.has_shadowed = true;
         if let (Some(fold), Some(pending)) = (self.fold, &self.pending) {
             let older = Entry::decode(trailer, stored).and_then(Entry::bytes);
             let shadow = Shadow { user_key: &self.key, newer: pending.value.as_deref(), older };
@@ -528,6 +538,15 @@ impl<'a> Collapse<'a> {
         }
     }
 
+    /// Whether the current key, deleted at `seqno`, has never reached a table. Other deletes are not worth a look at the
+    /// filters. Those that are newer than a snapshot stay, because a transaction looks for them at its commit.
+    fn was_short_lived(&self, seqno: SeqNo) -> bool {
+        self.has_shadowed
+            && self.fold.is_none()
+            && self.stripes.of(seqno) == 0
+            && self.in_tables.is_some_and(|in_tables| !in_tables(&self.key))
+    }
+
     /// Writes or drops the pending entry. `older_survives` says whether an older version of the key will be
     /// written.
     fn release(&mut self, sink: &mut impl Sink, older_survives: bool) -> Result<()> {
@@ -540,6 +559,9 @@ impl<'a> Collapse<'a> {
             }
         }
         let (value, is_delete) = (pending.value.as_deref(), pending.value.is_none());
+        if is_delete && !older_survives && self.was_short_lived(pending.seqno) {
+            return Ok(());
+        }
         // Dropping a put changes what readers see, so it is allowed only if no snapshot sees the put. Dropping a delete changes
         // nothing if there is no older version.
         let droppable = is_delete || (pending.newest && !self.stripes.is_seen(pending.seqno));

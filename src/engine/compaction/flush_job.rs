@@ -15,12 +15,13 @@ use esker_table::Fragments;
 use std::sync::Arc;
 
 /// Merges sealed memtables of a keyspace into one table of L0, and value tables for long values. Those of `segments` may become
-/// value tables. Makes several tables if there are very many range tombstones, and none if the memtables are empty.
+/// value tables. Makes several tables if there are very many range tombstones, and none if no entry is left.
 /// The run's id is the number of its first table. The memtables may come in any order. Before it
 /// adds the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
 ///
 /// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The compaction filter is not
-/// applied. Deletes are kept, because older tables may hold their keys. Only with FIFO and entries that expire is that checked.
+/// applied. Deletes are kept if older tables may hold their keys. That is checked for keys that these memtables have
+/// written too, and with FIFO for entries that expire. So no older memtable may be left out.
 ///
 /// # Errors
 /// Any error of writing. Everything written is then removed. A flush does not stop early: closing a store waits
@@ -44,6 +45,7 @@ pub(crate) fn flush(
     let mut collapse = Collapse::new(stripes, tombstones, below)
         .with_hooks(None, context.options.fold.as_deref())
         .for_job(context);
+    collapse.in_tables = Some(&*context.in_tables);
     let kept = collapse.surviving_tombstones();
     let mut outputs = Outputs::new(context, 0, None, Splitter::never(), kept)?
         .for_entries_that(|| has_expiring)?

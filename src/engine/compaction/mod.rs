@@ -51,7 +51,7 @@ mod trim;
 mod tests;
 
 pub(crate) use borders::slice_borders;
-pub(crate) use collapse::{Fate, Lookup, Sink};
+pub(crate) use collapse::{Fate, InTables, Lookup, Sink};
 pub(crate) use cutoff::Expired;
 pub(crate) use dead_space::Dead;
 pub(crate) use flush_job::flush;
@@ -97,8 +97,11 @@ pub(crate) struct JobContext<'a> {
     pub(crate) expired: Expired,
     /// No new table grows beyond this size, because the disk is small.
     pub(crate) max_table_bytes: u64,
+    /// Whether the budget allows a few MiB of buffers for each thread.
+    pub(crate) has_large_buffers: bool,
     /// Lets the job replace a long chain of operands by its result. It finds nothing if a part of the chain could expire.
     pub(crate) lookup: Box<Lookup<'a>>,
+    pub(crate) in_tables: Box<InTables<'a>>,
     pub(crate) panics: Arc<Panics>,
     /// Set to stop a compaction soon, which then fails with `Closed`. Flushes ignore the flag.
     pub(crate) stop: &'a AtomicBool,
@@ -121,7 +124,10 @@ pub(crate) type Between<'a> = dyn Fn() -> Result<()> + Sync + 'a;
 impl JobContext<'_> {
     /// The files of a new job.
     fn new_files(&self) -> NewFiles<'_> {
-        NewFiles::new(self.env, self.dir, self.set, self.now_millis, self.tables.origin())
+        let mut files = NewFiles::new(self.env, self.dir, self.set, self.now_millis, self.tables.origin());
+        files.wants_huge_pages =
+            self.has_large_buffers && !self.set.keys.is_encrypted() && !self.tables.read_mode().is_pread();
+        files
     }
 
     fn write_options(&self, level: usize) -> esker_table::WriteOptions {

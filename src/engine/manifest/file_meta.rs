@@ -5,6 +5,7 @@ use super::pointers::Pointers;
 use crate::encryption::{KeyId, KeySource, PLAIN};
 use crate::expiry::ExpiryTally;
 use esker_table::codec::varint::Reader;
+use esker_table::key::compare_bytes;
 use esker_table::{FormatId, Properties, RangeTombstone, SeqNo};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -149,17 +150,15 @@ impl FileMeta {
     /// Whether the whole file lies before `user_key`.
     #[inline]
     pub(crate) fn ends_before(&self, user_key: &[u8]) -> bool {
-        if self.largest_exclusive {
-            self.largest.as_slice() <= user_key
-        } else {
-            self.largest.as_slice() < user_key
-        }
+        let order = compare_bytes(&self.largest, user_key);
+        if self.largest_exclusive { order.is_le() } else { order.is_lt() }
     }
 
     /// Whether the file's bounds overlap the range from `start` (inclusive) to `end` (exclusive). `None` means
     /// unbounded.
     pub(crate) fn overlaps(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> bool {
-        start.is_none_or(|s| !self.ends_before(s)) && end.is_none_or(|e| self.smallest.as_slice() < e)
+        start.is_none_or(|s| !self.ends_before(s))
+            && end.is_none_or(|e| compare_bytes(&self.smallest, e).is_lt())
     }
 }
 

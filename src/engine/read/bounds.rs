@@ -2,6 +2,7 @@
 
 use crate::batch::Op;
 use esker_table::Slice;
+use esker_table::key::compare_bytes;
 use std::ops::Bound;
 
 /// From `lower` (inclusive) to `upper` (exclusive). `None` means unbounded. Cheap to clone.
@@ -87,7 +88,7 @@ impl Bounds {
     /// Whether no key lies within the bounds.
     pub(crate) fn is_empty(&self) -> bool {
         match (self.lower(), self.upper()) {
-            (lower, Some(upper)) => lower.unwrap_or_default() >= upper,
+            (lower, Some(upper)) => compare_bytes(lower.unwrap_or_default(), upper).is_ge(),
             (_, None) => false,
         }
     }
@@ -109,13 +110,13 @@ impl Bounds {
     /// Whether `key` lies before the lower bound.
     #[inline]
     pub(crate) fn is_below(&self, key: &[u8]) -> bool {
-        self.lower().is_some_and(|lower| key < lower)
+        self.lower().is_some_and(|lower| compare_bytes(key, lower).is_lt())
     }
 
     /// Whether `key` lies at or after the upper bound.
     #[inline]
     pub(crate) fn is_above(&self, key: &[u8]) -> bool {
-        self.upper().is_some_and(|upper| key >= upper)
+        self.upper().is_some_and(|upper| compare_bytes(key, upper).is_ge())
     }
 }
 

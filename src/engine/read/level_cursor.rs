@@ -3,13 +3,15 @@
 //! It reads entries from a table in batches (the format's [`Run`]) and steps within a batch without calling the format.
 //! Batches are small after a seek and grow while a scan continues in one direction. A value is decoded only if it is asked for.
 
-use super::bounds::Bounds;
 use super::spare;
+use super::toll::Toll;
 use crate::entry::is_lasting;
 use crate::error::Result;
 use crate::tables::{LevelView, TableRuns};
+use esker_table::key::compare_bytes;
 use esker_table::{ReadOptions, Run, SeqNo, Slice, Trailer};
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -31,7 +33,8 @@ const WANT_MOST: usize = 64;
 /// Entries outside of the bounds can still appear, and the caller must stop at the first one.
 pub(crate) struct LevelCursor {
     view: Arc<LevelView>,
-    bounds: Bounds,
+    /// The indexes of the tables that overlap the scan's bounds.
+    tables: Range<usize>,
     options: ReadOptions,
     /// The index of the table that holds the current entry. Without a current entry, the cursor is just before this table.
     index: usize,
@@ -39,16 +42,20 @@ pub(crate) struct LevelCursor {
     run: Run,
     /// The index of the current entry in `run`. If `run` is empty, there is no current entry.
     at: usize,
+    /// Entries of `run` that are known to be visible puts, each with another key than the entry before.
+    plain: Range<usize>,
     want: usize,
     /// The initial value of `want`, the number of entries in the next batch.
     first: usize,
+    /// Set for a sampled seek and the first batches after it.
+    toll: Option<Toll>,
 }
 
 impl LevelCursor {
     /// A cursor before the first table. `largest` is the number of entries in the largest run of the merge.
     pub(crate) fn new(
         view: Arc<LevelView>,
-        bounds: Bounds,
+        tables: Range<usize>,
         options: ReadOptions,
         largest: u64,
     ) -> LevelCursor {
@@ -58,7 +65,19 @@ impl LevelCursor {
             (false, true) => WANT_FEW,
         };
         let (index, open, run, at) = (0, None, spare::take_run(), 0);
-        LevelCursor { view, bounds, options, index, open, run, at, want: first, first }
+        LevelCursor {
+            view,
+            tables,
+            options,
+            index,
+            open,
+            run,
+            at,
+            plain: 0..0,
+            want: first,
+            first,
+            toll: None,
+        }
     }
 
     /// Whether the cursor stands on an entry.
@@ -97,6 +116,7 @@ impl LevelCursor {
     /// Decodes the current value. This must come before the value is read.
     #[inline(always)]
     pub(crate) fn decode(&mut self) -> Result<()> {
+        self.run.prefetch_values();
         match &self.open {
             Some((_, runs)) if self.run.is_coded() => runs.decode(&mut self.run, self.at),
             _ => Ok(()),
@@ -131,13 +151,17 @@ impl LevelCursor {
         let from = self.view.first_not_before(user_key);
         // In both directions, the seek then asks this table first. It also reports an error.
         let is_inside =
-            self.may_open_up(from) && self.may_open_down(from) && *self.view.meta(from).smallest < *user_key;
+            self.tables.contains(&from) && compare_bytes(&self.view.meta(from).smallest, user_key).is_lt();
         if is_inside
             && self.open(from).is_ok()
             && let Some((_, runs)) = &mut self.open
         {
             runs.announce(user_key, trailer);
         }
+    }
+
+    pub(super) fn set_toll(&mut self, toll: Toll) {
+        self.toll = Some(toll);
     }
 
     /// Lets go of the open table. The cursor must be positioned again.
@@ -166,7 +190,7 @@ impl LevelCursor {
         let from = self.view.first_not_before(user_key);
         // A table whose first key is `user_key` may hold entries before `trailer`, unless `trailer` is the first possible one.
         let inside = from < self.view.len()
-            && match self.view.meta(from).smallest.as_slice().cmp(user_key) {
+            && match compare_bytes(&self.view.meta(from).smallest, user_key) {
                 Ordering::Less => true,
                 Ordering::Equal => trailer != Trailer::FIRST,
                 Ordering::Greater => false,
@@ -217,19 +241,36 @@ impl LevelCursor {
     }
 
     /// The fast path of a forward scan. Moves to the next entry if it is in the current batch, is a put that `snapshot` sees, has
-    /// a different key, and is below `upper`. Otherwise returns `false` without moving.
+    /// a different key, and that key lies before the `limits`. Otherwise returns `false` without moving. All calls must
+    /// name the same snapshot.
     #[inline(always)]
-    pub(crate) fn next_value(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
+    pub(crate) fn next_value<const N: usize>(&mut self, snapshot: SeqNo, limits: [Option<&[u8]>; N]) -> bool {
         let next = self.at + 1;
-        if next >= self.run.len() || !is_visible_value(self.run.trailer(next), snapshot) {
+        if !self.plain.contains(&next) && !self.find_plain(snapshot) {
             return false;
         }
-        let key = self.run.key(next);
-        if is_same_key(self.run.key(self.at), key) || upper.is_some_and(|upper| key >= upper) {
-            return false;
+        for limit in limits {
+            if limit.is_some_and(|limit| compare_bytes(self.run.key(next), limit).is_ge()) {
+                return false;
+            }
         }
         self.at = next;
         true
+    }
+
+    /// Sets `plain` to the entries that follow. Returns whether there are any.
+    #[inline(never)]
+    fn find_plain(&mut self, snapshot: SeqNo) -> bool {
+        let (mut end, mut before) = (self.at + 1, self.key());
+        while end < self.run.len() && is_visible_value(self.run.trailer(end), snapshot) {
+            let key = self.run.key(end);
+            if is_same_key(before, key) {
+                break;
+            }
+            (end, before) = (end + 1, key);
+        }
+        self.plain = self.at + 1..end;
+        !self.plain.is_empty()
     }
 
     /// The fast path of a backward scan. Moves to the previous entry if the current batch shows that it is the newest version of
@@ -301,11 +342,11 @@ impl LevelCursor {
     }
 
     fn may_open_up(&self, i: usize) -> bool {
-        i < self.view.len() && !self.bounds.is_above(&self.view.meta(i).smallest)
+        i < self.tables.end
     }
 
     fn may_open_down(&self, i: usize) -> bool {
-        self.bounds.lower().is_none_or(|lower| !self.view.meta(i).ends_before(lower))
+        i >= self.tables.start
     }
 
     /// Leaves the current entry. The caller then sets `index`.
@@ -313,6 +354,7 @@ impl LevelCursor {
         self.run.clear();
         self.at = 0;
         self.want = self.first;
+        self.toll.take_if(|toll| toll.has_begun());
     }
 
     fn grow(&mut self) {
@@ -342,7 +384,7 @@ impl LevelCursor {
 
     /// Reads a batch from the open table and moves to its first entry. After an error the batch is empty.
     fn fill(&mut self, from: impl FnOnce(&mut TableRuns, &mut Run, usize) -> Result<()>) -> Result<()> {
-        self.at = 0;
+        (self.at, self.plain) = (0, 0..0);
         let Some((_, runs)) = &mut self.open else {
             self.run.clear();
             return Ok(());
@@ -350,6 +392,8 @@ impl LevelCursor {
         let filled = from(runs, &mut self.run, self.want);
         if filled.is_err() {
             self.run.clear();
+        } else if let Some(toll) = self.toll {
+            self.toll = toll.pay(self.view.slot(self.index), self.run.len());
         }
         filled
     }
@@ -382,7 +426,9 @@ fn is_visible_value(trailer: Trailer, snapshot: SeqNo) -> bool {
 pub(super) fn is_same_key(a: &[u8], b: &[u8]) -> bool {
     match (a.last_chunk::<8>(), b.last_chunk::<8>()) {
         (Some(x), Some(y)) => {
-            a.len() == b.len() && u64::from_le_bytes(*x) == u64::from_le_bytes(*y) && a == b
+            a.len() == b.len()
+                && u64::from_le_bytes(*x) == u64::from_le_bytes(*y)
+                && compare_bytes(a, b).is_eq()
         }
         _ => a == b,
     }

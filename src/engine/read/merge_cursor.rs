@@ -1,6 +1,6 @@
 //! [`MergeCursor`]: merges the entries of several sources in internal key order, in both directions.
 //!
-//! It uses a loser tree over key *heads* (the first 32 bytes of a key, as numbers). Each inner node stores the source that
+//! It uses a loser tree over the [heads](KeyHead) of keys. Each inner node stores the source that
 //! lost there, so a step compares along one path only. Most comparisons need only the heads, which are machine words. One source
 //! needs no comparison, and two sources need one. Usually one run has most of the entries. While it leads, it is compared only with
 //! the nearest other source, the *rival*, and the tree stays as it is.
@@ -13,42 +13,29 @@
 //!          0     2
 //! ```
 
+use super::key_head::KeyHead;
 use super::level_cursor::{LevelCursor, is_same_key};
 use super::source::Source;
+use super::toll::Toll;
 use crate::error::{Error, Result};
-use esker_table::{SeqNo, Slice, Trailer, key};
+use esker_table::key::compare_bytes;
+use esker_table::{SeqNo, Slice, Trailer};
+use std::hint::select_unpredictable;
 use std::path::Path;
 
-const WORD: usize = size_of::<u64>();
-const HEAD_WORDS: usize = 4;
-
 /// What a comparison needs of a source's current entry, unless its key is long.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct SourceHead {
-    /// The first bytes of the key, big-endian and padded with zeros.
-    words: [u64; HEAD_WORDS],
-    len: usize,
+    key: KeyHead,
     trailer: Trailer,
     /// Whether the source has a current entry.
     live: bool,
+    is_whole: bool,
 }
 
 impl SourceHead {
-    #[inline(always)]
-    fn of(key: &[u8], trailer: Trailer) -> SourceHead {
-        let mut words = [0; HEAD_WORDS];
-        match key.len().checked_sub(WORD) {
-            None => words[0] = key::head(key),
-            Some(last) => {
-                for (i, word) in words.iter_mut().enumerate() {
-                    // A word that would pass the end is read from further left, and shifted.
-                    let at = last.min(i * WORD);
-                    *word = key::head(&key[at..at + WORD]).unbounded_shl(u8::BITS * (i * WORD - at) as u32);
-                }
-            }
-        }
-        SourceHead { words, len: key.len(), trailer, live: true }
-    }
+    const NONE: SourceHead =
+        SourceHead { key: KeyHead::END, trailer: Trailer::LAST, live: false, is_whole: true };
 }
 
 /// The entries of several sources, with all versions that these show. If two sources hold the same internal key,
@@ -75,7 +62,7 @@ impl MergeCursor {
         let n = sources.len();
         MergeCursor {
             sources,
-            heads: vec![SourceHead::default(); n],
+            heads: vec![SourceHead::NONE; n],
             losers: vec![0; n],
             top: 0,
             rival: None,
@@ -108,6 +95,30 @@ impl MergeCursor {
     #[inline]
     pub(crate) fn will_have_key(&self) -> bool {
         self.forward && self.sources[self.top].will_have_key()
+    }
+
+    /// The head of the key in a forward merge of several sources, if no other key has it.
+    #[inline]
+    pub(super) fn whole_head(&self) -> Option<KeyHead> {
+        // The fast paths leave the stored head behind.
+        (self.sources.len() > 1 && KeyHead::is_whole(self.key())).then(|| KeyHead::of(self.key(), true))
+    }
+
+    /// Whether [`next`](Self::next) has just reached an entry with this head.
+    #[inline]
+    pub(super) fn is_at(&self, head: KeyHead) -> bool {
+        self.heads[self.top].key.is_before(&head).is_none()
+    }
+
+    /// Lets the next seek pay a toll to all runs but the oldest, which no compaction would spare it.
+    #[inline]
+    pub(super) fn set_toll(&mut self, toll: Option<Toll>) {
+        let Some(toll) = toll else { return };
+        for source in self.sources.iter_mut().rev().skip(1) {
+            if let Source::Level(run) = source {
+                run.set_toll(toll);
+            }
+        }
     }
 
     /// The sequence number and kind.
@@ -210,13 +221,12 @@ impl MergeCursor {
     pub(crate) fn next_in_run(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> Option<bool> {
         debug_assert!(self.forward && self.valid());
         let run = self.only_run()?;
-        run.next_value(snapshot, upper).then(|| run.is_coded())
+        run.next_value(snapshot, [upper]).then(|| run.is_coded())
     }
 
     /// The same for a run among other sources. Returns whether it has moved. It is a method of its own, so that the loop of a scan of one run stays short.
     pub(crate) fn next_before_rival(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
-        self.leading_run()
-            .is_some_and(|(run, rival)| run.next_value(snapshot, rival.into_iter().chain(upper).min()))
+        self.leading_run().is_some_and(|(run, rival)| run.next_value(snapshot, [rival, upper]))
     }
 
     /// Tries the fast path [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise returns `false` without
@@ -224,15 +234,17 @@ impl MergeCursor {
     #[inline]
     pub(crate) fn prev_in_run(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         debug_assert!(!self.forward && self.valid());
-        self.only_run()
-            .is_some_and(|run| run.prev_value(snapshot, |key| lower.is_none_or(|lower| key >= lower)))
+        self.only_run().is_some_and(|run| {
+            run.prev_value(snapshot, |key| lower.is_none_or(|lower| compare_bytes(key, lower).is_ge()))
+        })
     }
 
     /// The same for a run among other sources.
     pub(crate) fn prev_after_rival(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         self.leading_run().is_some_and(|(run, rival)| {
             run.prev_value(snapshot, |key| {
-                rival.is_none_or(|rival| key > rival) && lower.is_none_or(|lower| key >= lower)
+                rival.is_none_or(|rival| compare_bytes(key, rival).is_gt())
+                    && lower.is_none_or(|lower| compare_bytes(key, lower).is_ge())
             })
         })
     }
@@ -336,7 +348,7 @@ impl MergeCursor {
     /// Invalidates the cursor. Every step returns `error` until the cursor is positioned again.
     #[cold]
     fn fail(&mut self, error: Error) -> Result<()> {
-        self.heads.fill(SourceHead::default());
+        self.heads.fill(SourceHead::NONE);
         // Their seeks may have been announced, and will not come.
         for source in &mut self.sources {
             if let Source::Level(run) = source {
@@ -347,32 +359,37 @@ impl MergeCursor {
         Err(error)
     }
 
-    #[inline]
+    #[inline(always)]
     fn look(&mut self, i: usize) {
         let source = &self.sources[i];
         self.heads[i] = if source.valid() {
-            SourceHead::of(source.key(), source.trailer())
+            let (key, trailer) = (source.key(), source.trailer());
+            SourceHead {
+                key: KeyHead::of(key, self.forward),
+                trailer,
+                live: true,
+                is_whole: KeyHead::is_whole(key),
+            }
         } else {
-            SourceHead::default()
+            SourceHead::NONE
         };
     }
 
     /// Whether the entry of source `a` comes before that of `b` in the cursor's direction.
-    #[inline]
+    #[inline(always)]
     fn before(&self, a: usize, b: usize) -> bool {
         let (x, y) = (&self.heads[a], &self.heads[b]);
-        if !(x.live && y.live) {
-            return x.live;
+        match x.key.is_before(&y.key) {
+            Some(is_before) => is_before,
+            None if x.is_whole && x.trailer != y.trailer => (x.trailer > y.trailer) == self.forward,
+            None => x.live && self.before_in_full(a, b),
         }
-        if let Some((of_a, of_b)) = x.words.iter().zip(&y.words).find(|(of_a, of_b)| of_a != of_b) {
-            return (of_a < of_b) == self.forward;
-        }
-        let by_key = if x.len.min(y.len) <= HEAD_WORDS * WORD {
-            x.len.cmp(&y.len)
-        } else {
-            self.sources[a].key().cmp(self.sources[b].key())
-        };
-        let order = by_key.then(y.trailer.cmp(&x.trailer));
+    }
+
+    #[inline(never)]
+    fn before_in_full(&self, a: usize, b: usize) -> bool {
+        let (x, y) = (&self.sources[a], &self.sources[b]);
+        let order = x.key().cmp(y.key()).then(y.trailer().cmp(&x.trailer()));
         order.then(a.cmp(&b)).is_lt() == self.forward
     }
 
@@ -400,9 +417,9 @@ impl MergeCursor {
         let mut winner = self.top;
         let mut node = (self.sources.len() + winner) / 2;
         while node > 0 {
-            if self.before(self.losers[node], winner) {
-                std::mem::swap(&mut self.losers[node], &mut winner);
-            }
+            let other = self.losers[node];
+            (winner, self.losers[node]) =
+                select_unpredictable(self.before(other, winner), (other, winner), (winner, other));
             node /= 2;
         }
         self.rival = (self.top == winner).then(|| self.rival.unwrap_or_else(|| self.find_rival()));

@@ -94,7 +94,8 @@ impl ReadState {
             tables.filter(|meta| meta.max_seqno > since).map(|meta| {
                 let lower = bounds.lower.clone().max(Some(meta.smallest[..].into()));
                 let bounds = Bounds { lower, ..bounds.clone() }.before(&meta.end());
-                (Source::level(view.clone(), bounds.clone(), &options, view.entries()), bounds)
+                let tables = view.overlapping(bounds.lower(), bounds.upper());
+                (Source::level(view.clone(), tables, &options, view.entries()), bounds)
             })
         });
         for (mut source, bounds) in

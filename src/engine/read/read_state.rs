@@ -3,6 +3,7 @@
 use super::bounds::Bounds;
 use super::chain_cache::MergedValues;
 use super::point::ReadPoint;
+use super::toll::{SAMPLED, Toll};
 use super::ttl_buckets::TtlBuckets;
 use crate::error::Result;
 use crate::fork::Origin;
@@ -12,13 +13,10 @@ use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
 use crate::tables::{LevelView, TableCache, TableSlot};
 use crate::value_tables::ValueTables;
-use esker_table::key::MAX_SEQNO;
+use esker_table::key::{MAX_SEQNO, filter_hash};
 use esker_table::{LookupKey, ReadOptions, SeqNo};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-
-/// A prime, so that the sample does not follow a program that seeks in a fixed pattern.
-const SAMPLED: u64 = 127;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The memtables and the [`Version`] (the list of tables) of one keyspace at one moment. Only the active memtable still changes.
 /// Its new entries have higher sequence numbers, so existing readers do not see them.
@@ -40,6 +38,8 @@ pub(crate) struct ReadState {
     pub(super) ttl_buckets: Option<Arc<TtlBuckets>>,
     /// Whether there are `ttl_buckets`, or a table has entries with an expiry.
     is_timed: bool,
+    /// The entries of the active memtable at the last sampled seek. Boxed, so that lookups share no line with it.
+    sampled_at: Box<AtomicU64>,
 }
 
 /// The tables of a version, as readers use them.
@@ -100,6 +100,7 @@ impl ReadState {
     ) -> ReadState {
         let is_timed = version.runs().any(|run| run.tables.extremes().has_expiring);
         ReadState {
+            sampled_at: Box::new(mem.entries().into()),
             is_timed,
             values,
             ttl_buckets: None,
@@ -128,6 +129,7 @@ impl ReadState {
     /// Returns a copy of this state with the same tables and the given memtables.
     pub(crate) fn with_memtables(&self, mem: Arc<Memtable>, sealed: Vec<Arc<Memtable>>) -> ReadState {
         ReadState {
+            sampled_at: Box::new(mem.entries().into()),
             mem,
             sealed,
             version: self.version.clone(),
@@ -213,27 +215,34 @@ impl ReadState {
     }
 
     /// Prepares a seek to `key` in several runs. If they are on the device, asks for their blocks together.
-    ///
-    /// Also counts the seek against the tables that a merge would spare it. Only one in [`SAMPLED`] seeks writes to the tables'
-    /// counters, which all readers share.
+    /// Returns the toll that the seek must pay, if it is in the sample.
     #[inline]
-    pub(super) fn before_seek(&self, key: &[u8], options: &ReadOptions) {
+    pub(super) fn before_seek(&self, key: &[u8], options: &ReadOptions) -> Option<Toll> {
         if self.runs.len() < 2 {
-            return;
-        }
-        let oldest_first = || self.runs.iter().rev().filter_map(|view| view.find(key));
-        if self.metrics().read.mine().seeks.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLED) {
-            for slot in oldest_first().skip(1) {
-                slot.seeks.fetch_add(SAMPLED, Ordering::Relaxed);
-            }
+            return None;
         }
         if self.is_larger_than_memory() {
-            let key = LookupKey::new(key, MAX_SEQNO);
             // The seek reads the newest run at once, and reports errors.
-            let mut tables = oldest_first();
-            tables.next_back();
-            tables.filter_map(|slot| slot.table().ok()).for_each(|table| table.prefetch(&key, options));
+            let slots = self.runs.iter().filter_map(|view| view.find(key)).skip(1);
+            let key = LookupKey::new(key, MAX_SEQNO);
+            slots.filter_map(|slot| slot.table().ok()).for_each(|table| table.prefetch(&key, options));
         }
+        let seeks = self.metrics().read.mine().seeks.fetch_add(1, Ordering::Relaxed) + 1;
+        seeks.is_multiple_of(SAMPLED).then(|| {
+            let entries = self.mem.entries();
+            let writes = entries.saturating_sub(self.sampled_at.swap(entries, Ordering::Relaxed));
+            Toll::new(writes, self.is_larger_than_memory())
+        })
+    }
+
+    /// Whether a table may have an entry of `key`, as far as bounds and filters tell.
+    pub(crate) fn may_be_in_tables(&self, key: &[u8]) -> bool {
+        let (hash, mut slots) = (filter_hash(key), self.runs.iter().filter_map(|view| view.find(key)));
+        if self.is_larger_than_memory() {
+            // A flush must not wait for filters on the device.
+            return slots.next().is_some();
+        }
+        slots.any(|slot| slot.table().and_then(|table| table.may_contain(hash)).unwrap_or(true))
     }
 
     /// All memtables, newest first.

@@ -38,11 +38,12 @@ impl ReadState {
         }
         let largest = self.runs.iter().map(|view| view.entries()).max().unwrap_or(0);
         for view in &*self.runs {
-            if view.min_seqno() > snapshot || !view.overlaps(bounds.lower(), bounds.upper()) {
+            let tables = view.overlapping(bounds.lower(), bounds.upper());
+            if view.min_seqno() > snapshot || tables.is_empty() {
                 continue;
             }
             tombstones.add_level(sources.len(), view, &bounds);
-            sources.push(Source::level(view.clone(), bounds.clone(), options, largest));
+            sources.push(Source::level(view.clone(), tables, options, largest));
         }
         let skipped = SkippedDeletes::new(self, held, point, options.skip_damaged);
         VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, point, bounds, *options)

@@ -1,11 +1,11 @@
 //! [`Source`]: an input of a merge, either a memtable or the tables of a sorted run.
 
-use super::bounds::Bounds;
 use super::level_cursor::LevelCursor;
 use crate::error::Result;
 use crate::memtable::{Memtable, MemtableCursor};
 use crate::tables::LevelView;
 use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -46,10 +46,15 @@ impl Source {
         Source::Memtable(MemtableSource { cursor, after_last: false, max_seqno })
     }
 
-    /// The entries of a sorted run, from its tables that overlap `bounds`. `largest` is the number of entries
+    /// The entries of a sorted run, from its `tables` with these indexes. `largest` is the number of entries
     /// in the largest run of the merge.
-    pub(crate) fn level(view: Arc<LevelView>, bounds: Bounds, options: &ReadOptions, largest: u64) -> Source {
-        Source::Level(LevelCursor::new(view, bounds, *options, largest))
+    pub(crate) fn level(
+        view: Arc<LevelView>,
+        tables: Range<usize>,
+        options: &ReadOptions,
+        largest: u64,
+    ) -> Source {
+        Source::Level(LevelCursor::new(view, tables, *options, largest))
     }
 
     #[inline]

@@ -10,6 +10,7 @@ use super::skipped_deletes::put;
 use crate::error::Result;
 use crate::memtable::{Interval, RangeDeleteIndex};
 use crate::tables::LevelView;
+use esker_table::key::compare_bytes;
 use esker_table::range_tombstone::{self, Fragment};
 use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
@@ -57,7 +58,7 @@ struct KeySpan {
 
 impl KeySpan {
     fn contains(&self, key: &[u8]) -> bool {
-        self.start.as_slice() <= key && (self.endless || key < self.end.as_slice())
+        compare_bytes(&self.start, key).is_le() && (self.endless || compare_bytes(key, &self.end).is_lt())
     }
 
     fn set_all(&mut self) {

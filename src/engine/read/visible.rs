@@ -26,6 +26,7 @@
 
 use super::bounds::Bounds;
 use super::get::{Validity, unknown_kind};
+use super::key_head::KeyHead;
 use super::level_cursor::is_same_key;
 use super::merge_cursor::MergeCursor;
 use super::point::ReadPoint;
@@ -36,6 +37,7 @@ use super::tombstones::ScanTombstones;
 use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
+use esker_table::key::compare_bytes;
 use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use std::sync::Arc;
 
@@ -220,7 +222,7 @@ impl VisibleCursor {
         let key = key.or(self.bounds.lower()).unwrap_or_default();
         let is_in_gap = self.skipped.skips_seek(key);
         let target = if is_in_gap { self.bounds.clamp(self.skipped.series_start(), true) } else { key };
-        self.skipped.state().before_seek(target, &self.options);
+        self.merge.set_toll(self.skipped.state().before_seek(target, &self.options));
         if let Err(error) = self.merge.seek(target, Trailer::lookup(self.point.seqno)) {
             return Err(self.fail(error));
         }
@@ -235,9 +237,11 @@ impl VisibleCursor {
         if self.bounds.is_empty() {
             return self.end(Position::BeforeFirst);
         }
-        let placed = match self.bounds.upper().inspect(|upper| self.state().before_seek(upper, &self.options))
-        {
-            Some(upper) => self.merge.seek_before(upper, Trailer::FIRST),
+        let placed = match self.bounds.upper() {
+            Some(upper) => {
+                self.merge.set_toll(self.skipped.state().before_seek(upper, &self.options));
+                self.merge.seek_before(upper, Trailer::FIRST)
+            }
             None => self.merge.last(),
         };
         placed.map_err(|e| self.fail(e))?;
@@ -265,12 +269,12 @@ impl VisibleCursor {
         if self.bounds.is_above(key) {
             return self.seek_last();
         }
-        self.state().before_seek(key, &self.options);
+        self.merge.set_toll(self.skipped.state().before_seek(key, &self.options));
         self.merge.seek_before(key, Trailer::LAST).map_err(|e| self.fail(e))?;
         self.find_backward(false)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next(&mut self) -> Result<bool> {
         if matches!(self.position, Position::Forward)
             && self.is_plain
@@ -304,6 +308,9 @@ impl VisibleCursor {
     /// memory, so it need not be copied to recognize its older versions.
     #[inline]
     fn next_forward(&mut self) -> Result<bool> {
+        if let Some(head) = self.merge.whole_head() {
+            return self.pass_key(head);
+        }
         let rank = self.merge.rank();
         let is_at_hand = self.merge.will_have_key();
         if !is_at_hand {
@@ -318,6 +325,19 @@ impl VisibleCursor {
             return self.find_forward(false);
         }
         put(&mut self.key, key);
+        self.find_forward(true)
+    }
+
+    /// The same among several sources, for a key that its head tells from all others.
+    #[inline]
+    fn pass_key(&mut self, head: KeyHead) -> Result<bool> {
+        for _ in 0..PATIENCE {
+            self.step(true)?;
+            if !self.merge.is_at(head) {
+                return self.find_forward(false);
+            }
+        }
+        put(&mut self.key, self.merge.key());
         self.find_forward(true)
     }
 
@@ -398,13 +418,13 @@ impl VisibleCursor {
     /// Whether the merge's entry lies at or after the upper bound.
     #[inline]
     fn is_above(&self) -> bool {
-        self.bounds.upper().is_some_and(|upper| self.merge.key() >= upper)
+        self.bounds.upper().is_some_and(|upper| compare_bytes(self.merge.key(), upper).is_ge())
     }
 
     /// Whether the merge's entry lies before the lower bound.
     #[inline]
     fn is_below(&self) -> bool {
-        self.bounds.lower().is_some_and(|lower| self.merge.key() < lower)
+        self.bounds.lower().is_some_and(|lower| compare_bytes(self.merge.key(), lower).is_lt())
     }
 
     #[inline]

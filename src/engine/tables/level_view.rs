@@ -8,6 +8,7 @@
 use super::table_cache::{TableCache, TableSlot};
 use crate::manifest::FileMeta;
 use esker_table::key;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Tables in ascending order that do not overlap.
@@ -117,10 +118,13 @@ impl LevelView {
         begins.then_some(slot)
     }
 
-    /// Whether any table overlaps the range from `start` (inclusive) to `end` (exclusive).
-    pub(crate) fn overlaps(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> bool {
-        let i = start.map_or(0, |s| self.first_not_before(s));
-        self.slots.get(i).is_some_and(|s| s.meta().overlaps(start, end))
+    /// The indexes of the tables that overlap the range from `start` (inclusive) to `end` (exclusive).
+    pub(crate) fn overlapping(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> Range<usize> {
+        let first = start.map_or(0, |start| self.first_not_before(start));
+        let Some(end) = end else { return first..self.len() };
+        let last = self.first_not_before(end);
+        let is_inside = last < self.len() && key::compare_bytes(&self.meta(last).smallest, end).is_lt();
+        first..last + usize::from(is_inside)
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) use registry::FormatRegistry;
 pub(crate) use segment::SegmentFormat;
 pub(crate) use segment::SegmentIndex;
 pub(crate) use table::{Table, TableRuns};
-pub(crate) use table_cache::{TableCache, TableSlot};
+pub(crate) use table_cache::{LEAST_CREDIT, TableCache, TableSlot};
 pub(crate) use table_file::UnlistedFile;
 
 /// The collected property of a table whose newest entries have the sequence number of a range tombstone. An ingest makes such entries,

@@ -19,6 +19,10 @@ use std::sync::{Arc, Mutex};
 /// The size of a table's write buffer.
 const PIECE: usize = 512 << 10;
 
+/// Linux can keep an aligned write of this size in one huge page, if the file system has large folios. Reads through a
+/// map then miss the TLB far less often.
+const HUGE_PIECE: usize = 2 << 20;
+
 /// A table goes to the device in steps of this size. Otherwise its sync would fill the device's queue, and the log and readers would wait.
 const WRITEBACK: u64 = 2 << 20;
 
@@ -31,6 +35,8 @@ pub(crate) struct NewFiles<'a> {
     /// The time at which the tables count as written.
     now_millis: u64,
     origin: Origin,
+    /// Whether there is memory for larger buffers, and the tables will be read through maps.
+    pub(crate) wants_huge_pages: bool,
     /// The finished tables.
     pub(crate) done: Vec<AddedFile>,
     /// The numbers of files that exist under temporary names.
@@ -86,6 +92,7 @@ impl<'a> NewFiles<'a> {
             set,
             now_millis,
             origin,
+            wants_huge_pages: false,
             done: Vec::new(),
             written: Vec::new(),
             bytes: Arc::default(),
@@ -107,6 +114,7 @@ impl<'a> NewFiles<'a> {
         let file = BufferedFile(Arc::new(Mutex::new(Buffer {
             output,
             bytes: Vec::new(),
+            piece: if self.wants_huge_pages { HUGE_PIECE } else { PIECE },
             len: 0,
             written_back: 0,
             of_job: self.bytes.clone(),
@@ -220,6 +228,8 @@ struct BufferedFile(Arc<Mutex<Buffer>>);
 struct Buffer {
     output: TableOutput,
     bytes: Vec<u8>,
+    /// All writes but the last have this length, a power of two.
+    piece: usize,
     /// The length of the table, including `bytes`.
     len: u64,
     /// The system was asked to write the file up to here.
@@ -229,6 +239,26 @@ struct Buffer {
 }
 
 impl Buffer {
+    fn add(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let held = self.bytes.len();
+            let (front, rest) = bytes.split_at(bytes.len().min(self.piece - held));
+            if front.len() == self.piece {
+                self.output.append(front)?;
+            } else {
+                // Mere doubling could pass the size of a piece.
+                self.bytes.reserve_exact((held + front.len()).next_power_of_two() - held);
+                self.bytes.extend_from_slice(front);
+            }
+            self.len += front.len() as u64;
+            if held + front.len() == self.piece {
+                self.write_out()?;
+            }
+            bytes = rest;
+        }
+        Ok(())
+    }
+
     fn write_out(&mut self) -> io::Result<()> {
         if !self.bytes.is_empty() {
             self.output.append(&self.bytes)?;
@@ -257,15 +287,7 @@ impl BufferedFile {
 impl Write for BufferedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut buffer = std_lock(&self.0);
-        if buffer.bytes.len() + bytes.len() > PIECE {
-            buffer.write_out()?;
-        }
-        if bytes.len() >= PIECE {
-            buffer.output.append(bytes)?
-        } else {
-            buffer.bytes.extend_from_slice(bytes)
-        }
-        buffer.len += bytes.len() as u64;
+        buffer.add(bytes)?;
         buffer.of_job.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes.len())
     }

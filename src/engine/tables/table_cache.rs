@@ -21,6 +21,7 @@ use crate::manifest::FileMeta;
 use crate::metrics::Metrics;
 use crate::options::TableIo;
 use crate::sync::std_lock;
+use crate::workers::{Duty, Workers};
 use esker_table::{BlockSource, ByteSource, Fragments, TableFormat};
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -28,6 +29,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
+
+/// Less [credit](TableSlot::credit) than this is not worth the syncs of a compaction.
+pub(crate) const LEAST_CREDIT: u64 = 1 << 20;
 
 /// The tables of one store.
 #[derive(Clone)]
@@ -42,6 +46,7 @@ struct TableCacheInner {
     blocks: Arc<CachedBlocks>,
     metrics: Arc<Metrics>,
     slots: Mutex<HashMap<u64, Weak<TableSlot>>>,
+    workers: OnceLock<Arc<Workers>>,
 }
 
 impl TableCache {
@@ -55,7 +60,7 @@ impl TableCache {
         blocks: Arc<CachedBlocks>,
         metrics: Arc<Metrics>,
     ) -> TableCache {
-        let (read_mode, slots, closed) = Default::default();
+        let (read_mode, slots, closed, workers) = Default::default();
         let dir = Arc::new(TableDir {
             origin: Origin::default(),
             env,
@@ -64,8 +69,13 @@ impl TableCache {
             read_mode,
             closed,
         });
-        let shared = TableCacheInner { dir, keys: keys.clone(), formats, blocks, metrics, slots };
+        let shared = TableCacheInner { dir, keys: keys.clone(), formats, blocks, metrics, slots, workers };
         TableCache { shared: Arc::new(shared) }
+    }
+
+    /// Names the threads that [credit](TableSlot::add_credit) wakes.
+    pub(crate) fn set_workers(&self, workers: &Arc<Workers>) {
+        self.shared.workers.get_or_init(|| workers.clone());
     }
 
     /// Marks the store as closed, and holds the files that remaining readers need, because the next process that opens the store
@@ -129,7 +139,7 @@ impl TableCache {
             cached: Arc::default(),
             fragments: OnceLock::new(),
             opening: Mutex::default(),
-            seeks: AtomicU64::new(0),
+            credit: AtomicU64::new(0),
             shared: self.shared.clone(),
         });
         slots.insert(meta.number, Arc::downgrade(&slot));
@@ -215,8 +225,7 @@ pub(crate) struct TableSlot {
     /// Held while the table is opened, so that two readers do not open it twice. A failure is not stored: the
     /// next reader tries again.
     opening: Mutex<()>,
-    /// About how many seeks have read this table although an older one also covers their key.
-    pub(crate) seeks: AtomicU64,
+    credit: AtomicU64,
     shared: Arc<TableCacheInner>,
 }
 
@@ -245,6 +254,22 @@ impl TableSlot {
         match self.resident() {
             Some(table) => Ok(table),
             None => Ok(held.insert(self.open()?)),
+        }
+    }
+
+    /// What scans have lost because this table lies above others, in bytes of compaction.
+    pub(crate) fn credit(&self) -> u64 {
+        self.credit.load(Ordering::Relaxed)
+    }
+
+    /// Adds to the credit. From [`LEAST_CREDIT`] on, each doubling wakes the compactions.
+    pub(crate) fn add_credit(&self, bytes: u64) {
+        let before = self.credit.fetch_add(bytes, Ordering::Relaxed);
+        let doublings = |credit: u64| (credit / LEAST_CREDIT).checked_ilog2();
+        if doublings(before.saturating_add(bytes)) > doublings(before)
+            && let Some(workers) = self.shared.workers.get()
+        {
+            workers.wake_for(Duty::Compaction);
         }
     }
 

@@ -27,6 +27,11 @@ impl Load {
         (self.threads - 1).max(1)
     }
 
+    /// The threads that are merging.
+    pub(super) fn busy(&self) -> usize {
+        self.in_l0 + self.deeper
+    }
+
     /// How many threads a merge may take. `is_filling` says that writes are heavy.
     pub(crate) fn spare(&self, lane: Lane, is_filling: bool) -> usize {
         let merging = self.merging_threads();

@@ -42,6 +42,7 @@ pub(crate) struct Workers {
     pub(crate) stepped: bool,
     /// Whether the threads belong to a pool, and outlive the store.
     pub(crate) are_shared: bool,
+    cores: usize,
     load: Mutex<Load>,
     work: Mutex<Work>,
     changed: Condvar,
@@ -93,6 +94,12 @@ impl Workers {
             duties,
             stepped,
             are_shared: false,
+            // A store without threads does the same on every machine.
+            cores: if stepped {
+                usize::MAX
+            } else {
+                std::thread::available_parallelism().map_or(1, usize::from)
+            },
             load: Mutex::new(Load::new(threads)),
             work: Mutex::default(),
             changed: Condvar::new(),
@@ -109,6 +116,17 @@ impl Workers {
     /// What the merges are using now.
     pub(crate) fn load(&self) -> Load {
         *std_lock(&self.load)
+    }
+
+    /// All cores but one, if there are several. A thread of the program that wakes on a busy core may wait for
+    /// milliseconds, whatever its priority.
+    pub(crate) fn cores_for_merges(&self) -> usize {
+        (self.cores - 1).max(1)
+    }
+
+    /// Whether one of those is free.
+    pub(crate) fn has_spare_core(&self) -> bool {
+        self.load().busy() < self.cores_for_merges()
     }
 
     /// [Takes](Load::take) threads for a merge, until the result is dropped.

@@ -98,8 +98,8 @@ pub(crate) struct PickContext<'a> {
     pub(crate) has_room_for: &'a dyn Fn(&Merge) -> bool,
     /// Returns how many bytes a table is known to take at least, before and after its values leave their value tables.
     pub(crate) final_size: &'a dyn Fn(&FileMeta) -> u64,
-    /// Returns how many seeks have read a table although a deeper one also covers their key.
-    pub(crate) seeks: &'a dyn Fn(&Arc<FileMeta>) -> u64,
+    /// Returns the [credit](crate::tables::TableSlot::credit) of a table.
+    pub(crate) credit: &'a dyn Fn(&Arc<FileMeta>) -> u64,
     /// Whether a table must not be merged, or a value table not be read, because of damage.
     pub(crate) is_unreadable: &'a dyn Fn(&FileMeta) -> bool,
 }

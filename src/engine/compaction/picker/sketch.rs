@@ -71,7 +71,7 @@ pub(crate) struct Sketch {
     /// By table number.
     pub(crate) ended: BTreeMap<u64, u64>,
     /// By table number.
-    pub(crate) seeks: BTreeMap<u64, u64>,
+    pub(crate) credit: BTreeMap<u64, u64>,
     /// By table number.
     pub(crate) covered: BTreeMap<u64, u64>,
     pub(crate) horizon: SeqNo,
@@ -138,7 +138,7 @@ impl Sketch {
                     ..Dead::default()
                 }
             },
-            seeks: &|table| self.seeks.get(&table.number).copied().unwrap_or(0),
+            credit: &|table| self.credit.get(&table.number).copied().unwrap_or(0),
             is_unreadable: &|table| self.damaged == Some(table.number),
         })
     }

@@ -55,6 +55,7 @@ fn against_the_model(options: &KeyspaceOptions, seeds: std::ops::Range<u64>) {
                 store.snapshots.remove(gone);
             }
             store.flush().unwrap();
+            store.is_scanned = round % 16 == 15;
             if random.below(12) == 0 {
                 store.is_filling = !store.is_filling;
             }

@@ -40,6 +40,8 @@ pub(super) struct Store {
     record: KeyspaceRecord,
     pub(super) options: KeyspaceOptions,
     pub(super) is_filling: bool,
+    /// Whether scans have paid for the merges of some tables.
+    pub(super) is_scanned: bool,
     pub(super) snapshots: Vec<SeqNo>,
     pub(super) seqno: SeqNo,
     pub(super) now_millis: u64,
@@ -89,6 +91,7 @@ impl Store {
             ttl_buckets: TtlBuckets::new(&Ages::default(), options.ttl_millis()),
             options,
             is_filling: false,
+            is_scanned: false,
             snapshots: Vec::new(),
             seqno: 0,
             now_millis: 1,
@@ -172,6 +175,8 @@ impl Store {
             record: Arc::new(self.record.clone()),
             options: Arc::new(self.options.clone()),
             lookup: Box::new(|_, _| None),
+            has_large_buffers: false,
+            in_tables: Box::new(|_| true),
             panics: Arc::default(),
             snapshots: self.snapshots.clone(),
             visible: self.seqno,
@@ -282,7 +287,7 @@ impl Store {
                 let (.., meta) = version.find(table.number).unwrap();
                 crate::compaction::dead_space::of_table(meta, &version, &self.tables).unwrap_or_default().0
             },
-            seeks: &|_| 0,
+            credit: &|table| if self.is_scanned && table.number % 3 == 0 { u64::MAX } else { 0 },
             is_unreadable: &|_| false,
             expired: self.expired(),
             snapshots: &self.snapshots,

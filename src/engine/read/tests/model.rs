@@ -2,7 +2,7 @@
 //! and every read at every snapshot must match the history.
 
 use super::history::{History, Op, Pairs, bounds, history, key, layout, model, pairs, single_run};
-use crate::read::{Bounds, Cursor, MergeCursor, Range, ReadOptions, ReadPoint, ReadState, Source};
+use crate::read::{Cursor, MergeCursor, Range, ReadOptions, ReadPoint, ReadState, Source};
 use crate::tables::testing::{TestTables, TinyFormat};
 use esker_format_block::BlockFormat;
 use esker_format_plain::PlainFormat;
@@ -165,7 +165,7 @@ fn compare_reads(random: &mut Random, state: &Arc<ReadState>, history: &History,
 fn merged(random: &mut Random, state: &Arc<ReadState>) {
     let sources = || -> Vec<Source> {
         let options = esker_table::ReadOptions::default();
-        let levels = state.runs().iter().map(|v| Source::level(v.clone(), Bounds::all(), &options, 0));
+        let levels = state.runs().iter().map(|v| Source::level(v.clone(), 0..v.len(), &options, 0));
         state.memtables().map(|memtable| Source::memtable(memtable, None)).chain(levels).collect()
     };
     let mut all = Vec::new();

@@ -196,5 +196,5 @@ fn nothing_at_all() {
     assert!(state.get(&LookupKey::new(b"x", 1), &ReadOptions::default().tables).unwrap().is_none());
     assert_eq!(state.approximate_size(&Bounds::all()).unwrap(), state.active().bytes_used() as u64);
     let view = Arc::new(LevelView::new(&[], &tables.cache));
-    assert!(!view.overlaps(None, None));
+    assert!(view.overlapping(None, None).is_empty());
 }
