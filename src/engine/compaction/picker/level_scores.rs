@@ -14,7 +14,7 @@ const MOST_FOR_SPACE: f64 = 1.5;
 /// Deletes go down once they may delete 1/`WORTH` of the entries that they meet.
 const WORTH: u64 = 10;
 
-/// The same under heavy writes, which would otherwise rewrite a queue for each tenth of it.
+/// The same for L0 under heavy writes, which would otherwise rewrite a queue after nearly every flush.
 const WORTH_WHILE_FILLING: u64 = 3;
 
 impl Leveled<'_> {
@@ -124,8 +124,8 @@ impl Leveled<'_> {
             .find(|pick| context.can_start(pick))
     }
 
-    fn worth(&self) -> u64 {
-        if self.context.is_filling { WORTH_WHILE_FILLING } else { WORTH }
+    fn worth(&self, stack: &Stack) -> u64 {
+        if self.context.is_filling && stack.level() == 0 { WORTH_WHILE_FILLING } else { WORTH }
     }
 
     /// Whether the range deletes of a stack free much for what its way to the last level rewrites.
@@ -133,7 +133,8 @@ impl Leveled<'_> {
         let covered = self.context.covered(stack.tables());
         let least = if stack.level() == 0 && !self.context.is_idle { LEAST_COVERED } else { 0 };
         covered > least
-            && covered.saturating_mul(self.worth()) >= stack.totals.bytes + stack.below(self.version).bytes
+            && covered.saturating_mul(self.worth(stack))
+                >= stack.totals.bytes + stack.below(self.version).bytes
     }
 
     /// Whether the tables of a stack that consist mostly of deletes may delete much of the next level.
@@ -143,6 +144,6 @@ impl Leveled<'_> {
         let met = span
             .next_level(self.version, stack.level())
             .map_or(0, |next| span.totals_in(&self.version.levels[next]).entries);
-        dense().map(|table| table.deletes).sum::<u64>().saturating_mul(self.worth()) >= met
+        dense().map(|table| table.deletes).sum::<u64>().saturating_mul(self.worth(stack)) >= met
     }
 }

@@ -362,19 +362,26 @@ mod tests {
     }
 
     #[test]
+    fn a_tenth_of_deletes_goes_down_unless_writes_are_heavy() {
+        let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
+        sketch.put(6, 0, FileMeta { entries: 60, ..table(1, "a", "m").bytes(100_000) });
+        sketch.put(0, 2, table(2, "b", "c").with_deletes(6));
+        assert_eq!(sketch.pick().unwrap().reason, Reason::Tombstones);
+        sketch.is_filling = true;
+        assert!(sketch.pick().is_none());
+    }
+
+    #[test]
     fn dense_tables_sink_and_vanish_at_the_bottom_once_no_snapshot_needs_them() {
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
         sketch.put(6, 0, FileMeta { entries: 60, ..table(1, "a", "m").bytes(100_000) });
-        sketch.put(0, 2, table(2, "b", "c").with_deletes(6).seqnos(5, 9));
-        assert_eq!(sketch.pick().unwrap().reason, Reason::Tombstones);
         sketch.is_filling = true;
-        assert!(sketch.pick().is_none(), "under heavy writes, a tenth is too little");
-        (3..5).for_each(|number| sketch.put(0, number, table(number, "b", "c").with_deletes(7)));
+        sketch.put(5, 0, table(2, "b", "c").with_deletes(6).seqnos(5, 9));
         let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Tombstones, .. }) = sketch.pick()
         else {
             panic!("the dense table goes down")
         };
-        assert_eq!((numbers(merge.tables()), merge.output_level), (vec![1, 2, 3, 4], 6));
+        assert_eq!((numbers(merge.tables()), merge.output_level), (vec![1, 2], 6));
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
         sketch.put(6, 0, table(3, "a", "m").with_deletes(6).seqnos(5, 9));
         sketch.snapshots = vec![7];
