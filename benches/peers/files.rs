@@ -34,6 +34,14 @@ pub(crate) fn cool(_: &Path) -> Result<()> {
     Err("only Linux can be asked to forget the files of a store".into())
 }
 
+/// Brings the files of an open store to the device. Those that it removes meanwhile need not get there.
+pub(crate) fn sync(dir: &Path) -> Result<()> {
+    for file in files(dir)?.iter().filter_map(|path| fs::File::options().write(true).open(path).ok()) {
+        file.sync_data()?;
+    }
+    Ok(())
+}
+
 /// The disk space of the files in a directory.
 pub(crate) fn disk_bytes(dir: &Path) -> Result<u64> {
     let mut bytes = 0;

@@ -43,9 +43,9 @@ pub(crate) struct Mixed {
     /// The time of each pattern in seconds. The second half counts.
     #[arg(long, value_name = "S", default_value_t = 60, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Steps a second. Latencies then count from when a step was due. [default: as many as the store takes]
-    #[arg(long, value_parser = value_parser!(u32).range(1..))]
-    rate: Option<u32>,
+    /// Steps a second: one number, or one for each pattern. Latencies then count from when a step was due. [default: as many as the store takes]
+    #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..))]
+    rate: Vec<u32>,
     /// Number of rounds. The tables show medians.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
@@ -68,6 +68,13 @@ pub(crate) struct Mixed {
     child_pattern: Option<Pattern>,
 }
 
+impl Mixed {
+    fn rate_of(&self, pattern: Pattern) -> Option<u32> {
+        let mut rates = self.patterns.iter().zip(self.rate.iter().cycle());
+        rates.find(|(of, _)| **of == pattern).map(|(_, &rate)| rate)
+    }
+}
+
 type Figure = fn(&Trial) -> Option<f64>;
 
 const TABLES: [(&str, Figure); 6] = [
@@ -86,6 +93,11 @@ pub(crate) fn run(mixed: &Mixed) -> Result<()> {
         let dir = empty(mixed.dir.join(peer.name()))?;
         println!("{}", serde_json::to_string(&Trial::run(pattern, peer, &dir, mixed)?)?);
         return Ok(std::fs::remove_dir_all(dir)?);
+    }
+    if mixed.rate.len() > 1 && mixed.rate.len() != mixed.patterns.len() {
+        return Err(
+            format!("give --rate one number, or {}: one for each pattern", mixed.patterns.len()).into()
+        );
     }
     for peer in &mixed.peers {
         stores::opener(*peer)?;

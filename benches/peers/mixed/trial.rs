@@ -40,13 +40,16 @@ impl Trial {
     pub(super) fn run(pattern: Pattern, peer: PeerName, dir: &Path, mixed: &Mixed) -> Result<Trial> {
         let mut client = Client::new(opener(peer)?(dir, mixed)?);
         let mut step = pattern.load(&mut client, mixed.rows)?;
+        // Otherwise the removal of the load's log would count against the bytes of the steps.
+        crate::files::sync(dir)?;
+        let rate = mixed.rate_of(pattern);
         let (mut counted, mut lately) = (Histogram::<u64>::new(3)?, Histogram::new(3)?);
         let (mut samples, mut steps, mut elapsed) = (Vec::new(), 0, Duration::ZERO);
         for second in 0..=mixed.seconds {
             // The clock stands still during a sample.
             let start = Instant::now() - elapsed;
             while elapsed.as_secs() < second {
-                let due = match mixed.rate {
+                let due = match rate {
                     Some(rate) => wait_until(start, Duration::from_secs(steps) / rate),
                     None => elapsed,
                 };
@@ -79,8 +82,9 @@ impl Trial {
         Some((last.steps - first.steps) as f64 / (last.seconds - first.seconds))
     }
 
+    /// Of both halves, because one may have no compaction at all.
     pub(super) fn bytes_for_a_step(&self) -> Option<f64> {
-        let [first, .., last] = self.second_half() else { return None };
+        let [first, .., last] = &self.samples[..] else { return None };
         Some(
             last.bytes_written?.saturating_sub(first.bytes_written?) as f64
                 / (last.steps - first.steps) as f64,

@@ -56,6 +56,8 @@ pub(super) fn versions(client: &mut Client, rows: u64) -> Result<Step> {
 pub(super) fn index(client: &mut Client, rows: u64) -> Result<Step> {
     const HOT: u64 = 5000;
     const LISTED: u64 = 20;
+    /// One in so many lists is also checked for missing entries, which takes longer than the step.
+    const CHECKED_FULLY: u64 = 256;
     let prefixes = (rows / 1000).min(1000);
     // The stamp of a row is the prefix of its entry. The hot rows sort first there, so lists meet their deletes.
     client.load(rows, |row| put(row_key(row), row % prefixes))?;
@@ -71,6 +73,10 @@ pub(super) fn index(client: &mut Client, rows: u64) -> Result<Step> {
         client.batch.push(Change::Mark(key(INDEX, new, row)));
         client.commit()?;
         let listed = client.random.below(prefixes);
+        if client.random.below(CHECKED_FULLY) == 0 {
+            let entries = (0..rows).filter(|&row| prefix_of[row as usize] == listed as u16);
+            return client.list(group(INDEX, listed), Order::Forwards, entries.take(LISTED as usize));
+        }
         client.list_any(group(INDEX, listed), LISTED, |row| {
             prefix_of.get(row as usize) == Some(&(listed as u16))
         })
