@@ -20,6 +20,9 @@ const PLACES: usize = 32;
 /// At most this many ranges of a table or a memtable are measured in bytes. All count with the tables that they cover whole.
 const MEASURED_RANGES: usize = 256;
 
+/// In a table of this size, an error of one block is not worth a read from the device.
+const MANY_BLOCKS: u64 = 512 << 10;
+
 /// If all long values were hidden, about this many samples would show it.
 const VALUE_SAMPLES: u64 = 256;
 
@@ -251,18 +254,29 @@ impl<'a> Below<'a> {
 
     /// Offsets are those of blocks, and a block of pointers stands for megabytes. So the entries of a short range are counted.
     fn covered_in(&self, meta: &Arc<FileMeta>, start: &[u8], end: &[u8]) -> Result<u64> {
-        let mut input =
-            RunReader::new(self.cache, std::slice::from_ref(meta), start, false, Verify::FirstTouch)?;
+        let slot = self.cache.slot(meta);
+        let table = slot.table()?;
+        if self.cache.read_mode().is_pread() && meta.pointers.is_empty() && meta.size >= MANY_BLOCKS {
+            return Ok(bytes_between(&table, start, end));
+        }
+        // A sequential cursor would read far ahead, for each range and each run.
+        let (mut cursor, mut run) = (table.runs(&ReadOptions::default().with_fill_cache(false)), Run::new());
         let (mut entries, mut bytes) = (0, 0);
         let mean = meta.size / meta.entries.max(1);
-        while input.valid() && input.key() < end {
-            if entries == SAMPLES {
-                return Ok(bytes.max(bytes_between(&*self.cache.slot(meta).table()?, start, end)));
+        cursor.seek(start, Trailer::FIRST, &mut run, 1)?;
+        while !run.is_empty() {
+            for at in 0..run.len() {
+                if run.key(at) >= end {
+                    return Ok(bytes);
+                }
+                if entries == SAMPLES {
+                    return Ok(bytes.max(bytes_between(&table, start, end)));
+                }
+                entries += 1;
+                bytes +=
+                    mean + place_of(run.trailer(at), run.value(at)).map_or(0, |place| u64::from(place.bytes));
             }
-            entries += 1;
-            bytes +=
-                mean + place_of(input.trailer(), input.value()).map_or(0, |place| u64::from(place.bytes));
-            input.advance(false)?;
+            cursor.next(&mut run, SAMPLES)?;
         }
         Ok(bytes)
     }
