@@ -1,7 +1,7 @@
 //! The pages of an encrypted table. [`PageWriter`] encrypts the bytes that a format writes, and [`Pages`] shows them to it again.
 
 use super::cipher::{Cipher, Nonce, TAG_LEN};
-use crate::fs::WritableFile;
+use crate::fs::{WritableFile, again_if_interrupted};
 use esker_table::layout::verified::Verified;
 use esker_table::{Advice, ByteSource, Slice, TableError};
 use std::io;
@@ -65,7 +65,7 @@ impl PageWriter {
     }
 
     fn write(&mut self, file: &dyn WritableFile) -> io::Result<()> {
-        file.append(&self.pending)?;
+        again_if_interrupted(|| file.append(&self.pending))?;
         self.pending.clear();
         self.encrypted = 0;
         Ok(())

@@ -8,7 +8,7 @@ use super::keyring::{KeyId, PLAIN};
 use super::keys::{KeyUse, Keys};
 use super::pages::{PageWriter, Pages};
 use crate::error::{Error, Result};
-use crate::fs::{Env, WritableFile};
+use crate::fs::{Env, WritableFile, again_if_interrupted};
 use esker_table::footer::{FOOTER_LEN, Features, Footer, MAGIC};
 use esker_table::{BlockSource, ByteSource, FormatId};
 use std::io;
@@ -95,7 +95,7 @@ impl TableOutput {
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.encrypting {
             Some((pages, ..)) => pages.append(&*self.file, bytes),
-            None => self.file.append(bytes),
+            None => again_if_interrupted(|| self.file.append(bytes)),
         }
     }
 

@@ -12,6 +12,7 @@ mod eviction;
 pub(crate) mod filename;
 pub(crate) mod foreign;
 mod held_file;
+mod interrupted;
 mod lazy_file;
 mod lending;
 mod local;
@@ -37,6 +38,7 @@ mod system;
 
 pub(crate) use eviction::{Evictable, Permit};
 pub(crate) use held_file::{HeldFile, Hold};
+pub(crate) use interrupted::again_if_interrupted;
 pub(crate) use lazy_file::{LazyFile, Opened};
 pub(crate) use lending::LendingEnv;
 pub use local::LocalEnv;

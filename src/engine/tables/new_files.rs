@@ -7,7 +7,7 @@ use crate::encryption::{KeySource, TableOutput};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, refuses_links};
+use crate::fs::{Env, again_if_interrupted, refuses_links};
 use crate::manifest::{AddedFile, FileMeta, VersionSet};
 use crate::sync::std_lock;
 use esker_table::{FormatId, Properties, TableFormat, TableWriter, Trailer, WriteOptions};
@@ -266,7 +266,9 @@ impl Buffer {
         }
         let whole = self.len - self.len % WRITEBACK;
         if whole > self.written_back {
-            self.output.file.start_writeback(self.written_back, whole - self.written_back)?;
+            again_if_interrupted(|| {
+                self.output.file.start_writeback(self.written_back, whole - self.written_back)
+            })?;
             self.written_back = whole;
         }
         Ok(())
