@@ -135,7 +135,7 @@ impl Fragments {
 
     /// The largest range around `user_key` that lies within one fragment, or outside of all fragments.
     pub fn span_at(&self, user_key: &[u8]) -> Span<'_> {
-        let i = self.fragments.partition_point(|f| f.end.as_slice() <= user_key);
+        let i = self.fragments.partition_point(|f| crate::key::compare_bytes(&f.end, user_key).is_le());
         match self.fragments.get(i) {
             Some(f) if f.start.as_slice() <= user_key => {
                 Span { start: Some(&f.start), end: Some(&f.end), fragment: Some(f) }

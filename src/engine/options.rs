@@ -82,11 +82,12 @@ pub enum CompactionStrategy {
     /// The last level is one sorted run. Each level above it collects a few runs, which are `ratio` times smaller than those of the next.
     /// Little space is wasted, and a range that is often scanned ends up in one run. The default.
     Leveled {
-        /// The number of runs in a level that starts a compaction. Under heavy writes, when a memtable fills up every few seconds, L0
-        /// collects up to four times as many first, and the other levels `ratio`, but at most 16. Default 4.
+        /// The number of runs in a level that starts a compaction. From a full memtable until a flush or a pause in the
+        /// writes, L0 collects up to four times as many, and the other levels `ratio`, but at most 16. Readers and dead
+        /// space shorten that wait. Default 4.
         l0_trigger: usize,
         /// The size of the runs of a level, divided by that of the level above. A level is merged down once it hides 1/`ratio` of what
-        /// lies below it, or twice that under heavy writes. Default 10.
+        /// lies below it, or twice that during that wait. Default 10.
         ratio: u64,
         /// The usual size of a table, in bytes. Tables are smaller while the keyspace and the budget are small, and up to eight times as
         /// large in a level of more than a thousand. Default 32 MiB.

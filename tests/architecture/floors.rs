@@ -54,7 +54,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/background",
-        "interrupts keepers simulation < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
+        "giving_way interrupts keepers prefix_filters simulation < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
          replace_damaged slices < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
@@ -66,7 +66,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/compaction/picker",
         "region sizes stack < cuts delete_only drop_range entry_expiry invariants sketch small_tables tiered ttl_drop \
-         < leveled < l0 pack < idle level_scores seek_triggered value_gc < fifo full_disk manual",
+         < leveled < l0 pack < idle level_scores cost_model value_gc < fifo full_disk manual",
     ),
     (
         "src/engine/conflicts",
@@ -119,7 +119,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/tables",
-        "admission new_files read_mode segment sharded table < pair_cache registry < block_cache table_file < table_cache < level_view",
+        "admission new_files prefix_filter read_mode segment sharded table < pair_cache registry < block_cache table_file < table_cache < level_view",
     ),
     ("src/engine/tables/segment", "index < salvage values < cursor < reader"),
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),

@@ -1,11 +1,12 @@
-//! Scans shape the tree while memtables keep filling. The clock stands still, so no rule for a calm store helps.
+//! Reads shape the tree while writes go on. The clock stands still, so no rule for a calm store helps.
 
 use crate::{noise, ordered_key};
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{Db, Durability, Event, Slice, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Event, Slice, TableIo, Writable as _, WriteBatch, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 const ROWS: u64 = 10_000;
 const VALUE: u64 = 400;
@@ -131,4 +132,125 @@ fn a_key_that_ends_in_its_memtable_leaves_nothing() {
     assert_eq!(deletes_after("k"), 2, "the log lacks a part of the memtable");
     let _snapshot = db.snapshot();
     assert_eq!(deletes_after("m"), 3, "a transaction may look for the delete");
+}
+
+fn settle(db: &Db) {
+    while db.step_background().unwrap() {}
+}
+
+/// A store in which each read of a block is a call of its environment.
+fn unmapped(env: &SimEnv) -> Db {
+    Db::builder()
+        .env(Arc::new(env.clone()))
+        .memory_budget(16 << 20)
+        .table_io(TableIo::Pread)
+        .open("/store")
+        .unwrap()
+}
+
+fn put_run(db: &Db, rows: impl Iterator<Item = u64>) {
+    put_rows(db, rows);
+    db.flush().unwrap();
+}
+
+fn put_rows(db: &Db, rows: impl Iterator<Item = u64>) {
+    let mut batch = WriteBatch::new();
+    for row in rows {
+        batch.put(ordered_key(row), noise(row, 100));
+    }
+    db.write(batch, Durability::Buffered).unwrap();
+}
+
+#[test]
+fn scans_of_prefixes_stop_reading_the_runs_that_lack_them() {
+    const RUNS: u64 = 8;
+    const USERS: u64 = 2000;
+    let db = unmapped(&SimEnv::new());
+    db.pause_compaction().unwrap();
+    let prefix = |user: u64| format!("user/{user:04}/");
+    for run in 0..RUNS {
+        for user in (run..USERS).step_by(RUNS as usize) {
+            db.put(prefix(user) + "post", noise(user, 100)).unwrap();
+        }
+        if run == RUNS - 1 {
+            // This run has no key of that user, and must still hide the older one.
+            db.delete_prefix(prefix(800)).unwrap();
+        }
+        db.flush().unwrap();
+    }
+    let blocks_of_all_scans = || {
+        let blocks = || db.stats().cache_hits + db.stats().cache_misses;
+        let before = blocks();
+        for user in 0..USERS {
+            let counts = [db.prefix(prefix(user)).count(), db.prefix(prefix(user)).rev().count()];
+            assert_eq!(counts, [usize::from(user != 800); 2], "user {user}");
+        }
+        blocks() - before
+    };
+    let unfiltered = blocks_of_all_scans();
+    settle(&db);
+    let filtered = blocks_of_all_scans();
+    assert!(filtered * 6 < unfiltered, "{filtered} blocks, and {unfiltered} before");
+    assert!((USERS..2 * USERS).contains(&db.stats().prefix_filter_bytes));
+    db.compact(..).unwrap();
+    assert_eq!(db.stats().prefix_filter_bytes, 0);
+}
+
+#[test]
+fn gets_pay_for_the_runs_that_they_pass() {
+    let db = unmapped(&SimEnv::new());
+    (0..3).for_each(|run| put_run(&db, (run..ROWS).step_by(3)));
+    settle(&db);
+    assert_eq!(db.stats().compaction_bytes, 0);
+    (0..16 * ROWS).for_each(|row| assert!(db.contains_key(ordered_key(row % ROWS)).unwrap()));
+    settle(&db);
+    assert_eq!(db.stats().keyspaces[0].levels[0].runs, 0);
+}
+
+#[test]
+fn scans_get_a_memtable_flushed_that_is_mostly_dead() {
+    const LOCKS: u64 = 20_000;
+    let db = Db::builder().env(Arc::new(SimEnv::new())).open("/store").unwrap();
+    for lock in 0..LOCKS {
+        db.put(ordered_key(lock), "").unwrap();
+        // Too few in a row for a gap.
+        if lock % 10 != 0 {
+            db.delete(ordered_key(lock)).unwrap();
+        }
+    }
+    settle(&db);
+    assert_eq!(db.stats().flushes, 0);
+    for _ in 0..100 {
+        assert_eq!(db.range(..).count() as u64, LOCKS / 10);
+        settle(&db);
+    }
+    let stats = db.stats();
+    assert!(stats.flushes == 1 && stats.deletes_passed < 15 * LOCKS, "{stats:?}");
+}
+
+#[test]
+fn a_trickle_of_writes_does_not_keep_dead_rows_for_ever() {
+    let env = SimEnv::new();
+    let db = unmapped(&env);
+    put_run(&db, 0..5 * ROWS);
+    db.compact(..).unwrap();
+    put_run(&db, (0..5 * ROWS).step_by(5));
+    let seconds = (0..200).find(|_| {
+        db.put("heartbeat", "").unwrap();
+        env.advance(Duration::from_secs(1));
+        settle(&db);
+        db.stats().keyspaces[0].levels[0].runs == 0
+    });
+    assert!(seconds.is_some_and(|seconds| (30..60).contains(&seconds)), "{seconds:?}");
+}
+
+#[test]
+fn a_load_with_a_hot_counter_does_not_look_like_overwrites() {
+    let db = unmapped(&SimEnv::new());
+    for batch in 0..100 {
+        put_rows(&db, (batch..8 * ROWS).step_by(100).flat_map(|row| [row, 0]));
+        settle(&db);
+    }
+    let stats = db.stats();
+    assert!(stats.flushes >= 8 && stats.compaction_bytes == 0, "{stats:?}");
 }

@@ -19,7 +19,7 @@ mod transactions;
 
 use campaign::Campaign;
 use esker_test_depth::by_depth;
-use esker_tests::op::Case;
+use esker_tests::op::{Case, Op};
 
 /// A run that never reaches one of these would prove little.
 const EVENTS: &[&str] = &[
@@ -78,4 +78,25 @@ fn whole_library() {
         seeds += 10;
     }
     println!("{seeds} seeds\n{tally}");
+}
+
+/// The same cases, in which some reads are repeated until they change the store.
+#[test]
+fn hot_prefixes() {
+    let one = |seed| {
+        let mut case = Case::of_seed(seed);
+        for op in std::mem::take(&mut case.ops) {
+            if let Op::Prefix(at, key, _) | Op::Ends(at, key) = &op {
+                let hot = Op::HotPrefix(*at, key.clone(), seed);
+                case.ops.extend([hot.clone(), Op::Step(2), hot]);
+            }
+            case.ops.push(op);
+        }
+        campaign::check(&case)
+    };
+    let campaign = Campaign { test: "hot_prefixes", one };
+    if !campaign.run_on_request() {
+        let tally = campaign.run(0..by_depth(10, 40), None);
+        assert!(tally.of("bytes of prefix filters") > 0, "{tally}");
+    }
 }

@@ -206,6 +206,8 @@ pub enum Op {
     Range(At, Span, u64, usize),
     /// `prefix`, in the same way.
     Prefix(At, Key, u64),
+    /// Begins so many scans of a prefix that they pay for filters and compactions, and reads some others of its length.
+    HotPrefix(At, Key, u64),
     /// Moves a new cursor.
     Walk(At, Vec<Move>),
     /// Creates a cursor that later operations move.

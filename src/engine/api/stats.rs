@@ -78,6 +78,8 @@ pub struct Stats {
     pub open_tables: u64,
     /// Heap memory of open tables in bytes.
     pub open_table_bytes: u64,
+    /// The part of that in the filters that let scans of a prefix skip tables. At most a sixteenth of the budget.
+    pub prefix_filter_bytes: u64,
     /// Bytes in active memtables.
     pub memtable_bytes: u64,
     /// Bytes in memtables that wait to be flushed.
@@ -310,6 +312,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         cache_capacity: core.caches.blocks.capacity(),
         open_tables: open_tables as u64,
         open_table_bytes: open_table_bytes as u64,
+        prefix_filter_bytes: core.caches.tables.prefix_filter_bytes() as u64,
         memtable_bytes: core.committer.active_bytes() as u64,
         sealed_bytes: backpressure.sealed_bytes() as u64,
         snapshots: core.snapshots.count() as u64,

@@ -71,7 +71,7 @@ fn due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<compaction::Pick> {
     let pick = with_pick_context(core, keyspace, |version, context| {
         let has_room_for =
             &|merge: &Merge| merge.bytes() + merge.moved_bytes() <= LARGEST && (context.has_room_for)(merge);
-        compaction::pick(version, &PickContext { is_filling: false, has_room_for, ..context.clone() })
+        compaction::pick(version, &PickContext { expects_runs: false, has_room_for, ..context.clone() })
     });
     let (_, last_seqno) = core.opened;
     pick.filter(|pick| last_seqno > 0 && pick.choice.tables().any(|table| table.min_seqno <= last_seqno))

@@ -23,7 +23,15 @@ const TIME_AT_ONCE: Duration = Duration::from_millis(100);
 
 /// Whether nobody has written to the keyspace for a while.
 pub(super) fn is_idle(core: &Core, keyspace: &KeyspaceState) -> bool {
-    keyspace.activity.idle_for(core.store.env.monotonic()) >= IDLE
+    let now = core.store.env.monotonic();
+    // The thread that flushes notes writes too, but may be too busy.
+    keyspace.note_writes(now);
+    keyspace.activity.idle_for(now) >= IDLE
+}
+
+/// Whether the writes that have filled a memtable go on.
+pub(super) fn expects_runs(core: &Core, keyspace: &KeyspaceState) -> bool {
+    keyspace.activity.has_filled() && !is_idle(core, keyspace)
 }
 
 /// Whether the pickers of a keyspace use estimates before the disk is full.
@@ -70,6 +78,7 @@ pub(super) fn estimate_ranges(core: &Core, keyspace: &KeyspaceState, version: &V
     }
     let runs = version.runs().filter(|run| run.tables.totals().range_tombstones > 0);
     let tables = runs.flat_map(|run| &run.tables).filter(|table| table.range_tombstones > 0);
+    let _one = std_lock(&keyspace.estimates.measuring);
     for meta in keyspace.estimates.missing(version, tables) {
         keyspace.estimates.note(&meta, estimate(core, keyspace, version, &meta));
     }

@@ -114,7 +114,10 @@ pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Resu
 /// The same for several keyspaces, which share their syncs.
 pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
     core.store.health.check_writable()?;
-    keyspaces.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
+    for keyspace in keyspaces {
+        keyspace.activity.note_seal(false);
+        core.committer.seal(keyspace.id);
+    }
     for some in keyspaces.chunks(MOST_TOGETHER) {
         // Writers may seal memtables as fast as they are flushed. So the loop must not wait for those.
         let due: Vec<_> = some.iter().map(|one| one.sealed().last().map(|last| last.seqno)).collect();
@@ -184,8 +187,13 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
             context.in_tables = Box::new(|_| true);
         }
         let segments = core.committer.take_value_segments(&flush.sealed)?;
-        let (added, tables) = core.note_failure(compaction::flush(&context, &mems, segments))?;
+        let _on_a_core = core.committer.workers.begin_flush();
+        let compaction::Flushed { added, unsynced: tables, overwrites } =
+            core.note_failure(compaction::flush(&context, &mems, segments))?;
         flush.added = added;
+        if let Some(share) = overwrites {
+            flush.keyspace.backlog.note_overwrites(share, flush.bytes(), &flush.keyspace.version());
+        }
         unsynced.extend(tables);
     }
     let synced = sync_tables(core, &unsynced);

@@ -1,6 +1,7 @@
 //! The compactions that a program asks for. They run on its thread.
 
 use super::bypass::Bypass;
+use super::estimates::expects_runs;
 use super::new_tables::forget_removed_tables;
 use super::outdated::is_outdated;
 use super::pick_context::with_pick_context;
@@ -115,10 +116,10 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
     if let Some(pick) = next(core, keyspace, plan)
         && Region::of(&pick.choice) == region
     {
-        let is_filling = keyspace.activity.is_filling(core.store.env.monotonic());
+        let is_busy = expects_runs(core, keyspace);
         // One step follows the other at once. So the merges that writers need would never find a free thread.
-        let wanted = if is_filling || core.is_limited_in_pool() { 1 } else { pick.choice.most_threads() };
-        let taken = core.committer.workers.take(Lane::Manual, wanted, is_filling);
+        let wanted = if is_busy || core.is_limited_in_pool() { 1 } else { pick.choice.most_threads() };
+        let taken = core.committer.workers.take(Lane::Manual, wanted, is_busy);
         run_within_space(core, keyspace, pick, taken.threads)?;
     }
     Ok(true)

@@ -10,6 +10,10 @@ use crate::read::ReadPoint;
 use crate::store::{Core, ttl};
 use esker_table::ReadOptions;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Most reads end within this time.
+const SHORT_READ: Duration = Duration::from_micros(500);
 
 /// The least budget for each merging thread that allows [large buffers](JobContext::has_large_buffers).
 const BUDGET_FOR_LARGE_BUFFERS: usize = 64 << 20;
@@ -79,7 +83,12 @@ pub(super) fn install(core: &Core, edit: VersionEdit, flushed: &[(&KeyspaceState
 
 /// Like [`install`], for new tables that replace others.
 pub(super) fn replace_tables(core: &Core, keyspace: &KeyspaceState, edit: KeyspaceEdit) -> Result<()> {
+    let (_survey, replaced) = (core.survey(), keyspace.read_state());
     install(core, VersionEdit::of(edit), &[(keyspace, 0)])?;
+    // Whoever drops the old tables last must unmap them. That should be no reader, and hold no lock.
+    if Arc::strong_count(&replaced) > 1 && !core.committer.workers.stepped {
+        std::thread::sleep(SHORT_READ);
+    }
     forget_removed_tables(keyspace);
     Ok(())
 }

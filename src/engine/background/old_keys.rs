@@ -3,6 +3,7 @@
 //! KEYS always has the key of every file in the directory. So a key is added before any file gets it, and is removed only after its last
 //! file is durably gone. A file that is being written names no key yet, and holds a [use](crate::encryption::KeyUse) of it instead.
 
+use super::estimates::expects_runs;
 use super::flush::flush_keyspaces;
 use super::interrupts;
 use super::slices::run_within_space;
@@ -80,11 +81,7 @@ fn rewrite_next(core: &Core, keyspace: &Arc<KeyspaceState>, current: KeyId) -> R
     };
     let claim = keyspace.claims.claim(&region);
     if let Some(choice) = next_rewrite(keyspace, current).filter(|choice| Region::of(choice) == region) {
-        let taken = core.committer.workers.take(
-            Lane::Manual,
-            1,
-            keyspace.activity.is_filling(core.store.env.monotonic()),
-        );
+        let taken = core.committer.workers.take(Lane::Manual, 1, expects_runs(core, keyspace));
         run_within_space(core, keyspace, Pick { choice, reason: Reason::OldKey, score: 1.0 }, taken.threads)?;
     }
     drop(claim);

@@ -1,6 +1,6 @@
 //! Tells the pickers what they must know of a keyspace besides its tables.
 
-use super::estimates::{estimate_ranges, is_idle};
+use super::estimates::{estimate_ranges, expects_runs, is_idle};
 use super::keepers::Keepers;
 use crate::compaction::PickContext;
 use crate::compaction::picker::Merge;
@@ -53,7 +53,7 @@ pub(super) fn with_pick_context<T>(
         final_size: &|meta| keyspace.final_sizes.get(meta, &options).unwrap_or(0),
         is_disk_full: core.store.health.full_disk.is_full(),
         free_bytes: &|| space.map_or(u64::MAX, |space| space.unpromised),
-        is_filling: keyspace.activity.is_filling(core.store.env.monotonic()),
+        expects_runs: expects_runs(core, keyspace),
         is_idle: is_idle(core, keyspace),
         expired: expired.clone(),
         snapshots: &snapshots,

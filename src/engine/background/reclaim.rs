@@ -234,7 +234,7 @@ impl Attempt<'_> {
             &|merge: &Merge| space.is_some_and(|space| keepers.leave_room_for(merge, &space, true));
         with_pick_context(self.core, keyspace, |version, context| {
             let context =
-                &PickContext { is_disk_full: true, is_filling: false, has_room_for, ..context.clone() };
+                &PickContext { is_disk_full: true, expects_runs: false, has_room_for, ..context.clone() };
             let drop = compaction::picker::only_drops(version, context);
             debug_assert!(drop.iter().all(|pick| matches!(pick.choice, Choice::Drop { .. })));
             let Effort::Rewrites(worth) = effort else { return drop };

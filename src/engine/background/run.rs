@@ -2,6 +2,7 @@
 
 use super::estimates::estimate;
 use super::flush::flush_pending;
+use super::giving_way::GivingWay;
 use super::interrupts::{self, INTERRUPTED};
 use super::new_tables::{job_context, replace_tables};
 use crate::compaction::{self, Choice, JobContext, Pick, Reason, Region, Report, picker};
@@ -40,7 +41,8 @@ pub(super) fn run_pick(
         bytes: pick.choice.tables().map(|t| t.size).sum(),
         reason: pick.reason.words(),
     });
-    let between = between_entries(core, keyspace, pick);
+    let giving_way = GivingWay::new(core, pick);
+    let between = between_entries(core, keyspace, pick, &giving_way);
     let mut context = JobContext {
         threads,
         is_thorough: pick.reason == Reason::Manual,
@@ -80,7 +82,9 @@ pub(super) fn run_pick(
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
     let is_at_bottom =
         matches!(&pick.choice, Choice::Merge(merge) if merge.below(&keyspace.version()).is_empty());
-    report.overwrites.into_iter().for_each(|share| keyspace.backlog.note_overwrites(share));
+    if let Some(share) = report.overwrites {
+        keyspace.backlog.note_overwrites(share, report.bytes_read, &keyspace.version());
+    }
     let heirs = pass_credit_on(core, &pick.choice, &added);
     replace_tables(core, keyspace, done.edit)?;
     drop(heirs);
@@ -99,7 +103,7 @@ pub(super) fn run_pick(
             keyspace.estimates.note(&table, found.after_merge(at_bottom));
         }
     }
-    let took = core.store.env.monotonic().saturating_sub(began);
+    let took = core.store.env.monotonic().saturating_sub(began + giving_way.slept() / threads as u32);
     // Writers would never wait for these.
     let is_only_for_scans = pick.reason == Reason::Seeks && pick.choice.bytes_out_of_l0() == 0;
     if report.bytes_read > 0
@@ -130,12 +134,14 @@ fn between_entries<'a>(
     core: &'a Core,
     keyspace: &'a KeyspaceState,
     pick: &Pick,
+    giving_way: &'a GivingWay<'a>,
 ) -> impl Fn() -> Result<()> + 'a {
     let was_limited = core.is_limited_in_pool();
     if was_limited && matches!(pick.choice, Choice::Merge(_)) {
         stand_in::call();
     }
     move || {
+        giving_way.sleep_if_crowded();
         // It counts as one of the pool's, so it must begin anew.
         if !was_limited && core.is_limited_in_pool() {
             return Err(INTERRUPTED);

@@ -1,5 +1,6 @@
 //! Chooses the next compaction. Each keyspace proposes its most urgent work that can run now, and the highest score wins.
 
+use super::estimates::expects_runs;
 use super::pick_context::with_pick_context;
 use super::replace_damaged::replace_damaged;
 use super::slices::{is_crowded, run_within_space};
@@ -41,8 +42,8 @@ struct Scheduler<'a> {
     core: &'a Core,
     /// A thread with the duty `Compaction` shares the cores with the other merges. Any other thread comes on top of those.
     duty: Duty,
-    /// Whether any keyspace is under heavy writes.
-    is_filling: bool,
+    /// Whether any keyspace will probably get more runs.
+    expects_runs: bool,
     /// Whether the disk has room for another merge beside those that are running.
     has_room: bool,
     /// Whether the pause after the last rewrite of an outdated table is over.
@@ -56,7 +57,7 @@ pub(crate) fn compact_once(core: &Core, duty: Duty) -> Result<bool> {
     let scheduler = Scheduler {
         core,
         duty,
-        is_filling: keyspaces.iter().any(|keyspace| keyspace.activity.is_filling(now)),
+        expects_runs: keyspaces.iter().any(|keyspace| expects_runs(core, keyspace)),
         has_room: duty != Duty::Compaction || !is_crowded(core),
         may_rewrite: !keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)),
     };
@@ -116,7 +117,8 @@ impl Scheduler<'_> {
             return None;
         }
         let has_spare_thread = self.duty != Duty::Compaction
-            || (self.has_room && self.core.committer.workers.load().spare(Lane::Deeper, self.is_filling) > 0);
+            || (self.has_room
+                && self.core.committer.workers.load().spare(Lane::Deeper, self.expects_runs) > 0);
         let pick = with_pick_context(self.core, keyspace, |version, context| {
             // A merge for the sake of readers must not take their core.
             let has_core = self.core.committer.workers.has_spare_core();
@@ -152,7 +154,7 @@ impl Scheduler<'_> {
             // Work that may sleep does not count as that of a pool. Its limit bounds the merges instead.
             let (mut taken, mut turn) = (None, None);
             if !core.is_limited_in_pool() {
-                taken = Some(workers.take(lane, wanted, self.is_filling));
+                taken = Some(workers.take(lane, wanted, self.expects_runs));
             } else if matches!(work, Work::Compact(Pick { choice: Choice::Merge(_), .. }))
                 && self.duty == Duty::Compaction
             {

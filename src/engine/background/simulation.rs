@@ -89,7 +89,7 @@ impl Simulation {
         let sketch = Sketch {
             memtable_bytes: Some(memtable_bytes),
             merging_threads: load.merging_threads() as u64,
-            is_filling: true,
+            expects_runs: true,
             ..Sketch::default()
         };
         let backlog = Backlog::new(&sketch.version, &sketch.options.compaction);
@@ -132,7 +132,7 @@ impl Simulation {
     /// Lets all merges finish.
     fn rest(mut self) -> Outcome {
         const SAMPLES: u64 = 1000;
-        (self.sketch.is_filling, self.sketch.is_idle) = (false, true);
+        (self.sketch.expects_runs, self.sketch.is_idle) = (false, true);
         self.start_jobs();
         self.pass_time(f64::MAX);
         self.outcome.runs_at_rest =
@@ -196,7 +196,7 @@ impl Simulation {
 
     fn start_jobs(&mut self) {
         while self.jobs.len() < self.plan.threads - 1 {
-            self.sketch.lacks_thread = self.load.spare(Lane::Deeper, self.sketch.is_filling) == 0;
+            self.sketch.lacks_thread = self.load.spare(Lane::Deeper, self.sketch.expects_runs) == 0;
             let Some(choice) = self.sketch.pick().map(|pick| pick.choice) else { return };
             let Choice::Merge(merge) = &choice else {
                 self.install(choice.edit(0, Vec::new()));
@@ -205,7 +205,7 @@ impl Simulation {
             let most = self.sketch.with_context(|context| largest_merge(&self.sketch.version, context));
             self.outcome.sliced += u64::from(merge.bytes() > most);
             self.outcome.largest_merge = self.outcome.largest_merge.max(merge.bytes());
-            let threads = self.load.take(choice.lane(), choice.most_threads(), self.sketch.is_filling);
+            let threads = self.load.take(choice.lane(), choice.most_threads(), self.sketch.expects_runs);
             let bytes = merge.bytes() as f64;
 
             self.sketch.running.push(Region::of(&choice));
@@ -218,7 +218,7 @@ impl Simulation {
         let unfinished: f64 = self.jobs.iter().chain([job]).map(|job| job.done).sum();
         let disk = (self.sketch.version.bytes() as f64 + unfinished) / self.plan.bytes as f64;
         self.outcome.peak_disk = self.outcome.peak_disk.max(disk);
-        if self.sketch.is_filling {
+        if self.sketch.expects_runs {
             self.outcome.busy_threads += job.bytes / MERGE_RATE;
         }
         if !merge.below(&self.sketch.version).is_empty() {

@@ -15,6 +15,7 @@ use super::estimates::{dead_by_memtable, is_idle};
 use crate::compaction::dead_space::Below;
 use crate::keyspaces::KeyspaceState;
 use crate::options::CompactionStrategy;
+use crate::read::is_flush_paid;
 use crate::store::{Core, ttl};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,14 +49,13 @@ const HURRY: u64 = 16;
 /// How many range deletes are examined then.
 const LOOKED_AT: usize = 256;
 
-/// Seals memtables whose deletes are worth a flush. Seals all logged ones if removing the log is worth a flush.
+/// Seals memtables whose deletes are worth a flush, for space or for scans. Seals all logged ones if removing the log is worth a flush.
 pub(super) fn seal_for_space(core: &Core) {
     let (_survey, now) = (core.survey(), core.store.env.monotonic());
     let keyspaces = core.all_keyspaces();
     for keyspace in &keyspaces {
-        keyspace.note_writes(now);
         let is_idle = is_idle(core, keyspace);
-        if deletes_much(core, keyspace, is_idle) {
+        if deletes_much(core, keyspace, is_idle) || slows_scans(keyspace) {
             core.committer.seal(keyspace.id);
         }
     }
@@ -70,6 +70,14 @@ pub(super) fn seal_for_space(core: &Core) {
         let logged = keyspaces.iter().filter(|keyspace| keyspace.options.log);
         logged.for_each(|keyspace| core.committer.seal(keyspace.id));
     }
+}
+
+/// Whether scans have paid for a flush, and compactions will take its run away in time.
+fn slows_scans(keyspace: &KeyspaceState) -> bool {
+    is_flush_paid(&keyspace.memtable())
+        && !is_fifo(keyspace)
+        && !keyspace.is_paused()
+        && !keyspace.backlog.nearly_slows_writers()
 }
 
 /// Seals memtables with expired entries, so that these entries leave the memory and the log even if nothing more is written.

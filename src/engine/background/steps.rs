@@ -2,6 +2,7 @@
 
 use super::estimates::{estimate_idle, is_idle};
 use super::flush::flush_pending;
+use super::prefix_filters::build_prefix_filters;
 use super::purge::purge_due;
 use super::reclaim::{drop_dead_tables, reclaim_wanted};
 use super::run::serve_log;
@@ -65,7 +66,8 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     } else {
         // Some purge may always be due, so a compaction follows in the same step.
         let has_purged = purge_due(core);
-        if compact_once(core, duty)? || estimate_idle(core) || has_purged {
+        let has_filtered = build_prefix_filters(core);
+        if compact_once(core, duty)? || estimate_idle(core) || has_purged || has_filtered {
             return Ok(true);
         }
     }

@@ -39,6 +39,11 @@ impl Expired {
         (point.millis, point.horizon)
     }
 
+    /// The present, in milliseconds since 1970.
+    pub(crate) fn now_millis(&self) -> u64 {
+        self.points.last().map_or(0, |present| present.millis)
+    }
+
     /// Entries above this sequence number have outlived the time to live for nobody.
     #[inline]
     pub(crate) fn horizon(&self) -> SeqNo {

@@ -54,7 +54,7 @@ pub(crate) use borders::slice_borders;
 pub(crate) use collapse::{Fate, InTables, Lookup, Sink};
 pub(crate) use cutoff::Expired;
 pub(crate) use dead_space::Dead;
-pub(crate) use flush_job::flush;
+pub(crate) use flush_job::{Flushed, flush};
 pub(crate) use job::run;
 pub(crate) use layout::has_last_layout;
 pub(crate) use output::Outputs;

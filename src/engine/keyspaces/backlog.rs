@@ -104,6 +104,11 @@ impl Backlog {
             || self.level_runs.load(Ordering::Relaxed) >= level_runs.0
     }
 
+    /// Whether L0 has two thirds of the runs that slow writers.
+    pub(crate) fn nearly_slows_writers(&self) -> bool {
+        self.l0_runs.load(Ordering::Relaxed) >= self.limits().l0_runs.0 / 3 * 2 || self.slows_writers()
+    }
+
     /// The pace of the keyspace's writers.
     #[inline]
     pub(crate) fn pace(&self, memtables: Memtables) -> Pace {
@@ -141,14 +146,18 @@ impl Backlog {
         self.level_runs.store(most as u64, Ordering::Relaxed);
     }
 
-    /// The share of the latest entries that hide an older one. All do, until a merge has measured it.
-    pub(crate) fn overwrites(&self) -> f64 {
-        std_lock(&self.measured).overwrites.unwrap_or(1.0)
+    /// The share of the entries above the oldest run that hide an older one. `None` until a flush or a merge has measured it.
+    pub(crate) fn overwrites(&self) -> Option<f64> {
+        std_lock(&self.measured).overwrites
     }
 
-    pub(crate) fn note_overwrites(&self, share: f64) {
+    /// Takes that share for `bytes` of new tables, which weigh against the upper runs of `version`. So a few
+    /// overwrites after a load do not make all of it look dead.
+    pub(crate) fn note_overwrites(&self, share: f64, bytes: u64, version: &Version) {
+        let upper = version.totals().bytes - version.runs().last().map_or(0, |oldest| oldest.bytes());
+        let weight = bytes as f64 / (upper + bytes).max(1) as f64;
         let overwrites = &mut std_lock(&self.measured).overwrites;
-        *overwrites = Some(overwrites.map_or(share, |before| before.midpoint(share)));
+        *overwrites = Some(overwrites.map_or(share, |before| before + (share - before) * weight));
     }
 
     /// Records a flush of `memtables` bytes that wrote `tables` bytes.

@@ -41,6 +41,8 @@ impl Estimate {
 #[derive(Default)]
 pub(crate) struct Estimates {
     by_table: Mutex<BTreeMap<u64, Estimate>>,
+    /// Held while range deletes are measured, so that the threads that pick do not all read the same blocks.
+    pub(crate) measuring: Mutex<()>,
     /// The record of the memtable, and its newest write at that time.
     pub(crate) of_memtable: Mutex<(Dead, SeqNo)>,
 }

@@ -24,7 +24,7 @@ impl Limits {
                 let (trigger, depth, spare) =
                     (l0_trigger.max(1) as u64, full_depth(ratio), SPARE_RUNS as u64);
                 Limits {
-                    // The limits are far above the compaction trigger, because heavy writes let four times as many runs collect, and
+                    // The limits are far above the compaction trigger, because writes let four times as many runs collect, and
                     // more arrive during their merge.
                     l0_runs: (trigger.saturating_mul(6), trigger.saturating_mul(12)),
                     level_runs: (depth + depth / 2 + spare, 3 * depth + spare),

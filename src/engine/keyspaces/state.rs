@@ -366,7 +366,7 @@ impl KeyspaceState {
         lock(&self.layers).version.clone()
     }
 
-    /// Lets it count as idle and not filling, until the next write.
+    /// Lets it count as idle, until the next write.
     pub(crate) fn note_rest(&self, now: Duration) {
         self.note_writes(now);
         self.activity.note_rest();

@@ -97,6 +97,7 @@ impl MemtableCursor {
         {
             return self.enter(position, |_| node);
         }
+        self.memtable.tree.prefetch_second_before(position);
         self.stand_after(position)
     }
 
@@ -168,6 +169,13 @@ impl MemtableCursor {
     #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         self.at.map_or(&[], |Place { node, .. }| self.memtable.arena.key(node))
+    }
+
+    /// The key of the previous entry, if that is in the same leaf and the cursor is for a snapshot.
+    #[inline]
+    pub(crate) fn key_before(&self) -> Option<&[u8]> {
+        let (Memtable { arena, tree, .. }, at) = (&*self.memtable, self.snapshot.and(self.at)?);
+        Some(arena.key(tree.after(tree.back(at.position)?)?))
     }
 
     /// The trailer of the entry; [`Trailer::LAST`] if there is none.

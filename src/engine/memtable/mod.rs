@@ -84,6 +84,8 @@ pub(crate) struct Memtable {
     gaps_link: OnceLock<GapsLink>,
     /// Whether an entry has an expiry. Every read checks this, so it lies apart from the counters that each write changes.
     has_expiring: AtomicBool,
+    /// About how many deleted keys scans have passed while it was active.
+    pub(crate) deletes_passed: std::sync::atomic::AtomicU64,
 }
 
 /// Counters that each write changes.
@@ -125,6 +127,7 @@ impl Memtable {
                 .into(),
             gaps_link: OnceLock::new(),
             has_expiring: AtomicBool::new(false),
+            deletes_passed: 0.into(),
         }
     }
 

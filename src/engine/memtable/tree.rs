@@ -153,14 +153,16 @@ impl EntryTree {
     #[inline]
     fn rank(&self, words: &Words, order: SlotOrder, level: usize, target: SearchKey<'_>) -> usize {
         let wanted = head(target.key, order.skip());
-        let (mut less, mut tied) = (0, 0);
-        for slot in words.slots(order) {
-            let head = link_head(slot.load(Ordering::Relaxed));
-            less += usize::from(head < wanted);
-            tied += usize::from(head == wanted);
+        // A head is the high half of its slot, and the low half is never 0. So whole slots can be compared.
+        let up_to =
+            |most: u64| words.slots(order).iter().filter(|slot| slot.load(Ordering::Relaxed) <= most).count();
+        let mut less = up_to(link(wanted, 0));
+        if less == order.count() || link_head(words.slot(order.slot(less)).load(Ordering::Relaxed)) != wanted
+        {
+            return less;
         }
         // Slots with the same head are neighbours in the order.
-        let mut end = less + tied;
+        let mut end = up_to(link(wanted, REFERENCE));
         while less < end {
             let middle = less.midpoint(end);
             let slot = words.slot(order.slot(middle)).load(Ordering::Acquire);
@@ -339,6 +341,14 @@ impl EntryTree {
             self.arena.prefetch(next);
         }
         self.prefetch(position, position.rank..position.order.count());
+    }
+
+    /// Prefetches the entry that tells a backward scan whether the one before the position is the newest of its key.
+    #[inline]
+    pub(super) fn prefetch_second_before(&self, position: TreePosition) {
+        if let Some(node) = self.back(position).and_then(|before| self.after(self.back(before)?)) {
+            self.arena.prefetch(node);
+        }
     }
 
     /// Prefetches the entries before the position in its leaf.

@@ -1,6 +1,7 @@
 //! [`Bounds`]: the range of keys that a read may see, always as `[lower, upper)`.
 
 use crate::batch::Op;
+use crate::tables::ScanPrefix;
 use esker_table::Slice;
 use esker_table::key::compare_bytes;
 use std::ops::Bound;
@@ -28,6 +29,11 @@ impl Bounds {
     /// All keys.
     pub(crate) fn all() -> Bounds {
         Bounds::default()
+    }
+
+    /// What a prefix filter can be asked, if anything.
+    pub(super) fn scan_prefix(&self) -> Option<ScanPrefix<'_>> {
+        Some(ScanPrefix::new(self.lower()?, self.upper()?)).filter(|prefix| prefix.len > 0)
     }
 
     /// Converts any pair of bounds. The next key after `k` is `k` followed by a zero byte, so an excluded start

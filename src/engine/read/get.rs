@@ -6,6 +6,7 @@
 
 use super::point::ReadPoint;
 use super::read_state::ReadState;
+use super::toll;
 use super::ttl_buckets::UNCOMMITTED;
 use crate::entry::{Entry, is_delete, is_lasting, place_of};
 use crate::error::{Error, Result};
@@ -13,6 +14,7 @@ use crate::metrics::add;
 use crate::tables::{Asker, LevelView, Table, TableSlot};
 use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 /// How many blocks a lookup of many keys has under way, enough for the queue of a device.
 const AHEAD: usize = 128;
@@ -232,11 +234,20 @@ impl<'a> Lookup<'a> {
         let mut counts = ProbeCounts::default();
         let found = self.search(&mut counts);
         let read = self.state.metrics().read.mine();
-        add(&read.gets, 1);
+        let gets = read.gets.fetch_add(1, Ordering::Relaxed) + 1;
+        if counts.probes > 1 && gets.is_multiple_of(toll::SAMPLED_GETS) {
+            self.pay_toll(counts.probes - 1);
+        }
         add(&read.hits, u64::from(matches!(found, Ok(Some(_)))));
         add(&read.table_probes, counts.probes);
         add(&read.filter_negatives, counts.filter_negatives);
         found
+    }
+
+    #[cold]
+    fn pay_toll(&self, passed_tables: u64) {
+        let tables = self.state.runs().iter().filter_map(|view| table_for(view, self.key));
+        tables.take(passed_tables as usize).for_each(toll::pay_for_probe);
     }
 
     fn search(&mut self, counts: &mut ProbeCounts) -> Result<Option<Slice>> {

@@ -3,13 +3,14 @@
 //! It reads entries from a table in batches (the format's [`Run`]) and steps within a batch without calling the format.
 //! Batches are small after a seek and grow while a scan continues in one direction. A value is decoded only if it is asked for.
 
+use super::bounds::Bounds;
 use super::spare;
-use super::toll::Toll;
+use super::toll::{self, Toll};
 use crate::entry::is_lasting;
 use crate::error::Result;
 use crate::tables::{LevelView, TableRuns};
-use esker_table::key::compare_bytes;
-use esker_table::{ReadOptions, Run, SeqNo, Slice, Trailer};
+use esker_table::key::{MAX_SEQNO, compare_bytes};
+use esker_table::{LookupKey, ReadOptions, Run, SeqNo, Slice, Trailer};
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::path::Path;
@@ -157,6 +158,22 @@ impl LevelCursor {
             && let Some((_, runs)) = &mut self.open
         {
             runs.announce(user_key, trailer);
+        }
+    }
+
+    /// Asks the device for the block of `user_key`. The seek reports an error.
+    pub(super) fn prefetch(&self, user_key: &[u8]) {
+        if let Some(Ok(table)) = self.view.find(user_key).map(|slot| slot.table()) {
+            table.prefetch(&LookupKey::new(user_key, MAX_SEQNO), &self.options);
+        }
+    }
+
+    /// Lets a sampled seek that has found nothing within the bounds pay for a prefix filter.
+    #[cold]
+    pub(super) fn note_if_in_vain(&self, bounds: &Bounds) {
+        let has_found = self.valid() && bounds.contains(self.key());
+        if let Some(prefix) = bounds.scan_prefix().filter(|_| !has_found && self.tables.len() == 1) {
+            toll::pay_for_prefix_filter(self.view.slot(self.tables.start), prefix.len);
         }
     }
 

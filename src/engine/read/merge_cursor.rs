@@ -13,10 +13,11 @@
 //!          0     2
 //! ```
 
+use super::bounds::Bounds;
 use super::key_head::KeyHead;
 use super::level_cursor::{LevelCursor, is_same_key};
+use super::read_state::ReadState;
 use super::source::Source;
-use super::toll::Toll;
 use crate::error::{Error, Result};
 use esker_table::key::compare_bytes;
 use esker_table::{SeqNo, Slice, Trailer};
@@ -110,15 +111,41 @@ impl MergeCursor {
         self.heads[self.top].key.is_before(&head).is_none()
     }
 
-    /// Lets the next seek pay a toll to all runs but the oldest, which no compaction would spare it.
-    #[inline]
-    pub(super) fn set_toll(&mut self, toll: Option<Toll>) {
-        let Some(toll) = toll else { return };
-        for source in self.sources.iter_mut().rev().skip(1) {
-            if let Source::Level(run) = source {
-                run.set_toll(toll);
-            }
+    /// The sources that are runs, newest first.
+    fn runs(&mut self) -> impl DoubleEndedIterator<Item = &mut LevelCursor> {
+        self.sources.iter_mut().filter_map(|source| match source {
+            Source::Level(run) => Some(run),
+            Source::Memtable(_) => None,
+        })
+    }
+
+    /// Does a seek that the program has asked for: [forwards](Self::seek) or [backwards](Self::seek_before).
+    #[inline(always)]
+    pub(super) fn begin_at(
+        &mut self,
+        (key, trailer): (&[u8], Trailer),
+        forward: bool,
+        state: &ReadState,
+        bounds: &Bounds,
+    ) -> Result<()> {
+        let is_sampled = state.runs().len() > 1 && self.prepare_seek(key, state);
+        if forward { self.seek(key, trailer) } else { self.seek_before(key, trailer) }?;
+        if is_sampled {
+            self.runs().for_each(|run| run.note_if_in_vain(bounds));
         }
+        Ok(())
+    }
+
+    /// Asks the device for the blocks of all runs together, and sets their tolls. Returns whether there are tolls.
+    fn prepare_seek(&mut self, key: &[u8], state: &ReadState) -> bool {
+        if state.is_larger_than_memory() {
+            // The seek reads the newest run at once.
+            self.runs().skip(1).for_each(|run| run.prefetch(key));
+        }
+        let Some(toll) = state.count_seek() else { return false };
+        // No compaction would spare the seek its oldest run.
+        self.runs().rev().skip(1).for_each(|run| run.set_toll(toll));
+        true
     }
 
     /// The sequence number and kind.
@@ -187,11 +214,7 @@ impl MergeCursor {
     #[inline]
     fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
         if self.sources.len() > 1 {
-            for source in &mut self.sources {
-                if let Source::Level(run) = source {
-                    run.announce(user_key, trailer);
-                }
-            }
+            self.runs().for_each(|run| run.announce(user_key, trailer));
         }
     }
 
@@ -251,11 +274,10 @@ impl MergeCursor {
 
     /// Whether the current entry is known to be the newest of its key. The cursor must be valid and go backwards.
     #[inline]
-    pub(crate) fn is_first_of_key(&mut self) -> bool {
-        self.only_run().is_some_and(|run| run.is_first_of_key())
-            || self.leading_run().is_some_and(|(run, rival)| {
-                run.is_first_of_key() && rival.is_none_or(|rival| !is_same_key(rival, run.key()))
-            })
+    pub(crate) fn is_first_of_key(&self) -> bool {
+        let (newer, key) = (&self.sources[..self.top], self.key());
+        self.sources[self.top].is_first_of_key()
+            && !newer.iter().any(|other| other.valid() && is_same_key(other.key(), key))
     }
 
     /// Moves to the next entry. From before the first entry it moves to the first entry. After the last entry it does
@@ -350,11 +372,7 @@ impl MergeCursor {
     fn fail(&mut self, error: Error) -> Result<()> {
         self.heads.fill(SourceHead::NONE);
         // Their seeks may have been announced, and will not come.
-        for source in &mut self.sources {
-            if let Source::Level(run) = source {
-                run.close();
-            }
-        }
+        self.runs().for_each(LevelCursor::close);
         self.error = Some(error.clone());
         Err(error)
     }

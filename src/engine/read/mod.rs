@@ -51,6 +51,7 @@ pub(crate) use read_state::{ReadContext, ReadState, Views};
 pub(crate) use snapshot_list::{Shown, SnapshotGuard, SnapshotList};
 #[cfg(test)]
 pub(crate) use source::Source;
+pub(crate) use toll::is_flush_paid;
 pub(crate) use ttl_buckets::TtlBuckets;
 
 #[cfg(test)]

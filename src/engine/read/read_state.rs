@@ -3,7 +3,7 @@
 use super::bounds::Bounds;
 use super::chain_cache::MergedValues;
 use super::point::ReadPoint;
-use super::toll::{SAMPLED, Toll};
+use super::toll::{SAMPLED, SAMPLED_DELETES, Toll, is_flush_paid};
 use super::ttl_buckets::TtlBuckets;
 use crate::error::Result;
 use crate::fork::Origin;
@@ -13,8 +13,9 @@ use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
 use crate::tables::{LevelView, TableCache, TableSlot};
 use crate::value_tables::ValueTables;
-use esker_table::key::{MAX_SEQNO, filter_hash};
-use esker_table::{LookupKey, ReadOptions, SeqNo};
+use crate::workers::Duty;
+use esker_table::SeqNo;
+use esker_table::key::filter_hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -214,25 +215,27 @@ impl ReadState {
         self.cache.read_mode().is_pread()
     }
 
-    /// Prepares a seek to `key` in several runs. If they are on the device, asks for their blocks together.
-    /// Returns the toll that the seek must pay, if it is in the sample.
+    /// Counts a seek in several runs. Returns the toll that it must pay, if it is in the sample.
     #[inline]
-    pub(super) fn before_seek(&self, key: &[u8], options: &ReadOptions) -> Option<Toll> {
-        if self.runs.len() < 2 {
-            return None;
-        }
-        if self.is_larger_than_memory() {
-            // The seek reads the newest run at once, and reports errors.
-            let slots = self.runs.iter().filter_map(|view| view.find(key)).skip(1);
-            let key = LookupKey::new(key, MAX_SEQNO);
-            slots.filter_map(|slot| slot.table().ok()).for_each(|table| table.prefetch(&key, options));
-        }
+    pub(super) fn count_seek(&self) -> Option<Toll> {
         let seeks = self.metrics().read.mine().seeks.fetch_add(1, Ordering::Relaxed) + 1;
         seeks.is_multiple_of(SAMPLED).then(|| {
             let entries = self.mem.entries();
             let writes = entries.saturating_sub(self.sampled_at.swap(entries, Ordering::Relaxed));
             Toll::new(writes, self.is_larger_than_memory())
         })
+    }
+
+    /// Counts deleted keys that a scan has passed. They pay for a flush.
+    pub(super) fn count_deletes(&self, passed: u64) {
+        let before = self.metrics().read.mine().deletes_passed.fetch_add(passed, Ordering::Relaxed);
+        let samples = (before + passed) / SAMPLED_DELETES - before / SAMPLED_DELETES;
+        if samples > 0 {
+            self.mem.deletes_passed.fetch_add(samples * SAMPLED_DELETES, Ordering::Relaxed);
+            if is_flush_paid(&self.mem) {
+                self.cache.wake(Duty::Flush);
+            }
+        }
     }
 
     /// Whether a table may have an entry of `key`, as far as bounds and filters tell.

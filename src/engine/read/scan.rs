@@ -9,12 +9,14 @@ use super::snapshot_list::SnapshotGuard;
 use super::source::Source;
 use super::tombstones::ScanTombstones;
 use super::visible::VisibleCursor;
+use crate::tables::TableSlot;
 use esker_table::ReadOptions;
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 impl ReadState {
     /// Creates a cursor over the keys that exist at `point` within `bounds`. It has no position yet. Empty memtables are left out,
-    /// and so are runs that lie outside of the bounds or are newer than the snapshot. `held` is the snapshot's guard, if the
+    /// and so are runs that have no entry in the bounds or are newer than the snapshot. `held` is the snapshot's guard, if the
     /// reader has one.
     pub(crate) fn visible(
         self: Arc<Self>,
@@ -37,14 +39,26 @@ impl ReadState {
             sources.push(Source::memtable(memtable, Some(snapshot)));
         }
         let largest = self.runs.iter().map(|view| view.entries()).max().unwrap_or(0);
-        for view in &*self.runs {
-            let tables = view.overlapping(bounds.lower(), bounds.upper());
-            if view.min_seqno() > snapshot || tables.is_empty() {
+        let prefix = LazyCell::new(|| bounds.scan_prefix());
+        let is_ruled_out = |tables: &[Arc<TableSlot>]| match tables {
+            [table] => table
+                .prefix_filter()
+                .is_some_and(|filter| prefix.as_ref().is_some_and(|prefix| !filter.may_meet(prefix))),
+            _ => false,
+        };
+        for view in self.runs.iter().filter(|view| view.min_seqno() <= snapshot) {
+            tombstones.add_level(sources.len(), view, &bounds);
+            // A run of one table needs no search for that table.
+            if is_ruled_out(view.slots()) {
                 continue;
             }
-            tombstones.add_level(sources.len(), view, &bounds);
+            let tables = view.overlapping(bounds.lower(), bounds.upper());
+            if tables.is_empty() || (view.len() > 1 && is_ruled_out(&view.slots()[tables.clone()])) {
+                continue;
+            }
             sources.push(Source::level(view.clone(), tables, options, largest));
         }
+        tombstones.keep_above(sources.len());
         let skipped = SkippedDeletes::new(self, held, point, options.skip_damaged);
         VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, point, bounds, *options)
     }

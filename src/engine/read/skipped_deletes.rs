@@ -179,7 +179,9 @@ impl SkippedDeletes {
     }
 
     fn count(&self) {
-        crate::metrics::add(&self.state.metrics().read.mine().deletes_passed, self.steps);
+        if self.steps > 0 {
+            self.state.count_deletes(self.steps);
+        }
     }
 
     /// Ends the series without recording it.

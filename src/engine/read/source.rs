@@ -1,6 +1,6 @@
 //! [`Source`]: an input of a merge, either a memtable or the tables of a sorted run.
 
-use super::level_cursor::LevelCursor;
+use super::level_cursor::{LevelCursor, is_same_key};
 use crate::error::Result;
 use crate::memtable::{Memtable, MemtableCursor};
 use crate::tables::LevelView;
@@ -71,6 +71,16 @@ impl Source {
     #[inline]
     pub(crate) fn key_before(&self) -> Option<&[u8]> {
         either!(self, _m => None, l => l.key_before())
+    }
+
+    /// Whether the previous entry is at hand, and has another key.
+    #[inline]
+    pub(crate) fn is_first_of_key(&self) -> bool {
+        either!(
+            self,
+            m => m.cursor.key_before().is_some_and(|before| !is_same_key(before, m.cursor.key())),
+            l => l.is_first_of_key()
+        )
     }
 
     /// Whether the current key will still be in memory after a step forwards.

@@ -21,6 +21,7 @@ pub(crate) struct Cover {
     /// The tombstone deletes entries with smaller sequence numbers.
     pub(crate) seqno: SeqNo,
     /// The index of the memtable or run that holds the tombstone, among the scan's sources. 0 is the newest.
+    /// A run that is no source has the index of the next older one.
     pub(crate) rank: usize,
 }
 
@@ -68,13 +69,13 @@ impl KeySpan {
     }
 
     fn start_at_least(&mut self, start: &[u8]) {
-        if self.start.as_slice() < start {
+        if compare_bytes(&self.start, start).is_lt() {
             put(&mut self.start, start);
         }
     }
 
     fn end_at_most(&mut self, end: &[u8]) {
-        if self.endless || end < self.end.as_slice() {
+        if self.endless || compare_bytes(end, &self.end).is_lt() {
             put(&mut self.end, end);
             self.endless = false;
         }
@@ -98,6 +99,12 @@ impl ScanTombstones {
         if with.any(|&i| view.meta(i).overlaps(bounds.lower(), bounds.upper())) {
             self.sets.push(TombstoneSet { rank, content: SetContent::Level(view.clone()) });
         }
+    }
+
+    /// Forgets the tombstones that are older than all of so many `sources`. They cover nothing that the scan meets.
+    #[inline]
+    pub(crate) fn keep_above(&mut self, sources: usize) {
+        while self.sets.pop_if(|set| set.rank >= sources).is_some() {}
     }
 
     /// Whether there are no range tombstones.

@@ -2,8 +2,8 @@
 //!
 //! Going forwards, versions of a key come newest first. The first visible one counts, and the merge cursor stays on it. Going
 //! backwards, they come oldest first, and the last visible one counts. To be sure that a version is the last one, the merge
-//! cursor usually has to step on to the previous key. So `VisibleCursor` saves the key and value first. Within a sorted
-//! run that is often not needed, because the previous entry is already in memory. If that entry and the nearest other source have
+//! cursor usually has to step on to the previous key. So `VisibleCursor` saves the key and value first. That is
+//! often not needed, because the source's previous entry is already in memory. If that entry and the newer sources have
 //! different keys, the merge cursor stays where it is.
 //!
 //! ```text
@@ -222,8 +222,8 @@ impl VisibleCursor {
         let key = key.or(self.bounds.lower()).unwrap_or_default();
         let is_in_gap = self.skipped.skips_seek(key);
         let target = if is_in_gap { self.bounds.clamp(self.skipped.series_start(), true) } else { key };
-        self.merge.set_toll(self.skipped.state().before_seek(target, &self.options));
-        if let Err(error) = self.merge.seek(target, Trailer::lookup(self.point.seqno)) {
+        let target = (target, Trailer::lookup(self.point.seqno));
+        if let Err(error) = self.merge.begin_at(target, true, self.skipped.state(), &self.bounds) {
             return Err(self.fail(error));
         }
         if !is_in_gap && self.merge.valid() && is_delete(self.merge.trailer()) {
@@ -239,8 +239,7 @@ impl VisibleCursor {
         }
         let placed = match self.bounds.upper() {
             Some(upper) => {
-                self.merge.set_toll(self.skipped.state().before_seek(upper, &self.options));
-                self.merge.seek_before(upper, Trailer::FIRST)
+                self.merge.begin_at((upper, Trailer::FIRST), false, self.skipped.state(), &self.bounds)
             }
             None => self.merge.last(),
         };
@@ -269,8 +268,8 @@ impl VisibleCursor {
         if self.bounds.is_above(key) {
             return self.seek_last();
         }
-        self.merge.set_toll(self.skipped.state().before_seek(key, &self.options));
-        self.merge.seek_before(key, Trailer::LAST).map_err(|e| self.fail(e))?;
+        let placed = self.merge.begin_at((key, Trailer::LAST), false, self.skipped.state(), &self.bounds);
+        placed.map_err(|e| self.fail(e))?;
         self.find_backward(false)
     }
 
@@ -589,17 +588,17 @@ impl VisibleCursor {
                 self.step(false)?;
                 continue;
             }
-            if !same {
-                if live {
-                    break;
-                }
-                put(&mut self.key, self.merge.key());
-                (skip, versions) = (false, 0);
+            if !same && live {
+                break;
             }
             if matches!(seen, EntryStatus::Value) && self.merge.is_first_of_key() {
-                self.skipped.end(|| Some(&self.key), false);
+                self.skipped.end(|| Some(self.merge.key()), false);
                 self.position = Position::Backward;
                 return self.arrive();
+            }
+            if !same {
+                put(&mut self.key, self.merge.key());
+                (skip, versions) = (false, 0);
             }
             versions += 1;
             if versions == PATIENCE {

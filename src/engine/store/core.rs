@@ -98,7 +98,7 @@ pub(crate) struct Locks {
     pub(crate) table_keepers: AtomicUsize,
     /// The background work that looks at tables that it is not compacting, or removes files.
     surveys: Surveys,
-    /// Held while a thread counts the entries that merges could drop, so that the others do not read the same tables.
+    /// Held while a thread reads tables for estimates or for a prefix filter. One at a time is enough.
     pub(crate) counting: Mutex<()>,
     /// Shared by the threads of a pool while they work on the store. They do not begin once it has left the pool.
     pub(crate) serving: RwLock<()>,

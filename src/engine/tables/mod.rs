@@ -12,6 +12,7 @@ mod block_cache;
 mod level_view;
 mod new_files;
 mod pair_cache;
+mod prefix_filter;
 mod read_mode;
 mod registry;
 mod segment;
@@ -24,6 +25,7 @@ pub(crate) use block_cache::CachedBlocks;
 pub(crate) use level_view::LevelView;
 pub(crate) use new_files::{NewFiles, NewTable, UnsyncedTable};
 pub(crate) use pair_cache::Asker;
+pub(crate) use prefix_filter::{PrefixFilter, PrefixFilterBuilder, ScanPrefix};
 pub(crate) use registry::FormatRegistry;
 #[cfg(feature = "testing")]
 pub(crate) use segment::SegmentFormat;

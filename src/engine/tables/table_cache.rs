@@ -8,6 +8,7 @@
 //! Further tables are evicted when they are not in demand, and a read counts a reference to them.
 
 use super::block_cache::CachedBlocks;
+use super::prefix_filter::{Misses, PrefixFilter, PrefixFilterBuilder};
 use super::read_mode::ReadMode;
 use super::registry::FormatRegistry;
 use super::table::{Table, read_error};
@@ -27,7 +28,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 /// Less [credit](TableSlot::credit) than this is not worth the syncs of a compaction.
@@ -47,6 +48,9 @@ struct TableCacheInner {
     metrics: Arc<Metrics>,
     slots: Mutex<HashMap<u64, Weak<TableSlot>>>,
     workers: OnceLock<Arc<Workers>>,
+    /// The tables whose prefix filters are paid for, and not begun.
+    wanting_filters: Mutex<BTreeSet<u64>>,
+    prefix_filter_bytes: AtomicUsize,
 }
 
 impl TableCache {
@@ -60,7 +64,7 @@ impl TableCache {
         blocks: Arc<CachedBlocks>,
         metrics: Arc<Metrics>,
     ) -> TableCache {
-        let (read_mode, slots, closed, workers) = Default::default();
+        let (read_mode, slots, closed, workers, wanting_filters, prefix_filter_bytes) = Default::default();
         let dir = Arc::new(TableDir {
             origin: Origin::default(),
             env,
@@ -69,13 +73,28 @@ impl TableCache {
             read_mode,
             closed,
         });
-        let shared = TableCacheInner { dir, keys: keys.clone(), formats, blocks, metrics, slots, workers };
+        let shared = TableCacheInner {
+            dir,
+            keys: keys.clone(),
+            formats,
+            blocks,
+            metrics,
+            slots,
+            workers,
+            wanting_filters,
+            prefix_filter_bytes,
+        };
         TableCache { shared: Arc::new(shared) }
     }
 
     /// Names the threads that [credit](TableSlot::add_credit) wakes.
     pub(crate) fn set_workers(&self, workers: &Arc<Workers>) {
         self.shared.workers.get_or_init(|| workers.clone());
+    }
+
+    /// Tells those threads that readers have paid for work.
+    pub(crate) fn wake(&self, duty: Duty) {
+        self.shared.wake(duty);
     }
 
     /// Marks the store as closed, and holds the files that remaining readers need, because the next process that opens the store
@@ -140,6 +159,8 @@ impl TableCache {
             fragments: OnceLock::new(),
             opening: Mutex::default(),
             credit: AtomicU64::new(0),
+            missed_prefixes: Mutex::default(),
+            prefix_filter: OnceLock::new(),
             shared: self.shared.clone(),
         });
         slots.insert(meta.number, Arc::downgrade(&slot));
@@ -184,11 +205,27 @@ impl TableCache {
         &self.shared.metrics
     }
 
+    /// Takes the newest table whose prefix filter is paid for, with a builder for the lengths that scans have missed.
+    pub(crate) fn take_wanted_filter(&self) -> Option<(Arc<TableSlot>, PrefixFilterBuilder)> {
+        std::iter::from_fn(|| std_lock(&self.shared.wanting_filters).pop_last()).find_map(|number| {
+            let slot = std_lock(&self.shared.slots).get(&number)?.upgrade()?;
+            let builder = std_lock(&slot.missed_prefixes).builder();
+            slot.prefix_filter().is_none().then_some((slot, builder))
+        })
+    }
+
+    /// The memory of all prefix filters.
+    pub(crate) fn prefix_filter_bytes(&self) -> usize {
+        self.shared.prefix_filter_bytes.load(Ordering::Relaxed)
+    }
+
     /// The number of open tables, and their heap memory in bytes.
     pub(crate) fn open_tables(&self) -> (usize, usize) {
         let slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
         let open = slots.iter().filter_map(|slot| slot.if_open());
-        open.fold((0, 0), |(count, bytes), table| (count + 1, bytes + table.heap_bytes()))
+        open.fold((0, self.prefix_filter_bytes()), |(count, bytes), table| {
+            (count + 1, bytes + table.heap_bytes())
+        })
     }
 
     /// The heap memory of those of these tables that are open, in bytes.
@@ -197,11 +234,19 @@ impl TableCache {
             let all = std_lock(&self.shared.slots);
             numbers.filter_map(|number| all.get(&number)?.upgrade()).collect()
         };
-        slots.iter().filter_map(|slot| slot.if_open()).map(|table| table.heap_bytes()).sum()
+        let filters = slots.iter().filter_map(|slot| slot.prefix_filter()).map(PrefixFilter::bytes);
+        slots.iter().filter_map(|slot| slot.if_open()).map(|table| table.heap_bytes()).chain(filters).sum()
     }
 }
 
 impl TableCacheInner {
+    fn wake(&self, duty: Duty) {
+        // A forked child has no workers, and may have inherited their lock while it was held.
+        if let Some(workers) = self.workers.get().filter(|_| !self.dir.origin.is_inherited()) {
+            workers.wake_for(duty);
+        }
+    }
+
     fn format(&self, path: &Path, meta: &FileMeta) -> Result<&Arc<dyn TableFormat>> {
         self.formats.by_id(meta.format).ok_or_else(|| {
             let what = format!(
@@ -226,6 +271,8 @@ pub(crate) struct TableSlot {
     /// next reader tries again.
     opening: Mutex<()>,
     credit: AtomicU64,
+    missed_prefixes: Mutex<Misses>,
+    prefix_filter: OnceLock<PrefixFilter>,
     shared: Arc<TableCacheInner>,
 }
 
@@ -257,7 +304,7 @@ impl TableSlot {
         }
     }
 
-    /// What scans have lost because this table lies above others, in bytes of compaction.
+    /// What readers have lost because this table lies above others, in bytes of compaction.
     pub(crate) fn credit(&self) -> u64 {
         self.credit.load(Ordering::Relaxed)
     }
@@ -266,11 +313,30 @@ impl TableSlot {
     pub(crate) fn add_credit(&self, bytes: u64) {
         let before = self.credit.fetch_add(bytes, Ordering::Relaxed);
         let doublings = |credit: u64| (credit / LEAST_CREDIT).checked_ilog2();
-        if doublings(before.saturating_add(bytes)) > doublings(before)
-            && let Some(workers) = self.shared.workers.get()
-        {
-            workers.wake_for(Duty::Compaction);
+        if doublings(before.saturating_add(bytes)) > doublings(before) {
+            self.shared.wake(Duty::Compaction);
         }
+    }
+
+    /// Notes that a scan has found no key with a prefix of this length. After `enough` such notes, asks for a filter.
+    pub(crate) fn note_missed_prefix(&self, len: usize, enough: u64) {
+        if self.prefix_filter().is_none() && std_lock(&self.missed_prefixes).add(len, enough) {
+            std_lock(&self.shared.wanting_filters).insert(self.meta.number);
+            self.shared.wake(Duty::Compaction);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn prefix_filter(&self) -> Option<&PrefixFilter> {
+        self.prefix_filter.get()
+    }
+
+    /// `filter` must have all keys of the table.
+    pub(crate) fn set_prefix_filter(&self, filter: PrefixFilter) {
+        self.prefix_filter.get_or_init(|| {
+            self.shared.prefix_filter_bytes.fetch_add(filter.bytes(), Ordering::Relaxed);
+            filter
+        });
     }
 
     /// See [`Table::fragments`].
@@ -336,6 +402,9 @@ impl Drop for TableSlot {
         if self.shared.dir.origin.is_inherited() {
             return;
         }
+        let filter_bytes = self.prefix_filter().map_or(0, PrefixFilter::bytes);
+        self.shared.prefix_filter_bytes.fetch_sub(filter_bytes, Ordering::Relaxed);
+        std_lock(&self.shared.wanting_filters).remove(&self.meta.number);
         let mut slots = std_lock(&self.shared.slots);
         // A new slot may have replaced this one already.
         if slots.get(&self.meta.number).is_some_and(|weak| weak.strong_count() == 0) {

@@ -32,22 +32,22 @@ impl Load {
         self.in_l0 + self.deeper
     }
 
-    /// How many threads a merge may take. `is_filling` says that writes are heavy.
-    pub(crate) fn spare(&self, lane: Lane, is_filling: bool) -> usize {
+    /// How many threads a merge may take. `expects_runs` says that L0 may soon need one.
+    pub(crate) fn spare(&self, lane: Lane, expects_runs: bool) -> usize {
         let merging = self.merging_threads();
         if lane == Lane::L0 {
             // Writers would soon wait for L0. So its merge shares the cores with the deeper ones that are running, and no others begin.
             return merging.saturating_sub(self.in_l0);
         }
         // One thread stays free to begin the next merge of L0.
-        let kept = usize::from(is_filling && merging > 1);
+        let kept = usize::from(expects_runs && merging > 1);
         merging.saturating_sub(self.deeper + self.in_l0.max(kept))
     }
 
     /// Counts threads for a merge that could use `wanted` of them. Returns how many it gets, at least one.
-    pub(crate) fn take(&mut self, lane: Lane, wanted: usize, is_filling: bool) -> usize {
+    pub(crate) fn take(&mut self, lane: Lane, wanted: usize, expects_runs: bool) -> usize {
         let own = usize::from(lane == Lane::Manual);
-        let threads = wanted.min(self.spare(lane, is_filling) + own).clamp(1, self.threads);
+        let threads = wanted.min(self.spare(lane, expects_runs) + own).clamp(1, self.threads);
         *self.count_of(lane) += threads - own;
         threads
     }

@@ -9,6 +9,7 @@ pub(crate) use side_by_side::side_by_side;
 
 use crate::fs::Background;
 use crate::sync::std_lock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -43,6 +44,8 @@ pub(crate) struct Workers {
     /// Whether the threads belong to a pool, and outlive the store.
     pub(crate) are_shared: bool,
     cores: usize,
+    /// The threads that are writing the tables of a flush.
+    flushing: AtomicUsize,
     load: Mutex<Load>,
     work: Mutex<Work>,
     changed: Condvar,
@@ -58,6 +61,15 @@ pub(crate) struct Taken<'a> {
 impl Drop for Taken<'_> {
     fn drop(&mut self) {
         std_lock(&self.workers.load).give_back(self.lane, self.threads);
+    }
+}
+
+/// Counts a thread as flushing until it is dropped.
+pub(crate) struct Flushing<'a>(&'a AtomicUsize);
+
+impl Drop for Flushing<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -100,6 +112,7 @@ impl Workers {
             } else {
                 std::thread::available_parallelism().map_or(1, usize::from)
             },
+            flushing: AtomicUsize::new(0),
             load: Mutex::new(Load::new(threads)),
             work: Mutex::default(),
             changed: Condvar::new(),
@@ -129,9 +142,20 @@ impl Workers {
         self.load().busy() < self.cores_for_merges()
     }
 
+    pub(crate) fn begin_flush(&self) -> Flushing<'_> {
+        self.flushing.fetch_add(1, Ordering::Relaxed);
+        Flushing(&self.flushing)
+    }
+
+    /// Whether a flush runs on the core that merges leave to the program.
+    pub(crate) fn flush_has_last_core(&self) -> bool {
+        let flushing = self.flushing.load(Ordering::Relaxed);
+        flushing > 0 && flushing + self.load().busy() > self.cores_for_merges()
+    }
+
     /// [Takes](Load::take) threads for a merge, until the result is dropped.
-    pub(crate) fn take(&self, lane: Lane, wanted: usize, is_filling: bool) -> Taken<'_> {
-        Taken { workers: self, lane, threads: std_lock(&self.load).take(lane, wanted, is_filling) }
+    pub(crate) fn take(&self, lane: Lane, wanted: usize, expects_runs: bool) -> Taken<'_> {
+        Taken { workers: self, lane, threads: std_lock(&self.load).take(lane, wanted, expects_runs) }
     }
 
     /// Whether one thread is dedicated to flushes.
@@ -197,5 +221,16 @@ mod tests {
         assert_eq!(workers.wait_for_work(Duty::Flush, Duration::ZERO), Some(false));
         workers.stop();
         assert_eq!(workers.wait_for_work(Duty::Flush, Duration::MAX), None);
+    }
+
+    #[test]
+    fn a_flush_needs_one_of_the_cores_for_merges() {
+        let workers = Workers { cores: 3, ..Workers::new(Background::Threads, 4) };
+        let (flush, _first) = (workers.begin_flush(), workers.take(Lane::L0, 1, true));
+        assert!(workers.has_spare_core() && !workers.flush_has_last_core());
+        let _second = workers.take(Lane::Deeper, 1, true);
+        assert!(!workers.has_spare_core() && workers.flush_has_last_core());
+        drop(flush);
+        assert!(!workers.flush_has_last_core());
     }
 }

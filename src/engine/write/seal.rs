@@ -28,7 +28,7 @@ impl Committer {
     /// Seals the largest memtable.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
         if let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) {
-            largest.keyspace.activity.note_filled(self.store.env.monotonic());
+            largest.keyspace.activity.note_seal(true);
             self.seal_locked(state, id, 0);
         }
     }

@@ -198,6 +198,7 @@ impl World {
             Op::Ends(at, key) => self.ends(*at, key),
             Op::Range(at, span, ends, limit) => self.range(*at, span, *ends, *limit),
             Op::Prefix(at, key, ends) => self.prefix(*at, key, *ends),
+            Op::HotPrefix(at, key, ends) => self.hot_prefix(*at, key, *ends),
             Op::Walk(at, moves) => self.walk(*at, moves),
             Op::HoldCursor(at) => self.hold_cursor(*at),
             Op::MoveHeld(which, moves) => self.move_held(*which, moves),

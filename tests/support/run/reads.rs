@@ -6,7 +6,7 @@ use crate::data::{Key, Span};
 use crate::held::Held;
 use crate::model::{Map, Place, entries_of, short};
 use crate::op::{At, Move};
-use crate::tally::set;
+use crate::tally::{count, set};
 use esker::Readable;
 use esker::{Cursor, Keyspace, ReadOptions, Slice, Snapshot};
 use std::collections::VecDeque;
@@ -112,6 +112,24 @@ impl World {
         let mut left: VecDeque<_> = of_prefix.map(|(k, v)| (k.clone(), v.clone())).collect();
         let range = target.handle.with(target.options.clone()).prefix(prefix);
         ok("prefix", draw(range, &mut left, ends, usize::MAX)).map(drop)
+    }
+
+    pub(super) fn hot_prefix(&self, at: At, prefix: &Key, ends: u64) -> Check {
+        const SCANS: usize = 600;
+        const NEIGHBOURS: usize = 20;
+        let Some(target) = self.target(at) else { return Ok(()) };
+        let first = target.map.keys().find(|key| key.starts_with(&prefix.0));
+        for _ in 0..SCANS {
+            let found = target.handle.with(target.options.clone()).prefix(prefix).keys().next();
+            let found = ok("prefix", found.transpose())?;
+            ensure!(found.as_deref() == first.map(|key| &key[..]), "{prefix:?} begins with {found:?}");
+        }
+        let some_keys = target.map.keys().step_by(target.map.len() / NEIGHBOURS + 1);
+        let mut others =
+            Vec::from_iter(some_keys.filter_map(|key| key.get(..prefix.0.len())).map(<[u8]>::to_vec));
+        others.dedup();
+        count("bytes of prefix filters", self.db()?.stats().prefix_filter_bytes);
+        others.into_iter().try_for_each(|other| self.prefix(at, &Key(other), ends))
     }
 
     pub(super) fn walk(&self, at: At, moves: &[Move]) -> Check {

@@ -5,7 +5,7 @@ use super::stack::Stack;
 use super::{Choice, InputRun, Pick, Reason, TableSpan, same_layout, sizes};
 use crate::manifest::SortedRun;
 
-/// While memtables fill up quickly, L0 collects `PATIENCE` times as many runs as the trigger, or as many bytes as a merge should have.
+/// While more runs are expected, L0 collects `PATIENCE` times as many runs as the trigger, or as many bytes as a merge should have.
 const PATIENCE: usize = 4;
 
 /// One merge takes at most this many runs. More pile up only while compactions are paused.
@@ -21,7 +21,7 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
     if let Some(choice) = move_down(leveled).filter(|choice| context.can_run(choice)) {
         return Some(Pick { choice, reason: Reason::Runs, score });
     }
-    if context.is_filling {
+    if context.expects_runs {
         let bytes: u64 = runs.iter().map(|run| run.tables.totals().bytes_with_values()).sum();
         score /= PATIENCE as f64;
         if score < 1.0 && bytes < sizes::l0_merge(context) / 2 {
@@ -159,7 +159,7 @@ mod tests {
         sketch.put(6, 0, table(1, "a", "z"));
         (10..12).for_each(|n| sketch.put(0, n, table(n, "b", "y")));
         let running = Region::of(&sketch.pick().unwrap().choice);
-        sketch.is_filling = true;
+        sketch.expects_runs = true;
         (12..17).for_each(|n| sketch.put(0, n, table(n, "b", "y")));
         assert_eq!(runs(&sketch), None);
         sketch.put(0, 17, table(17, "b", "y"));
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn what_can_be_moved_does_not_wait() {
         let mut sketch = Sketch::with_options(leveled(2, 10, 1000));
-        sketch.is_filling = true;
+        sketch.expects_runs = true;
         sketch.put(0, 10, table(10, "d", "e"));
         sketch.put(0, 11, table(11, "f", "g"));
         assert!(matches!(sketch.pick(), Some(Pick { choice: Choice::Move { .. }, .. })));

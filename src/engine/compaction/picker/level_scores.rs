@@ -5,7 +5,7 @@ use super::stack::Stack;
 use super::{Choice, LEAST_COVERED, Pick, Reason, TableSpan, l0};
 use crate::manifest::Totals;
 
-/// The score of a stack that has `l0_trigger` runs while writes are not heavy. Readers gain from its merge, but no writer waits for it.
+/// The score of a stack that has `l0_trigger` runs while no more are expected. Readers gain from its merge, but no writer waits for it.
 const FOR_READERS: f64 = 0.9;
 
 /// Dead entries alone make a stack no more urgent than this.
@@ -13,9 +13,6 @@ const MOST_FOR_SPACE: f64 = 1.5;
 
 /// Deletes go down once they may delete 1/`WORTH` of the entries that they meet.
 const WORTH: u64 = 10;
-
-/// The same for L0 under heavy writes, which would otherwise rewrite a queue after nearly every flush.
-const WORTH_WHILE_FILLING: u64 = 3;
 
 impl Leveled<'_> {
     /// See [`super::pick`].
@@ -47,11 +44,11 @@ impl Leveled<'_> {
         }
         let calm_depth = if context.is_idle { 2 } else { self.l0_trigger.max(2) };
         if by_space >= 1.0 {
-            let most = if context.is_filling { MOST_FOR_SPACE } else { 1.0 };
+            let most = if context.expects_runs { MOST_FOR_SPACE } else { 1.0 };
             Some((by_space.min(most).max(by_depth), Reason::Size))
         } else if by_depth >= 1.0 {
             Some((by_depth, Reason::Runs))
-        } else if !context.is_filling && stack.depth() >= calm_depth {
+        } else if !context.expects_runs && stack.depth() >= calm_depth {
             Some((FOR_READERS, Reason::Runs))
         } else {
             None
@@ -64,7 +61,7 @@ impl Leveled<'_> {
             return 1.0;
         }
         // At rest there is time to merge for the sake of readers too, so all entries count.
-        let overwrites = if self.context.is_idle { 1.0 } else { self.context.overwrites };
+        let overwrites = self.context.overwrites.filter(|_| !self.context.is_idle).unwrap_or(1.0);
         let overwritten = overwrites * stack.totals.bytes as f64 / below.bytes as f64;
         let deleted = stack.totals.deletes as f64 / below.entries.max(1) as f64;
         let covered = self.context.covered(stack.tables()) as f64 / below.bytes_with_values() as f64;
@@ -100,6 +97,9 @@ impl Leveled<'_> {
     fn pick_dense(&self) -> Option<Pick> {
         let (context, reason, score) = (self.context, Reason::Tombstones, 0.5);
         let above = l0::first_of_stacks(self, reason, score, |stack| {
+            if stack.level() == 0 && context.expects_runs {
+                return None;
+            }
             (self.covers_much(stack) || self.deletes_much(stack)).then(|| self.push_down(stack))?
         });
         // A fold may keep deletes, and the table would then be picked forever.
@@ -124,17 +124,12 @@ impl Leveled<'_> {
             .find(|pick| context.can_start(pick))
     }
 
-    fn worth(&self, stack: &Stack) -> u64 {
-        if self.context.is_filling && stack.level() == 0 { WORTH_WHILE_FILLING } else { WORTH }
-    }
-
     /// Whether the range deletes of a stack free much for what its way to the last level rewrites.
     fn covers_much(&self, stack: &Stack) -> bool {
         let covered = self.context.covered(stack.tables());
         let least = if stack.level() == 0 && !self.context.is_idle { LEAST_COVERED } else { 0 };
         covered > least
-            && covered.saturating_mul(self.worth(stack))
-                >= stack.totals.bytes + stack.below(self.version).bytes
+            && covered.saturating_mul(WORTH) >= stack.totals.bytes + stack.below(self.version).bytes
     }
 
     /// Whether the tables of a stack that consist mostly of deletes may delete much of the next level.
@@ -144,6 +139,6 @@ impl Leveled<'_> {
         let met = span
             .next_level(self.version, stack.level())
             .map_or(0, |next| span.totals_in(&self.version.levels[next]).entries);
-        dense().map(|table| table.deletes).sum::<u64>().saturating_mul(self.worth(stack)) >= met
+        dense().map(|table| table.deletes).sum::<u64>().saturating_mul(WORTH) >= met
     }
 }

@@ -40,7 +40,7 @@ const SMALL: u64 = 4;
 /// One step divides a stack into at most this many.
 const MOST_PIECES: u64 = 64;
 
-/// The number of runs that a stack collects under heavy writes.
+/// The number of runs that a stack collects while more are expected.
 pub(crate) fn full_depth(ratio: u64) -> u64 {
     ratio.clamp(2, MOST_DEPTH)
 }
@@ -94,13 +94,14 @@ impl<'a> Leveled<'a> {
 
     /// Dead entries may take 1/`thrift` of the space.
     pub(super) fn thrift(&self) -> f64 {
-        self.ratio as f64 / if self.context.is_filling { 2.0 } else { 1.0 }
+        self.ratio as f64 / if self.context.expects_runs { 2.0 } else { 1.0 }
     }
 
     /// Merges a stack into one run, at the level where a run of its size belongs. `None` if that cannot run now.
     pub(super) fn place(&self, stack: &Stack) -> Option<Choice> {
         let (context, below, is_l0) = (self.context, stack.below(self.version).bytes, stack.level() == 0);
-        let worth = self.thrift() * if context.is_filling { context.overwrites } else { 1.0 };
+        let overwrites = context.overwrites.filter(|_| context.expects_runs).unwrap_or(1.0);
+        let worth = self.thrift() * overwrites;
         let is_worth = below as f64 <= stack.totals.bytes as f64 * worth.max(CHEAP)
             || (is_l0 && below <= self.table_bytes(LAST));
         if is_worth && (!is_l0 || self.fits(stack, below)) {
@@ -362,12 +363,12 @@ mod tests {
     }
 
     #[test]
-    fn a_tenth_of_deletes_goes_down_unless_writes_are_heavy() {
+    fn a_tenth_of_deletes_goes_down_unless_l0_waits_for_more_runs() {
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
         sketch.put(6, 0, FileMeta { entries: 60, ..table(1, "a", "m").bytes(100_000) });
         sketch.put(0, 2, table(2, "b", "c").with_deletes(6));
         assert_eq!(sketch.pick().unwrap().reason, Reason::Tombstones);
-        sketch.is_filling = true;
+        sketch.expects_runs = true;
         assert!(sketch.pick().is_none());
     }
 
@@ -375,7 +376,7 @@ mod tests {
     fn dense_tables_sink_and_vanish_at_the_bottom_once_no_snapshot_needs_them() {
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
         sketch.put(6, 0, FileMeta { entries: 60, ..table(1, "a", "m").bytes(100_000) });
-        sketch.is_filling = true;
+        sketch.expects_runs = true;
         sketch.put(5, 0, table(2, "b", "c").with_deletes(6).seqnos(5, 9));
         let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Tombstones, .. }) = sketch.pick()
         else {

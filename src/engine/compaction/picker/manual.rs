@@ -81,7 +81,7 @@ impl ManualPlan {
         is_done: IsDone<'_>,
     ) -> Option<Pick> {
         if let CompactionStrategy::Fifo { .. } = context.options.compaction {
-            return super::pick(version, &PickContext { is_filling: false, ..context.clone() });
+            return super::pick(version, context);
         }
         let choice =
             (self.next_merge(version, context).or_else(|| self.next_rewrite(version, context, is_done)))

@@ -10,6 +10,7 @@
 //!   stays sorted.
 //! - It stays out of the [regions](Region) of the compactions that are running.
 
+mod cost_model;
 mod cuts;
 mod delete_only;
 mod drop_range;
@@ -24,7 +25,6 @@ mod leveled;
 mod manual;
 mod pack;
 mod region;
-mod seek_triggered;
 mod sizes;
 #[cfg(test)]
 pub(crate) mod sketch;
@@ -76,10 +76,10 @@ pub(crate) struct PickContext<'a> {
     pub(crate) running: &'a [Region],
     /// Whether a thread is free for a merge below L0.
     pub(crate) has_spare_thread: bool,
-    /// The share of the latest entries that hide an older one, from 0 to 1.
-    pub(crate) overwrites: f64,
-    /// Whether the keyspace is under heavy writes, so that its memtables fill up in quick succession.
-    pub(crate) is_filling: bool,
+    /// The share of the entries above the oldest run that hide an older one, from 0 to 1. `None` until it is measured.
+    pub(crate) overwrites: Option<f64>,
+    /// Whether the keyspace will probably get more runs. A merge that waits for them rewrites the lower levels once for all.
+    pub(crate) expects_runs: bool,
     /// Whether nobody has written to the keyspace for a while. Freeing space is then worth more.
     pub(crate) is_idle: bool,
     /// Whether the last new table did not fit on the disk, or writes are about to fail.
@@ -208,7 +208,7 @@ pub(crate) enum Reason {
     Reshape,
     /// An idle keyspace holds deleted or obsolete entries.
     Idle,
-    /// Many seeks meet several runs.
+    /// Many seeks or gets meet several runs.
     Seeks,
     /// Value tables hold many dead values, or upper runs may hide many.
     ValueGc,
@@ -508,7 +508,7 @@ fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     let expired_entries = || entry_expiry::pick(version, context).filter(can_start);
     let pick = if let Some(leveled) = Leveled::new(version, context) {
         (pack::pick(&leveled).or_else(|| leveled.pick()).or_else(expired_entries))
-            .or_else(|| seek_triggered::pick(&leveled))
+            .or_else(|| cost_model::pick(&leveled))
             .or_else(|| idle::pick_leveled(&leveled))
     } else if let CompactionStrategy::Fifo { .. } = context.options.compaction {
         return fifo::pick(version, context)

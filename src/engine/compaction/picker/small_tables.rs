@@ -28,7 +28,7 @@ const SCORE: f64 = 0.2;
 
 /// See the head of this file.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    if context.is_filling || context.is_disk_full {
+    if context.is_disk_full {
         return None;
     }
     let count = if context.is_idle { AT_REST } else { WHILE_WRITTEN };
@@ -64,7 +64,7 @@ pub(super) fn join(
 pub(super) fn pick_fifo(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
     let runs = &version.levels[0].runs;
-    if runs.len() < WHILE_WRITTEN || context.is_filling || context.is_disk_full {
+    if runs.len() < WHILE_WRITTEN || context.is_disk_full {
         return None;
     }
     let full = joined_bytes(version, context).min(max_bytes / DROPPED_SHARE);

@@ -57,7 +57,7 @@ fn against_the_model(options: &KeyspaceOptions, seeds: std::ops::Range<u64>) {
             store.flush().unwrap();
             store.is_scanned = round % 16 == 15;
             if random.below(12) == 0 {
-                store.is_filling = !store.is_filling;
+                store.expects_runs = !store.expects_runs;
             }
             if random.below(8) == 0 {
                 store.set_larger_than_memory(random.below(2) == 0);
@@ -110,7 +110,7 @@ fn compactions_that_end_in_any_order_keep_every_answer() {
             if round % 50 == 10 {
                 store.snapshots = vec![store.seqno];
             }
-            store.is_filling = round % 60 >= 30;
+            store.expects_runs = round % 60 >= 30;
             store.flush().unwrap();
             most_at_once = most_at_once.max(store.run_side_by_side(&mut running, &mut random));
             if round % 40 == 39 {

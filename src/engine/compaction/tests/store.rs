@@ -39,7 +39,7 @@ pub(super) struct Store {
     set: VersionSet,
     record: KeyspaceRecord,
     pub(super) options: KeyspaceOptions,
-    pub(super) is_filling: bool,
+    pub(super) expects_runs: bool,
     /// Whether scans have paid for the merges of some tables.
     pub(super) is_scanned: bool,
     pub(super) snapshots: Vec<SeqNo>,
@@ -90,7 +90,7 @@ impl Store {
             record,
             ttl_buckets: TtlBuckets::new(&Ages::default(), options.ttl_millis()),
             options,
-            is_filling: false,
+            expects_runs: false,
             is_scanned: false,
             snapshots: Vec::new(),
             seqno: 0,
@@ -191,7 +191,8 @@ impl Store {
     }
 
     pub(super) fn flush(&mut self) -> Result<usize> {
-        let (added, unsynced) = flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
+        let crate::compaction::Flushed { added, unsynced, .. } =
+            flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
         unsynced.iter().try_for_each(UnsyncedTable::sync)?;
         let tables = added.len();
         let edit = KeyspaceEdit { id: ID, flushed_seqno: Some(self.seqno), added, ..KeyspaceEdit::default() };
@@ -223,7 +224,8 @@ impl Store {
             if flushed.swap(true, Ordering::Relaxed) {
                 return Ok(());
             }
-            let (added, unsynced) = flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
+            let crate::compaction::Flushed { added, unsynced, .. } =
+                flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
             unsynced.iter().try_for_each(UnsyncedTable::sync)?;
             self.install(KeyspaceEdit { id: ID, added, ..KeyspaceEdit::default() })
         };
@@ -274,10 +276,10 @@ impl Store {
             memtable_bytes: 8 << 20,
             running,
             has_spare_thread: true,
-            overwrites: (self.seqno % 2) as f64,
+            overwrites: Some((self.seqno % 2) as f64),
             has_room_for: &|_| true,
             merging_threads: 1,
-            is_filling: self.is_filling,
+            expects_runs: self.expects_runs,
             is_idle: false,
             is_disk_full: false,
             final_size: &|table| table.size_with_values(),

@@ -1,8 +1,12 @@
-//! Merges the tables that scans keep meeting above other tables.
+//! Merges a stack as soon as that gains as much as it costs. Both are counted in bytes of compaction.
 //!
-//! A filter spares a lookup the runs that lack its key, but a seek reads a block of every run. So scans credit their
-//! losses to those tables, in bytes of compaction. A merge runs once the runs that it removes have as much credit as
-//! it has bytes. Its oldest run stays a run, and keeps its credit. A range that nobody scans costs nothing.
+//! ```text
+//!   cost = the bytes of its inputs
+//!   gain = the credit of the runs that it removes + the dead bytes that it frees × their rent
+//! ```
+//!
+//! Readers credit their losses to the tables that they meet above others. So a range that is only loaded gains
+//! nothing, and waits until it has too many runs. The oldest run of a merge stays a run, and keeps its credit.
 //!
 //! ```text
 //!          bytes  credit   to merge from the top down to here: bytes, credit
@@ -15,10 +19,20 @@
 use super::leveled::Leveled;
 use super::stack::Stack;
 use super::{Choice, InputRun, Pick, Reason, l0};
+use crate::manifest::Totals;
 use crate::tables::LEAST_CREDIT;
+use std::cell::Cell;
 
 /// A stack is tiny if its merge rewrites this many times its size.
 const TINY: u64 = 64;
+
+/// The rent of a dead byte begins at this, so a merge that nobody reads for runs once half of its input is dead.
+const LEAST_RENT: u64 = 2;
+
+/// It grows by 1 in this time without a new run, up to the strategy's `ratio`.
+const MILLIS_FOR_MORE_RENT: u64 = 10_000;
+
+const SCORE: f64 = 0.4;
 
 /// See the head of this file.
 pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
@@ -26,16 +40,48 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
     if context.is_disk_full {
         return None;
     }
-    l0::first_of_stacks(leveled, Reason::Seeks, 0.4, |stack| {
+    let reason = Cell::new(Reason::Seeks);
+    let pick = l0::first_of_stacks(leveled, reason.get(), SCORE, |stack| {
         let credit = credit_of(leveled, &stack.inputs);
-        if credit < LEAST_CREDIT {
+        // Deeper stacks have a stricter limit for dead bytes alone.
+        if credit < LEAST_CREDIT && stack.level() > 0 {
             return None;
         }
-        let next =
-            stack.next_level(version).map_or(0, |next| stack.span.totals_in(&version.levels[next]).bytes);
-        let down = if credit >= stack.totals.bytes + next { push_down(leveled, stack) } else { None };
-        down.filter(|choice| context.can_run(choice)).or_else(|| join_newest(leveled, stack))
-    })
+        let next = stack.next_level(version).map(|next| stack.span.totals_in(&version.levels[next]));
+        let for_space =
+            next.map_or(0, |next| dead_bytes(leveled, stack, next)).saturating_mul(rent(leveled, stack));
+        let cost = stack.totals.bytes + next.map_or(0, |next| next.bytes);
+        let pays = credit.saturating_add(for_space) >= cost.max(LEAST_CREDIT);
+        let down = pays.then(|| push_down(leveled, stack)).flatten().filter(|choice| context.can_run(choice));
+        reason.set(if down.is_some() && for_space > credit {
+            Reason::SpaceAmplification
+        } else {
+            Reason::Seeks
+        });
+        // A join that costs most of that merge would only put it off.
+        let is_cheap = |join: &Choice| {
+            pays || next.is_none() || 2 * join.tables().map(|table| table.size).sum::<u64>() <= cost
+        };
+        down.or_else(|| join_newest(leveled, stack).filter(is_cheap))
+    })?;
+    Some(Pick { reason: reason.get(), ..pick })
+}
+
+fn rent(leveled: &Leveled<'_>, stack: &Stack) -> u64 {
+    let newest = stack.tables().map(|table| table.created_millis).max().unwrap_or(0);
+    let age = leveled.context.expired.now_millis().abs_diff(newest);
+    (LEAST_RENT + age / MILLIS_FOR_MORE_RENT).min(leveled.ratio)
+}
+
+/// Estimates what a merge of a stack with the `next` level frees. That level has its share of all that the stack hides.
+fn dead_bytes(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack, next: Totals) -> u64 {
+    let hiding = stack.tables().filter(|table| context.older_than_snapshots(table.max_seqno));
+    let (own, below) = (hiding.map(|table| Totals::of(table)).sum::<Totals>(), stack.below(version));
+    let hidden = (context.overwrites.unwrap_or(0.0) * own.entries as f64).max(own.deletes as f64);
+    let covered = context.covered(stack.tables()) as f64 / below.bytes_with_values().max(1) as f64;
+    let share = hidden / below.entries.max(1) as f64 + covered;
+    // A share above 1 means that the runs of the stack hide each other too.
+    ((share * next.bytes as f64) as u64).min(next.bytes + own.bytes)
 }
 
 fn credit_of(leveled: &Leveled<'_>, runs: &[InputRun]) -> u64 {
@@ -72,6 +118,7 @@ fn join_newest(leveled: &Leveled<'_>, stack: &Stack) -> Option<Choice> {
 mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;
+    use crate::manifest::FileMeta;
 
     const MIB: u64 = 1 << 20;
 
@@ -102,13 +149,36 @@ mod tests {
     #[test]
     fn the_newest_runs_are_joined_as_far_as_they_are_paid_for() {
         let mut sketch = Sketch::with_options(leveled(4, 10, 32 * MIB));
-        sketch.is_filling = true;
+        sketch.expects_runs = true;
         sketch.put(6, 0, table(1, "a", "z").bytes(200 * MIB));
         (7..10).for_each(|number| sketch.put(0, number, table(number, "b", "y").bytes(20 * MIB)));
         assert_eq!(picked(&mut sketch, &[(9, 9 * MIB), (8, 50 * MIB), (7, 75 * MIB)]), [0u64; 0]);
         assert_eq!(picked(&mut sketch, &[(9, 40 * MIB)]), [8, 9]);
         assert_eq!(picked(&mut sketch, &[(9, 25 * MIB), (8, 50 * MIB), (7, 75 * MIB)]), [7, 8, 9]);
         assert_eq!(sketch.pick().unwrap().choice.output_level(), 0);
+    }
+
+    #[test]
+    fn dead_bytes_and_credit_pay_together() {
+        let mut sketch = Sketch::with_options(leveled(4, 10, 32 * MIB));
+        let sized =
+            |number, mib| FileMeta { entries: mib, ..table(number, "a", "z").bytes(mib * MIB).seqnos(5, 9) };
+        let next = |sketch: &Sketch| sketch.pick().map(|pick| (pick.reason, pick.choice.output_level()));
+        (sketch.expects_runs, sketch.overwrites) = (true, Some(1.0));
+        sketch.put(6, 0, sized(1, 128));
+        sketch.put(0, 2, sized(2, 64));
+        sketch.credit.insert(2, 63 * MIB);
+        assert_eq!(next(&sketch), None);
+        sketch.credit.insert(2, 64 * MIB);
+        assert_eq!(next(&sketch), Some((Reason::SpaceAmplification, 6)));
+
+        sketch.credit.clear();
+        sketch.put(0, 3, sized(3, 64));
+        assert_eq!(next(&sketch), Some((Reason::SpaceAmplification, 6)));
+        sketch.snapshots = vec![4];
+        assert_eq!(next(&sketch), None, "the old values are needed");
+        (sketch.snapshots, sketch.overwrites) = (Vec::new(), None);
+        assert_eq!(next(&sketch), None, "it may be a load");
     }
 
     #[test]
