@@ -2,7 +2,7 @@
 
 use crate::{noise, ordered_key};
 use esker::random::Random;
-use esker::testing::SimEnv;
+use esker::testing::{Op, SimEnv};
 use esker::{Db, Durability, Event, Slice, TableIo, Writable as _, WriteBatch, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -253,4 +253,20 @@ fn a_load_with_a_hot_counter_does_not_look_like_overwrites() {
     }
     let stats = db.stats();
     assert!(stats.flushes >= 8 && stats.compaction_bytes == 0, "{stats:?}");
+}
+
+#[test]
+fn the_estimate_of_a_short_range_delete_reads_about_a_block() {
+    const RANGES: u64 = 100;
+    let env = SimEnv::new();
+    let db = unmapped(&env);
+    put_run(&db, 0..5 * ROWS);
+    for first in (0..RANGES).map(|range| range * 400) {
+        db.delete_range(ordered_key(first)..ordered_key(first + 3)).unwrap();
+    }
+    db.flush().unwrap();
+    env.start_trace();
+    settle(&db);
+    let read: u64 = env.trace().iter().filter(|call| call.op == Op::Read).map(|call| call.len).sum();
+    assert!((1..16 << 10).contains(&(read / RANGES)), "{read} bytes");
 }
