@@ -1,4 +1,4 @@
-//! Reads shape the tree while writes go on. The clock stands still, so no rule for a calm store helps.
+//! Reads shape the tree while writes go on. No store gets idle by its clock, so no rule for rest helps.
 
 use crate::{noise, ordered_key};
 use esker::random::Random;
@@ -269,4 +269,18 @@ fn the_estimate_of_a_short_range_delete_reads_about_a_block() {
     settle(&db);
     let read: u64 = env.trace().iter().filter(|call| call.op == Op::Read).map(|call| call.len).sum();
     assert!((1..16 << 10).contains(&(read / RANGES)), "{read} bytes");
+}
+
+#[test]
+fn a_wait_for_compactions_ends_the_wait_of_l0_even_if_a_write_follows() {
+    let mut rows = Rows::load();
+    while rows.runs() < 7 {
+        let chosen = [(); 20].map(|()| rows.random.below(ROWS));
+        rows.change(chosen);
+    }
+    rows.db.pause_compaction().unwrap();
+    rows.db.wait_for_compaction(Duration::MAX).unwrap();
+    rows.db.resume_compaction().unwrap();
+    rows.change([0]);
+    assert!(rows.runs() < 4, "{} runs", rows.runs());
 }

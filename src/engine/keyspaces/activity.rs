@@ -28,6 +28,7 @@ impl Activity {
 
     /// Lets all writes so far count as long ago.
     pub(super) fn note_rest(&self) {
+        self.has_filled.store(false, Ordering::Relaxed);
         self.rested_before.store(self.newest.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
@@ -36,7 +37,7 @@ impl Activity {
         self.has_filled.store(is_full, Ordering::Relaxed);
     }
 
-    /// Whether a memtable was full since the program's last flush.
+    /// Whether a memtable was full since the program last flushed, or waited for compactions.
     pub(crate) fn has_filled(&self) -> bool {
         self.has_filled.load(Ordering::Relaxed)
     }
