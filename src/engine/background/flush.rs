@@ -115,7 +115,6 @@ pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Resu
 pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
     core.store.health.check_writable()?;
     for keyspace in keyspaces {
-        keyspace.activity.note_seal(false);
         core.committer.seal(keyspace.id);
     }
     for some in keyspaces.chunks(MOST_TOGETHER) {
@@ -123,6 +122,9 @@ pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> 
         let due: Vec<_> = some.iter().map(|one| one.sealed().last().map(|last| last.seqno)).collect();
         while flush_together(core, some)? && some.iter().zip(&due).any(|(one, &due)| has_due(one, due)) {}
     }
+    // Not earlier: the merge of L0 would begin without the last run, and that run would cost a second merge.
+    keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(false));
+    core.committer.workers.wake_for(Duty::Compaction);
     Ok(())
 }
 
@@ -308,5 +310,40 @@ fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
         core.store.metrics.write.flush_bytes.add(written.map(|file| file.meta.size).sum());
         let keyspace = flush.keyspace.name().to_owned();
         core.store.events.emit(&Event::FlushEnd { keyspace, tables: flush.added.len(), bytes, took });
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::super::scheduler::compact_once;
+    use super::*;
+    use crate::Db;
+    use crate::testing::SimEnv;
+    use std::sync::Mutex;
+
+    #[test]
+    fn the_flush_after_a_load_is_part_of_the_last_merge() {
+        // The listener takes the turn of a merging thread that the seal has woken.
+        let woken = Arc::new(Mutex::new(None::<Db>));
+        let its_db = woken.clone();
+        let listener = move |event: &Event| {
+            if matches!(event, Event::FlushBegin { .. })
+                && let Some(db) = std_lock(&its_db).take()
+            {
+                while compact_once(db.core(), Duty::Compaction).unwrap() {}
+            }
+        };
+        let builder = Db::builder().env(Arc::new(SimEnv::new())).memory_budget(2 << 20);
+        let db = builder.listener(Arc::new(listener)).open("/store").unwrap();
+        let runs = || db.stats().keyspaces[0].levels.iter().map(|level| level.runs).sum::<u64>();
+        let mut keys = (0u64..).map(|number| number.reverse_bits().to_be_bytes());
+        while runs() < 7 {
+            keys.by_ref().take(100).for_each(|key| db.put(key, [7; 400]).unwrap());
+            while db.step_background().unwrap() {}
+        }
+        *std_lock(&woken) = Some(db.clone());
+        db.flush().unwrap();
+        while db.step_background().unwrap() {}
+        assert_eq!((runs(), std_lock(&woken).is_none()), (1, true));
     }
 }
