@@ -6,6 +6,7 @@
 //! esker-instructions list                 print the names of the operations
 //! esker-instructions count NAME DIR       run one of them, and print how often it ran while it was counted
 //! esker-instructions time NAME DIR        run one of them, and print its time in nanoseconds
+//! esker-instructions lines                print how many cache lines two threads both write
 //! ```
 //!
 //! Every operation runs in two passes. The first is not counted, because tables verify their blocks at the first read, and caches
@@ -16,9 +17,11 @@
 //! | [`record`] | keys and values |
 //! | [`store`] | the store that is read, and an empty one for writes |
 //! | [`operation`] | the operations by name |
+//! | [`shared_lines`] | the count of cache lines |
 
 mod operation;
 mod record;
+mod shared_lines;
 mod store;
 
 use operation::{Operation, Pass};
@@ -32,7 +35,7 @@ use std::time::Instant;
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The command line.
-const USAGE: &str = "esker-instructions build DIR | list | count NAME DIR | time NAME DIR";
+const USAGE: &str = "esker-instructions build DIR | list | count NAME DIR | time NAME DIR | lines";
 
 /// The number of passes that are timed. All of their puts fit into one memtable.
 const TIMED_PASSES: usize = 8;
@@ -76,6 +79,8 @@ fn operation_named(name: &str) -> Result<Operation> {
 fn run(arguments: &[&str]) -> Result<()> {
     match *arguments {
         ["build", dir] => store::build(Path::new(dir)),
+        ["lines"] => shared_lines::count(),
+        ["take-turns", dir] => shared_lines::take_turns(Path::new(dir)),
         ["list"] => {
             for operation in Operation::all() {
                 println!("{operation}");
