@@ -124,7 +124,7 @@ impl Campaign {
 
     /// Runs a child process, and returns its output.
     fn child(&self, task: Task, peer: PeerName, workload: Workload, dir: &Path) -> Result<String> {
-        let Case { size, value_size, data, tree } = &self.case;
+        let Case { size, value_size, data, tree, threads } = &self.case;
         let Size { keys, seconds, cache, write_buffer, memory_limit, file } = size;
         let mut command = Command::new(std::env::current_exe()?);
         command
@@ -137,6 +137,9 @@ impl Campaign {
             .args(["--write-buffer", &write_buffer.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::piped());
+        if let Some(threads) = threads {
+            command.args(["--threads", &threads.to_string()]);
+        }
         if let Some(cache) = cache {
             command.args(["--cache", &cache.to_string()]);
         }

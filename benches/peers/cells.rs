@@ -11,7 +11,7 @@ use std::fmt;
 
 /// Measurements that can be compared.
 pub(crate) struct Group<'a> {
-    kind: Kind,
+    pub(crate) kind: Kind,
     pub(crate) peers: Vec<PeerName>,
     pub(crate) workloads: Vec<Workload>,
     cells: BTreeMap<(Workload, PeerName), Vec<&'a Measured>>,
@@ -25,14 +25,16 @@ pub(crate) struct Kind {
     pub(crate) value_bytes: usize,
     pub(crate) keys: u64,
     pub(crate) tree: Tree,
+    pub(crate) threads: Option<u64>,
 }
 
-/// All groups, sorted by memory limit, data, number of records and tree. Those without a memory limit come first.
+/// All groups, sorted by memory limit, data, number of records, tree and threads. Those without a memory limit come first.
 pub(crate) fn groups(measured: &[Measured]) -> Vec<Group<'_>> {
     let mut kinds: BTreeMap<Kind, BTreeMap<(Workload, PeerName), Vec<&Measured>>> = BTreeMap::new();
     for one in measured {
-        let Measured { memory_limit_mib, data, tree, value_bytes, keys, .. } = *one;
-        let cells = kinds.entry(Kind { memory_limit_mib, data, tree, value_bytes, keys }).or_default();
+        let Measured { memory_limit_mib, data, tree, value_bytes, keys, threads, .. } = *one;
+        let cells =
+            kinds.entry(Kind { memory_limit_mib, data, tree, value_bytes, keys, threads }).or_default();
         cells.entry((one.workload, one.peer)).or_default().push(one);
     }
     let group = |(kind, cells): (Kind, BTreeMap<(Workload, PeerName), Vec<_>>)| {
@@ -88,10 +90,13 @@ impl fmt::Display for Group<'_> {
 
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Kind { memory_limit_mib, data, tree, value_bytes, keys } = *self;
+        let Kind { memory_limit_mib, data, tree, value_bytes, keys, threads } = *self;
         let values =
             if data.is_sized() { format!(" with values of {value_bytes} bytes") } else { String::new() };
         write!(f, "{}{values}, {keys} records, {}", data.name(), tree.name())?;
+        if let Some(threads) = threads {
+            write!(f, ", threads: {threads}")?;
+        }
         memory_limit_mib.map_or(Ok(()), |limit| write!(f, ", {limit} MiB of memory"))
     }
 }

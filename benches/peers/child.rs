@@ -27,18 +27,19 @@ pub(crate) fn measure(
     scale: Scale<'_>,
     kind: Kind,
 ) -> Result<Measured> {
-    let Kind { memory_limit_mib, data, value_bytes, keys, tree } = kind;
+    let Kind { memory_limit_mib, data, value_bytes, keys, tree, threads } = kind;
     // With a memory limit, the measurement is about reads from the device, so no file may be in the system's cache.
-    match memory_limit_mib {
-        Some(_) => files::cool(dir)?,
-        None if workload.start() != Start::Empty => files::warm(dir)?,
-        None => {}
+    let is_cold = memory_limit_mib.is_some() || tree == Tree::Cold;
+    if is_cold {
+        files::cool(dir)?;
+    } else if workload.start() != Start::Empty {
+        files::warm(dir)?;
     }
     let records = scale.dataset()?;
     let before_opening = Spent::now();
     let (store, opened) = open(peer, dir, setup)?;
     // A scan fills the store's cache and touches its pages, as a long run would have done. LMDB refuses an empty key.
-    if memory_limit_mib.is_none() && workload.needs_records() {
+    if !is_cold && workload.needs_records() {
         store.scan(&[0], Order::Forwards, &mut |_, _| true)?;
         if workload.warms_up() {
             warm_up(&*store, workload, scale)?;
@@ -71,6 +72,7 @@ pub(crate) fn measure(
         workload,
         data,
         tree,
+        threads,
         keys,
         value_bytes,
         memory_limit_mib,
@@ -114,7 +116,7 @@ pub(crate) fn load(peer: PeerName, dir: &Path, setup: Setup, scale: Scale<'_>) -
     work(
         &*store,
         Workload::Fillbatch100,
-        Scale { time: Duration::from_secs(1 << 30), ..scale },
+        Scale { time: Duration::from_secs(1 << 30), threads: None, ..scale },
         &scale.dataset()?,
     )?;
     if scale.tree == Tree::Compacted {

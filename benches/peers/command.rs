@@ -3,6 +3,7 @@
 use crate::cells::Kind;
 use crate::data::Data;
 use crate::header::Settings;
+use crate::named::Named as _;
 use crate::peer::{PeerName, Result};
 use crate::work::Scale;
 use crate::workload::{Tree, Workload};
@@ -36,6 +37,8 @@ pub(crate) enum Action {
 
 /// Fewer records would not fill a batch.
 const FEWEST: u64 = 100;
+
+const MOST_THREADS: u64 = 1024;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Size {
@@ -75,18 +78,21 @@ pub(crate) struct Case {
     /// The state of a filled store.
     #[arg(long, value_enum, default_value_t)]
     pub(crate) tree: Tree,
+    /// Number of threads. [default: that of the workload]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=MOST_THREADS))]
+    pub(crate) threads: Option<u64>,
 }
 
 impl Case {
     pub(crate) fn scale(&self) -> Scale<'_> {
-        let Case { size: Size { keys, seconds, ref file, .. }, value_size, data, tree } = *self;
+        let Case { size: Size { keys, seconds, ref file, .. }, value_size, data, tree, threads } = *self;
         let time = Duration::from_secs(seconds);
-        Scale { keys, value_bytes: value_size, time, data, tree, file: file.as_deref() }
+        Scale { keys, value_bytes: value_size, time, data, tree, threads, file: file.as_deref() }
     }
 
     pub(crate) fn kind(&self) -> Kind {
-        let Case { size: Size { keys, memory_limit, .. }, value_size, data, tree } = *self;
-        Kind { memory_limit_mib: memory_limit, data, value_bytes: value_size, keys, tree }
+        let Case { size: Size { keys, memory_limit, .. }, value_size, data, tree, threads } = *self;
+        Kind { memory_limit_mib: memory_limit, data, value_bytes: value_size, keys, tree, threads }
     }
 }
 
@@ -113,6 +119,12 @@ pub(crate) struct Run {
     /// The states of a filled store. Each gives one campaign.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "loaded")]
     pub(crate) tree: Vec<Tree>,
+    /// Numbers of threads, such as 1,2,16,64. Each gives one campaign. [default: that of each workload]
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=MOST_THREADS))]
+    pub(crate) threads: Vec<u64>,
+    /// A directory for plots of the measurements.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) plots: Option<PathBuf>,
     /// The directory for the stores. Its contents are overwritten.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: PathBuf,
@@ -122,7 +134,7 @@ pub(crate) struct Run {
     /// The stores. [default: all that are built in]
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) peers: Vec<PeerName>,
-    /// The workloads. [default: those before longfill]
+    /// The workloads. [default: those before longfill; with --threads, puts, batches, gets, ranges and transactions]
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) workloads: Vec<Workload>,
     /// The file for all measurements, with one line of JSON each.
@@ -143,29 +155,45 @@ impl Run {
         }
     }
 
-    /// Each kind of data with each size of values and each tree.
+    /// Each kind of data with each size of values, each tree and each number of threads.
     ///
     /// # Errors
-    /// If the file of pairs cannot be read.
+    /// If the file of pairs cannot be read, or a workload takes no number of threads.
     pub(crate) fn cases(&self) -> Result<Vec<Case>> {
+        let mut counts = Vec::from_iter(self.threads.iter().copied().map(Some));
+        if counts.is_empty() {
+            counts.push(None);
+        } else if let Some(fixed) = self.workloads.iter().find(|workload| !workload.takes_threads()) {
+            return Err(format!(
+                "`{}` has a fixed number of threads: leave it out, or --threads",
+                fixed.name()
+            )
+            .into());
+        }
         let mut cases = Vec::new();
         for &data in &self.data {
             data.shape(self.size.keys, 0, self.size.file.as_deref())?;
             for &value_size in self.value_size.iter().take(if data.is_sized() { usize::MAX } else { 1 }) {
                 let size = self.size.with_values(self.value_size[0], value_size);
-                cases.extend(self.tree.iter().map(|&tree| Case {
-                    size: size.clone(),
-                    value_size,
-                    data,
-                    tree,
-                }));
+                for &tree in &self.tree {
+                    cases.extend(counts.iter().map(|&threads| Case {
+                        size: size.clone(),
+                        value_size,
+                        data,
+                        tree,
+                        threads,
+                    }));
+                }
             }
         }
         Ok(cases)
     }
 
     pub(crate) fn workloads(&self) -> Vec<Workload> {
-        if self.workloads.is_empty() { Workload::defaults() } else { self.workloads.clone() }
+        if !self.workloads.is_empty() {
+            return self.workloads.clone();
+        }
+        if self.threads.is_empty() { Workload::defaults() } else { Workload::FOR_THREADS.to_vec() }
     }
 
     pub(crate) fn settings(&self) -> Settings {
@@ -237,7 +265,7 @@ pub(crate) struct Plot {
     /// Files that `run --out` has written. Equal measurements in several files count as rounds of one campaign.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// The directory for the plots: throughput.svg, latency.svg and, with longfill, over-time.svg.
+    /// The directory for the plots: throughput.svg, latency.svg, with longfill over-time.svg, and with --threads threads.svg.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: PathBuf,
 }

@@ -47,6 +47,7 @@ pub(crate) fn measured() -> Vec<Measured> {
 fn one(workload: Workload, peer: PeerName, place: f64) -> Measured {
     let long = workload == Workload::Longfill;
     Measured {
+        threads: None,
         peer,
         workload,
         data: Default::default(),

@@ -92,6 +92,9 @@ fn run(run: &Run) -> Result<()> {
         Campaign { case, dir, peers, workloads }.run(run.rounds, &mut out, &mut outcome)?;
     }
     print!("{}", table::of(&[header], &outcome.measured));
+    if let Some(dir) = &run.plots {
+        draw(&outcome.measured, dir)?;
+    }
     match outcome.failed {
         0 => Ok(()),
         failed => Err(format!("{failed} measurements failed").into()),
@@ -105,10 +108,13 @@ fn table(table: &Table) -> Result<()> {
 }
 
 fn plot(plot: &Plot) -> Result<()> {
-    let lines = Lines::read(&plot.files)?;
-    std::fs::create_dir_all(&plot.out)?;
-    for (name, svg) in plot::of(&lines.measured) {
-        let file = plot.out.join(name);
+    draw(&Lines::read(&plot.files)?.measured, &plot.out)
+}
+
+fn draw(measured: &[measured::Measured], dir: &std::path::Path) -> Result<()> {
+    std::fs::create_dir_all(dir)?;
+    for (name, svg) in plot::of(measured) {
+        let file = dir.join(name);
         std::fs::write(&file, svg)?;
         println!("{}", file.display());
     }
@@ -125,7 +131,9 @@ fn child(child: &Child) -> Result<()> {
         Some(mib) => mib,
         None => memory::cache_mib(&scale.dataset()?, scale.keys),
     };
+    let cores = std::thread::available_parallelism()?.get();
     let setup = Setup {
+        background_threads: cores.min(case.threads.unwrap_or(1) as usize).clamp(2, 64),
         cache: cache_mib << 20,
         write_buffer: size.write_buffer << 20,
         writes: *task != Task::Measure || workload.start_in(case.tree) != Start::Loaded,

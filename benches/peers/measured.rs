@@ -16,6 +16,8 @@ pub(crate) struct Measured {
     pub(crate) data: Data,
     #[serde(default)]
     pub(crate) tree: Tree,
+    /// Set if `--threads` has chosen their number.
+    pub(crate) threads: Option<u64>,
     pub(crate) keys: u64,
     pub(crate) value_bytes: usize,
     /// The memory limit of the process, which includes the system's cache of its files.

@@ -225,6 +225,7 @@ mod tests {
     use crate::peer::{Longest, PeerName, Setup};
 
     const SETUP: Setup = Setup {
+        background_threads: 2,
         cache: 0,
         write_buffer: 0,
         writes: true,

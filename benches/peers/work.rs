@@ -31,13 +31,23 @@ pub(crate) struct Scale<'a> {
     pub(crate) time: Duration,
     pub(crate) data: Data,
     pub(crate) tree: Tree,
+    /// Replaces the workload's own number.
+    pub(crate) threads: Option<u64>,
     pub(crate) file: Option<&'a Path>,
 }
 
 impl Scale<'_> {
     #[cfg(test)]
     pub(crate) const fn small(keys: u64, time: Duration) -> Self {
-        Scale { keys, value_bytes: 100, time, data: Data::DbBench, tree: Tree::Loaded, file: None }
+        Scale {
+            keys,
+            value_bytes: 100,
+            time,
+            data: Data::DbBench,
+            tree: Tree::Loaded,
+            threads: None,
+            file: None,
+        }
     }
 
     pub(crate) fn dataset(self) -> Result<Dataset> {
@@ -66,7 +76,7 @@ pub(crate) fn warm_up(peer: &dyn Peer, workload: Workload, scale: Scale<'_>) -> 
 pub(crate) fn work(peer: &dyn Peer, workload: Workload, scale: Scale<'_>, data: &Dataset) -> Result<Done> {
     let plan = Plan {
         workload: workload as u64,
-        threads: workload.threads(),
+        threads: scale.threads.unwrap_or(workload.threads()),
         // Workloads that do not write every record continue until the time is over.
         operations: workload.writes_all().map_or(u64::MAX, |times| times * scale.keys),
         time: (!workload.is_whole()).then_some(scale.time),
@@ -152,6 +162,7 @@ impl Thread<'_, '_> {
             W::YcsbF => worker.ycsb(Ycsb::F),
             W::Counters => self.peer.count(&key(worker.any())),
             W::Transactions | W::Transactions2 => self.replace_two(true),
+            W::TransactionEach => self.transact_one(),
             W::Unchecked => self.replace_two(false),
             W::Reopen | W::Longfill => Err(format!("{workload:?} repeats no operation").into()),
         }
@@ -230,7 +241,7 @@ impl Thread<'_, '_> {
             return self.peer.put_all(&self.batch);
         }
         let mut is_right = true;
-        self.peer.replace_all(&self.batch, &mut |key, value| {
+        self.peer.transact(&self.batch, &self.batch, &mut |key, value| {
             let number = numbers[usize::from(key != self.batch[0].0)];
             is_right &= value.is_some_and(|value| self.data.shape.is_record(number, key, value));
         })?;
@@ -239,6 +250,18 @@ impl Thread<'_, '_> {
         } else {
             Err(format!("one of the records {numbers:?} is missing or wrong").into())
         }
+    }
+
+    /// Reads or writes a random record, in a transaction.
+    fn transact_one(&mut self) -> Result<()> {
+        let number = self.worker.any();
+        self.fill([number].into_iter());
+        let (reads, writes) = self.batch.split_at(self.worker.random.below(2) as usize);
+        let mut right = 0;
+        self.peer.transact(reads, writes, &mut |key, value| {
+            right = u64::from(value.is_some_and(|value| self.data.shape.is_record(number, key, value)));
+        })?;
+        expect_count(right, reads.len() as u64)
     }
 
     /// Reads and deletes the first record, which must be this one.
@@ -289,6 +312,7 @@ mod tests {
             let (dir, data) = (tempfile::tempdir().unwrap(), scale.dataset().unwrap());
             let extra = workload.extra();
             let setup = Setup {
+                background_threads: 2,
                 cache: 8 << 20,
                 write_buffer: 4 << 20,
                 writes: true,

@@ -72,6 +72,8 @@ pub(crate) enum Workload {
     Transactions2,
     /// The same reads and writes without a transaction: two gets and a batch.
     Unchecked,
+    /// Reads or writes a random record, with equal chances. Each operation has a transaction of its own.
+    TransactionEach,
     /// Writes every record in one transaction, in random order.
     Bulkload,
     /// Counts the records. The rate counts records.
@@ -95,6 +97,8 @@ pub(crate) enum Tree {
     Loaded,
     /// As `loaded`, and another thread overwrites records during each workload that only reads.
     Written,
+    /// As `loaded`, after a reboot: no file is in the system's cache, and nothing warms the store.
+    Cold,
 }
 
 /// The store with which a workload starts.
@@ -111,6 +115,16 @@ pub(crate) enum Start {
 }
 
 impl Workload {
+    /// The workloads that run with `--threads`, if none is named.
+    pub(crate) const FOR_THREADS: [Workload; 6] = [
+        Workload::Overwrite,
+        Workload::Fillbatch100,
+        Workload::Readrandom,
+        Workload::Seekrandom10,
+        Workload::Transactions,
+        Workload::TransactionEach,
+    ];
+
     /// The workloads that run if none is named.
     pub(crate) fn defaults() -> Vec<Workload> {
         Workload::value_variants().iter().copied().filter(|workload| *workload < Workload::Longfill).collect()
@@ -154,11 +168,20 @@ impl Workload {
         }
     }
 
+    /// Whether any number of threads can share its operations.
+    pub(crate) fn takes_threads(self) -> bool {
+        use Workload as W;
+        let is_in_order = matches!(self, W::Queue | W::Pops | W::Retain | W::Reopen | W::Longfill);
+        self.threads() == 1 && !is_in_order && !self.is_in_passes()
+    }
+
     /// What the store must be opened with.
     pub(crate) fn extra(self) -> Option<Extra> {
         match self {
             Workload::Counters => Some(Extra::Counters),
-            Workload::Transactions | Workload::Transactions2 => Some(Extra::Transactions),
+            Workload::Transactions | Workload::Transactions2 | Workload::TransactionEach => {
+                Some(Extra::Transactions)
+            }
             _ => None,
         }
     }

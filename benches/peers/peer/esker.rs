@@ -41,7 +41,7 @@ impl Esker {
         };
         let db = builder
             .memory_budget(budget(setup))
-            .background_threads(2)
+            .background_threads(setup.background_threads)
             .durability(durability)
             .listener(Arc::new(count))
             .open(dir)?;
@@ -124,12 +124,17 @@ impl Peer for Esker {
         Ok(self.engine.keyspace.merge(key, Counter::encode(1))?)
     }
 
-    fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {
+    fn transact(
+        &self,
+        reads: &[(Vec<u8>, Vec<u8>)],
+        writes: &[(Vec<u8>, Vec<u8>)],
+        found: Found<'_>,
+    ) -> Result<()> {
         Ok(self.db.transaction(|tx| {
-            for (key, _) in pairs {
+            for (key, _) in reads {
                 found(key, tx.get(key)?.as_deref());
             }
-            pairs.iter().try_for_each(|(key, value)| tx.put(key, value))
+            writes.iter().try_for_each(|(key, value)| tx.put(key, value))
         })?)
     }
 

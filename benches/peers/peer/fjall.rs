@@ -96,14 +96,21 @@ impl Peer for Fjall {
         Ok(())
     }
 
-    fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {
+    fn transact(
+        &self,
+        reads: &[(Vec<u8>, Vec<u8>)],
+        writes: &[(Vec<u8>, Vec<u8>)],
+        found: Found<'_>,
+    ) -> Result<()> {
         let db = self.transactions.as_ref().ok_or("the store was not opened for transactions")?;
         loop {
             let mut tx = db.write_tx()?;
-            for (key, _) in pairs {
+            for (key, _) in reads {
                 found(key, tx.get(&self.keyspace, key)?.as_deref());
             }
-            pairs.iter().for_each(|(key, value)| tx.insert(&self.keyspace, key.as_slice(), value.as_slice()));
+            writes
+                .iter()
+                .for_each(|(key, value)| tx.insert(&self.keyspace, key.as_slice(), value.as_slice()));
             if tx.commit()?.is_ok() {
                 return self.persist();
             }

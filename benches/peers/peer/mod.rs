@@ -112,9 +112,14 @@ pub(crate) trait Peer: Store {
         u64::from_be_bytes(value)
     }
 
-    /// Passes the keys of the pairs and their values to `found`, and writes the pairs, in one transaction. Tries again after a
+    /// Passes the keys of `reads` and their stored values to `found`, and puts `writes`, in one transaction. Tries again after a
     /// conflict. Needs [`Extra::Transactions`].
-    fn replace_all(&self, _pairs: &[(Vec<u8>, Vec<u8>)], _found: Found<'_>) -> Result<()> {
+    fn transact(
+        &self,
+        _reads: &[(Vec<u8>, Vec<u8>)],
+        _writes: &[(Vec<u8>, Vec<u8>)],
+        _found: Found<'_>,
+    ) -> Result<()> {
         Err("this store has no optimistic transactions".into())
     }
 
@@ -131,6 +136,8 @@ pub(crate) struct Setup {
     pub(crate) cache: usize,
     /// Bytes for data that is not in a table yet.
     pub(crate) write_buffer: usize,
+    /// Threads for flushes and compactions, in Esker and RocksDB.
+    pub(crate) background_threads: usize,
     /// Whether anything will be written.
     pub(crate) writes: bool,
     /// Whether writes are synced before they return.
@@ -285,6 +292,7 @@ mod tests {
     use super::*;
 
     const SETUP: Setup = Setup {
+        background_threads: 2,
         cache: 8 << 20,
         write_buffer: 4 << 20,
         writes: true,

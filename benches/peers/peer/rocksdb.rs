@@ -39,7 +39,8 @@ impl Rocks {
         options.set_block_based_table_factory(&table_options(&cache));
         options.set_write_buffer_size(setup.write_buffer);
         options.set_compression_type(DBCompressionType::Lz4);
-        options.set_max_background_jobs(2);
+        options.set_max_background_jobs(setup.background_threads as i32);
+        options.set_max_subcompactions(setup.background_threads as u32 / 2);
         options.set_enable_blob_files(setup.large_values);
         options.set_blob_cache(&cache);
         options.set_enable_blob_gc(setup.large_values);
@@ -169,17 +170,26 @@ impl Peer for Rocks {
         u64::from_le_bytes(value)
     }
 
-    fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {
+    fn transact(
+        &self,
+        reads: &[(Vec<u8>, Vec<u8>)],
+        writes: &[(Vec<u8>, Vec<u8>)],
+        found: Found<'_>,
+    ) -> Result<()> {
         let Opened::Optimistic(db) = &self.db else {
             return Err("the store was not opened for transactions".into());
         };
         loop {
             let tx = db.transaction_opt(&self.write, &OptimisticTransactionOptions::default());
-            for (key, _) in pairs {
+            for (key, _) in reads {
                 // Only keys that are read in this way are checked at the commit.
                 found(key, tx.get_pinned_for_update(key, true)?.as_deref());
             }
-            pairs.iter().try_for_each(|(key, value)| tx.put(key, value))?;
+            // RocksDB would send even an empty commit through its queue of writers.
+            if writes.is_empty() {
+                return Ok(());
+            }
+            writes.iter().try_for_each(|(key, value)| tx.put(key, value))?;
             match tx.commit() {
                 Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::TryAgain) => {}
                 committed => return Ok(committed?),

@@ -121,13 +121,18 @@ impl Peer for Surreal {
         Ok(())
     }
 
-    fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {
-        // Every key that is read is also written, so snapshot isolation is serializable here.
+    fn transact(
+        &self,
+        reads: &[(Vec<u8>, Vec<u8>)],
+        writes: &[(Vec<u8>, Vec<u8>)],
+        found: Found<'_>,
+    ) -> Result<()> {
+        // A transaction writes all keys that it reads, or none, so snapshot isolation is serializable here.
         self.write(Mode::ReadWrite, |tx| {
-            for (key, _) in pairs {
+            for (key, _) in reads {
                 found(key, tx.get(key)?.as_deref());
             }
-            pairs.iter().try_for_each(|(key, value)| tx.set(key, value))
+            writes.iter().try_for_each(|(key, value)| tx.set(key, value))
         })
     }
 

@@ -8,6 +8,7 @@
 //! | [`throughput`] | operations per second |
 //! | [`latency`] | quantiles |
 //! | [`time`] | `longfill` second by second |
+//! | [`threads`] | operations per second, by the number of threads |
 //!
 //! The array is not a store, so it is not shown.
 
@@ -15,6 +16,7 @@ mod axis;
 mod latency;
 mod legend;
 mod svg;
+mod threads;
 mod throughput;
 mod time;
 
@@ -40,7 +42,7 @@ pub(crate) fn of(measured: &[Measured]) -> Vec<(&'static str, String)> {
         groups.iter().for_each(|group| panel(&mut svg, group));
         svg.finish().map(|svg| (name, svg))
     });
-    drawn.collect()
+    drawn.chain(threads::plot(&groups).map(|svg| ("threads.svg", svg))).collect()
 }
 
 #[cfg(test)]
@@ -105,5 +107,19 @@ mod tests {
             check_tags(&svg);
             assert!(!svg.contains("NaN") && !svg.contains("inf"), "{name}");
         }
+    }
+
+    #[test]
+    fn each_number_of_threads_is_a_point_of_each_store() {
+        let mut reads = example::measured();
+        reads.retain(|one| one.workload == Workload::Readrandom && one.peer != PeerName::Array);
+        let on = |threads| reads.iter().map(move |one| Measured { threads: Some(threads), ..one.clone() });
+        let (name, svg) = of(&Vec::from_iter([1, 2, 64].into_iter().flat_map(on))).pop().unwrap();
+        check_tags(&svg);
+        assert_eq!(
+            (name, svg.matches("<circle").count()),
+            ("threads.svg", 3 * groups(&reads)[0].peers.len())
+        );
+        assert!(svg.contains(">64</text>") && !svg.contains("NaN"));
     }
 }
