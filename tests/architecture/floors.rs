@@ -142,7 +142,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/workers", "load side_by_side stand_in"),
     (
         "src/engine/write",
-        "limits log options publish_queue < backpressure commit_state < committer < failures group_commit \
+        "limits log options publish_queue schedule < commit_state < backpressure < committer < failures group_commit \
          rotation seal submitted sync_thread unbounded_deletes validation watching < awaiting",
     ),
     ("src/engine/write/log", "log_index packing requests sync_turn < buffer < segments"),

@@ -112,7 +112,7 @@ impl Simulation {
             (self.plan.bytes / flush_bytes, flush_bytes as f64 / self.plan.writer_rate as f64);
         for flush in 0..flushes {
             let delay = self.wait_for_room() * flush_bytes as f64;
-            self.pass_time(self.now + unslowed + delay);
+            self.pass_time(self.now + unslowed.max(delay));
             let meta = self.table(0, KEYS, flush_bytes);
             self.install(KeyspaceEdit {
                 added: vec![AddedFile { level: 0, run: meta.number, meta }],
@@ -141,7 +141,7 @@ impl Simulation {
         self.outcome
     }
 
-    /// Returns the writer's delay in seconds for each byte.
+    /// Returns the least time for each byte, in seconds.
     fn wait_for_room(&mut self) -> f64 {
         loop {
             match self.backlog.pace(Memtables {

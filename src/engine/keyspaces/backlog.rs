@@ -9,9 +9,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The fixed-point scale of the average number of L0 runs.
-const AVERAGED: u64 = 256;
-
 /// How far compaction of one keyspace is behind, and how fast its flushes and merges have been lately.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
@@ -21,8 +18,6 @@ pub(crate) struct Backlog {
     /// How many of them cannot be merged until a damaged table is replaced. That may take days, so they do not
     /// count against writers. Newer runs are still merged with each other.
     stuck_runs: AtomicU64,
-    /// The moving average of `l0_runs` over flushes and merges, times [`AVERAGED`].
-    l0_average: AtomicU64,
     /// The most runs that a level below L0 has.
     level_runs: AtomicU64,
     /// The speed of flushes, in memtable bytes per second. 0 before the first flush.
@@ -77,8 +72,7 @@ impl Ratio {
 
 impl Backlog {
     pub(crate) fn new(version: &Version, strategy: &CompactionStrategy) -> Backlog {
-        let l0_average = AtomicU64::new(version.levels[0].runs.len() as u64 * AVERAGED);
-        let backlog = Backlog { l0_average, ..Backlog::default() };
+        let backlog = Backlog::default();
         backlog.change_strategy(strategy);
         backlog.note_version(version);
         backlog
@@ -118,7 +112,6 @@ impl Backlog {
                 .l0_runs
                 .load(Ordering::Relaxed)
                 .saturating_sub(self.stuck_runs.load(Ordering::Relaxed)),
-            l0_average: self.l0_average.load(Ordering::Relaxed) / AVERAGED,
             level_runs: self.level_runs.load(Ordering::Relaxed),
             flush_rate: self.flush_rate.load(Ordering::Relaxed),
             merge_rate: self.merge_rate.load(Ordering::Relaxed),
@@ -140,8 +133,6 @@ impl Backlog {
     pub(crate) fn note_version(&self, version: &Version) {
         let runs = version.levels[0].runs.len() as u64;
         self.l0_runs.store(runs, Ordering::Relaxed);
-        let before = self.l0_average.load(Ordering::Relaxed);
-        self.l0_average.store(before - before / 8 + runs * AVERAGED / 8, Ordering::Relaxed);
         let most = version.levels[1..].iter().map(|level| level.runs.len()).max().unwrap_or(0);
         self.level_runs.store(most as u64, Ordering::Relaxed);
     }
@@ -239,9 +230,8 @@ mod tests {
         backlog.note_rate_limit(10 * MB);
         let (soft, hard) = backlog.limits().l0_runs;
         backlog.l0_runs.store(soft.midpoint(hard), Ordering::Relaxed);
-        backlog.l0_average.store(soft.midpoint(hard) * AVERAGED, Ordering::Relaxed);
         let memtables = Memtables { sealed_bytes: 0, sealed_limit: 2, active_bytes: 0, active_limit: 2 };
-        // Half way between the limits, a writer is as fast as the merges.
-        assert!(matches!(backlog.pace(memtables), Pace::Slow { nanos_per_byte: 99..=100, .. }));
+        // Half way between the limits, writers are two and a half times slower than the merges.
+        assert!(matches!(backlog.pace(memtables), Pace::Slow { nanos_per_byte: 249..=250, .. }));
     }
 }

@@ -3,8 +3,13 @@
 use crate::compaction::picker::{SPARE_RUNS, full_depth};
 use crate::options::CompactionStrategy;
 
-/// The longest delay per byte for a slowed writer. At this delay, a writer still writes one megabyte per second.
+/// The longest delay per byte for a slowed writer. At this delay, the store still takes one megabyte per second.
 const MAX_NANOS_PER_BYTE: u64 = 1000;
+
+/// Just below the hard limit of L0, writes are this many times slower than merges. The delay rises evenly up to there.
+/// So the 24 runs between the default limits last as long as a merge of 60, more than L0 can have. A delay that rose late
+/// and steeply would leave less time, and make the turns of many writers long.
+const SLOWEST: f64 = 5.0;
 
 /// The assumed speed of flushes until it is measured, in bytes a second.
 const ASSUMED_RATE: u64 = 64 << 20;
@@ -46,7 +51,7 @@ impl Limits {
 pub(crate) enum Pace {
     /// Write at once.
     Free,
-    /// Wait this many nanoseconds for each byte, then write.
+    /// All writers together fill the memtables by one byte in this many nanoseconds.
     Slow { nanos_per_byte: u64, why: &'static str },
     /// Wait until background work has caught up.
     Stop { why: &'static str },
@@ -68,7 +73,6 @@ impl Pace {
 pub(super) struct Pressure {
     // The values of one keyspace, from its `Backlog`.
     pub(super) l0_runs: u64,
-    pub(super) l0_average: u64,
     pub(super) level_runs: u64,
     pub(super) flush_rate: u64,
     pub(super) merge_rate: u64,
@@ -87,14 +91,11 @@ fn beside_limits(active_limit: u64) -> (u64, u64) {
 /// Decides whether writers proceed, slow down or stop, by comparing `pressure` with the limits.
 #[inline]
 pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
-    let &Pressure { l0_runs, l0_average, level_runs, sealed_bytes, sealed_limit, active_limit, .. } =
-        pressure;
+    let &Pressure { l0_runs, level_runs, sealed_bytes, sealed_limit, active_limit, .. } = pressure;
     // Active memtables count only while sealed memtables wait to be flushed, because both use memory then.
     let beside = if sealed_bytes > 0 { pressure.active_bytes } else { 0 };
-    // Near the hard limit the average counts less and less, so that no stop comes without warning.
-    let l0_counts = l0_runs.min(l0_average).max((2 * l0_runs).saturating_sub(limits.l0_runs.1));
     let merges = [
-        (l0_counts, limits.l0_runs, f64::MAX, "L0 has too many runs"),
+        (l0_runs, limits.l0_runs, f64::MAX, "L0 has too many runs"),
         // These never stop writers, because it takes many merges to remove one run from a large level.
         (level_runs, limits.level_runs, 0.99, "compaction is too far behind"),
     ];
@@ -108,24 +109,22 @@ pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
     if merges.iter().chain(&flushes).all(|(now, (soft, _), ..)| now <= soft) {
         return Pace::Free;
     }
-    let worst = |resources: [(u64, (u64, u64), f64, &'static str); 2]| {
-        let parts = resources.map(|(now, (soft, hard), most, why)| {
-            let part = now.saturating_sub(soft) as f64 / hard.saturating_sub(soft).max(1) as f64;
-            (part.min(most), why)
-        });
-        parts.into_iter().max_by(|a, b| a.0.total_cmp(&b.0)).unwrap_or((0.0, ""))
+    let part = |(now, (soft, hard), most, why): (u64, (u64, u64), f64, &'static str)| {
+        let part = now.saturating_sub(soft) as f64 / hard.saturating_sub(soft).max(1) as f64;
+        (part.min(most), why)
     };
-    let ((merged, why_merge), (flushed, why_flush)) = (worst(merges), worst(flushes));
-    if merged >= 1.0 || flushed >= 1.0 {
-        return Pace::Stop { why: if merged >= 1.0 { why_merge } else { why_flush } };
+    let worse = |a: (f64, &'static str), b: (f64, &'static str)| if a.0 > b.0 { a } else { b };
+    let [(l0, why_l0), (deeper, why_deeper)] = merges.map(part);
+    let (flushed, why_flush) = worse(part(flushes[0]), part(flushes[1]));
+    if l0 >= 1.0 || flushed >= 1.0 {
+        return Pace::Stop { why: if l0 >= 1.0 { why_l0 } else { why_flush } };
     }
     let known = |rate: u64, otherwise: u64| if rate == 0 { otherwise } else { rate };
     let flush_rate = known(pressure.flush_rate, ASSUMED_RATE);
     let merge_rate = known(pressure.merge_rate, flush_rate);
-    let for_merges = merged / (1.0 - merged) / merge_rate as f64;
+    let (slower, why_merge) = worse((l0 * SLOWEST, why_l0), (deeper / (1.0 - deeper), why_deeper));
     let for_flushes = flushed * flushed * 4.0 / flush_rate as f64;
-    let (seconds, why) =
-        if for_merges > for_flushes { (for_merges, why_merge) } else { (for_flushes, why_flush) };
+    let (seconds, why) = worse((slower / merge_rate as f64, why_merge), (for_flushes, why_flush));
     match ((seconds * 1e9) as u64).min(MAX_NANOS_PER_BYTE) {
         0 => Pace::Free,
         nanos_per_byte => Pace::Slow { nanos_per_byte, why },
@@ -140,20 +139,19 @@ mod tests {
         Limits::of(&CompactionStrategy::default())
     }
 
-    fn runs(l0_runs: u64, l0_average: u64) -> Pressure {
-        Pressure { l0_runs, l0_average, sealed_limit: 100, ..Pressure::default() }
+    fn runs(l0_runs: u64) -> Pressure {
+        Pressure { l0_runs, sealed_limit: 100, ..Pressure::default() }
     }
 
     #[test]
     fn an_idle_store_is_free_and_an_overrun_one_stops() {
         let at = |pressure| pace(&pressure, &limits());
-        let calm = runs(0, 0);
+        let calm = runs(0);
         assert_eq!(at(calm), Pace::Free);
         assert_eq!(at(Pressure { sealed_bytes: 50, ..calm }), Pace::Free);
-        assert_eq!(at(runs(24, 40)), Pace::Free);
-        assert!(matches!(at(runs(25, 25)), Pace::Slow { .. } | Pace::Free));
-        assert_eq!((at(runs(39, 30)), at(runs(30, 40))), (at(runs(30, 30)), at(runs(30, 30))));
-        assert!(matches!(at(runs(48, 30)), Pace::Stop { .. }));
+        assert_eq!(at(runs(24)), Pace::Free);
+        assert!(matches!(at(runs(25)), Pace::Slow { .. }));
+        assert!(matches!(at(runs(48)), Pace::Stop { .. }));
         assert!(matches!(at(Pressure { sealed_bytes: 100, ..calm }), Pace::Stop { .. }));
         assert!(matches!(at(Pressure { level_runs: u64::MAX, ..calm }), Pace::Slow { .. }));
     }
@@ -177,11 +175,18 @@ mod tests {
     }
 
     #[test]
-    fn half_way_writers_are_as_fast_as_background_work() {
-        let pressure = Pressure { merge_rate: 10_000_000, ..runs(36, 36) };
-        let why = "L0 has too many runs";
-        assert_eq!(pace(&pressure, &limits()), Pace::Slow { nanos_per_byte: 100, why });
-        let pressure = Pressure { sealed_bytes: 75, flush_rate: 20_000_000, ..runs(0, 0) };
+    fn the_runs_between_the_limits_outlast_a_merge_of_all() {
+        let (soft, hard) = limits().l0_runs;
+        let delay = |l0_runs| match pace(&Pressure { merge_rate: 10_000_000, ..runs(l0_runs) }, &limits()) {
+            Pace::Slow { nanos_per_byte, .. } => nanos_per_byte,
+            other => panic!("{other:?}"),
+        };
+        assert!((soft + 1..hard).map(delay).sum::<u64>() > hard * 100 && delay(hard - 1) < 500);
+    }
+
+    #[test]
+    fn half_way_writers_are_as_fast_as_flushes() {
+        let pressure = Pressure { sealed_bytes: 75, flush_rate: 20_000_000, ..runs(0) };
         let why = "memtables wait to be flushed";
         assert_eq!(pace(&pressure, &limits()), Pace::Slow { nanos_per_byte: 50, why });
     }
@@ -195,7 +200,7 @@ mod tests {
                 active_limit: 100,
                 flush_rate: 1_000_000,
                 merge_rate: 1_000_000,
-                ..runs(l0_runs, l0_runs)
+                ..runs(l0_runs)
             };
             match pace(&pressure, &limits()) {
                 Pace::Slow { why, .. } => why,
@@ -211,7 +216,7 @@ mod tests {
     fn the_delay_rises_and_stays_bounded() {
         let mut last = 0;
         for l0_runs in 0..48 {
-            let pressure = Pressure { merge_rate: 1_000_000, ..runs(l0_runs, l0_runs) };
+            let pressure = Pressure { merge_rate: 1_000_000, ..runs(l0_runs) };
             let now = match pace(&pressure, &limits()) {
                 Pace::Free => 0,
                 Pace::Slow { nanos_per_byte, .. } => nanos_per_byte,
@@ -226,6 +231,6 @@ mod tests {
     #[test]
     fn fifo_never_waits_for_a_compaction_that_does_not_come() {
         let limits = Limits::of(&CompactionStrategy::Fifo { max_bytes: 1 });
-        assert_eq!(pace(&runs(100_000, 100_000), &limits), Pace::Free);
+        assert_eq!(pace(&runs(100_000), &limits), Pace::Free);
     }
 }

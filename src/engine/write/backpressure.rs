@@ -1,18 +1,16 @@
 //! [`Backpressure`]: slows or stops writers while flushes and compactions are behind.
 //!
 //! Writers are slowed early and gently, so that they seldom have to stop. Each limited resource has a *soft* and a *hard*
-//! limit. Between the two, the delay per byte rises. At the hard limit, writers wait for background work. Half way
-//! between the limits, a writer is as fast as background work. The resources are the memory of memtables, the runs of L0, and
-//! the runs of the deeper levels.
+//! limit. Between the two, the [rate](Pace) of all writers together falls. At the hard limit, they wait for background work.
+//! The resources are the memory of memtables, the runs of L0, and the runs of the deeper levels.
 //!
-//! One merge takes a long time and removes many runs from L0, so the number of runs varies widely. The delay therefore
-//! depends on the lower of two values: the current number of runs, and its moving average.
-//!
-//! A slowed write waits for [`MAX_DELAY`] at most. A stopped write continues as soon as background work has brought all
+//! A slowed write waits for its turn in the [`Schedule`]. A stopped write continues as soon as background work has brought all
 //! resources below their hard limits, and fails if background work fails. Writers wait on a condition variable that
 //! background work signals.
 
+use super::commit_state::ENTRY_BYTES;
 use super::limits::WriteLimits;
+use super::schedule::Schedule;
 use crate::batch::Ops;
 use crate::context::StoreContext;
 use crate::entry::Entry;
@@ -22,20 +20,13 @@ use crate::keyspaces::{KeyspaceState, Keyspaces, Memtables, Pace};
 use crate::manifest::KeyspaceId;
 use crate::sync::std_lock;
 use crate::workers::Workers;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
-
-/// The longest delay of one write.
-const MAX_DELAY: Duration = Duration::from_millis(40);
+use std::time::{Duration, Instant};
 
 /// The longest delay for a caller whose writes must not wait, such as a thread that serves many clients.
 const MAX_ASKED_DELAY: Duration = Duration::from_millis(10);
-
-/// The shortest wait. Shorter delays accumulate until they reach this length, because a very short wait costs more than the
-/// delay itself.
-const MIN_WAIT: Duration = Duration::from_micros(500);
 
 /// In a store with at most this many keyspaces, a batch waits for the backlog of every keyspace, even those it does not
 /// write to. Checking all keyspaces is faster than finding out which ones the batch uses.
@@ -56,8 +47,10 @@ pub(crate) struct Backpressure {
     taken_bytes: AtomicU64,
     /// Bytes in sealed memtables that are not flushed yet.
     sealed_bytes: AtomicUsize,
-    /// The accumulated delay, in nanoseconds, from writes whose delays were too short to wait for.
-    owed: AtomicU64,
+    /// One for each reason. So a write that a flush slows a little does not queue behind those of an overrun keyspace.
+    schedules: Mutex<BTreeMap<&'static str, Schedule>>,
+    /// The schedules go by real time from here on, because an environment's clock need not advance during a sleep.
+    opened: Instant,
     /// For each writer that waits for something other than its pace, the reason.
     stopped: Mutex<Vec<&'static str>>,
     pub(crate) progress: Progress,
@@ -131,6 +124,10 @@ fn is_at_hard_limit(keyspace: &KeyspaceState) -> bool {
     keyspace.backlog.l0_runs.load(Ordering::Relaxed) >= keyspace.backlog.limits().l0_runs.1
 }
 
+fn cost(nanos_per_byte: u64, bytes: usize) -> Duration {
+    Duration::from_nanos(nanos_per_byte.saturating_mul(bytes as u64))
+}
+
 fn only_deletes(ops: &Ops<'_>) -> bool {
     ops.iter().all(|op| matches!(op.entry(), Some(Entry::Delete | Entry::RangeDelete { .. })))
 }
@@ -150,7 +147,8 @@ impl Backpressure {
             active_bytes: AtomicUsize::new(0),
             taken_bytes: AtomicU64::new(0),
             sealed_bytes: AtomicUsize::new(0),
-            owed: AtomicU64::new(0),
+            schedules: Mutex::default(),
+            opened: Instant::now(),
             stopped: Mutex::default(),
             progress: Progress::default(),
             counters: StallCounters::default(),
@@ -178,7 +176,9 @@ impl Backpressure {
             _ if self.is_way_out(keyspace, ops) => Ok(()),
             Pace::Slow { .. } if no_stall => Ok(()),
             Pace::Slow { nanos_per_byte, why } => {
-                self.delay(nanos_per_byte, ops.byte_len(), MAX_DELAY, why, step)
+                // The rates of background work count the bytes of memtables.
+                let bytes = ops.byte_len() + ops.count() as usize * ENTRY_BYTES;
+                self.delay(keyspace, cost(nanos_per_byte, bytes), Duration::MAX, why, step)
             }
             Pace::Stop { why } if no_stall => Err(Error::Busy { what: why }),
             Pace::Stop { why } => match self.wait_for_room(keyspace, why, step) {
@@ -200,7 +200,7 @@ impl Backpressure {
     pub(crate) fn wait_if_slowed(&self, bytes: usize, step: Step<'_>) -> Result<()> {
         match self.pace(None) {
             Pace::Slow { nanos_per_byte, why } => {
-                self.delay(nanos_per_byte, bytes, MAX_ASKED_DELAY, why, step)
+                self.delay(None, cost(nanos_per_byte, bytes), MAX_ASKED_DELAY, why, step)
             }
             Pace::Free | Pace::Stop { .. } => Ok(()),
         }
@@ -278,38 +278,40 @@ impl Backpressure {
         })
     }
 
+    /// Waits for the turn of a write, or until background work has caught up or failed.
     #[cold]
     fn delay(
         &self,
-        nanos_per_byte: u64,
-        bytes: usize,
-        most: Duration,
+        keyspace: Option<&KeyspaceState>,
+        cost: Duration,
+        patience: Duration,
         why: &'static str,
         step: Step<'_>,
     ) -> Result<()> {
-        let Some(delay) = self.owe(Duration::from_nanos(nanos_per_byte.saturating_mul(bytes as u64))) else {
+        // A store without threads does the same however fast it runs.
+        let now = if self.workers.stepped { Duration::ZERO } else { self.opened.elapsed() };
+        let Some(wait) = std_lock(&self.schedules).entry(why).or_default().book(cost, patience, now) else {
             return Ok(());
         };
         self.counters.slowed.fetch_add(1, Ordering::Relaxed);
         if self.workers.stepped {
+            std_lock(&self.schedules).clear();
             return step().map(|_| ());
         }
         let began = self.store.env.monotonic();
         self.workers.wake();
-        self.progress.wait(self.progress.count(), Some(delay.min(most)));
+        while let Some(left) = (now + wait).checked_sub(self.opened.elapsed()) {
+            let seen = self.progress.count();
+            if self.pace(keyspace) == Pace::Free || self.store.health.check_writable().is_err() {
+                break;
+            }
+            self.progress.wait(seen, Some(left));
+        }
+        if self.pace(None) == Pace::Free {
+            std_lock(&self.schedules).clear();
+        }
         self.note_stall(why, began);
         Ok(())
-    }
-
-    /// Adds `delay` to the accumulated delay. Returns the time to wait now, or `None` if the total is still below `MIN_WAIT`.
-    fn owe(&self, delay: Duration) -> Option<Duration> {
-        let delay = delay.min(MAX_DELAY).as_nanos() as u64;
-        let owed = self.owed.fetch_add(delay, Ordering::Relaxed) + delay;
-        if owed < MIN_WAIT.as_nanos() as u64 {
-            return None;
-        }
-        self.owed.store(0, Ordering::Relaxed);
-        Some(Duration::from_nanos(owed).min(MAX_DELAY))
     }
 
     #[cold]
@@ -399,17 +401,6 @@ impl Backpressure {
 #[cfg(all(test, not(loom)))]
 mod tests {
     use super::*;
-
-    #[test]
-    fn short_delays_are_added_up_and_long_ones_are_bounded() {
-        let dir = tempfile::tempdir().unwrap();
-        let db = crate::Db::open(dir.path()).unwrap();
-        let backpressure = &db.core().committer.backpressure;
-        assert_eq!(backpressure.owe(Duration::from_micros(300)), None);
-        assert_eq!(backpressure.owe(Duration::from_micros(300)), Some(Duration::from_micros(600)));
-        assert_eq!(backpressure.owe(Duration::from_micros(300)), None);
-        assert_eq!(backpressure.owe(Duration::from_secs(9)), Some(MAX_DELAY));
-    }
 
     #[test]
     fn a_writer_that_a_pause_holds_up_counts_as_stalled() {

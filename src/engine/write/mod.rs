@@ -11,6 +11,7 @@ pub(crate) mod log;
 mod options;
 mod publish_queue;
 mod rotation;
+mod schedule;
 mod seal;
 pub(crate) mod submitted;
 mod sync_thread;
