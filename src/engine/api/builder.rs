@@ -207,7 +207,8 @@ impl Builder {
     /// merge. If the system supports it, all of them then run at a lower priority than the program's own threads, and the
     /// merging threads at the lowest. By default one thread merges for each core that the process may use, and for each
     /// 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large merge is divided among those that are free,
-    /// but takes all cores only if writers wait for it.
+    /// but takes all cores only if writers wait for it. A flush starts up to this number of threads for itself, if one cannot
+    /// keep up with the writers, or if the program has called `flush`.
     pub fn background_threads(mut self, threads: usize) -> Self {
         self.settings.background_threads = Some(threads);
         self

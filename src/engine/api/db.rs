@@ -306,7 +306,8 @@ impl Db {
     pub fn flush(&self) -> Result<()> {
         let core = self.core();
         core.store.health.check_writable()?;
-        core.all_keyspaces().iter().try_for_each(|keyspace| background::flush_keyspace(core, keyspace))
+        let _awaited = core.committer.workers.await_flush();
+        background::flush_keyspaces(core, &core.all_keyspaces())
     }
 
     /// Makes everything written so far survive a power loss, whatever durability the writes asked for. Does not cover

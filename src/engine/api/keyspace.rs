@@ -423,6 +423,7 @@ impl Keyspace {
     /// ```
     pub fn flush(&self) -> Result<()> {
         self.check_open()?;
+        let _awaited = self.core().committer.workers.await_flush();
         background::flush_keyspace(self.core(), &self.state)
     }
 

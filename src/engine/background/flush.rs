@@ -12,7 +12,7 @@
 //! ```
 
 use super::new_tables::{discard, install, job_context};
-use crate::compaction;
+use crate::compaction::{self, Flushed};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::keyspaces::{KeyspaceState, Sealed};
@@ -20,18 +20,19 @@ use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
 use crate::tables::UnsyncedTable;
+use crate::wal::ValueSegment;
 use crate::workers::{Duty, side_by_side};
 use esker_table::{FormatId, SeqNo};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and writers may be waiting
 /// for it.
 const MOST_TOGETHER: usize = 256;
 
-/// The maximum number of tables that are synced at the same time. Their files stay open until they are synced.
+/// The maximum number of keyspaces whose tables are synced at the same time. Their files stay open until they are synced.
 const SYNCS_AT_ONCE: usize = 16;
 
 /// The part of a flush that concerns one keyspace.
@@ -166,39 +167,39 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
     if flushes.is_empty() {
         return Ok(false);
     }
-    let began = core.store.env.monotonic();
+    let (began, taken) = (core.store.env.monotonic(), core.committer.backpressure.taken_bytes());
     let written = flushes.chunks_mut(SYNCS_AT_ONCE).try_for_each(|some| write_tables(core, some));
     let ready = written.and_then(|()| sync_names(core, &flushes)).and_then(|()| ready_log(core, &flushes));
     let oldest = ready.inspect_err(|_| discard(core, flushes.iter().flat_map(|flush| &flush.added)))?;
     put_in_force(core, &flushes, oldest)?;
     let took = core.store.env.monotonic().saturating_sub(began);
+    let memory: usize = flushes.iter().map(KeyspaceFlush::memory).sum();
+    core.committer.workers.note_flush(memory as u64, core.committer.backpressure.taken_bytes() - taken);
     tell_flushed(core, &flushes, took);
     Ok(true)
 }
 
 /// Writes and syncs the tables of some keyspaces. `sync_names` syncs the directory later.
 fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
-    let mut unsynced = Vec::with_capacity(flushes.len());
-    for flush in &mut *flushes {
+    let mut segments = Vec::with_capacity(flushes.len());
+    for flush in &*flushes {
         core.committer.wait_visible(flush.seqno());
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
-        let mems: Vec<_> = flush.sealed.iter().map(|s| s.mem.clone()).collect();
-        let mut context = job_context(core, flush.keyspace, None);
-        if flush.keyspace.options.log && flush.sealed.iter().any(|sealed| sealed.last_unlogged.is_some()) {
-            // Keep all deletes. A repair could find a put in the log, but not its delete.
-            context.in_tables = Box::new(|_| true);
-        }
-        let segments = core.committer.take_value_segments(&flush.sealed)?;
-        let _on_a_core = core.committer.workers.begin_flush();
-        let compaction::Flushed { added, unsynced: tables, overwrites } =
-            core.note_failure(compaction::flush(&context, &mems, segments))?;
+        segments.push(core.committer.take_value_segments(&flush.sealed)?);
+    }
+    let (mut unsynced, mut written) = (Vec::with_capacity(flushes.len()), BTreeMap::new());
+    let outcome = write_side_by_side(core, flushes, segments, &mut written);
+    for flush in &mut *flushes {
+        let Some(Flushed { added, unsynced: tables, overwrites }) = written.remove(&flush.keyspace.id) else {
+            continue;
+        };
         flush.added = added;
         if let Some(share) = overwrites {
             flush.keyspace.backlog.note_overwrites(share, flush.bytes(), &flush.keyspace.version());
         }
         unsynced.extend(tables);
     }
-    let synced = sync_tables(core, &unsynced);
+    let synced = outcome.and_then(|()| sync_tables(core, &unsynced));
     if synced.is_err() {
         // Remove the tables before calling `note_failure`. On a full disk, that call records the current free space, and
         // flushes pause until more is free.
@@ -208,6 +209,40 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
         }
     }
     core.note_failure(synced)
+}
+
+/// Gives each keyspace to the next free thread. A large one gets further threads, by its share of the memory. `written` gets the
+/// tables of each keyspace, also if another one fails.
+fn write_side_by_side(
+    core: &Core,
+    flushes: &[KeyspaceFlush<'_>],
+    segments: Vec<Vec<ValueSegment>>,
+    written: &mut BTreeMap<KeyspaceId, Flushed>,
+) -> Result<()> {
+    let taken = core.committer.workers.begin_flush();
+    let memory_a_thread = flushes.iter().map(KeyspaceFlush::memory).sum::<usize>() / taken.threads;
+    let threads_of = |flush: &KeyspaceFlush<'_>| {
+        ((flush.memory() + memory_a_thread / 2) / memory_a_thread.max(1)).clamp(1, taken.threads)
+    };
+    let further: usize = flushes.iter().map(|flush| threads_of(flush) - 1).sum();
+    let (queue, written) = (Mutex::new(flushes.iter().zip(segments)), Mutex::new(written));
+    let work = |_: &()| {
+        for (flush, segments) in std::iter::from_fn(|| std_lock(&queue).next()) {
+            let mut context = job_context(core, flush.keyspace, None);
+            context.threads = threads_of(flush);
+            if flush.keyspace.options.log && flush.sealed.iter().any(|sealed| sealed.last_unlogged.is_some())
+            {
+                // Keep all deletes. A repair could find a put in the log, but not its delete.
+                context.in_tables = Box::new(|_| true);
+            }
+            let mems: Vec<_> = flush.sealed.iter().map(|s| s.mem.clone()).collect();
+            let flushed = compaction::flush(&context, &mems, segments)?;
+            std_lock(&written).insert(flush.keyspace.id, flushed);
+        }
+        Ok(())
+    };
+    let threads = vec![(); taken.threads.saturating_sub(further).clamp(1, flushes.len())];
+    side_by_side(core.store.env.background(), "esker-flush", &threads, work).map(drop)
 }
 
 /// Syncs tables in parallel, each on its own thread. A file system can then make them durable in one step instead of one
@@ -317,9 +352,8 @@ fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
 mod tests {
     use super::super::scheduler::compact_once;
     use super::*;
-    use crate::Db;
     use crate::testing::SimEnv;
-    use std::sync::Mutex;
+    use crate::{CompactionStrategy, Db, KeyspaceOptions};
 
     #[test]
     fn the_flush_after_a_load_is_part_of_the_last_merge() {
@@ -345,5 +379,27 @@ mod tests {
         db.flush().unwrap();
         while db.step_background().unwrap() {}
         assert_eq!((runs(), std_lock(&woken).is_none()), (1, true));
+    }
+
+    #[test]
+    fn the_parts_of_a_flush_are_one_run_of_even_tables() {
+        let mut strategy = CompactionStrategy::default();
+        if let CompactionStrategy::Leveled { table_bytes, .. } = &mut strategy {
+            *table_bytes = 1 << 20;
+        }
+        let builder = Db::builder().env(Arc::new(SimEnv::new())).background_threads(4);
+        let db =
+            builder.keyspace_defaults(KeyspaceOptions::new().compaction(strategy)).open("/store").unwrap();
+        let key = |number: u32| number.to_be_bytes();
+        (0..20_000).for_each(|number| db.put(key(number * 7919 % 20_000), [7; 50]).unwrap());
+        let before = db.snapshot();
+        db.delete_range(key(10)..key(19_990)).unwrap();
+        db.flush().unwrap();
+
+        let version = db.state.version();
+        let entries = Vec::from_iter(version.all_tables().map(|table| table.entries));
+        assert_eq!((version.runs().count(), entries.len()), (1, 4));
+        assert!(entries.iter().all(|entries| (4500..5500).contains(entries)), "{entries:?}");
+        assert_eq!((before.range(..).count(), db.range(..).count()), (20_000, 20));
     }
 }

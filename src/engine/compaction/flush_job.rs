@@ -11,14 +11,19 @@ use crate::Result;
 use crate::manifest::AddedFile;
 use crate::memtable::Memtable;
 use crate::options::CompactionStrategy;
-use crate::tables::UnsyncedTable;
+use crate::sync::std_lock;
+use crate::tables::{NewFiles, UnsyncedTable};
 use crate::wal::ValueSegment;
-use esker_table::Fragments;
-use std::sync::Arc;
+use crate::workers::side_by_side;
+use esker_table::{Fragments, Trailer};
+use std::sync::{Arc, Mutex};
 
 /// A flush looks for older versions of about so many keys, if it has at least `LEAST_SPACING` entries for each.
 const SAMPLES: u64 = 32;
 const LEAST_SPACING: u64 = 256;
+
+/// In memory, a part of a flush has at least the size of a table divided by this. Small tables cost syncs, and must be joined later.
+const PARTS_A_TABLE: u64 = 4;
 
 /// What a flush has written.
 pub(crate) struct Flushed {
@@ -28,9 +33,9 @@ pub(crate) struct Flushed {
     pub(crate) overwrites: Option<f64>,
 }
 
-/// Merges sealed memtables of a keyspace into one table of L0, and value tables for long values. Those of `segments` may become
-/// value tables. Makes several tables if there are very many range tombstones, and none if no entry is left.
-/// The run's id is the number of its first table. The memtables may come in any order. Before it
+/// Merges sealed memtables of a keyspace into a run of L0, with a table for each thread, and value tables for long values.
+/// Those of `segments` may become value tables. Makes more tables if there are very many range tombstones, and none if no entry is left.
+/// The run's id is the lowest number of its tables. The memtables may come in any order. Before it
 /// adds the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
 ///
 /// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The compaction filter is not
@@ -47,51 +52,109 @@ pub(crate) fn flush(
 ) -> Result<Flushed> {
     let stripes = Stripes::new(&context.snapshots, context.visible);
     let ranges = memtables.iter().flat_map(|memtable| memtable.range_deletes());
-    let tombstones = Arc::new(Fragments::seen_by(ranges, stripes.readers()));
-    let has_expiring = memtables.iter().any(|memtable| memtable.has_expiring());
-    let version = has_expiring.then(|| context.set.version(context.keyspace)).transpose()?;
-    let runs = version.iter().flat_map(|version| version.runs());
-    let below = if has_expiring && context.is_fifo() && context.options.fold.is_none() {
-        OlderTables::searched(runs.clone().map(|run| &run.tables[..]), context.tables)
-    } else {
-        OlderTables::Unknown
+    let borders = if segments.is_empty() { borders(context, memtables) } else { Vec::new() };
+    let flush = Flush {
+        context,
+        memtables,
+        tombstones: Fragments::seen_by(ranges, stripes.readers()),
+        segments: Mutex::new(segments),
+        // An odd spacing does not keep step with pairs of entries.
+        spacing: (memtables.iter().map(|memtable| memtable.entries()).sum::<u64>() / SAMPLES) | 1,
     };
-    let mut collapse = Collapse::new(stripes, tombstones, below)
-        .with_hooks(None, context.options.fold.as_deref())
-        .for_job(context);
-    collapse.in_tables = Some(&*context.in_tables);
-    let kept = collapse.surviving_tombstones();
-    let mut outputs = Outputs::new(context, 0, None, Splitter::never(), kept)?
-        .for_entries_that(|| has_expiring)?
-        .above(runs.map(|run| run.tables.totals()))
-        .adopting(segments, memtables)?
-        .without_syncs();
-    // It would keep replaced tables on disk.
-    drop(version);
-    let mut cursors: Vec<_> = memtables.iter().map(|memtable| memtable.cursor()).collect();
-    cursors.iter_mut().for_each(|cursor| _ = cursor.first());
-    let mut merging = InputMerger::new(cursors);
-    // An odd spacing does not keep step with pairs of entries.
-    let spacing = (memtables.iter().map(|memtable| memtable.entries()).sum::<u64>() / SAMPLES) | 1;
-    let (mut samples, mut until_sample) = (Vec::new(), spacing);
-    while let Some(top) = merging.top() {
-        if until_sample == spacing {
-            // Only the last version counts, so that a hot key weighs no more than any other.
-            samples.pop_if(|sample: &mut Vec<u8>| sample == top.key());
-        }
-        until_sample -= 1;
-        if until_sample == 0 {
-            samples.push(top.key().to_vec());
-            until_sample = spacing;
-        }
-        collapse.push(top.key(), top.trailer(), top.value(), &mut outputs)?;
-        merging.advance()?;
+    let ends = borders.iter().copied().map(Some).chain([None]);
+    let parts = Vec::from_iter([&[][..]].iter().chain(&borders).copied().zip(ends));
+    let written = side_by_side(context.env.background(), "esker-flush", &parts, |&(start, end)| {
+        flush.write_part(start, end)
+    })?;
+
+    let (mut added, mut unsynced, mut samples) = (Vec::new(), Vec::new(), Vec::new());
+    for (mut files, its_samples) in written {
+        added.extend(files.hand_over());
+        unsynced.extend(files.unsynced.take().unwrap_or_default());
+        samples.extend(its_samples);
     }
-    collapse.finish(&mut outputs)?;
-    context.tables.metrics().write.expired.add(collapse.fate().expired);
-    let overwrites = if spacing >= LEAST_SPACING { overwrites(context, &samples) } else { None };
-    let (added, unsynced) = outputs.finish_unsynced()?;
+    let tables = Vec::from_iter(added.iter_mut().filter(|file| !file.meta.is_value_table()));
+    if let Some(run) = tables.iter().map(|table| table.run).min() {
+        tables.into_iter().for_each(|table| table.run = run);
+    }
+    let overwrites = if flush.spacing >= LEAST_SPACING { overwrites(context, &samples) } else { None };
     Ok(Flushed { added, unsynced, overwrites })
+}
+
+/// The keys at which the parts for the job's threads meet. FIFO has none, because it drops whole tables by their age.
+fn borders<'m>(context: &JobContext<'_>, memtables: &'m [Arc<Memtable>]) -> Vec<&'m [u8]> {
+    let bytes: u64 = memtables.iter().map(|memtable| memtable.bytes_used() as u64).sum();
+    let most = bytes * PARTS_A_TABLE / context.options.compaction.table_bytes();
+    match memtables.iter().max_by_key(|memtable| memtable.entries()) {
+        Some(largest) if !context.is_fifo() => largest.borders((most as usize).clamp(1, context.threads)),
+        _ => Vec::new(),
+    }
+}
+
+/// What the parts of a flush share.
+struct Flush<'a> {
+    context: &'a JobContext<'a>,
+    memtables: &'a [Arc<Memtable>],
+    tombstones: Fragments,
+    /// A flush with segments has only one part, which takes them.
+    segments: Mutex<Vec<ValueSegment>>,
+    /// The number of entries from one sample to the next.
+    spacing: u64,
+}
+
+impl<'a> Flush<'a> {
+    /// Writes the keys from `start` up to `end` (exclusive). Returns the files, and samples of the keys.
+    fn write_part(&self, start: &[u8], end: Option<&[u8]>) -> Result<(NewFiles<'a>, Vec<Vec<u8>>)> {
+        let Flush { context, memtables, spacing, .. } = *self;
+        let (mut collapse, mut outputs) = self.begin_part(self.tombstones.clip(Some(start), end))?;
+        let mut cursors: Vec<_> = memtables.iter().map(|memtable| memtable.cursor()).collect();
+        cursors.iter_mut().for_each(|cursor| _ = cursor.seek(start, Trailer::FIRST));
+        let mut merging = InputMerger::new(cursors);
+        let (mut samples, mut until_sample) = (Vec::new(), spacing);
+        while let Some(top) = merging.top()
+            && end.is_none_or(|end| top.key() < end)
+        {
+            if until_sample == spacing {
+                // Only the last version counts, so that a hot key weighs no more than any other.
+                samples.pop_if(|sample: &mut Vec<u8>| sample == top.key());
+            }
+            until_sample -= 1;
+            if until_sample == 0 {
+                samples.push(top.key().to_vec());
+                until_sample = spacing;
+            }
+            collapse.push(top.key(), top.trailer(), top.value(), &mut outputs)?;
+            merging.advance()?;
+        }
+        collapse.finish(&mut outputs)?;
+        context.tables.metrics().write.expired.add(collapse.fate().expired);
+        Ok((outputs.finish_unsynced()?, samples))
+    }
+
+    fn begin_part(&self, tombstones: Fragments) -> Result<(Collapse<'a>, Outputs<'a>)> {
+        let Flush { context, memtables, .. } = *self;
+        let has_expiring = memtables.iter().any(|memtable| memtable.has_expiring());
+        // It must not outlive this call, because it keeps replaced tables on disk.
+        let version = has_expiring.then(|| context.set.version(context.keyspace)).transpose()?;
+        let runs = version.iter().flat_map(|version| version.runs());
+        let below = if has_expiring && context.is_fifo() && context.options.fold.is_none() {
+            OlderTables::searched(runs.clone().map(|run| &run.tables[..]), context.tables)
+        } else {
+            OlderTables::Unknown
+        };
+        let mut collapse =
+            Collapse::new(Stripes::new(&context.snapshots, context.visible), Arc::new(tombstones), below)
+                .with_hooks(None, context.options.fold.as_deref())
+                .for_job(context);
+        collapse.in_tables = Some(&*context.in_tables);
+        let segments = std::mem::take(&mut *std_lock(&self.segments));
+        let outputs = Outputs::new(context, 0, None, Splitter::never(), collapse.surviving_tombstones())?
+            .for_entries_that(|| has_expiring)?
+            .above(runs.map(|run| run.tables.totals()))
+            .adopting(segments, memtables)?
+            .without_syncs();
+        Ok((collapse, outputs))
+    }
 }
 
 /// The share of `samples` that tables have. `None` if a flush would wait for the device to learn that.

@@ -107,7 +107,7 @@ pub(crate) struct JobContext<'a> {
     pub(crate) stop: &'a AtomicBool,
     /// A merge calls this function periodically between entries, so that waiting flushes can run. An error ends the merge.
     pub(crate) between: Option<&'a Between<'a>>,
-    /// How many threads a merge may use.
+    /// How many threads the job may use.
     pub(crate) threads: usize,
     /// The limit of its rate, and a function that says whether it must ignore that for now.
     pub(crate) rate: Option<(&'a RateLimit, Box<IsUrgent<'a>>)>,

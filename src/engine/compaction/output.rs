@@ -20,7 +20,7 @@ use crate::fs::filename::FileName;
 use crate::hook::Collector;
 use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp, Totals};
 use crate::memtable::Memtable;
-use crate::tables::{NewFiles, NewTable, UnsyncedTable};
+use crate::tables::{NewFiles, NewTable};
 use crate::value_tables::{LONG, NewValues, OldValues};
 use crate::wal::ValueSegment;
 use esker_table::range_tombstone::Fragment;
@@ -234,12 +234,11 @@ impl<'a> Outputs<'a> {
         self.files.bytes_written()
     }
 
-    /// Ends the last table. Returns all tables, and a handle to the one that is not synced yet. The caller syncs that
-    /// table and the directory, together with the tables of other keyspaces.
-    pub(crate) fn finish_unsynced(mut self) -> Result<(Vec<AddedFile>, Vec<UnsyncedTable>)> {
+    /// Ends the last table of one part of a flush.
+    pub(crate) fn finish_unsynced(mut self) -> Result<NewFiles<'a>> {
         self.cut(None)?;
         self.new_values.as_mut().map_or(Ok(()), |values| values.close_adoptions(&mut self.files))?;
-        Ok((self.files.hand_over(), self.files.unsynced.take().unwrap_or_default()))
+        Ok(self.files)
     }
 
     /// Called before each new user key. Ends the current table if the splitter says so, or if the table's range tombstones have

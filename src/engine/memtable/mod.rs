@@ -246,6 +246,17 @@ impl Memtable {
         (share * entries.min(self.tree.max_keys()) as f64) as u64
     }
 
+    /// Ascending keys that divide a sealed memtable into at most `parts` parts, with similar numbers of keys.
+    pub(crate) fn borders(&self, parts: usize) -> Vec<&[u8]> {
+        /// Blocks differ in size by half, but their sums do not.
+        const BLOCKS_A_PART: usize = 256;
+        let spread = self.tree.spread((parts - 1) * BLOCKS_A_PART);
+        let nodes = (1..parts).filter_map(|part| spread.get(part * spread.len() / parts));
+        let mut borders = Vec::from_iter(nodes.map(|&node| self.arena.key(node)));
+        borders.dedup();
+        borders
+    }
+
     /// The deletes of keys that already had an entry here.
     pub(crate) fn later_deletes(&self) -> &versions::LaterDeletes {
         &self.tree.later_deletes.0

@@ -255,6 +255,22 @@ impl EntryTree {
         path.iter().fold(0.0, share).clamp(0.0, 1.0)
     }
 
+    /// Ascending entries at about even distances: at least `count`, or one for each leaf but the first. Nobody may insert meanwhile.
+    pub(super) fn spread(&self, count: usize) -> Vec<Node> {
+        let root = self.root.load(Ordering::Acquire);
+        let (mut level, mut slots) = (root >> 32, vec![root]);
+        let slots_of = |block| {
+            let words = self.arena.block(block);
+            let order = SlotOrder(words.order.load(Ordering::Acquire));
+            (0..order.count()).map(move |rank| words.slot(order.slot(rank)).load(Ordering::Acquire))
+        };
+        while level > 0 && slots.len() <= count {
+            slots = slots.into_iter().filter_map(Block::from_word).flat_map(slots_of).collect();
+            level -= 1;
+        }
+        slots.into_iter().filter_map(|slot| self.lower_bound(slot)).collect()
+    }
+
     /// Like [`position`](Self::position), and notes where the leaf hangs.
     #[inline]
     pub(super) fn position_below(&self, key: &[u8], trailer: Trailer, parent: &mut Parent) -> TreePosition {

@@ -11,8 +11,8 @@ use crate::{Error, Result};
 use esker_table::footer::{FOOTER_LEN, Footer};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{
-    BlockSource, LookupKey, Properties, RangeTombstone, ReadOptions, SeqNo, Slice, TableError, TableFormat,
-    TableReader, Trailer,
+    BlockSource, LookupKey, Properties, ReadOptions, SeqNo, Slice, TableError, TableFormat, TableReader,
+    Trailer,
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -246,23 +246,16 @@ impl Candidate {
         found.is_some_and(|found| is_pointer(found.trailer) && found.trailer.seqno() == seqno)
     }
 
-    /// Returns whether this table has a range delete over each part of `tombstone` that is at least as new.
+    /// The end of a range delete that covers `key`, and is at least as new as `seqno`.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
-    pub(crate) fn holds_range(&self, tombstone: &RangeTombstone) -> Result<bool> {
-        let Some(reader) = &self.reader else { return Ok(false) };
+    pub(crate) fn deleted_up_to(&self, key: &[u8], seqno: SeqNo) -> Result<Option<Vec<u8>>> {
+        let Some(reader) = &self.reader else { return Ok(None) };
         let all = reader.range_tombstones().map_err(|e| Error::table(&self.path, e))?;
-        // A flush omits the parts of a tombstone that a newer one hides from all readers.
-        let mut reached = tombstone.start.as_slice();
-        while reached < tombstone.end.as_slice() {
-            let is_new_enough = |own| self.seqno_override.unwrap_or(own) >= tombstone.seqno;
-            match all.span_at(reached).fragment {
-                Some(part) if part.newest(MAX_SEQNO).is_some_and(is_new_enough) => reached = &part.end,
-                _ => return Ok(false),
-            }
-        }
-        Ok(true)
+        let is_new_enough = |own| self.seqno_override.unwrap_or(own) >= seqno;
+        let part = all.span_at(key).fragment.filter(|part| part.newest(MAX_SEQNO).is_some_and(is_new_enough));
+        Ok(part.map(|part| part.end.clone()))
     }
 
     /// How many entries the table should have.

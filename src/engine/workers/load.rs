@@ -13,7 +13,7 @@ pub(crate) enum Lane {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     /// All background threads. If there are several, one only flushes.
-    threads: usize,
+    pub(super) threads: usize,
     in_l0: usize,
     deeper: usize,
 }

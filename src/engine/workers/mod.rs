@@ -46,6 +46,10 @@ pub(crate) struct Workers {
     cores: usize,
     /// The threads that are writing the tables of a flush.
     flushing: AtomicUsize,
+    /// How many threads a flush needs to keep up with the writers.
+    flush_demand: AtomicUsize,
+    /// The threads of the program that wait for a flush.
+    awaiting: AtomicUsize,
     load: Mutex<Load>,
     work: Mutex<Work>,
     changed: Condvar,
@@ -64,12 +68,22 @@ impl Drop for Taken<'_> {
     }
 }
 
-/// Counts a thread as flushing until it is dropped.
-pub(crate) struct Flushing<'a>(&'a AtomicUsize);
+/// Counts threads until it is dropped.
+pub(crate) struct Counted<'a> {
+    count: &'a AtomicUsize,
+    pub(crate) threads: usize,
+}
 
-impl Drop for Flushing<'_> {
+impl Counted<'_> {
+    fn new(count: &AtomicUsize, threads: usize) -> Counted<'_> {
+        count.fetch_add(threads, Ordering::Relaxed);
+        Counted { count, threads }
+    }
+}
+
+impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.count.fetch_sub(self.threads, Ordering::Relaxed);
     }
 }
 
@@ -113,6 +127,8 @@ impl Workers {
                 std::thread::available_parallelism().map_or(1, usize::from)
             },
             flushing: AtomicUsize::new(0),
+            flush_demand: AtomicUsize::new(1),
+            awaiting: AtomicUsize::new(0),
             load: Mutex::new(Load::new(threads)),
             work: Mutex::default(),
             changed: Condvar::new(),
@@ -142,9 +158,29 @@ impl Workers {
         self.load().busy() < self.cores_for_merges()
     }
 
-    pub(crate) fn begin_flush(&self) -> Flushing<'_> {
-        self.flushing.fetch_add(1, Ordering::Relaxed);
-        Flushing(&self.flushing)
+    /// Takes the threads for a flush.
+    pub(crate) fn begin_flush(&self) -> Counted<'_> {
+        let is_awaited = self.awaiting.load(Ordering::Relaxed) > 0;
+        let wanted = if is_awaited { self.cores } else { self.flush_demand.load(Ordering::Relaxed) };
+        Counted::new(&self.flushing, wanted.min(self.load().threads))
+    }
+
+    /// Lets flushes take all cores, until the result is dropped.
+    pub(crate) fn await_flush(&self) -> Counted<'_> {
+        Counted::new(&self.awaiting, 1)
+    }
+
+    /// Takes note that writers have added `written` bytes to memtables during a flush of `flushed` bytes. Beyond half, they are
+    /// slowed. Below a quarter, fewer threads will do, and these write larger tables.
+    pub(crate) fn note_flush(&self, flushed: u64, written: u64) {
+        let mut demand = self.flush_demand.load(Ordering::Relaxed);
+        if written > flushed / 2 {
+            demand *= 2;
+        } else if written < flushed / 4 {
+            demand -= 1;
+        }
+        self.flush_demand
+            .store(demand.clamp(1, self.cores_for_merges().min(self.load().threads)), Ordering::Relaxed);
     }
 
     /// Whether a flush runs on the core that merges leave to the program.
@@ -232,5 +268,16 @@ mod tests {
         assert!(!workers.has_spare_core() && workers.flush_has_last_core());
         drop(flush);
         assert!(!workers.flush_has_last_core());
+    }
+
+    #[test]
+    fn a_flush_has_the_threads_that_its_writers_need() {
+        let workers = Workers { cores: 6, ..Workers::new(Background::Threads, 7) };
+        let threads = [0, 90, 90, 90, 40, 10].map(|written| {
+            workers.note_flush(100, written);
+            workers.begin_flush().threads
+        });
+        let _awaited = workers.await_flush();
+        assert_eq!((threads, workers.begin_flush().threads), ([1, 2, 4, 5, 5, 4], 6));
     }
 }

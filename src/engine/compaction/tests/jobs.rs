@@ -514,7 +514,8 @@ fn what_a_format_cannot_hold_is_kept_beside_it() {
 
 #[test]
 fn tables_that_are_clipped_and_renumbered_are_merged_as_they_count() {
-    let mut store = Store::new(leveled(1500));
+    // Each flush must write one table.
+    let mut store = Store::new(leveled(1 << 20));
     for i in 0..100 {
         store.put(&format!("key{i:03}"), "old");
     }
@@ -523,6 +524,7 @@ fn tables_that_are_clipped_and_renumbered_are_merged_as_they_count() {
         store.put(&format!("key{i:03}"), "attached");
     }
     store.flush().unwrap();
+    store.options = leveled(1500);
     // The second table counts as newer than everything else, but only from key020 to key050.
     store.seqno += 1;
     let seqno = store.seqno;

@@ -341,6 +341,20 @@ impl Repair<'_> {
         Ok(false)
     }
 
+    /// Whether these tables together have a range delete over each part of `tombstone` that is at least as new. A flush
+    /// divides a tombstone among its tables, and omits the parts that a newer one hides from all readers.
+    fn hold_range(&self, numbers: &[u64], tombstone: &RangeTombstone) -> Result<bool> {
+        let mut reached = tombstone.start.clone();
+        while reached < tombstone.end {
+            let mut tables = numbers.iter().filter_map(|number| self.candidates.get(number));
+            match tables.find_map(|table| table.deleted_up_to(&reached, tombstone.seqno).transpose()) {
+                Some(end) => reached = end?,
+                None => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+
     /// Gives each table of a keyspace a run in L0. If their order cannot be restored, or if a table is damaged or the log has
     /// entries that no table holds, merges all tables into one new run instead. `losses` says whether `report_unusable` found
     /// lost tables.
@@ -390,7 +404,7 @@ impl Repair<'_> {
             }
         }
         for tombstone in tombstones {
-            if takes_all || !self.any_holds(numbers, |table| table.holds_range(&tombstone))? {
+            if takes_all || !self.hold_range(numbers, &tombstone)? {
                 rescued.1.push(tombstone);
             }
         }
