@@ -98,7 +98,7 @@ pub trait TableReader: Send + Sync {
         self.get(key, options)
     }
 
-    /// Asks the device for the data that a lookup of `key` will read, and does not wait for it. If tables are larger than memory,
+    /// Asks the device for the data that a lookup of `key` will read, and does not wait for it. If tables are not in memory,
     /// a caller with many keys calls this for each before the first lookup, so that their waits overlap. Does nothing by default.
     fn prefetch(&self, key: &LookupKey<'_>, options: &ReadOptions) {
         let _ = (key, options);

@@ -79,7 +79,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/fs",
-        "cgroup direct eviction filename interrupted lock_owner polling system < lazy_file quota reserve_file < held_file lending simulated \
+        "cgroup direct eviction filename interrupted lock_owner polling system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),

@@ -135,6 +135,7 @@ impl Env for LendingEnv {
         fn allocate(path: &Path, len: u64) -> io::Result<()>;
         fn is_linked(path: &Path) -> bool;
         fn memory_limit() -> Option<u64>;
+        fn are_reads_cold(reads: usize) -> bool;
         fn file_limit() -> Option<u64>;
         fn table_quota() -> Arc<TableQuota>;
         fn background() -> Background;

@@ -117,7 +117,7 @@ impl MappedFile {
             return false;
         }
         // For a long read the cost of a system call does not matter.
-        if len > READ_AHEAD_FROM {
+        if len > LONG_READ {
             return self.lies_in_memory(start, len);
         }
         let stretch = self.pages.size * STRETCH;
@@ -185,10 +185,8 @@ impl ByteSource for MappedFile {
         if self.is_in_memory(start, len) {
             return Ok(());
         }
-        if len > READ_AHEAD_FROM {
-            // One request for the whole range. Populating alone reads page by page.
-            let _ = map.advise_range(memmap2::Advice::WillNeed, start, len);
-        }
+        // One request for the whole range. Populating alone waits for each page in turn.
+        let _ = map.advise_range(memmap2::Advice::WillNeed, start, len);
         match map.advise_range(memmap2::Advice::PopulateRead, start, len) {
             // Linux before 5.14 does not know this advice. A failing device then raises a signal instead of an error.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
@@ -221,9 +219,9 @@ impl ByteSource for MappedFile {
     }
 }
 
-/// For ranges longer than this, `populate` first asks the kernel to read the whole range ahead.
+/// The pages of a longer range are checked anew at each read.
 #[cfg(target_os = "linux")]
-const READ_AHEAD_FROM: usize = 16 << 10;
+const LONG_READ: usize = 16 << 10;
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {

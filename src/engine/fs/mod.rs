@@ -6,6 +6,8 @@
 
 #[cfg(target_os = "linux")]
 mod cgroup;
+#[cfg(all(target_os = "linux", not(miri)))]
+mod cold_reads;
 #[cfg(target_os = "linux")]
 mod direct;
 mod eviction;
@@ -439,6 +441,13 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// of maps. An environment that wraps another returns the quota of that one.
     fn table_quota(&self) -> Arc<TableQuota> {
         TableQuota::of_process()
+    }
+
+    /// Whether the next `reads` lookups or seeks of the calling thread will probably wait for the device. If so, the store asks
+    /// for their blocks together. It always does that if its tables exceed [memory](Env::memory_limit). The default is `false`.
+    fn are_reads_cold(&self, reads: usize) -> bool {
+        let _ = reads;
+        false
     }
 
     /// How background work runs.

@@ -40,6 +40,19 @@ pub(crate) fn is_of_damage(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
+/// The bytes that the calling thread has had read from devices. Always 0 in a kernel without `CONFIG_TASK_IO_ACCOUNTING`.
+#[cfg(all(target_os = "linux", not(miri)))]
+pub(super) fn bytes_fetched_by_thread() -> u64 {
+    const BLOCK_BYTES: u64 = 512;
+    let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
+    // SAFETY: the pointer is to a local value. That consists of integers, so it is valid also if the call fails.
+    let usage = unsafe {
+        libc::getrusage(libc::RUSAGE_THREAD, usage.as_mut_ptr());
+        usage.assume_init()
+    };
+    u64::try_from(usage.ru_inblock).unwrap_or(0) * BLOCK_BYTES
+}
+
 /// Syncs a file by `how`, which is [`File::sync_all`] or [`File::sync_data`].
 ///
 /// On Apple's systems both use `F_FULLFSYNC`, because fsync(2) leaves the data in the drive's cache. SMB, WebDAV and others lack that

@@ -178,6 +178,7 @@ impl Env for Image {
         fn monotonic() -> Duration;
         fn free_space(dir: &Path) -> Option<u64>;
         fn memory_limit() -> Option<u64>;
+        fn are_reads_cold(reads: usize) -> bool;
         fn file_limit() -> Option<u64>;
         fn table_quota() -> Arc<TableQuota>;
         fn background() -> Background;

@@ -158,7 +158,7 @@ impl ReadState {
         let mut wanted = Vec::with_capacity(keys.len().min(AHEAD));
         for part in order.chunks(AHEAD) {
             wanted.extend(part.iter().map(|&i| (i, LookupKey::new(keys[i].as_ref(), point.seqno))));
-            if part.len() > 1 && self.is_larger_than_memory() {
+            if part.len() > 1 && self.is_cold(part.len()) {
                 wanted.iter().for_each(|(_, key)| self.prefetch(key, options));
             }
             for (i, key) in wanted.drain(..) {
@@ -179,7 +179,11 @@ impl ReadState {
             if !table.may_contain(key.hash).unwrap_or(true) {
                 continue;
             }
-            let cached = self.cache.blocks().cached_pair(&table, key);
+            let cached = if self.is_larger_than_memory() {
+                self.cache.blocks().cached_pair(&table, key)
+            } else {
+                None
+            };
             let is_cached = cached.is_some();
             let found = match cached {
                 Some(None) => continue,

@@ -138,7 +138,7 @@ impl MergeCursor {
 
     /// Asks the device for the blocks of all runs together, and sets their tolls. Returns whether there are tolls.
     fn prepare_seek(&mut self, key: &[u8], state: &ReadState) -> bool {
-        if state.is_larger_than_memory() {
+        if state.is_cold(1) {
             // The seek reads the newest run at once.
             self.runs().skip(1).for_each(|run| run.prefetch(key));
         }

@@ -215,6 +215,12 @@ impl ReadState {
         self.cache.read_mode().is_pread()
     }
 
+    /// Whether the next `reads` of this thread will probably wait for the device.
+    #[inline]
+    pub(super) fn is_cold(&self, reads: usize) -> bool {
+        self.is_larger_than_memory() || self.cache.env().are_reads_cold(reads)
+    }
+
     /// Counts a seek in several runs. Returns the toll that it must pay, if it is in the sample.
     #[inline]
     pub(super) fn count_seek(&self) -> Option<Toll> {

@@ -286,6 +286,10 @@ impl Env for DirHandleEnv {
         LocalEnv.memory_limit()
     }
 
+    fn are_reads_cold(&self, reads: usize) -> bool {
+        LocalEnv.are_reads_cold(reads)
+    }
+
     fn file_limit(&self) -> Option<u64> {
         LocalEnv.file_limit()
     }

@@ -155,6 +155,11 @@ impl Env for LocalEnv {
         let _ = rustix::process::nice(i32::from(niceness));
     }
 
+    #[cfg(all(target_os = "linux", not(miri)))]
+    fn are_reads_cold(&self, reads: usize) -> bool {
+        super::cold_reads::are_cold(reads)
+    }
+
     fn free_space(&self, dir: &Path) -> Option<u64> {
         system::free_space(or_here(dir))
     }

@@ -108,6 +108,9 @@ impl Env for ResolvedEnv {
     fn memory_limit(&self) -> Option<u64> {
         LocalEnv.memory_limit()
     }
+    fn are_reads_cold(&self, reads: usize) -> bool {
+        LocalEnv.are_reads_cold(reads)
+    }
     fn file_limit(&self) -> Option<u64> {
         LocalEnv.file_limit()
     }
