@@ -31,7 +31,7 @@
 
 #![allow(unsafe_code)]
 
-use crate::sync::{AtomicPtr, Ordering, yield_now};
+use crate::sync::{AtomicPtr, Ordering, order, yield_now};
 use std::sync::Arc;
 
 /// How many readers can announce at the same time. Further readers yield until a slot is free.
@@ -193,14 +193,6 @@ fn first_slot() -> usize {
 #[cfg(loom)]
 fn first_slot() -> usize {
     0
-}
-
-/// Does nothing in a normal build, because the accesses around it are sequentially consistent. The model checker `loom`
-/// treats such accesses only as acquire and release, so it needs a fence here.
-#[inline]
-fn order() {
-    #[cfg(loom)]
-    crate::sync::fence(Ordering::SeqCst);
 }
 
 #[cfg(all(test, not(loom)))]

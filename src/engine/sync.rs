@@ -23,8 +23,16 @@ pub(crate) use std::thread::yield_now;
 /// reload the line whenever another processor writes the value. The alignment covers two lines, because some
 /// processors load them in pairs.
 #[repr(align(128))]
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Apart<T>(pub(crate) T);
+
+/// Does nothing in a normal build, because the accesses around it are sequentially consistent. The model checker `loom`
+/// treats such accesses only as acquire and release, so it needs a fence here.
+#[inline]
+pub(crate) fn order() {
+    #[cfg(loom)]
+    fence(Ordering::SeqCst);
+}
 
 /// Locks a mutex and ignores poisoning. The data is consistent even if a thread panicked while it held the lock. The engine never
 /// calls user code, or anything else that can panic, while an invariant is broken.

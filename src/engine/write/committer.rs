@@ -217,7 +217,7 @@ impl Committer {
             watches = self.note_unlogged(&mut state, ops, first_seqno);
             (0, false)
         };
-        let ticket = self.publish.ticket(last_seqno);
+        let ticket = Ticket { after: first_seqno - 1, last_seqno };
         if state.active_bytes >= self.limits.memtable_bytes {
             self.seal_largest(&mut state);
         }
@@ -345,12 +345,13 @@ impl Committer {
     /// may be ahead of the store. Writers must be paused.
     pub(crate) fn allocate_seqnos(&self, skipped: SeqNo, count: u64) -> (SeqNo, Ticket) {
         let mut state = lock(&self.state);
-        let seqno = skipped.max(state.next_seqno - 1) + count;
+        let after = state.next_seqno - 1;
+        let seqno = skipped.max(after) + count;
         state.next_seqno = seqno + 1;
         // The list of recent writes would lack the ingested keys. Drop the list, so that conflict checks search the tables.
         state.recent = None;
         state.searches.note_bypass();
-        (seqno, self.publish.ticket(seqno))
+        (seqno, Ticket { after, last_seqno: seqno })
     }
 }
 

@@ -1,68 +1,63 @@
 //! [`PublishQueue`]: makes writes visible in sequence number order, although they are inserted in parallel.
 
-use crate::sync::{AtomicU64, Condvar, Mutex, MutexGuard, Ordering, lock, wait};
+use crate::sync::{AtomicU64, AtomicUsize, Condvar, Mutex, Ordering, lock, order, wait};
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Instant;
 
-/// How many tickets the queue can hold, counted from the oldest unpublished one.
-#[cfg(not(loom))]
-const RING: usize = 64;
-#[cfg(loom)]
-const RING: usize = 2;
-
-/// How many times a writer polls for its write to become visible before it goes to sleep.
-#[cfg(not(loom))]
-const SPINS: usize = 64;
-#[cfg(loom)]
-const SPINS: usize = 0;
+/// Before it sleeps, a writer polls this often for each entry that is ahead of it, up to `MOST_SPINS`. An insert takes less time
+/// than going to sleep.
+const SPINS_AN_ENTRY: u64 = 256;
+const MOST_SPINS: u64 = if cfg!(loom) { 0 } else { 2048 };
 
 /// The position of a write in the [`PublishQueue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "a ticket that is never published stops all writes behind it"]
 pub(crate) struct Ticket {
-    turn: u64,
+    /// The last sequence number of the write before it.
+    pub(super) after: SeqNo,
     pub(crate) last_seqno: SeqNo,
 }
 
 /// Makes writes visible in the order of their sequence numbers.
 ///
-/// Writers take their tickets under the commit lock, in the order of their sequence numbers. They then insert in parallel
-/// and finish in any order. A write becomes visible when it and all earlier writes are inserted. The writer that
-/// completes such a prefix publishes all writes in it.
+/// Writers take their tickets under the commit lock. They then insert in parallel and finish in any order. A writer that finds
+/// the write before it visible publishes its own, without a lock. Any other polls for a moment, and then leaves its ticket
+/// and sleeps. The writer before it publishes that ticket too, and wakes it.
 ///
 /// ```text
-///   ticket       4    5    6    7    8         ticket 5 finishes: 5, 6 and 7 are published by that writer,
-///   inserted     ✓    ·    ✓    ✓    ·         `visible` jumps to the last sequence number of 7,
-///   published    ✓                             and the writers of 6 and 7 are woken if they wait already
+///   ticket       4    5    6    7    8    9     5 finishes: that writer publishes 5, 6 and 7,
+///   inserted     ✓    ·    ✓    ✓    ·    ✓     and wakes the writers of 6 and 7, but not that of 9
+///   published    ✓
 /// ```
 ///
 /// Invariants:
-/// - `visible` only grows, and only under the lock.
+/// - Only the holder of the ticket that follows `visible` changes it. A ticket that was left belongs to the holder of the lock.
 /// - When `visible` is `s`, every entry up to `s` is in its memtable, and a thread that has read `s` from `visible`
 ///   sees these entries (release and acquire).
+/// - A writer stores `visible`, and then loads `waiting`. A sleeper does the opposite. All four accesses are sequentially
+///   consistent, so at least one of the two threads sees the other.
 /// - Every ticket must be published. Otherwise all later writes wait forever.
-///
-/// If a ticket is [`RING`] or more ahead of the oldest unpublished one, its writer must wait before it can record its
-/// insert.
+#[repr(align(128))]
 pub(crate) struct PublishQueue {
     visible: AtomicU64,
-    /// The `turn` of the next ticket. Turns number the tickets consecutively from 0. Written under the commit lock only.
-    next: AtomicU64,
-    state: Mutex<PublishState>,
+    /// The number of `sleepers`. Written under their lock.
+    waiting: AtomicUsize,
+    /// The number of writers among them. Only a hint for polling, so loom need not model it.
+    late: std::sync::atomic::AtomicUsize,
+    sleepers: Mutex<Sleepers>,
+    /// Wakes the readers of change feeds.
     published: Condvar,
 }
 
-struct PublishState {
-    /// The number (`turn`) of the oldest unpublished ticket.
-    turn: u64,
-    /// A ring of the tickets whose writes are inserted but not yet published. Slot `turn % RING` holds the ticket's last
-    /// sequence number. An empty slot holds 0.
-    inserted: [SeqNo; RING],
-    /// The number of sleeping threads, which are writers and change feed readers, and of `tasks`.
-    waiting: usize,
+#[derive(Default)]
+struct Sleepers {
+    /// The tickets that were left, by their `after`. Each has its last sequence number, and wakes its writer.
+    writers: BTreeMap<SeqNo, (SeqNo, Arc<Condvar>)>,
+    /// The number of threads that wait for a change feed.
+    readers: usize,
     /// The tasks that await the next write, by the ids of their feeds.
     tasks: BTreeMap<u64, Waker>,
 }
@@ -72,13 +67,9 @@ impl PublishQueue {
     pub(crate) fn new(visible: SeqNo) -> PublishQueue {
         PublishQueue {
             visible: AtomicU64::new(visible),
-            next: AtomicU64::new(0),
-            state: Mutex::new(PublishState {
-                turn: 0,
-                inserted: [0; RING],
-                waiting: 0,
-                tasks: BTreeMap::new(),
-            }),
+            waiting: AtomicUsize::new(0),
+            late: 0.into(),
+            sleepers: Mutex::new(Sleepers::default()),
             published: Condvar::new(),
         }
     }
@@ -89,44 +80,83 @@ impl PublishQueue {
         self.visible.load(Ordering::Acquire)
     }
 
-    /// Issues the ticket for a write whose last sequence number is `last_seqno`. Must be called under the commit lock,
-    /// right after the sequence numbers were assigned, so that `last_seqno` grows from ticket to ticket.
-    pub(crate) fn ticket(&self, last_seqno: SeqNo) -> Ticket {
-        let turn = self.next.load(Ordering::Relaxed);
-        self.next.store(turn + 1, Ordering::Relaxed);
-        Ticket { turn, last_seqno }
-    }
-
     /// Records that the ticket's entries are inserted. Returns when they are visible.
+    #[inline]
     pub(crate) fn publish(&self, ticket: Ticket) {
-        let mut state = lock(&self.state);
-        if ticket.turn != state.turn {
-            self.publish_later(state, ticket);
+        // A ticket without sequence numbers has the same place as the next one.
+        if ticket.after == ticket.last_seqno {
             return;
         }
-        let mut visible = ticket.last_seqno;
-        state.turn += 1;
-        loop {
-            let index = state.turn as usize % RING;
-            let next = std::mem::take(&mut state.inserted[index]);
-            if next == 0 {
-                break;
-            }
-            visible = next;
-            state.turn += 1;
+        let ahead = ticket.after - self.visible();
+        if ahead > 0 && !self.wait_for_turn(ticket, ahead) {
+            return;
         }
-        self.visible.store(visible, Ordering::Release);
-        if state.waiting > 0 {
-            self.wake_all(state);
+        self.visible.store(ticket.last_seqno, Ordering::SeqCst);
+        order();
+        if self.waiting.load(Ordering::SeqCst) > 0 {
+            self.wake();
         }
     }
 
+    /// Waits until the entries `ahead` of `ticket` are visible. Returns `false` if another thread has published the ticket.
+    #[cold]
+    fn wait_for_turn(&self, ticket: Ticket, ahead: u64) -> bool {
+        // If others have polled in vain, a writer ahead of them has probably lost its core.
+        if self.late.load(Ordering::Relaxed) == 0 {
+            for _ in 0..ahead.saturating_mul(SPINS_AN_ENTRY).min(MOST_SPINS) {
+                if self.visible() == ticket.after {
+                    return true;
+                }
+                std::hint::spin_loop();
+            }
+        }
+        let woken = Arc::new(Condvar::new());
+        let mut sleepers = lock(&self.sleepers);
+        sleepers.writers.insert(ticket.after, (ticket.last_seqno, woken.clone()));
+        if self.announce(&sleepers) == ticket.after {
+            sleepers.writers.remove(&ticket.after);
+            self.count(&sleepers);
+            return true;
+        }
+        while sleepers.writers.contains_key(&ticket.after) {
+            sleepers = wait(&woken, sleepers);
+        }
+        false
+    }
+
+    fn count(&self, sleepers: &Sleepers) {
+        self.late.store(sleepers.writers.len(), Ordering::Relaxed);
+        self.waiting
+            .store(sleepers.writers.len() + sleepers.readers + sleepers.tasks.len(), Ordering::SeqCst);
+    }
+
+    /// Tells writers of a new sleeper. Returns `visible`: each write after that sees the sleeper.
+    fn announce(&self, sleepers: &Sleepers) -> SeqNo {
+        self.count(sleepers);
+        order();
+        self.visible.load(Ordering::SeqCst)
+    }
+
+    /// Publishes the tickets that were left and are next, and wakes their writers. Also wakes the feeds, so that they check their
+    /// conditions again. They check under the lock, so no wake-up is lost between a check and the sleep.
     #[inline(never)]
-    fn wake_all(&self, mut state: MutexGuard<'_, PublishState>) {
-        let tasks = std::mem::take(&mut state.tasks);
-        state.waiting -= tasks.len();
-        drop(state);
-        self.published.notify_all();
+    pub(crate) fn wake(&self) {
+        let (mut sleepers, mut writers) = (lock(&self.sleepers), Vec::new());
+        let mut visible = self.visible();
+        while let Some((last_seqno, writer)) = sleepers.writers.remove(&visible) {
+            visible = last_seqno;
+            writers.push(writer);
+        }
+        if !writers.is_empty() {
+            self.visible.store(visible, Ordering::SeqCst);
+        }
+        let (tasks, has_readers) = (std::mem::take(&mut sleepers.tasks), sleepers.readers > 0);
+        self.count(&sleepers);
+        drop(sleepers);
+        writers.iter().for_each(|writer| writer.notify_one());
+        if has_readers {
+            self.published.notify_all();
+        }
         tasks.into_values().for_each(Waker::wake);
     }
 
@@ -137,76 +167,42 @@ impl PublishQueue {
         (feed, task): (u64, &Waker),
         has_ended: impl Fn() -> bool,
     ) -> Poll<()> {
-        let mut state = lock(&self.state);
-        if self.visible() >= seqno || has_ended() {
-            return Poll::Ready(());
-        }
-        let replaced = state.tasks.insert(feed, task.clone());
-        state.waiting += usize::from(replaced.is_none());
+        let mut sleepers = lock(&self.sleepers);
+        let _replaced = sleepers.tasks.insert(feed, task.clone());
+        let is_ready = self.announce(&sleepers) >= seqno || has_ended();
         // Dropping a task may run any code.
-        drop(state);
-        Poll::Pending
+        drop(sleepers);
+        if !is_ready {
+            return Poll::Pending;
+        }
+        self.forget(feed);
+        Poll::Ready(())
     }
 
-    /// Drops the task of a feed that has ended.
+    /// Drops the task of a feed.
     pub(crate) fn forget(&self, feed: u64) {
-        let mut state = lock(&self.state);
-        let task = state.tasks.remove(&feed);
-        state.waiting -= usize::from(task.is_some());
-        drop(state);
+        let mut sleepers = lock(&self.sleepers);
+        let _task = sleepers.tasks.remove(&feed);
+        self.count(&sleepers);
+        drop(sleepers);
     }
 
     /// Sleeps until `seqno` is visible, the deadline passes, or `has_ended` returns true. A thread that makes `has_ended`
     /// true must call [`wake`](PublishQueue::wake) afterwards.
     pub(crate) fn wait_for(&self, seqno: SeqNo, deadline: Option<Instant>, has_ended: impl Fn() -> bool) {
-        let mut state = lock(&self.state);
-        state.waiting += 1;
-        while self.visible() < seqno && !has_ended() {
-            state = match deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
-                None => wait(&self.published, state),
+        let mut sleepers = lock(&self.sleepers);
+        sleepers.readers += 1;
+        while self.announce(&sleepers) < seqno && !has_ended() {
+            sleepers = match deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
+                None => wait(&self.published, sleepers),
                 Some(left) if left.is_zero() => break,
                 Some(left) => {
-                    self.published.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0
+                    self.published.wait_timeout(sleepers, left).unwrap_or_else(PoisonError::into_inner).0
                 }
             };
         }
-        state.waiting -= 1;
-    }
-
-    /// Wakes the threads in [`wait_for`](PublishQueue::wait_for), so that they check their conditions again. Takes the lock
-    /// first, because they check under that lock. Without it, a wake-up between a check and the sleep would be lost.
-    pub(crate) fn wake(&self) {
-        self.wake_all(lock(&self.state));
-    }
-
-    /// Handles a write that finished before an earlier one. Records the insert, and waits until an earlier writer publishes it.
-    #[cold]
-    fn publish_later(&self, mut state: MutexGuard<'_, PublishState>, ticket: Ticket) {
-        state.waiting += 1;
-        while ticket.turn - state.turn >= RING as u64 {
-            state = wait(&self.published, state);
-        }
-        state.waiting -= 1;
-        if ticket.turn == state.turn {
-            drop(state);
-            self.publish(ticket);
-            return;
-        }
-        state.inserted[ticket.turn as usize % RING] = ticket.last_seqno;
-        drop(state);
-        // An insert takes less time than going to sleep, so the earlier writers often finish before this one would sleep.
-        for _ in 0..SPINS {
-            if self.visible() >= ticket.last_seqno {
-                return;
-            }
-            std::hint::spin_loop();
-        }
-        let mut state = lock(&self.state);
-        state.waiting += 1;
-        while state.turn <= ticket.turn {
-            state = wait(&self.published, state);
-        }
-        state.waiting -= 1;
+        sleepers.readers -= 1;
+        self.count(&sleepers);
     }
 }
 
@@ -220,8 +216,8 @@ mod tests {
     fn a_single_writer_is_visible_at_once() {
         let queue = PublishQueue::new(7);
         assert_eq!(queue.visible(), 7);
-        for seqno in [8, 20, 21] {
-            queue.publish(queue.ticket(seqno));
+        for seqno in [8, 20, 20, 21] {
+            queue.publish(Ticket { after: queue.visible(), last_seqno: seqno });
             assert_eq!(queue.visible(), seqno);
         }
     }
@@ -241,7 +237,7 @@ mod tests {
                         let (ticket, seqno) = {
                             let mut next = lock(&commit);
                             *next += 1;
-                            (queue.ticket(*next), *next)
+                            (Ticket { after: *next - 1, last_seqno: *next }, *next)
                         };
                         inserted[seqno as usize].store(true, Ordering::Relaxed);
                         queue.publish(ticket);
@@ -268,16 +264,16 @@ mod tests {
     }
 
     #[test]
-    fn more_writers_than_the_ring_holds_all_get_through() {
+    fn writers_that_finish_in_reverse_all_get_through() {
         let queue = PublishQueue::new(0);
-        let tickets: Vec<Ticket> = (1..=3 * RING as u64).map(|seqno| queue.ticket(seqno)).collect();
+        let tickets: Vec<Ticket> = (0..192).map(|after| Ticket { after, last_seqno: after + 1 }).collect();
         thread::scope(|scope| {
             let queue = &queue;
             for &ticket in tickets.iter().rev() {
                 scope.spawn(move || queue.publish(ticket));
             }
         });
-        assert_eq!(queue.visible(), 3 * RING as u64);
+        assert_eq!(queue.visible(), 192);
     }
 }
 
@@ -304,7 +300,7 @@ mod loom_tests {
             let (ticket, seqno) = {
                 let mut next = lock(&self.commit);
                 *next += 1;
-                (self.queue.ticket(*next), *next)
+                (Ticket { after: *next - 1, last_seqno: *next }, *next)
             };
             self.inserted[seqno as usize].store(true, Ordering::Relaxed);
             self.queue.publish(ticket);
@@ -370,7 +366,7 @@ mod loom_tests {
         });
     }
 
-    /// With a ring of two, the third writer may have to wait before it can record its insert.
+    /// A writer may publish a ticket that was left, while the next one is being left.
     #[test]
     fn loom_three_writers() {
         model(4, 3, false);
