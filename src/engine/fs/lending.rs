@@ -196,6 +196,10 @@ impl WritableFile for Borrower {
         self.file.append(bytes).or_else(|error| self.append_again(bytes, error))
     }
 
+    fn prepare(&self) {
+        self.file.prepare();
+    }
+
     fn appends_again(&self) -> bool {
         self.file.appends_again()
     }

@@ -12,6 +12,9 @@
 //!                         start              len          room ends     mapped, and never touched
 //! ```
 //!
+//! Making pages ready takes far longer than filling them. So one thread [prepares](WritableFile::prepare) the next pages
+//! while others append to those that are ready.
+//!
 //! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory is locked. Nobody
 //! else maps the file. The engine never reads through the map: readers of a log use pread. The engine touches nothing after the
 //! zeros, and unmaps the file before it shortens it.
@@ -28,12 +31,14 @@
 
 use super::WritableFile;
 use super::local_file::write_zeros;
-use crate::sync::std_lock;
-use memmap2::{MmapMut, MmapOptions, UncheckedAdvice};
+use crate::sync::{std_lock, std_try_lock};
+use memmap2::{MmapOptions, MmapRaw, UncheckedAdvice};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
+use std::sync::atomic::AtomicPtr;
 
 /// The size of the *window*, the part of the file that is mapped at one time. Mapping and unmapping take a process-wide lock that
 /// other threads may need, so they should be rare.
@@ -60,6 +65,8 @@ const ALIGN: u64 = 4096;
 #[derive(Debug)]
 pub(super) struct MappedLog {
     file: File,
+    /// Owns the map of the window. Held for any change of the window, and of the file beyond the ready pages. Taken before `end`.
+    beyond: Mutex<Option<MmapRaw>>,
     end: Mutex<AppendState>,
 }
 
@@ -75,6 +82,8 @@ struct AppendState {
     window: Option<MapWindow>,
     /// Whether the map is disabled, so that system calls write all further records.
     is_plain: bool,
+    /// Whether the last record was meant for the map.
+    uses_map: bool,
     /// How much is mapped at once, a multiple of [`STEP`].
     mapped: usize,
 }
@@ -82,24 +91,38 @@ struct AppendState {
 #[derive(Debug)]
 struct MapWindow {
     start: u64,
-    map: MmapMut,
+    /// The first byte of the map. A window is dropped before its map.
+    base: AtomicPtr<u8>,
     /// How many bytes at the start of the map are backed by the file and safe to write.
     ready: usize,
     /// The pages before this offset in the map were released.
     left: usize,
 }
 
-impl MapWindow {
-    /// Releases the pages before `at`, if there are enough of them. Their content stays in the file.
-    fn leave(&mut self, at: usize) {
-        let at = at - at % ALIGN as usize;
-        if at < self.left + PIECE {
-            return;
+/// The work that makes the next pages of a window ready.
+struct Step {
+    /// The part of the file that lacks zeros.
+    zeros: Range<u64>,
+    /// The part of the map that becomes ready, and the part that is released.
+    ahead: Range<usize>,
+    behind: Range<usize>,
+}
+
+impl Step {
+    fn run(&self, file: &File, map: &MmapRaw) -> io::Result<()> {
+        let Step { zeros, ahead, behind } = self;
+        if !behind.is_empty() {
+            // SAFETY: the map is shared and backed by its file, so released pages lose nothing.
+            let _ =
+                unsafe { map.unchecked_advise_range(UncheckedAdvice::DontNeed, behind.start, behind.len()) };
         }
-        // SAFETY: the map is shared and backed by its file, so released pages lose nothing.
-        let _ =
-            unsafe { self.map.unchecked_advise_range(UncheckedAdvice::DontNeed, self.left, at - self.left) };
-        self.left = at;
+        write_zeros(file, zeros.start, zeros.end)?;
+        match map.advise_range(memmap2::Advice::PopulateWrite, ahead.start, ahead.len()) {
+            // Linux before 5.14 does not know this advice. A failing device then raises a signal instead of an
+            // error.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+            populated => populated,
+        }
     }
 }
 
@@ -112,8 +135,21 @@ impl MappedLog {
     /// Like [`new`](Self::new), with `mapped` bytes in a window.
     fn with_window(file: File, mapped: usize) -> MappedLog {
         let is_plain = super::system::copies_on_write(&file);
-        let end = AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain, mapped };
-        MappedLog { file, end: Mutex::new(end) }
+        let end =
+            AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain, uses_map: false, mapped };
+        MappedLog { file, beyond: Mutex::default(), end: Mutex::new(end) }
+    }
+
+    /// Appends `bytes` if they are meant for the map, and its ready part has room for them.
+    #[inline]
+    fn append_if_ready(&self, bytes: &[u8]) -> bool {
+        let end = &mut *std_lock(&self.end);
+        end.uses_map = bytes.len() < LONG && end.is_seldom_synced();
+        let is_ready = end.uses_map && end.ready_bytes() >= bytes.len();
+        if is_ready {
+            end.lay(bytes);
+        }
+        is_ready
     }
 }
 
@@ -125,14 +161,21 @@ impl AppendState {
         self.len - self.synced >= SELDOM
     }
 
+    /// How many more bytes the ready part of the map takes.
+    #[inline]
+    fn ready_bytes(&self) -> usize {
+        let ready_end = self.window.as_ref().map_or(0, |window| window.start + window.ready as u64);
+        ready_end.saturating_sub(self.len) as usize
+    }
+
     /// Copies as much of `bytes` as fits into the ready part of the map. Returns the number of bytes copied.
     #[inline]
     fn lay(&mut self, bytes: &[u8]) -> usize {
-        let Some(window) = &mut self.window else { return 0 };
-        let at = usize::try_from(self.len - window.start).unwrap_or(usize::MAX);
-        let n = bytes.len().min(window.ready.saturating_sub(at));
-        if n > 0 {
-            window.map[at..at + n].copy_from_slice(&bytes[..n]);
+        let n = bytes.len().min(self.ready_bytes());
+        if let Some(window) = self.window.as_mut().filter(|_| n > 0) {
+            let at = (self.len - window.start) as usize;
+            // SAFETY: these `n` bytes lie in the ready part of the map, which only the holder of this state touches.
+            unsafe { window.base.get_mut().add(at).copy_from_nonoverlapping(bytes.as_ptr(), n) };
             self.len += n as u64;
         }
         n
@@ -140,45 +183,56 @@ impl AppendState {
 
     /// Prepares the next [`STEP`] bytes of the window. Maps the next window first if this one is full.
     #[cold]
-    fn make_ready(&mut self, file: &File) -> io::Result<()> {
+    fn make_ready(&mut self, file: &File, map: &mut Option<MmapRaw>) -> io::Result<()> {
         let is_behind = |window: &MapWindow| self.len >= window.start + self.mapped as u64;
         if self.window.as_ref().is_none_or(is_behind) {
             let start = self.len - self.len % ALIGN;
             self.window = None;
-            // SAFETY: nobody else maps or shortens the file; see the head of this file.
-            let map = unsafe { MmapOptions::new().offset(start).len(self.mapped).map_mut(file)? };
+            let map = map.insert(MmapOptions::new().offset(start).len(self.mapped).map_raw(file)?);
             // With this advice, the system does not keep a page in memory just because it was touched.
             let _ = map.advise(memmap2::Advice::Sequential);
-            self.window = Some(MapWindow { start, map, ready: 0, left: 0 });
+            self.window = Some(MapWindow { start, base: map.as_mut_ptr().into(), ready: 0, left: 0 });
         }
-        let Some(window) = &mut self.window else { return Ok(()) };
-        // A long record may have passed the end of the prepared part.
-        let at = usize::try_from(self.len - window.start).unwrap_or(self.mapped);
-        let ready = ((at / STEP + 1) * STEP).min(self.mapped);
-        window.leave(at);
-        let end = window.start + ready as u64;
-        write_zeros(file, self.room_end.max(self.len), end)?;
-        self.room_end = self.room_end.max(end);
-        // The part that a long record covered is never touched.
-        let from = window.ready.max(at - at % ALIGN as usize);
-        match window.map.advise_range(memmap2::Advice::PopulateWrite, from, ready - from) {
-            // Linux before 5.14 does not know this advice. A failing device then raises a signal instead of an
-            // error.
-            Err(error) if error.kind() != io::ErrorKind::InvalidInput => return Err(error),
-            _ => window.ready = ready,
+        let (Some(step), Some(map)) = (self.next_step(), map) else { return Ok(()) };
+        step.run(file, map).map(|()| self.note_done(&step))
+    }
+
+    /// `None` if the window has no further pages.
+    fn next_step(&self) -> Option<Step> {
+        let window = self.window.as_ref()?;
+        let at = usize::try_from(self.len - window.start).ok()?;
+        let page = at - at % ALIGN as usize;
+        // A long record may have passed the ready part. What it has covered is never touched.
+        let from = window.ready.max(page);
+        let ready = (from / STEP + 1) * STEP;
+        let left = if page >= window.left + PIECE { page } else { window.left };
+        (ready <= self.mapped).then(|| Step {
+            zeros: self.room_end.max(self.len)..window.start + ready as u64,
+            ahead: from..ready,
+            behind: window.left..left,
+        })
+    }
+
+    fn note_done(&mut self, step: &Step) {
+        self.room_end = self.room_end.max(step.zeros.end);
+        if let Some(window) = &mut self.window {
+            (window.ready, window.left) = (step.ahead.end, step.behind.end);
         }
-        Ok(())
     }
 }
 
 impl WritableFile for MappedLog {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        if self.append_if_ready(bytes) {
+            return Ok(());
+        }
+        let map = &mut *std_lock(&self.beyond);
         let end = &mut *std_lock(&self.end);
         let mut rest = bytes;
-        if bytes.len() < LONG && end.is_seldom_synced() {
+        if end.uses_map {
             rest = &rest[end.lay(rest)..];
             while !rest.is_empty() && !end.is_plain {
-                match end.make_ready(&self.file) {
+                match end.make_ready(&self.file, map) {
                     Ok(()) => rest = &rest[end.lay(rest)..],
                     Err(_) => (end.is_plain, end.window) = (true, None),
                 }
@@ -200,6 +254,18 @@ impl WritableFile for MappedLog {
         Ok(())
     }
 
+    fn prepare(&self) {
+        let Some(beyond) = std_try_lock(&self.beyond) else { return };
+        let Some(map) = &*beyond else { return };
+        let end = std_lock(&self.end);
+        let Some(step) = end.next_step().filter(|_| end.uses_map && end.ready_bytes() < STEP) else { return };
+        drop(end);
+        // After a failure, the append that needs the pages tries again.
+        if step.run(&self.file, map).is_ok() {
+            std_lock(&self.end).note_done(&step);
+        }
+    }
+
     fn appends_again(&self) -> bool {
         true
     }
@@ -213,6 +279,7 @@ impl WritableFile for MappedLog {
     }
 
     fn reserve(&self, from: u64, to: u64) -> io::Result<()> {
+        let _beyond = std_lock(&self.beyond);
         let end = &mut *std_lock(&self.end);
         let from = from.max(end.room_end);
         write_zeros(&self.file, from, to)?;
@@ -221,14 +288,15 @@ impl WritableFile for MappedLog {
     }
 
     fn take_back(&self, to: u64) -> io::Result<()> {
-        let window = {
+        let mut map = std_lock(&self.beyond);
+        {
             let end = &mut *std_lock(&self.end);
             end.is_plain = true;
-            end.window.take()
-        };
-        // Unmap before shortening. Do both without the lock: syncs need the lock, and the file system may wait for the
+            end.window = None;
+        }
+        // Unmap before shortening. Do both without `end`: syncs need that lock, and the file system may wait for the
         // device here.
-        drop(window);
+        *map = None;
         self.file.set_len(to)?;
         let end = &mut *std_lock(&self.end);
         (end.len, end.room_end, end.synced) = (to, to, end.synced.min(to));
@@ -308,5 +376,24 @@ mod tests {
             log.append(b"record").unwrap();
         }
         assert!(fs::read(&path).unwrap() == b"record".repeat(records));
+    }
+
+    #[test]
+    fn pages_that_another_thread_prepares_overwrite_no_record() {
+        let ((_dir, path, log), mut random) = (log(), Random::new(7));
+        let length = |number| 1 + random.below(if number % 20 == 0 { 200_000 } else { 3000 }) as usize;
+        let records = Vec::from_iter((0..3000).map(length).map(|len| vec![len as u8 | 1; len]));
+        let expected = records.concat();
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                records.iter().for_each(|record| log.append(record).unwrap());
+                log.take_back(expected.len() as u64).unwrap();
+            });
+            while !writer.is_finished() {
+                log.prepare();
+            }
+        });
+        log.prepare();
+        assert!(fs::read(&path).unwrap() == expected);
     }
 }

@@ -131,6 +131,10 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. The file may then end with a part of the bytes.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
 
+    /// Does work that later appends would otherwise do. It may run during any other call. A log calls it for every 32 KiB, while
+    /// other threads can append. The default does nothing.
+    fn prepare(&self) {}
+
     /// Whether an append that failed because the disk was full may be repeated. The repeated append then writes at the same
     /// offset. If `false`, nothing can be appended after such a failure.
     fn appends_again(&self) -> bool {

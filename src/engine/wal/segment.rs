@@ -147,6 +147,11 @@ impl Segment {
         Ok(())
     }
 
+    /// See [`WritableFile::prepare`].
+    pub(crate) fn prepare(&self) {
+        self.file.prepare();
+    }
+
     /// Whether an append that failed for lack of space may be repeated.
     pub(crate) fn appends_again(&self) -> bool {
         self.file.appends_again()

@@ -33,6 +33,9 @@ use esker_table::SeqNo;
 const KEEP_BUFFER: usize = 1 << 20;
 const KEEP_BUSY_BUFFER: usize = 4 << 20;
 
+/// The writer that passes a multiple of this many bytes prepares the next pages of the segment.
+const PREPARE_EVERY: u64 = 32 << 10;
+
 impl Committer {
     /// Waits until everything up to `lsn` has the requested durability. The caller must hold no lock.
     #[inline]
@@ -50,11 +53,18 @@ impl Committer {
         }
         let Some(writer) = &self.log.writer else { return Ok(()) };
         let mut writer = lock(writer);
-        if self.log.written.load(Ordering::Acquire) >= lsn {
+        let before = self.log.written.load(Ordering::Acquire);
+        if before >= lsn {
             return Ok(());
         }
         self.store.health.check_writable()?;
-        self.write_buffer(&mut writer, true).map(|_| ())
+        self.write_buffer(&mut writer, true)?;
+        if before / PREPARE_EVERY != self.log.written.load(Ordering::Relaxed) / PREPARE_EVERY {
+            let segment = writer.segment.clone();
+            drop(writer);
+            segment.prepare();
+        }
+        Ok(())
     }
 
     /// Writes the log's buffer to the operating system. Does nothing if another thread is writing. Also does nothing if the
