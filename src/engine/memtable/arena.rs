@@ -20,10 +20,10 @@
 //! ```
 //!
 //! This file contains `unsafe` code. It is sound for these reasons:
-//! - *In bounds.* [`Arena::node`] creates a [`Node`] after it has checked that the whole node lies in the map. Every other
+//! - *In bounds.* A [`Node`] is created after a check that all of it lies in its [`Room`], and that in the map. Every other
 //!   `Node` is loaded from a word in which a `Node` was stored earlier: a node's links, a leaf's slot, or a block's bounds.
 //!   Words that hold blocks (the slots of inner blocks, the links of splits) are never read as nodes, because a search
-//!   knows its level. Nodes of two arenas are never mixed: an arena belongs to one memtable, and only the memtable's
+//!   knows its level. Nodes and rooms of two arenas are never mixed: an arena belongs to one memtable, and only the memtable's
 //!   modules see nodes. Blocks are checked at each access.
 //! - *No races.* A thread writes a node's trailer, lengths, key and value before any other thread can reach the
 //!   node. A node becomes reachable through a word that is stored with release and loaded with acquire order.
@@ -90,6 +90,25 @@ impl Node {
     /// The node that a link refers to.
     fn from_link(link: u32) -> Option<Node> {
         NonZeroU32::new(link).map(Node)
+    }
+}
+
+/// Space for some nodes, which belongs to one thread. Threads that allocated each node by itself would write the same cache lines.
+pub(super) struct Room {
+    units: std::ops::Range<usize>,
+    /// The number of nodes that lie before `units`.
+    pub(super) nodes: u64,
+}
+
+impl Room {
+    /// Returns the first unit of the next node.
+    #[inline]
+    fn take(&mut self, key: &[u8], value: &[u8]) -> usize {
+        let start = self.units.start;
+        self.units.start += node_bytes(key.len(), value.len()) / UNIT;
+        assert!(self.units.start <= self.units.end, "a node without room");
+        self.nodes += 1;
+        start
     }
 }
 
@@ -323,20 +342,34 @@ mod native {
         /// If the key or the value is too long, or if there is no space. Callers first reserve `entry_bound` bytes.
         #[inline]
         pub(crate) fn node(&self, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
-            assert!(key.len() <= usize::from(u16::MAX) && value.len() <= u32::MAX as usize);
-            let units = node_bytes(key.len(), value.len()) / UNIT;
+            self.node_in(&mut self.room(1, node_bytes(key.len(), value.len())), key, trailer, value)
+        }
+
+        /// Allocates `count` nodes whose [`node_bytes`] sum up to `bytes`. Panics like [`node`](Self::node).
+        #[inline]
+        pub(crate) fn room(&self, count: u64, bytes: usize) -> Room {
+            let units = bytes / UNIT;
             assert!(units <= self.unit_limit);
-            let start = self.used.0.fetch_add(1 << 32 | units as u64, Ordering::AcqRel) as u32 as usize;
+            let used = self.used.0.fetch_add(count << 32 | units as u64, Ordering::AcqRel);
+            let start = used as u32 as usize;
             // A panic here does not undo the addition to `used`. That addition could overflow into the node count only
             // after a GiB or more of refused nodes.
             assert!(start + units <= self.unit_limit, "an insert without a reservation");
             #[cfg(windows)]
             self.unit_area.commit(start + units);
+            Room { units: start..start + units, nodes: used >> 32 }
+        }
+
+        /// Fills the next node of `room`.
+        #[inline]
+        pub(crate) fn node_in(&self, room: &mut Room, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
+            assert!(key.len() <= usize::from(u16::MAX) && value.len() <= u32::MAX as usize);
+            let start = room.take(key, value);
             // The atomic updates of an insert wait for its writes, so later nodes should find their lines in the cache.
             super::prefetch(self.units.as_ptr().wrapping_add(start + UNITS_AHEAD), 3);
             let address = start + LINK_UNITS;
             let short = if is_long(value.len()) { LONG } else { value.len() as u16 };
-            // SAFETY: the units from `start` lie in the map (checked above) and belong to this call alone. They
+            // SAFETY: the units from `start` lie in the room and belong to this call alone. They
             // hold the header, a long length, the key and the value.
             unsafe {
                 let header = self.units.as_ptr().add(address);
@@ -611,8 +644,17 @@ mod modelled {
         }
 
         pub(crate) fn node(&self, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
-            let units = (node_bytes(key.len(), value.len()) / UNIT) as u64;
-            let index = (self.used.fetch_add(1 << 32 | units, Ordering::AcqRel) >> 32) as usize;
+            self.node_in(&mut self.room(1, node_bytes(key.len(), value.len())), key, trailer, value)
+        }
+
+        pub(crate) fn room(&self, count: u64, bytes: usize) -> Room {
+            let used = self.used.fetch_add(count << 32 | (bytes / UNIT) as u64, Ordering::AcqRel);
+            Room { units: 0..bytes / UNIT, nodes: used >> 32 }
+        }
+
+        pub(crate) fn node_in(&self, room: &mut Room, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
+            let index = room.nodes as usize;
+            room.take(key, value);
             self.nodes[index].1.with_mut(|body| {
                 // SAFETY: the index belongs to this call alone, and no other thread knows it yet.
                 unsafe { *body = Body { trailer, key: key.into(), value: value.into(), shortcut: None } }

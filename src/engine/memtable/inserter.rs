@@ -32,6 +32,7 @@ impl Memtable {
                 group[len] = entry;
                 len += 1;
             }
+            let mut room = self.room_for(&group[..len]);
             for (&(key, trailer, value), found) in
                 group[..len].iter().zip(self.leaves_if_scattered(&group[..len]))
             {
@@ -43,7 +44,7 @@ impl Memtable {
                         neighbours.find_map(|&(_, earlier)| self.tree.position_near(earlier?, key, trailer))
                     }
                 };
-                let position = self.insert_into(key, trailer, value, search);
+                let position = self.insert_into(key, trailer, value, &mut room, search);
                 recent = [recent[1], (key, position)];
             }
             self.count(&group[..len]);

@@ -44,7 +44,7 @@ pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 
 use crate::entry::{Entry, is_lasting, is_range_delete};
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
-use arena::Arena;
+use arena::{Arena, Room};
 use bloom::Filter;
 use esker_table::{Found, LookupKey, SeqNo, Trailer};
 use gaps::GapsLink;
@@ -175,8 +175,20 @@ impl Memtable {
     /// the end.
     #[inline]
     pub(crate) fn insert(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
-        self.insert_into(user_key, trailer, value, || None);
-        self.count(&[(user_key, trailer, value)]);
+        let entries = [(user_key, trailer, value)];
+        self.insert_into(user_key, trailer, value, &mut self.room_for(&entries), || None);
+        self.count(&entries);
+    }
+
+    /// Allocates the nodes of those entries that go to the tree.
+    #[inline(always)]
+    fn room_for(&self, entries: &[NewEntry<'_>]) -> Room {
+        let (mut count, mut bytes) = (0, 0);
+        for (key, _, value) in entries.iter().filter(|(_, trailer, _)| !is_range_delete(*trailer)) {
+            count += 1;
+            bytes += arena::node_bytes(key.len(), value.len());
+        }
+        self.arena.room(count, bytes)
     }
 
     /// Inserts an entry, which must then be [counted](Self::count). See [`EntryTree::insert`].
@@ -186,13 +198,14 @@ impl Memtable {
         user_key: &[u8],
         trailer: Trailer,
         value: &[u8],
+        room: &mut Room,
         search: impl Fn() -> Option<TreePosition>,
     ) -> Option<TreePosition> {
         if is_range_delete(trailer) {
             self.range_deletes.insert(user_key, trailer.seqno(), value);
             return None;
         }
-        Some(self.tree.insert(user_key, trailer, value, &self.filter, search))
+        Some(self.tree.insert(user_key, trailer, value, room, &self.filter, search))
     }
 
     /// Updates the counters and the gaps for entries that were just inserted.

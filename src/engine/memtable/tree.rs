@@ -36,7 +36,7 @@
 //!   not changed. It is split too, and its halves receive the two new blocks.)
 //! - Readers take no lock. They retry a block at most once for each of its slots. Writers wait only for a thread that splits.
 
-use super::arena::{Arena, Node, prefetch};
+use super::arena::{Arena, Node, Room, prefetch};
 use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, common, head, link, link_head};
 use super::bloom::Filter;
 use super::versions::{LaterDeletes, Versions};
@@ -75,7 +75,7 @@ pub(super) struct EntryTree {
     last_leaf: AtomicU64,
     /// The number of blocks in use. Only the thread that splits changes it.
     blocks: Apart<AtomicU64>,
-    splitting: Mutex<()>,
+    splitting: Apart<Mutex<()>>,
     pub(super) later_deletes: Apart<LaterDeletes>,
 }
 
@@ -112,7 +112,7 @@ impl EntryTree {
             root,
             last_leaf,
             blocks: Apart(AtomicU64::new(1)),
-            splitting: Mutex::new(()),
+            splitting: Apart(Mutex::new(())),
             later_deletes: Apart(LaterDeletes::default()),
         }
     }
@@ -428,14 +428,15 @@ impl EntryTree {
         key: &[u8],
         trailer: Trailer,
         value: &[u8],
+        room: &mut Room,
         filter: &Filter,
         search: impl Fn() -> Option<TreePosition>,
     ) -> TreePosition {
-        let node = self.arena.node(key, trailer, value);
+        let node = self.arena.node_in(room, key, trailer, value);
         // Load the filter word before the search, so that it reaches the CPU cache during the search. Update the word just
         // before the leaf's slots, because each atomic update waits for all earlier writes. The key must be in the filter
         // before the insert returns.
-        let prepared = filter.prepare(filter_hash(key), self.arena.nodes());
+        let prepared = filter.prepare(filter_hash(key), room.nodes);
         let target = SearchKey { key, trailer };
         let mut position =
             search().or_else(|| self.position_at_end(target)).unwrap_or_else(|| self.position(key, trailer));
@@ -556,7 +557,7 @@ impl EntryTree {
     /// Adds an entry to a full leaf. Returns `false` if another thread has split the leaf meanwhile.
     #[cold]
     fn add_by_splitting(&self, leaf: Block, node: Node, target: SearchKey<'_>) -> bool {
-        let _guard = lock(&self.splitting);
+        let _guard = lock(&self.splitting.0);
         let mut path = [(Block::at(0), 0); LEVELS];
         let position = self.descend(target, |level, block, rank| path[level] = (block, rank));
         if position.leaf != leaf {
