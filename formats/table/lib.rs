@@ -37,6 +37,8 @@ pub mod range_tombstone;
 pub mod reader;
 pub mod slice;
 pub mod source;
+#[doc(hidden)]
+pub mod stripes;
 pub mod writer;
 
 pub use cursor::{Run, TableCursor};

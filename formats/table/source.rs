@@ -3,9 +3,10 @@
 //! A [`ByteSource`] is a file of fixed length: mapped, read by position (as with `pread`), or in memory. A
 //! [`BlockSource`] is a byte source with the block cache. A format reads its tables from a [`BlockSource`].
 
+use crate::stripes::Stripes;
+pub use crate::stripes::thread_number;
 use crate::{Result, Slice, TableError};
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// A hint about how a part of a file will be read.
@@ -136,9 +137,6 @@ pub trait BlockCache: Send + Sync {
     }
 }
 
-/// A mapped file has this many reference counts, so that threads rarely write the same one.
-const SHARES: usize = 16;
-
 /// A reference to a mapped file. Its own reference count has a cache line to itself.
 #[repr(align(64))]
 struct Share(Slice);
@@ -149,19 +147,6 @@ impl AsRef<[u8]> for Share {
     }
 }
 
-/// Numbers the threads in the order in which they first ask. Counters and slots use it to give each thread a cache line.
-#[inline]
-pub fn thread_number() -> usize {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    thread_local! {
-        static MINE: std::cell::Cell<usize> = const { std::cell::Cell::new(usize::MAX) };
-    }
-    if MINE.get() == usize::MAX {
-        MINE.set(NEXT.fetch_add(1, Ordering::Relaxed));
-    }
-    MINE.get()
-}
-
 /// The bytes of one table, and the block cache.
 #[derive(Clone)]
 pub struct BlockSource {
@@ -170,7 +155,7 @@ pub struct BlockSource {
     /// [`view`](BlockSource::view) does not touch a reference count.
     whole: Option<Slice>,
     /// The slices that readers get are parts of these, which hold `whole`. Each is made when a thread first needs it.
-    shares: Arc<[OnceLock<Slice>; SHARES]>,
+    shares: Arc<Stripes<OnceLock<Slice>>>,
     /// Whether the file is mapped, which never changes.
     is_mapped: bool,
     cache: Option<Arc<dyn BlockCache>>,
@@ -268,7 +253,7 @@ impl BlockSource {
         let whole = self.whole.as_ref()?;
         let (start, end) = range_of(whole, offset, len)?;
         let share = || Slice::from_owner(Arc::new(Share(whole.clone())));
-        Some(self.shares[thread_number() % SHARES].get_or_init(share).slice(start..end))
+        Some(self.shares.mine().get_or_init(share).slice(start..end))
     }
 
     fn check(&self, offset: u64, len: usize) -> Result<()> {

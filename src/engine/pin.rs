@@ -139,8 +139,8 @@ impl<T> Pinned<T> {
     }
 
     /// Whether `value` is the current value.
-    pub(crate) fn is(&self, value: &Arc<T>) -> bool {
-        std::ptr::eq(self.current.load(Ordering::SeqCst), Arc::as_ptr(value))
+    pub(crate) fn is(&self, value: &T) -> bool {
+        std::ptr::eq(self.current.load(Ordering::SeqCst), value)
     }
 
     /// Replaces the value. Returns when no reader can reach the old value through this `Pinned` any more.

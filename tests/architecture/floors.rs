@@ -31,7 +31,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("formats/rocksdb/filter", "hash < bits"),
     (
         "formats/table",
-        "error format_id key random slice < codec cursor range_tombstone source < footer properties < layout \
+        "error format_id key random slice stripes < codec cursor range_tombstone source < footer properties < layout \
          writer < filter reader < counted format",
     ),
     ("formats/table/codec", "checksum error lz4 varint < zstandard < compression"),

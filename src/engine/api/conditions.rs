@@ -23,7 +23,7 @@ impl Snapshot {
         }
         // The writer knows no snapshot of a reader, so it may have dropped a delete together with the value.
         let (options, key) = (self.options(), LookupKey::new(key.as_ref(), self.seqno()));
-        let (then, point) = keyspace.cursor_parts(&options)?;
+        let (then, point) = keyspace.cursor_parts(options)?;
         Ok(then.has(&key, Some(&point), &options.tables)?
             && !newest.has(&key, Some(&point), &options.tables)?)
     }
@@ -64,7 +64,7 @@ impl Snapshot {
             }
             reads.add_key(&keyspace.state, key, true);
         }
-        reads.earliest_instant = core.snapshots.earliest_millis().unwrap_or(u64::MAX);
+        reads.earliest_instant = core.snapshots.floor_at(reads.instant);
         let ops = batch.checked(core.id)?;
         if batch.is_empty() {
             return core.committer.check_reads(&mut reads, options.no_stall);

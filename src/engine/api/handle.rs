@@ -27,6 +27,8 @@ const WORTH_A_FLUSH: usize = 1 << 20;
 const WORTH_A_TABLE: usize = 128 << 10;
 
 /// What all `Db`, `Keyspace` and `Snapshot` handles of an open store share. Dropping the last handle closes the store.
+// The alignment keeps its reference count out of the cache lines that lookups read.
+#[repr(align(64))]
 pub(crate) struct Handle {
     pub(super) core: Arc<Core>,
     threads: Threads,

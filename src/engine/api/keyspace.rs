@@ -114,6 +114,20 @@ impl Keyspace {
         }
     }
 
+    /// Calls `read` with what [`cursor_parts`](Self::cursor_parts) would return.
+    #[inline]
+    fn look_up<R>(
+        &self,
+        options: &ReadOptions,
+        read: impl Fn(&ReadState, &ReadPoint) -> Result<R>,
+    ) -> Result<R> {
+        if self.core().reader.is_some() {
+            let (state, point) = self.cursor_parts(options)?;
+            return read(&state, &point);
+        }
+        self.state.look_up(self.snapshot_in(options)?, || self.core().committer.visible(), read)
+    }
+
     /// The state of the keyspace as it is now. A reader replaces the states when it catches up.
     pub(crate) fn newest(&self) -> Result<Arc<KeyspaceState>> {
         self.check_open()?;
@@ -201,9 +215,10 @@ impl Keyspace {
     /// Like [`get_with`](Keyspace::get_with), with the expiry.
     #[inline(never)]
     pub(crate) fn get_value(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Value>> {
-        let (state, point) = self.cursor_parts(options)?;
-        self.handle.note_lookup(&self.state, key);
-        state.value_at(key, &point, &options.tables)
+        self.look_up(options, |state, point| {
+            self.handle.note_lookup(&self.state, key);
+            state.value_at(key, point, &options.tables)
+        })
     }
 
     /// The values of several keys, in the order of the keys, all from the same moment. Cheaper than single lookups.
@@ -258,8 +273,9 @@ impl Keyspace {
     pub(crate) fn has(&self, key: &[u8], options: &ReadOptions) -> Result<bool> {
         self.handle.note_lookup(&self.state, key);
         if self.state.may_expire() {
-            let (state, point) = self.cursor_parts(options)?;
-            return state.has(&LookupKey::new(key, point.seqno), Some(&point), &options.tables);
+            return self.look_up(options, |state, point| {
+                state.has(&LookupKey::new(key, point.seqno), Some(point), &options.tables)
+            });
         }
         let fixed = self.snapshot_in(options)?.map(SnapshotGuard::seqno);
         // The state comes before the sequence number, as in `begin_read`.

@@ -30,11 +30,14 @@ use std::sync::Arc;
 pub struct Snapshot {
     pub(crate) default: Keyspace,
     guard: Arc<SnapshotGuard>,
+    /// Refers to `guard` too, so that a read need not count a reference.
+    options: ReadOptions,
 }
 
 impl Snapshot {
     pub(crate) fn new(default: &Keyspace) -> Snapshot {
-        Snapshot { default: default.clone(), guard: default.core().snapshot(None) }
+        let guard = default.core().snapshot(None);
+        Snapshot { default: default.clone(), options: ReadOptions::new().at(guard.clone()), guard }
     }
 
     /// The sequence number of the newest write that the snapshot sees.
@@ -42,8 +45,8 @@ impl Snapshot {
         self.guard.seqno()
     }
 
-    pub(crate) fn options(&self) -> ReadOptions {
-        ReadOptions::new().at(self.guard.clone())
+    pub(crate) fn options(&self) -> &ReadOptions {
+        &self.options
     }
 
     /// The value of a key in the default keyspace.
@@ -57,7 +60,7 @@ impl Snapshot {
     /// The released form of `get` in a [scope](crate::scope).
     #[doc(hidden)]
     pub fn get_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
-        keyspace.get_with(key, &self.options())
+        keyspace.get_with(key, &self.options)
     }
 
     /// The released form of `multi_get` in a [scope](crate::scope).
@@ -67,7 +70,7 @@ impl Snapshot {
         keyspace: &Keyspace,
         keys: impl IntoIterator<Item = K>,
     ) -> Vec<Result<Option<Slice>>> {
-        keyspace.multi_get_with(keys, &self.options())
+        keyspace.multi_get_with(keys, &self.options)
     }
 
     /// The entries of a range in the default keyspace.
@@ -78,24 +81,24 @@ impl Snapshot {
     /// The released form of `range` in a [scope](crate::scope).
     #[doc(hidden)]
     pub fn range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
-        keyspace.range_with(range, &self.options())
+        keyspace.range_with(range, &self.options)
     }
 
     /// The released form of a range with [`ReadOptions::skip_damaged`].
     #[doc(hidden)]
     pub fn readable_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
-        keyspace.range_with(range, &self.options().skip_damaged(true))
+        keyspace.range_with(range, &self.options.clone().skip_damaged(true))
     }
 
     /// The entries of the default keyspace whose keys begin with these bytes.
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Range {
-        self.default.prefix_with(prefix, &self.options())
+        self.default.prefix_with(prefix, &self.options)
     }
 
     /// The released form of `prefix` in a [scope](crate::scope).
     #[doc(hidden)]
     pub fn prefix_in(&self, keyspace: &Keyspace, prefix: impl AsRef<[u8]>) -> Range {
-        keyspace.prefix_with(prefix, &self.options())
+        keyspace.prefix_with(prefix, &self.options)
     }
 
     /// A cursor over the default keyspace.
@@ -109,7 +112,7 @@ impl Snapshot {
     /// The released form of `cursor` in a [scope](crate::scope).
     #[doc(hidden)]
     pub fn cursor_in(&self, keyspace: &Keyspace) -> Result<Cursor> {
-        keyspace.cursor_with(&self.options())
+        keyspace.cursor_with(&self.options)
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct ReadSet {
     pub(crate) since: SeqNo,
     /// The instant by which the reads judge expiry, in milliseconds since 1970.
     pub(crate) instant: u64,
-    /// The earliest instant of all snapshots of the store. Set just before the commit.
+    /// No snapshot of the store has an earlier instant. Set just before the commit.
     pub(crate) earliest_instant: u64,
     /// No value that was read expires before this time. `None` if none expires.
     pub(crate) first_expiry: Option<u64>,

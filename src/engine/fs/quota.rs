@@ -3,7 +3,7 @@
 //! | use | maps | descriptors | beyond that |
 //! |---|---|---|---|
 //! | resident tables, which stay open | 1/4, two for each | | a table is read by pread, and evicted |
-//! | reads by pread | | 1/4, at most 1,024 | a descriptor is evicted |
+//! | reads by pread | | 1/4 up to 1,024, or 1/32 if that is more | a descriptor is evicted |
 //! | files that must outlast their names | 5/8 | 1/2 | a file is readable while it has its name |
 //!
 //! The rest is for logs, new tables and the program.
@@ -19,8 +19,9 @@ const USUAL_MAPS: usize = 65_530;
 /// The limit of open files if the environment knows none.
 const FEW_FILES: u64 = 1024;
 
-/// The most descriptors for reads by pread, so that a program can set a fixed number aside for them.
-const MOST_DESCRIPTORS: usize = 1024;
+/// Reads by pread get up to this many descriptors, or one of `AMPLE_SHARE`. So a server keeps nearly all of a high limit for its clients.
+const USUAL_DESCRIPTORS: usize = 1024;
+const AMPLE_SHARE: usize = 32;
 
 /// Limits the tables that some stores keep open together. See [`Env::table_quota`](crate::Env::table_quota).
 #[derive(Debug)]
@@ -104,7 +105,9 @@ impl TableQuota {
         file: Arc<dyn ByteSource>,
         file_limit: Option<u64>,
     ) {
-        self.descriptors.insert(place, file, self.most_open.min(files(file_limit) / 4).min(MOST_DESCRIPTORS));
+        let files = files(file_limit);
+        let share = (files / 4).min(USUAL_DESCRIPTORS).max(files / AMPLE_SHARE);
+        self.descriptors.insert(place, file, self.most_open.min(share));
     }
 }
 

@@ -93,6 +93,8 @@ pub(crate) struct FixedOptions {
 /// `layers` changes when a memtable is sealed (under the commit lock) and when a new [`Version`], a list of tables, is
 /// installed (under the MANIFEST's lock). After each change a new [`ReadState`] is published. Readers pin the read state
 /// and never lock `layers`.
+// The alignment keeps its reference count out of the cache lines that lookups read.
+#[repr(align(64))]
 pub(crate) struct KeyspaceState {
     pub(crate) id: KeyspaceId,
     /// The name at the opening, and the later ones.
@@ -308,6 +310,25 @@ impl KeyspaceState {
             let point = state.point(snapshot, &visible);
             if point.is_timeless() || self.read.is(&state) {
                 return (state, point);
+            }
+        }
+    }
+
+    /// Like [`begin_read`](Self::begin_read), for a lookup, which only borrows the state.
+    #[inline]
+    pub(crate) fn look_up<R>(
+        &self,
+        snapshot: Option<&SnapshotGuard>,
+        visible: impl Fn() -> SeqNo,
+        read: impl Fn(&ReadState, &ReadPoint) -> R,
+    ) -> R {
+        let attempt = |state: &ReadState| {
+            let point = state.point(snapshot, &visible);
+            (point.is_timeless() || self.read.is(state)).then(|| read(state, &point))
+        };
+        loop {
+            if let Some(result) = self.read.with(attempt) {
+                return result;
             }
         }
     }

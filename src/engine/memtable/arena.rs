@@ -136,6 +136,23 @@ pub(super) fn node_bytes(key_len: usize, value_len: usize) -> usize {
     (before + (key_len + value_len).div_ceil(UNIT)) * UNIT
 }
 
+/// A reference to an arena, for the slices of some threads. Its own reference count has a cache line to itself.
+#[repr(align(64))]
+pub(super) struct Lender(pub(super) Arc<Arena>);
+
+impl Lender {
+    /// Returns a `part` of the node, its key or its value, as a slice that keeps the arena alive.
+    #[inline]
+    pub(super) fn lend(self: &Arc<Self>, node: Node, part: fn(&Arena, Node) -> &[u8]) -> Slice {
+        let bytes = part(&self.0, node);
+        if bytes.is_empty() {
+            return Slice::new();
+        }
+        // SAFETY: the bytes lie in the arena, which their owner keeps alive, and do not change any more.
+        unsafe { Slice::from_raw(NonNull::from(bytes).cast(), bytes.len(), self.clone()) }
+    }
+}
+
 #[cfg(not(loom))]
 mod native {
     use super::*;
@@ -481,28 +498,6 @@ mod native {
             let len = unsafe { self.header(node).add(HEADER_UNITS).read() };
             self.bytes(node, UNIT + key_len, len as usize)
         }
-
-        /// Returns `part`, which must lie in this arena, as a slice that keeps the arena alive.
-        #[inline]
-        fn share(self: &Arc<Self>, part: &[u8]) -> Slice {
-            if part.is_empty() {
-                return Slice::new();
-            }
-            // SAFETY: the bytes lie in the arena, which its owner keeps alive, and do not change any more.
-            unsafe { Slice::from_raw(NonNull::from(part).cast(), part.len(), self.clone()) }
-        }
-
-        /// The node's user key as a slice that keeps the arena alive.
-        #[inline]
-        pub(crate) fn key_slice(self: &Arc<Self>, node: Node) -> Slice {
-            self.share(self.key(node))
-        }
-
-        /// The node's value as a slice that keeps the arena alive.
-        #[inline]
-        pub(crate) fn value_slice(self: &Arc<Self>, node: Node) -> Slice {
-            self.share(self.value(node))
-        }
     }
 }
 
@@ -707,20 +702,6 @@ mod modelled {
 
         pub(crate) fn value(&self, node: Node) -> &[u8] {
             &self.body(node).value
-        }
-
-        fn share(self: &Arc<Self>, part: &[u8]) -> Slice {
-            // SAFETY: the bytes lie in a box of the arena, which its owner keeps alive, and do not change any
-            // more.
-            unsafe { Slice::from_raw(NonNull::from(part).cast(), part.len(), self.clone()) }
-        }
-
-        pub(crate) fn key_slice(self: &Arc<Self>, node: Node) -> Slice {
-            self.share(self.key(node))
-        }
-
-        pub(crate) fn value_slice(self: &Arc<Self>, node: Node) -> Slice {
-            self.share(self.value(node))
         }
     }
 }

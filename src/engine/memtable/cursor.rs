@@ -8,7 +8,7 @@
 //! unless it was made [for a snapshot](Memtable::cursor_at). Higher layers decide which version a reader sees.
 
 use super::Memtable;
-use super::arena::Node;
+use super::arena::{Arena, Node};
 use super::tree::{Parent, TreePosition};
 use super::versions::Versions;
 use esker_table::{Slice, Trailer};
@@ -193,12 +193,12 @@ impl MemtableCursor {
     /// The value of the entry as a slice that shares the memtable's memory.
     #[inline]
     pub(crate) fn value_slice(&self) -> Slice {
-        self.at.map_or_else(Slice::new, |Place { node, .. }| self.memtable.arena.value_slice(node))
+        self.at.map_or_else(Slice::new, |Place { node, .. }| self.memtable.lender().lend(node, Arena::value))
     }
 
     /// The user key of the entry as a slice that shares the memtable's memory.
     #[inline]
     pub(crate) fn key_slice(&self) -> Slice {
-        self.at.map_or_else(Slice::new, |Place { node, .. }| self.memtable.arena.key_slice(node))
+        self.at.map_or_else(Slice::new, |Place { node, .. }| self.memtable.lender().lend(node, Arena::key))
     }
 }

@@ -44,8 +44,9 @@ pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 
 use crate::entry::{Entry, is_lasting, is_range_delete};
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
-use arena::{Arena, Room};
+use arena::{Arena, Lender, Room};
 use bloom::Filter;
+use esker_table::stripes::Stripes;
 use esker_table::{Found, LookupKey, SeqNo, Trailer};
 use gaps::GapsLink;
 use range_deletes::RangeDeletes;
@@ -70,6 +71,7 @@ pub(crate) fn entry_bound(key_len: usize, value_len: usize) -> usize {
 /// The entries of one keyspace over a range of sequence numbers. See the head of this file.
 pub(crate) struct Memtable {
     arena: Arc<Arena>,
+    lenders: Stripes<OnceLock<Arc<Lender>>>,
     tree: EntryTree,
     filter: Filter,
     range_deletes: RangeDeletes,
@@ -117,6 +119,7 @@ impl Memtable {
         });
         Memtable {
             arena,
+            lenders: Stripes::default(),
             tree,
             filter,
             range_deletes,
@@ -242,7 +245,12 @@ impl Memtable {
             return None;
         }
         let node = self.tree.find(key.user_key, key.trailer())?;
-        Some(Found { trailer: self.arena.trailer(node), value: self.arena.value_slice(node) })
+        Some(Found { trailer: self.arena.trailer(node), value: self.lender().lend(node, Arena::value) })
+    }
+
+    #[inline]
+    fn lender(&self) -> &Arc<Lender> {
+        self.lenders.mine().get_or_init(|| Arc::new(Lender(self.arena.clone())))
     }
 
     /// The newest sequence number, at or below `snapshot`, of a range delete that covers the key.

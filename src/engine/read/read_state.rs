@@ -24,6 +24,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 ///
 /// A reader pins the state first and then reads the visible sequence number, or uses that of a snapshot. In this order
 /// the state holds everything that a reader at that number must see.
+// The alignment keeps its reference count out of the cache lines that lookups read.
+#[repr(align(64))]
 pub(crate) struct ReadState {
     mem: Arc<Memtable>,
     /// Newest first.

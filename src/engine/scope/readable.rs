@@ -139,7 +139,7 @@ macro_rules! stored_reads {
 stored_reads! {
     Keyspace => |_| &ReadOptions::default();
     Db => |_| &ReadOptions::default();
-    Snapshot => |snapshot| &snapshot.options();
+    Snapshot => |snapshot| snapshot.options();
     Scoped<'_, WriteOptions> => |_| &ReadOptions::default();
     Scoped<'_, ReadOptions> => |scoped| &scoped.scope;
 }

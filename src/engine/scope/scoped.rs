@@ -121,7 +121,7 @@ impl Keyspace {
 impl Snapshot {
     /// A keyspace as this snapshot sees it. The result is [`Readable`](crate::Readable).
     pub fn keyspace<'k, K: AnyKeyspace>(&self, keyspace: &'k K) -> K::In<Scoped<'k, ReadOptions>> {
-        keyspace.within(self.options())
+        keyspace.within(self.options().clone())
     }
 }
 

@@ -4,7 +4,7 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 use std::hash::{BuildHasher, Hash, Hasher};
 
-/// The cache has about one shard for this many bytes, and at most 16. Smaller shards would hold only a few large blocks.
+/// The cache has about one shard for this many bytes, and at most one for each stripe. Smaller shards would hold only a few large blocks.
 const SHARD_BYTES: u64 = 4 << 20;
 
 /// Makes a cache of `bytes` bytes. It remembers the ids of about half as many evicted entries as `items`.
@@ -13,7 +13,8 @@ pub(super) fn sharded<K: Eq + Hash, V: Clone, W: Weighter<K, V> + Clone>(
     items: u64,
     weighter: W,
 ) -> Cache<K, V, W, Mix> {
-    let shards = (bytes / SHARD_BYTES).clamp(1, 16).next_power_of_two() as usize;
+    let shards =
+        (bytes / SHARD_BYTES).clamp(1, esker_table::stripes::count() as u64).next_power_of_two() as usize;
     let mut options = OptionsBuilder::new();
     options.estimated_items_capacity(items as usize).weight_capacity(bytes).shards(shards);
     match options.build() {

@@ -367,7 +367,7 @@ impl Transaction {
                 reads.add_writes(&core.keyspaces.read(), writes.batch.ops_from(writes.batch.start()));
             }
             if !reads.is_empty() {
-                reads.earliest_instant = core.snapshots.earliest_millis().unwrap_or(u64::MAX);
+                reads.earliest_instant = core.snapshots.floor_at(reads.instant);
             }
             let (ops, reads) =
                 (writes.batch.checked(core.id)?, Some(reads).filter(|reads| !reads.is_empty()));

@@ -6,14 +6,16 @@
 use crate::{http, rpc};
 use esker::{Env as _, LocalEnv};
 
-/// The number of file descriptors reserved for the store and for HTTP and gRPC connections. 1024 of them are for tables that are
-/// read with `pread`.
-const RESERVE: u64 = 1024 + 512 + (http::CONNECTIONS + rpc::CONNECTIONS) as u64;
+/// The number of file descriptors reserved for the store and for HTTP and gRPC connections, under this limit. The first summand is
+/// for tables that are read with `pread`.
+fn reserve(limit: u64) -> u64 {
+    (limit / 32).max(1024) + 512 + (http::CONNECTIONS + rpc::CONNECTIONS) as u64
+}
 
 /// Raises the process's limit as far as needed and possible. Returns how many connections are possible, at most `wanted`.
 pub(super) fn available_connections(wanted: usize) -> usize {
     #[cfg(unix)]
-    raise_limit(wanted as u64 + RESERVE);
+    raise_limit(wanted as u64 + reserve(2 * wanted as u64));
     LocalEnv.file_limit().map_or(wanted, |limit| connections_within(limit, wanted))
 }
 
@@ -42,9 +44,9 @@ pub(super) fn warn_if_fewer(possible: usize, wanted: usize) {
 }
 
 /// Returns how many of `wanted` connections are possible if the process may open `descriptors` files. Connections get what
-/// [`RESERVE`] leaves. Under a low limit that would be nothing, so they always get at least half.
+/// [`reserve`] leaves. Under a low limit that would be nothing, so they always get at least half.
 fn connections_within(descriptors: u64, wanted: usize) -> usize {
-    let possible = descriptors - RESERVE.min(descriptors / 2);
+    let possible = descriptors - reserve(descriptors).min(descriptors / 2);
     usize::try_from(possible).unwrap_or(usize::MAX).min(wanted)
 }
 
@@ -55,6 +57,7 @@ mod tests {
     #[test]
     fn some_descriptors_are_reserved_for_the_store() {
         assert_eq!(connections_within(100_000, 20_000), 20_000);
+        assert_eq!(connections_within(64_000, 64_000), 60_192);
         assert_eq!(connections_within(20_000, 20_000), 17_168);
         assert_eq!(connections_within(1024, 20_000), 512);
         assert_eq!(connections_within(64, 20_000), 32);
