@@ -44,7 +44,8 @@ noted! {
     rocksdb_readoptions_set_fill_cache, rocksdb_readoptions_get_fill_cache(yes: u8 = 1) => options.set_fill_cache(yes != 0);
     rocksdb_readoptions_set_prefix_same_as_start, rocksdb_readoptions_get_prefix_same_as_start(yes: u8 = 0) => options.prefix_same_as_start = yes != 0;
     rocksdb_readoptions_set_tailing, rocksdb_readoptions_get_tailing(yes: u8 = 0) => options.tailing = yes != 0;
-    rocksdb_readoptions_set_read_tier, rocksdb_readoptions_get_read_tier(tier: c_int = 0) => options.reads_one_tier = tier > 1;
+    rocksdb_readoptions_set_read_tier, rocksdb_readoptions_get_read_tier(tier: c_int = 0) =>
+        (options.reads_only_memory, options.reads_one_tier) = (tier == 1, tier > 1);
     rocksdb_readoptions_set_pin_data, rocksdb_readoptions_get_pin_data(yes: u8 = 0) => options.pin_data = yes != 0;
     rocksdb_readoptions_set_async_io, rocksdb_readoptions_get_async_io(yes: u8 = 0);
     rocksdb_readoptions_set_background_purge_on_iterator_cleanup, rocksdb_readoptions_get_background_purge_on_iterator_cleanup(yes: u8 = 0);

@@ -84,6 +84,14 @@ impl Family {
         }
     }
 
+    /// The value of a key, or `Incomplete` if it is not in memory.
+    pub(crate) fn get_from_memory(&self, key: &[u8], options: &esker::ReadOptions) -> Result<Option<Slice>> {
+        match self.keyspace.with(options.clone()).fetch(key).if_ready() {
+            Some(stored) => self.shown(stored),
+            None => Err(Code::Incomplete.with("the answer is not in memory; read again without `read_tier`")),
+        }
+    }
+
     /// Programs repair or delete a store after `Corruption`. A missing operator is no reason for that.
     #[cold]
     pub(crate) fn failure(&self, error: esker::Error) -> crate::Status {

@@ -49,7 +49,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/api",
-        "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < \
+        "handle new_runs stats view < keyspace spilled < damaged fetch ingest large snapshot writes < \
          conditions db table_files < builder compactions definitions ingest_files < in_memory keys reader scrubbing",
     ),
     (
@@ -79,7 +79,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/fs",
-        "cgroup direct eviction filename interrupted lock_owner polling system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
+        "cgroup direct eviction filename interrupted lock_owner no_wait polling system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
@@ -139,7 +139,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/value_tables", "adoption repair < reader writer < moves"),
     ("src/engine/wal", "follow replay segment < value_segment"),
     ("src/engine/watches", "queue < prefixes"),
-    ("src/engine/workers", "load side_by_side stand_in"),
+    ("src/engine/workers", "awaited fetchers load side_by_side stand_in"),
     (
         "src/engine/write",
         "limits log options publish_queue schedule < commit_state < backpressure < committer < failures group_commit \

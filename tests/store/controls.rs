@@ -9,10 +9,11 @@ use esker::operator::Counter;
 use esker::options::ByLevel;
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Atomic, Db, Durability, Error, KeyspaceOptions, Readable, Writable, WriteBatch, WriteOptions};
+use esker_tests::block_on;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Wake};
-use std::thread::{self, Thread};
+use std::task::{Context, Poll};
+use std::thread;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -228,24 +229,6 @@ fn a_subscription_beyond_its_limit_loses_its_changes_and_frees_the_log() {
     assert!(matches!(db.changes(1), Err(Error::ChangesGone { .. })));
     assert!(db.release_changes("slow").unwrap() && db.keep_changes("slow").is_ok());
     assert_eq!(db.subscriptions().unwrap()[0].limit, None);
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-fn block_on<T>(future: impl Future<Output = T> + Send) -> T {
-    let (mut future, waker) = (pin!(future), Arc::new(Unpark(thread::current())).into());
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(output) => return output,
-            Poll::Pending => thread::park(),
-        }
-    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod durability;
 mod estimates;
 mod expiry;
 mod features;
+mod fetches;
 mod fifo;
 #[cfg(unix)]
 mod forks;

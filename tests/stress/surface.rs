@@ -18,6 +18,8 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
         "Keyspace",
         "get_with get_expiring_with multi_get_with range_with prefix_with cursor_with cursor_within",
     ),
+    ("Keyspace Scoped", "fetch"),
+    ("Fetch", "if_ready"),
     ("Keyspace Typed", "contains_key first keys last multi_get"),
     ("Keyspace Typed Snapshot Transaction", "get prefix range"),
     ("Keyspace Typed Snapshot", "cursor"),

@@ -258,6 +258,9 @@ impl Shared {
             model.check(keyspace, &found, "a snapshot");
             for _ in 0..20 {
                 let key = format!("{}/key/{:03}", random.index(WRITERS), random.index(150)).into_bytes();
+                let fetched = esker_tests::block_on(snapshot.keyspace(&self.keyspaces[keyspace]).fetch(&key))
+                    .expect("fetch");
+                assert_eq!(fetched.as_deref(), found.get(&key).map(Vec::as_slice), "a fetch in a snapshot");
                 let got = snapshot.get_in(&self.keyspaces[keyspace], &key).expect("get");
                 assert_eq!(got.as_deref(), found.get(&key).map(Vec::as_slice), "a get in a snapshot");
             }

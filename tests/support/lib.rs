@@ -18,6 +18,9 @@ pub mod settings;
 pub mod shrink;
 pub mod tally;
 pub mod tampering;
+mod tasks;
+
+pub use tasks::block_on;
 
 /// Makes the example in the repository's README a test.
 #[cfg(doctest)]

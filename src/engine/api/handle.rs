@@ -11,6 +11,7 @@ use crate::manifest::VersionEdit;
 use crate::options::Durability;
 use crate::store::{Core, Settings, directory, ttl};
 use crate::sync::std_lock;
+use crate::workers::Fetchers;
 use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
 use std::fmt;
@@ -32,6 +33,7 @@ const WORTH_A_TABLE: usize = 128 << 10;
 pub(crate) struct Handle {
     pub(super) core: Arc<Core>,
     threads: Threads,
+    pub(super) fetchers: Arc<Fetchers>,
     pool: Option<Pool>,
     /// Set if the store is in memory and has a size limit.
     pub(super) limit: Option<Box<Limit>>,
@@ -63,7 +65,7 @@ impl Handle {
             pool.iter().for_each(|pool| pool.join(&core));
             core.committer.workers.wake();
         }
-        let handle = Arc::new(Handle { core, threads, pool, limit });
+        let handle = Arc::new(Handle { core, threads, fetchers: Arc::default(), pool, limit });
         let Core { store, snapshots, .. } = &*handle.core;
         if handle.core.reader.is_none() {
             directory::remember(&*store.env, &store.dir, Arc::<Handle>::downgrade(&handle), snapshots);

@@ -49,6 +49,7 @@ impl LazyFile {
         if let Some(file) = self.descriptor.get() {
             return Ok(file);
         }
+        super::no_wait::check()?;
         let file = (self.open)()?;
         if self.is_random.load(Ordering::Relaxed) && !file.is_mapped() {
             file.advise(Advice::Random, 0, self.len);

@@ -19,7 +19,7 @@
 
 #![allow(unsafe_code)]
 
-use super::within;
+use super::{no_wait, within};
 #[cfg(unix)]
 use esker_table::Advice;
 use esker_table::{ByteSource, Slice};
@@ -185,6 +185,11 @@ impl ByteSource for MappedFile {
         if self.is_in_memory(start, len) {
             return Ok(());
         }
+        // Only another page of the stretch may be missing.
+        if no_wait::is_on() && self.pages.size > 0 && self.lies_in_memory(start, len) {
+            return Ok(());
+        }
+        no_wait::check()?;
         // One request for the whole range. Populating alone waits for each page in turn.
         let _ = map.advise_range(memmap2::Advice::WillNeed, start, len);
         match map.advise_range(memmap2::Advice::PopulateRead, start, len) {
@@ -193,6 +198,11 @@ impl ByteSource for MappedFile {
             Err(error) => Err(io::Error::new(error.kind(), format!("the device failed to read ({error})"))),
             Ok(()) => Ok(()),
         }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn populate(&self, _offset: u64, _len: usize) -> io::Result<()> {
+        no_wait::check()
     }
 
     #[cfg(unix)]

@@ -25,6 +25,7 @@ mod lock_owner;
 mod mapped_log;
 pub(crate) mod memory_env;
 mod mmap;
+pub(crate) mod no_wait;
 #[cfg(target_os = "linux")]
 mod polling;
 mod positioned;

@@ -95,7 +95,7 @@ impl Polling {
 }
 
 /// Tries to fill `out` without blocking. Returns `true` if all bytes were in the page cache.
-fn ask(file: &File, offset: u64, out: &mut [u8]) -> Result<bool, Errno> {
+pub(super) fn ask(file: &File, offset: u64, out: &mut [u8]) -> Result<bool, Errno> {
     let len = out.len();
     match preadv2(file, &mut [IoSliceMut::new(out)], offset, ReadWriteFlags::NOWAIT) {
         Ok(read) if read == len => Ok(true),

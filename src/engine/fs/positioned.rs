@@ -1,5 +1,6 @@
 //! [`Positioned`]: a file that is read by pread. Also positioned reads and writes of any file, on every system.
 
+use super::no_wait;
 #[cfg(target_os = "linux")]
 use super::polling::Polling;
 #[cfg(target_os = "linux")]
@@ -32,6 +33,11 @@ impl Positioned {
     }
 
     fn fill(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        if no_wait::is_on() && super::polling::ask(&self.file, offset, out) == Ok(true) {
+            return Ok(());
+        }
+        no_wait::check()?;
         #[cfg(target_os = "linux")]
         if self.polling.as_ref().is_some_and(|polling| polling.read(&self.file, offset, out)) {
             return Ok(());

@@ -10,6 +10,7 @@ use super::toll;
 use super::ttl_buckets::UNCOMMITTED;
 use crate::entry::{Entry, is_delete, is_lasting, place_of};
 use crate::error::{Error, Result};
+use crate::fs::no_wait;
 use crate::metrics::add;
 use crate::tables::{Asker, LevelView, Table, TableSlot};
 use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
@@ -237,6 +238,10 @@ impl<'a> Lookup<'a> {
     fn run(&mut self) -> Result<Option<Slice>> {
         let mut counts = ProbeCounts::default();
         let found = self.search(&mut counts);
+        // A refused attempt counts when it is repeated.
+        if found.is_err() && no_wait::is_on() {
+            return found;
+        }
         let read = self.state.metrics().read.mine();
         let gets = read.gets.fetch_add(1, Ordering::Relaxed) + 1;
         if counts.probes > 1 && gets.is_multiple_of(toll::SAMPLED_GETS) {

@@ -7,6 +7,7 @@ use super::toll::{SAMPLED, SAMPLED_DELETES, Toll, is_flush_paid};
 use super::ttl_buckets::TtlBuckets;
 use crate::error::Result;
 use crate::fork::Origin;
+use crate::fs::Env;
 use crate::manifest::{SortedRun, Version};
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
@@ -164,6 +165,10 @@ impl ReadState {
     /// The process that has opened the store.
     pub(crate) fn origin(&self) -> Origin {
         self.cache.origin()
+    }
+
+    pub(crate) fn env(&self) -> &dyn Env {
+        self.cache.env()
     }
 
     /// The time by which a reader at `point` judges an entry with an expiry. A timeless reader meets one only if it is the

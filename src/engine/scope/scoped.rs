@@ -1,6 +1,6 @@
 //! [`Scoped`]: a keyspace within a snapshot, a transaction or a batch, or with options.
 
-use crate::api::{Db, Keyspace, Snapshot};
+use crate::api::{Db, Fetch, Keyspace, Snapshot};
 use crate::batch::WriteBatch;
 use crate::read::ReadOptions;
 use crate::transaction::Transaction;
@@ -115,6 +115,13 @@ impl Keyspace {
     /// ```
     pub fn with<O: Options>(&self, options: O) -> Scoped<'_, O> {
         self.within(options)
+    }
+}
+
+impl Scoped<'_, ReadOptions> {
+    /// [`Keyspace::fetch`] in a snapshot, or with options.
+    pub fn fetch(&self, key: impl AsRef<[u8]>) -> Fetch {
+        self.keyspace.fetch_with(key.as_ref(), &self.scope)
     }
 }
 

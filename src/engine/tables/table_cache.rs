@@ -17,7 +17,7 @@ use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, Evictable, HeldFile, Permit};
+use crate::fs::{Env, Evictable, HeldFile, Permit, no_wait};
 use crate::manifest::FileMeta;
 use crate::metrics::Metrics;
 use crate::options::TableIo;
@@ -359,6 +359,10 @@ impl TableSlot {
 
     #[cold]
     fn open(&self) -> Result<Arc<Table>> {
+        if let Some(table) = self.cached.get() {
+            return Ok(table);
+        }
+        no_wait::check().map_err(|e| Error::io(&self.file.path(), "open", e))?;
         let _one_at_a_time = std_lock(&self.opening);
         if let Some(table) = self.resident().cloned().or_else(|| self.cached.get()) {
             return Ok(table);

@@ -1,9 +1,13 @@
 //! [`Workers`]: the background threads of a store. Defines what each thread does and wakes the threads.
 
+mod awaited;
+mod fetchers;
 mod load;
 mod side_by_side;
 pub(crate) mod stand_in;
 
+pub(crate) use awaited::Awaited;
+pub(crate) use fetchers::Fetchers;
 pub(crate) use load::{Lane, Load};
 pub(crate) use side_by_side::side_by_side;
 

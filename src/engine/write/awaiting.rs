@@ -3,10 +3,10 @@
 use super::submitted::Commit;
 use crate::error::Result;
 use crate::fork::Origin;
-use crate::sync::std_lock;
+use crate::workers::Awaited;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 /// A future that resolves when a submitted write is as durable as requested. Its output is the same as the result of
 /// [`Commit::wait`]. `commit.await` creates this future. Dropping the future does not cancel the write.
@@ -33,14 +33,8 @@ use std::task::{Context, Poll, Waker};
 #[derive(Debug)]
 #[must_use = "await it to learn whether the write is durable"]
 pub struct CommitFuture {
-    shared: Arc<Mutex<Awaiting>>,
+    shared: Arc<Awaited<Result<()>>>,
     origin: Origin,
-}
-
-#[derive(Debug, Default)]
-struct Awaiting {
-    result: Option<Result<()>>,
-    task: Option<Waker>,
 }
 
 impl IntoFuture for Commit {
@@ -48,14 +42,9 @@ impl IntoFuture for Commit {
     type IntoFuture = CommitFuture;
 
     fn into_future(self) -> CommitFuture {
-        let shared = Arc::new(Mutex::new(Awaiting::default()));
+        let shared = Arc::new(Awaited::new());
         let future = CommitFuture { shared: shared.clone(), origin: self.origin() };
-        self.on_done(move |result| {
-            let done = Awaiting { result: Some(result), task: None };
-            // The lock is released before the wake-up, because a runtime may poll at once.
-            let before = std::mem::replace(&mut *std_lock(&shared), done);
-            before.task.into_iter().for_each(Waker::wake);
-        });
+        self.on_done(move |result| shared.deliver(result));
         future
     }
 }
@@ -65,11 +54,6 @@ impl Future for CommitFuture {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         self.origin.check()?;
-        let mut awaiting = std_lock(&self.shared);
-        if let Some(result) = &awaiting.result {
-            return Poll::Ready(result.clone());
-        }
-        awaiting.task = Some(context.waker().clone());
-        Poll::Pending
+        self.shared.poll(context)
     }
 }

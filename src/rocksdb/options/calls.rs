@@ -27,6 +27,8 @@ pub struct ReadOptions {
     pub has_timestamp: bool,
     /// Whether only the tables or only the memtables should be read. Reads then fail.
     pub reads_one_tier: bool,
+    /// Whether a get fails with `Incomplete` if it [would wait](esker::Keyspace::fetch). Iterators ignore this.
+    pub reads_only_memory: bool,
 }
 
 impl ReadOptions {

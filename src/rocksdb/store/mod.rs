@@ -134,7 +134,12 @@ impl Store {
     #[inline]
     pub fn get(&self, options: &ReadOptions, family: &Family, key: &[u8]) -> Result<Option<Slice>> {
         let began = self.options.statistics.as_ref().map(|statistics| (statistics, Instant::now()));
-        let value = family.shown(family.keyspace.get_with(key, &*options.checked()?))?;
+        let engine = options.checked()?;
+        let value = if options.reads_only_memory {
+            family.get_from_memory(key, &engine)?
+        } else {
+            family.shown(family.keyspace.get_with(key, &engine))?
+        };
         if let Some((statistics, began)) = began {
             statistics.count(
                 Timed::Get,
@@ -149,11 +154,15 @@ impl Store {
     /// The values of several keys, all from the same moment.
     pub fn multi_get(&self, options: &ReadOptions, keys: &[(&Family, &[u8])]) -> Vec<Result<Option<Slice>>> {
         let is_same = |a: &(&Family, &[u8]), b: &(&Family, &[u8])| a.0.id() == b.0.id();
+        let is_one_read = !options.reads_only_memory && keys.chunk_by(is_same).count() < 2;
         let engine = match options.checked() {
-            Ok(engine) if options.has_snapshot || keys.chunk_by(is_same).count() < 2 => engine.into_owned(),
+            Ok(engine) if options.has_snapshot || is_one_read => engine.into_owned(),
             Ok(engine) => engine.into_owned().snapshot(&self.snapshot()),
             Err(status) => return vec![Err(status); keys.len()],
         };
+        if options.reads_only_memory {
+            return keys.iter().map(|(family, key)| family.get_from_memory(key, &engine)).collect();
+        }
         let mut values = Vec::with_capacity(keys.len());
         for keys in keys.chunk_by(is_same) {
             let found = keys[0].0.keyspace.multi_get_with(keys.iter().map(|(_, key)| key), &engine);

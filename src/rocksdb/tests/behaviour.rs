@@ -764,3 +764,21 @@ fn a_table_file_has_a_filter_only_if_its_options_have_a_policy() {
     };
     assert!((16_000..17_000).contains(&(bytes("filter_policy=bloomfilter:16") - bytes(""))));
 }
+
+#[test]
+fn a_get_from_the_cache_tier_is_incomplete_until_its_table_was_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    write(&store, Put, "cold", "1");
+    store.flush(store.default_family()).unwrap();
+    drop(store);
+    let (store, mut tier) = (open(dir.path(), ""), ReadOptions::default());
+    tier.reads_only_memory = true;
+    write(&store, Put, "hot", "2");
+    let family = store.default_family();
+    let found = store.multi_get(&tier, &[(family, b"cold"), (family, b"hot")]);
+    assert!(matches!(found[..], [Err(_), Ok(Some(_))]), "{found:?}");
+    assert_eq!(store.get(&tier, family, b"cold").unwrap_err().code, Code::Incomplete);
+    store.get(&ReadOptions::default(), family, b"cold").unwrap();
+    assert_eq!(store.get(&tier, family, b"cold").unwrap().unwrap(), "1");
+}

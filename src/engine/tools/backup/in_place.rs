@@ -199,6 +199,7 @@ impl ByteSource for Pieces {
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
         let end = offset.checked_add(len as u64).filter(|end| *end <= self.len());
         let end = end.ok_or(io::ErrorKind::UnexpectedEof)?;
+        crate::fs::no_wait::check()?;
         let mut bytes = Vec::with_capacity(len);
         while bytes.len() < len {
             let at = offset + bytes.len() as u64;
