@@ -312,7 +312,7 @@ fn ten_times_the_data_keeps_the_same_bounds_and_stops_no_writer() {
 #[test]
 #[ignore = "prints figures for the plan in ESKER_SIMULATE"]
 fn any_size() {
-    let plan = std::env::var("ESKER_SIMULATE").unwrap_or("10000 32 4096 2000".to_owned());
+    let plan = std::env::var("ESKER_SIMULATE").unwrap_or("22.4 3 256 90".to_owned());
     let numbers: Vec<f64> = plan.split(' ').map(|number| number.parse().unwrap()).collect();
     let [gigabytes, threads, budget, rate] = numbers[..] else { panic!("ESKER_SIMULATE needs four numbers") };
     let loaded = Simulation::load(Plan {
