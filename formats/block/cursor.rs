@@ -7,13 +7,13 @@ use crate::loader::Access;
 use crate::reader::BlockTable;
 use esker_table::layout::position::Position;
 use esker_table::layout::readahead::{Foresight, Readahead};
+use esker_table::stripes::Share;
 use esker_table::{ReadOptions, Result, Run, Slice, TableCursor, TableError, Trailer, Verify};
 use std::ops::Range;
-use std::sync::Arc;
 
 /// Ordered iteration over a table's entries.
 pub(crate) struct BlockCursor {
-    table: Arc<BlockTable>,
+    table: Share<BlockTable>,
     options: ReadOptions,
     ahead: Option<Readahead>,
     foresight: Foresight,
@@ -35,7 +35,7 @@ enum Direction {
 }
 
 impl BlockCursor {
-    pub(crate) fn new(table: Arc<BlockTable>, options: &ReadOptions) -> BlockCursor {
+    pub(crate) fn new(table: Share<BlockTable>, options: &ReadOptions) -> BlockCursor {
         let ahead = options.sequential.then(|| Readahead::new(table.loader.data_end()));
         BlockCursor {
             table,

@@ -134,7 +134,7 @@ impl BlockTable {
     #[inline]
     pub(crate) fn partition(&self, number: usize, options: &ReadOptions) -> Result<(Slice, u64)> {
         match &self.root {
-            Some(root) if self.levels == 1 => Ok((root.body.clone(), root.at)),
+            Some(root) if self.levels == 1 => Ok((self.source().lend_again(&root.body), root.at)),
             Some(root) => {
                 let handle = handle_at(&root.block()?, number, root.at)?;
                 Ok((self.loader.partition(handle, options)?, handle.offset))

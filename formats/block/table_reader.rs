@@ -9,9 +9,10 @@ use crate::sections;
 use esker_table::key::filter_hash;
 use esker_table::layout::cuts::Cuts;
 use esker_table::layout::stored;
+use esker_table::stripes::Share;
 use esker_table::{
-    Advice, Found, Fragments, LookupKey, Properties, RawBlock, ReadOptions, Result, TableCursor, TableReader,
-    Trailer,
+    Advice, CursorMaker, Found, Fragments, LookupKey, Properties, RawBlock, ReadOptions, Result, TableCursor,
+    TableReader, Trailer,
 };
 use std::sync::Arc;
 
@@ -51,7 +52,12 @@ impl TableReader for BlockTable {
     }
 
     fn cursor(self: Arc<Self>, options: &ReadOptions) -> Box<dyn TableCursor> {
-        Box::new(BlockCursor::new(self, options))
+        Box::new(BlockCursor::new(Share::new(self), options))
+    }
+
+    fn cursor_maker(self: Arc<Self>) -> Option<CursorMaker> {
+        let table = Share::new(self);
+        Some(Box::new(move |options| Box::new(BlockCursor::new(table.clone(), options))))
     }
 
     fn range_tombstones(&self) -> Result<Arc<Fragments>> {

@@ -48,7 +48,7 @@ pub use format_id::FormatId;
 pub use key::{Kind, LookupKey, SeqNo, Trailer};
 pub use properties::Properties;
 pub use range_tombstone::{Fragments, RangeTombstone};
-pub use reader::{Found, ReadOptions, TableReader, Verify};
+pub use reader::{CursorMaker, Found, ReadOptions, TableReader, Verify};
 pub use slice::Slice;
 pub use source::{Advice, BlockCache, BlockSource, ByteSource, CachedBlock};
 pub use writer::{RawBlock, TableSummary, TableWriter};

@@ -78,6 +78,9 @@ pub struct Found {
     pub value: Slice,
 }
 
+/// See [`TableReader::cursor_maker`].
+pub type CursorMaker = Box<dyn Fn(&ReadOptions) -> Box<dyn TableCursor> + Send + Sync>;
+
 /// An open table. All methods may be called from several threads at once.
 pub trait TableReader: Send + Sync {
     /// The table's properties. The reader has them in memory.
@@ -113,6 +116,13 @@ pub trait TableReader: Send + Sync {
 
     /// A cursor over all entries. It has no position yet: the caller must first seek, or go to the first or last entry.
     fn cursor(self: Arc<Self>, options: &ReadOptions) -> Box<dyn TableCursor>;
+
+    /// Returns a function that does what [`cursor`](TableReader::cursor) does. The engine asks for one for each
+    /// [stripe](crate::stripes). If its cursors hold a [`Share`](crate::stripes::Share) of the table, scans on different
+    /// cores write no common reference count. The default is `None`.
+    fn cursor_maker(self: Arc<Self>) -> Option<CursorMaker> {
+        None
+    }
 
     /// The table's range tombstones.
     ///

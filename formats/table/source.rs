@@ -256,6 +256,14 @@ impl BlockSource {
         Some(self.shares.mine().get_or_init(share).slice(start..end))
     }
 
+    /// Clones a slice that all threads use. If it lies in the file's memory, they do not write the same reference count.
+    #[inline]
+    pub fn lend_again(&self, part: &Slice) -> Slice {
+        let offset =
+            self.whole.as_ref().and_then(|whole| part.as_ptr().addr().checked_sub(whole.as_ptr().addr()));
+        offset.and_then(|offset| self.lent(offset as u64, part.len())).unwrap_or_else(|| part.clone())
+    }
+
     fn check(&self, offset: u64, len: usize) -> Result<()> {
         if offset.checked_add(len as u64).is_none_or(|end| end > self.len()) {
             return Err(TableError::corruption(

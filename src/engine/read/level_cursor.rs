@@ -10,11 +10,11 @@ use crate::entry::is_lasting;
 use crate::error::Result;
 use crate::tables::{LevelView, TableRuns};
 use esker_table::key::{MAX_SEQNO, compare_bytes};
+use esker_table::stripes::Share;
 use esker_table::{LookupKey, ReadOptions, Run, SeqNo, Slice, Trailer};
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 
 /// The number of entries in the first batch after a seek. A sorted run with [few](FEW) entries uses `WANT_FEW` instead, because
 /// the scan's next entry is probably in another run.
@@ -33,7 +33,7 @@ const WANT_MOST: usize = 64;
 /// entry of that table, and `prev` to the last entry of the table before it. Tables outside of the bounds are never opened.
 /// Entries outside of the bounds can still appear, and the caller must stop at the first one.
 pub(crate) struct LevelCursor {
-    view: Arc<LevelView>,
+    view: Share<LevelView>,
     /// The indexes of the tables that overlap the scan's bounds.
     tables: Range<usize>,
     options: ReadOptions,
@@ -55,7 +55,7 @@ pub(crate) struct LevelCursor {
 impl LevelCursor {
     /// A cursor before the first table. `largest` is the number of entries in the largest run of the merge.
     pub(crate) fn new(
-        view: Arc<LevelView>,
+        view: Share<LevelView>,
         tables: Range<usize>,
         options: ReadOptions,
         largest: u64,
@@ -391,7 +391,7 @@ impl LevelCursor {
         if self.open.as_ref().is_none_or(|(open, _)| *open != i) {
             // The batch holds entries of the old table. They must not be mistaken for entries of the new one.
             self.run.clear();
-            let mut runs = self.view.slot(i).table()?.runs(&self.options);
+            let mut runs = self.view.slot(i).runs(&self.options)?;
             runs.allow_coded_values();
             self.open = Some((i, runs));
         }

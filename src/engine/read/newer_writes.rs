@@ -95,7 +95,7 @@ impl ReadState {
                 let lower = bounds.lower.clone().max(Some(meta.smallest[..].into()));
                 let bounds = Bounds { lower, ..bounds.clone() }.before(&meta.end());
                 let tables = view.overlapping(bounds.lower(), bounds.upper());
-                (Source::level(view.clone(), tables, &options, view.entries()), bounds)
+                (Source::level(view, tables, &options, view.entries()), bounds)
             })
         });
         for (mut source, bounds) in

@@ -12,7 +12,7 @@ use crate::manifest::{SortedRun, Version};
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
-use crate::tables::{LevelView, TableCache, TableSlot};
+use crate::tables::{SharedView, TableCache, TableSlot};
 use crate::value_tables::ValueTables;
 use crate::workers::Duty;
 use esker_table::SeqNo;
@@ -33,7 +33,7 @@ pub(crate) struct ReadState {
     pub(super) sealed: Vec<Arc<Memtable>>,
     version: Arc<Version>,
     /// The version's sorted runs, newest first.
-    pub(super) runs: Arc<[Arc<LevelView>]>,
+    pub(super) runs: Arc<[Arc<SharedView>]>,
     values: Arc<ValueTables>,
     pub(super) cache: TableCache,
     pub(super) context: ReadContext,
@@ -48,7 +48,7 @@ pub(crate) struct ReadState {
 
 /// The tables of a version, as readers use them.
 pub(crate) struct Views {
-    runs: Arc<[Arc<LevelView>]>,
+    runs: Arc<[Arc<SharedView>]>,
     values: Arc<ValueTables>,
 }
 
@@ -72,7 +72,7 @@ impl ReadState {
         version: Arc<Version>,
         cache: &TableCache,
     ) -> ReadState {
-        let runs = version.runs().map(|run| Arc::new(LevelView::new(&run.tables, cache))).collect();
+        let runs = version.runs().map(|run| Arc::new(SharedView::new(&run.tables, cache))).collect();
         let views = Views { runs, values: Arc::new(ValueTables::new(&version, cache)) };
         ReadState::with_views(mem, sealed, version, views, cache)
     }
@@ -88,7 +88,7 @@ impl ReadState {
                     known = rest;
                     view.clone()
                 }
-                None => Arc::new(LevelView::new(&run.tables, &self.cache)),
+                None => Arc::new(SharedView::new(&run.tables, &self.cache)),
             }
         };
         Views { runs: version.runs().map(view).collect(), values: Arc::new(self.values.changed_to(version)) }
@@ -190,7 +190,7 @@ impl ReadState {
     }
 
     /// The version's sorted runs, newest first.
-    pub(crate) fn runs(&self) -> &[Arc<LevelView>] {
+    pub(crate) fn runs(&self) -> &[Arc<SharedView>] {
         &self.runs
     }
 

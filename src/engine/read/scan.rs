@@ -56,7 +56,7 @@ impl ReadState {
             if tables.is_empty() || (view.len() > 1 && is_ruled_out(&view.slots()[tables.clone()])) {
                 continue;
             }
-            sources.push(Source::level(view.clone(), tables, options, largest));
+            sources.push(Source::level(view, tables, options, largest));
         }
         tombstones.keep_above(sources.len());
         let skipped = SkippedDeletes::new(self, held, point, options.skip_damaged);

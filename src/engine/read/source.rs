@@ -3,7 +3,7 @@
 use super::level_cursor::{LevelCursor, is_same_key};
 use crate::error::Result;
 use crate::memtable::{Memtable, MemtableCursor};
-use crate::tables::LevelView;
+use crate::tables::SharedView;
 use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use std::ops::Range;
 use std::path::Path;
@@ -49,12 +49,12 @@ impl Source {
     /// The entries of a sorted run, from its `tables` with these indexes. `largest` is the number of entries
     /// in the largest run of the merge.
     pub(crate) fn level(
-        view: Arc<LevelView>,
+        view: &SharedView,
         tables: Range<usize>,
         options: &ReadOptions,
         largest: u64,
     ) -> Source {
-        Source::Level(LevelCursor::new(view, tables, *options, largest))
+        Source::Level(LevelCursor::new(view.share(), tables, *options, largest))
     }
 
     #[inline]

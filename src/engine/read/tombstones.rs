@@ -9,9 +9,10 @@ use super::bounds::Bounds;
 use super::skipped_deletes::put;
 use crate::error::Result;
 use crate::memtable::{Interval, RangeDeleteIndex};
-use crate::tables::LevelView;
+use crate::tables::{LevelView, SharedView};
 use esker_table::key::compare_bytes;
 use esker_table::range_tombstone::{self, Fragment};
+use esker_table::stripes::Share;
 use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
 
@@ -46,7 +47,7 @@ struct TombstoneSet {
 
 enum SetContent {
     Memtable(Arc<RangeDeleteIndex>),
-    Level(Arc<LevelView>),
+    Level(Share<LevelView>),
 }
 
 /// A range of keys, in buffers that are reused.
@@ -94,10 +95,10 @@ impl ScanTombstones {
     }
 
     /// Adds the range tombstones of a sorted run, if it has any within the bounds.
-    pub(crate) fn add_level(&mut self, rank: usize, view: &Arc<LevelView>, bounds: &Bounds) {
+    pub(crate) fn add_level(&mut self, rank: usize, view: &SharedView, bounds: &Bounds) {
         let mut with = view.with_tombstones().iter();
         if with.any(|&i| view.meta(i).overlaps(bounds.lower(), bounds.upper())) {
-            self.sets.push(TombstoneSet { rank, content: SetContent::Level(view.clone()) });
+            self.sets.push(TombstoneSet { rank, content: SetContent::Level(view.share()) });
         }
     }
 

@@ -8,7 +8,8 @@
 use super::table_cache::{TableCache, TableSlot};
 use crate::manifest::FileMeta;
 use esker_table::key;
-use std::ops::Range;
+use esker_table::stripes::{LazyStripes, Share};
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 /// Tables in ascending order that do not overlap.
@@ -125,6 +126,33 @@ impl LevelView {
         let last = self.first_not_before(end);
         let is_inside = last < self.len() && key::compare_bytes(&self.meta(last).smallest, end).is_lt();
         first..last + usize::from(is_inside)
+    }
+}
+
+/// A view that the scans of many threads hold.
+pub(crate) struct SharedView {
+    view: Arc<LevelView>,
+    shares: LazyStripes<Share<LevelView>>,
+}
+
+impl SharedView {
+    /// See [`LevelView::new`].
+    pub(crate) fn new(tables: &[Arc<FileMeta>], cache: &TableCache) -> SharedView {
+        SharedView { view: Arc::new(LevelView::new(tables, cache)), shares: LazyStripes::default() }
+    }
+
+    #[inline]
+    pub(crate) fn share(&self) -> Share<LevelView> {
+        self.shares.mine(|| Share::new(self.view.clone())).clone()
+    }
+}
+
+impl Deref for SharedView {
+    type Target = LevelView;
+
+    #[inline]
+    fn deref(&self) -> &LevelView {
+        &self.view
     }
 }
 

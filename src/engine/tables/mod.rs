@@ -22,7 +22,7 @@ mod table_cache;
 mod table_file;
 
 pub(crate) use block_cache::CachedBlocks;
-pub(crate) use level_view::LevelView;
+pub(crate) use level_view::{LevelView, SharedView};
 pub(crate) use new_files::{NewFiles, NewTable, UnsyncedTable};
 pub(crate) use pair_cache::Asker;
 pub(crate) use prefix_filter::{PrefixFilter, PrefixFilterBuilder, ScanPrefix};

@@ -8,9 +8,10 @@
 use crate::error::{Error, Result};
 use crate::manifest::FileMeta;
 use esker_table::key::MAX_SEQNO;
+use esker_table::stripes::Share;
 use esker_table::{
-    Found, Fragments, LookupKey, Properties, RangeTombstone, RawBlock, ReadOptions, Run, SeqNo, TableCursor,
-    TableError, TableReader, Trailer,
+    CursorMaker, Found, Fragments, LookupKey, Properties, RangeTombstone, RawBlock, ReadOptions, Run, SeqNo,
+    TableCursor, TableError, TableReader, Trailer,
 };
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -139,12 +140,7 @@ impl Table {
 
     /// A cursor that returns all entries in batches. It has no position yet.
     pub(crate) fn runs(self: &Arc<Self>, options: &ReadOptions) -> TableRuns {
-        TableRuns {
-            inner: self.reader.clone().cursor(options),
-            plain: self.is_plain(),
-            table: self.clone(),
-            scratch: Vec::new(),
-        }
+        TableRuns::new(Share::new(self.clone()), self.reader.clone().cursor(options))
     }
 
     /// Estimates how many bytes of the file lie before `user_key`.
@@ -199,6 +195,28 @@ impl Table {
     }
 }
 
+/// Makes the cursors of a table for the threads of one stripe.
+pub(super) struct Scanner {
+    table: Share<Table>,
+    maker: Option<CursorMaker>,
+}
+
+impl Scanner {
+    pub(super) fn new(table: &Arc<Table>) -> Scanner {
+        Scanner { table: Share::new(table.clone()), maker: table.reader.clone().cursor_maker() }
+    }
+
+    /// See [`Table::runs`].
+    #[inline]
+    pub(super) fn runs(&self, options: &ReadOptions) -> TableRuns {
+        let inner = match &self.maker {
+            Some(make) => make(options),
+            None => self.table.reader.clone().cursor(options),
+        };
+        TableRuns::new(self.table.clone(), inner)
+    }
+}
+
 /// A cursor that returns a table's entries in batches ([`Run`]), with the MANIFEST's corrections applied. The methods are
 /// those of [`TableCursor`].
 ///
@@ -208,13 +226,18 @@ impl Table {
 pub(crate) struct TableRuns {
     inner: Box<dyn TableCursor>,
     plain: bool,
-    table: Arc<Table>,
+    table: Share<Table>,
     scratch: Vec<u8>,
 }
 
 impl TableRuns {
+    #[inline]
+    fn new(table: Share<Table>, inner: Box<dyn TableCursor>) -> TableRuns {
+        TableRuns { inner, plain: table.is_plain(), table, scratch: Vec::new() }
+    }
+
     /// The table.
-    pub(crate) fn table(&self) -> &Arc<Table> {
+    pub(crate) fn table(&self) -> &Table {
         &self.table
     }
 

@@ -11,7 +11,7 @@ use super::block_cache::CachedBlocks;
 use super::prefix_filter::{Misses, PrefixFilter, PrefixFilterBuilder};
 use super::read_mode::ReadMode;
 use super::registry::FormatRegistry;
-use super::table::{Table, read_error};
+use super::table::{Scanner, Table, TableRuns, read_error};
 use super::table_file::{TableDir, TableFile, UnlistedFile};
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
@@ -23,7 +23,8 @@ use crate::metrics::Metrics;
 use crate::options::TableIo;
 use crate::sync::std_lock;
 use crate::workers::{Duty, Workers};
-use esker_table::{BlockSource, ByteSource, Fragments, TableFormat};
+use esker_table::stripes::LazyStripes;
+use esker_table::{BlockSource, ByteSource, Fragments, ReadOptions, TableFormat};
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -154,6 +155,7 @@ impl TableCache {
         let slot = Arc::new(TableSlot {
             meta: meta.clone(),
             file: TableFile::new(&self.shared.dir, meta),
+            scanners: LazyStripes::default(),
             resident: OnceLock::new(),
             cached: Arc::default(),
             fragments: OnceLock::new(),
@@ -262,6 +264,8 @@ impl TableCacheInner {
 pub(crate) struct TableSlot {
     meta: Arc<FileMeta>,
     file: Arc<TableFile>,
+    /// Only a resident table has any. They are dropped before its permit.
+    scanners: LazyStripes<Scanner>,
     resident: OnceLock<(Arc<Table>, Permit)>,
     /// The open table, if it is not resident.
     cached: Arc<Evictable<Table>>,
@@ -301,6 +305,15 @@ impl TableSlot {
         match self.resident() {
             Some(table) => Ok(table),
             None => Ok(held.insert(self.open()?)),
+        }
+    }
+
+    /// [`Table::runs`] for a scan, with the errors of [`table`](TableSlot::table).
+    #[inline]
+    pub(crate) fn runs(&self, options: &ReadOptions) -> Result<TableRuns> {
+        match self.resident() {
+            Some(table) => Ok(self.scanners.mine(|| Scanner::new(table)).runs(options)),
+            None => Ok(self.open()?.runs(options)),
         }
     }
 

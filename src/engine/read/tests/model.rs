@@ -165,7 +165,7 @@ fn compare_reads(random: &mut Random, state: &Arc<ReadState>, history: &History,
 fn merged(random: &mut Random, state: &Arc<ReadState>) {
     let sources = || -> Vec<Source> {
         let options = esker_table::ReadOptions::default();
-        let levels = state.runs().iter().map(|v| Source::level(v.clone(), 0..v.len(), &options, 0));
+        let levels = state.runs().iter().map(|v| Source::level(v, 0..v.len(), &options, 0));
         state.memtables().map(|memtable| Source::memtable(memtable, None)).chain(levels).collect()
     };
     let mut all = Vec::new();

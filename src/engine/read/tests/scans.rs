@@ -5,7 +5,7 @@ use super::history::{History, Op, memtable};
 use crate::manifest::{SortedRun, Version};
 use crate::memtable::Memtable;
 use crate::read::{Bounds, Cursor, Range, ReadOptions, ReadPoint, ReadState};
-use crate::tables::LevelView;
+use crate::tables::SharedView;
 use crate::tables::testing::{Entries, TestTables, TinyFormat};
 use esker_table::key::MAX_SEQNO;
 use esker_table::random::Random;
@@ -195,6 +195,6 @@ fn nothing_at_all() {
     assert!(!cursor.seek_first().unwrap() && !cursor.seek_last().unwrap());
     assert!(state.get(&LookupKey::new(b"x", 1), &ReadOptions::default().tables).unwrap().is_none());
     assert_eq!(state.approximate_size(&Bounds::all()).unwrap(), state.active().bytes_used() as u64);
-    let view = Arc::new(LevelView::new(&[], &tables.cache));
+    let view = SharedView::new(&[], &tables.cache).share();
     assert!(view.overlapping(None, None).is_empty());
 }
