@@ -15,7 +15,7 @@
 //!
 //! Any number of threads insert and read at the same time. Every lookup that begins after an insert has returned
 //! sees the entry. Lookups never wait, and a scan waits only to record a gap. A writer waits in three cases only:
-//! - Another thread is splitting a block of the tree. This takes less than a microsecond.
+//! - Another thread is splitting a nearby block of the tree. This takes less than a microsecond.
 //! - Another thread is changing the gaps, and the writer's key lies in a gap.
 //! - An earlier writer is building an index of range deletes. Later writes cannot become visible until that writer finishes.
 //!

@@ -20,7 +20,8 @@
 //!
 //! A full leaf changes only once more, when it is *split*. Two new blocks receive its slots and the new entry. The right block's
 //! number is the left block's plus one. Then the `split` word of the old block is set to the left new block. Finally the parent
-//! is updated, which may split it too. One thread splits at a time, under a lock, and only this thread changes inner blocks.
+//! is updated, which may split it too. A leaf is split, and a block of level 1 is changed, only under the lock of that block of level 1.
+//! Higher blocks and the root change only under one more lock, which is taken second.
 //!
 //! Invariants:
 //! - A block's bounds never change. All its keys lie between them: the lower bound is inclusive, the upper bound exclusive. Each
@@ -36,12 +37,14 @@
 //!   not changed. It is split too, and its halves receive the two new blocks.)
 //! - Readers take no lock. They retry a block at most once for each of its slots. Writers wait only for a thread that splits.
 
+mod split;
+
 use super::arena::{Arena, Node, Room, prefetch};
-use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, common, head, link, link_head};
+use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, head, link, link_head};
 use super::bloom::Filter;
 use super::versions::{LaterDeletes, Versions};
 use crate::entry::is_delete;
-use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock};
+use crate::sync::{Apart, AtomicU64, Mutex, Ordering};
 use esker_table::Trailer;
 use esker_table::key::{compare, compare_bytes, filter_hash};
 use std::ops::Range;
@@ -52,6 +55,9 @@ const REFERENCE: u64 = u32::MAX as u64;
 
 /// An upper bound on the height of the tree. No arena has space for this many levels.
 const LEVELS: usize = 16;
+
+/// The blocks of level 1 share so many locks.
+const PARENT_LOCKS: usize = if cfg!(loom) { 2 } else { 64 };
 
 /// The number of blocks that a memtable of `bytes` bytes may need.
 ///
@@ -73,9 +79,10 @@ pub(super) struct EntryTree {
     root: AtomicU64,
     /// The last leaf, or a leaf that was the last one before it was split.
     last_leaf: AtomicU64,
-    /// The number of blocks in use. Only the thread that splits changes it.
+    /// The number of blocks in use.
     blocks: Apart<AtomicU64>,
-    splitting: Apart<Mutex<()>>,
+    parents: Apart<[Mutex<()>; PARENT_LOCKS]>,
+    upper_levels: Apart<Mutex<()>>,
     pub(super) later_deletes: Apart<LaterDeletes>,
 }
 
@@ -112,7 +119,8 @@ impl EntryTree {
             root,
             last_leaf,
             blocks: Apart(AtomicU64::new(1)),
-            splitting: Apart(Mutex::new(())),
+            parents: Apart(std::array::from_fn(|_| Mutex::new(()))),
+            upper_levels: Apart(Mutex::new(())),
             later_deletes: Apart(LaterDeletes::default()),
         }
     }
@@ -552,123 +560,5 @@ impl EntryTree {
         // `with` is the only possible successor of `order`. So the slot is in the order word afterwards, even if this
         // exchange fails.
         let _ = words.order.compare_exchange(order.0, with.0, Ordering::AcqRel, Ordering::Acquire);
-    }
-
-    /// Adds an entry to a full leaf. Returns `false` if another thread has split the leaf meanwhile.
-    #[cold]
-    fn add_by_splitting(&self, leaf: Block, node: Node, target: SearchKey<'_>) -> bool {
-        let _guard = lock(&self.splitting.0);
-        let mut path = [(Block::at(0), 0); LEVELS];
-        let position = self.descend(target, |level, block, rank| path[level] = (block, rank));
-        if position.leaf != leaf {
-            return false;
-        }
-        let root_level = (self.root.load(Ordering::Relaxed) >> 32) as usize;
-        let mut left = self.split(position.leaf, 0, position.rank, node.word(), None);
-        for (level, &(parent, rank)) in path.iter().enumerate().take(root_level + 1).skip(1) {
-            let words = self.arena.block(parent);
-            let order = SlotOrder(words.order.load(Ordering::Relaxed));
-            let right = left.following().word();
-            if order.count() == FANOUT {
-                left = self.split(parent, level, rank + 1, right, Some(left));
-                continue;
-            }
-            let head = self.slot_head(right, level, order.skip());
-            words.slot(order.count()).store(link(head, right), Ordering::Release);
-            words.order.store(order.with(rank + 1).0, Ordering::Release);
-            // The left half takes the slot of the split block, because both have the same lower bound.
-            let slot = words.slot(order.slot(rank));
-            let head = link_head(slot.load(Ordering::Relaxed));
-            slot.store(link(head, left.word()), Ordering::Release);
-            return true;
-        }
-        self.grow(root_level + 1, left);
-        true
-    }
-
-    /// Makes a new root above the halves of the old one.
-    fn grow(&self, level: usize, left: Block) {
-        let root = self.new_blocks(1);
-        let right = left.following();
-        let slots = [left.word(), link(self.slot_head(right.word(), level, 0), right.word())];
-        self.fill(root, level, &slots, 0, (None, None));
-        self.root.store((level as u64) << 32 | root.word(), Ordering::Release);
-    }
-
-    /// Allocates blocks with consecutive numbers.
-    fn new_blocks(&self, count: u64) -> Block {
-        let first = self.blocks.0.load(Ordering::Relaxed);
-        self.blocks.0.store(first + count, Ordering::Release);
-        Block::at(first as u32)
-    }
-
-    /// Splits a full block and returns the left new block. Inserts `added` at `rank`, distributes the slots over two new blocks,
-    /// and points the old block's `split` word to them. If `replaced` is given, it replaces the block in the slot before `added`.
-    fn split(&self, block: Block, level: usize, rank: usize, added: u64, replaced: Option<Block>) -> Block {
-        let words = self.arena.block(block);
-        let order = SlotOrder(words.order.load(Ordering::Acquire));
-        let skip = order.skip();
-        let mut slots = [0; FANOUT + 1];
-        for (i, slot) in slots.iter_mut().enumerate() {
-            *slot = match i.cmp(&rank) {
-                std::cmp::Ordering::Less => words.slot(order.slot(i)).load(Ordering::Acquire),
-                std::cmp::Ordering::Equal => link(self.slot_head(added, level, skip), added),
-                std::cmp::Ordering::Greater => words.slot(order.slot(i - 1)).load(Ordering::Acquire),
-            };
-        }
-        if let Some(left) = replaced {
-            slots[rank - 1] = slots[rank - 1] & !REFERENCE | left.word();
-        }
-        let bounds = words.bounds.load(Ordering::Relaxed);
-        let (lower, upper) = (Node::from_word(bounds), Node::from_word(bounds >> 32));
-        // Ascending keys always go to the right end and never return to the left half, so leave the left half full. For
-        // descending keys, leave the right half full.
-        let cut = match (lower, upper) {
-            (_, None) if rank == FANOUT => FANOUT,
-            (None, _) if rank == 0 => 1,
-            _ => slots.len() / 2,
-        };
-        let middle = if level == 0 { Node::from_word(slots[cut]) } else { self.lower_bound(slots[cut]) };
-        let left = self.new_blocks(2);
-        let right = left.following();
-        self.fill(left, level, &slots[..cut], skip, (lower, middle));
-        self.fill(right, level, &slots[cut..], skip, (middle, upper));
-        words.split.store(link(link_head(slots[cut]), left.word()), Ordering::Release);
-        if level == 0 && upper.is_none() {
-            self.last_leaf.store(right.word(), Ordering::Release);
-        }
-        left
-    }
-
-    /// Fills a block that no other thread can reach yet. `slots` must be sorted. Their key heads were computed after
-    /// skipping a common prefix of `skip` bytes.
-    fn fill(
-        &self,
-        block: Block,
-        level: usize,
-        slots: &[u64],
-        skip: usize,
-        bounds: (Option<Node>, Option<Node>),
-    ) {
-        let words = self.arena.block(block);
-        let skips = match bounds {
-            (Some(lower), Some(upper)) => common(self.arena.key(lower), self.arena.key(upper)),
-            _ => 0,
-        };
-        for (i, &slot) in slots.iter().enumerate() {
-            // Recompute the head if the new, narrower bounds have a longer common prefix. This is rare.
-            let slot =
-                if skips == skip { slot } else { link(self.slot_head(slot, level, skips), slot & REFERENCE) };
-            words.slot(i).store(slot, Ordering::Relaxed);
-        }
-        words.order.store(SlotOrder::sorted(slots.len(), skips).0, Ordering::Relaxed);
-        let [lower, upper] = [bounds.0, bounds.1].map(|node| node.map_or(0, Node::word));
-        words.bounds.store(upper << 32 | lower, Ordering::Relaxed);
-    }
-
-    /// Computes the head of a slot's key, after skipping `skip` bytes.
-    fn slot_head(&self, slot: u64, level: usize, skip: usize) -> u32 {
-        let node = if level == 0 { Node::from_word(slot) } else { self.lower_bound(slot) };
-        node.map_or(0, |node| head(self.arena.key(node), skip))
     }
 }
