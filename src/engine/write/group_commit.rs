@@ -162,12 +162,11 @@ impl Committer {
     /// Syncs all appended records, unless another thread has already synced up to `lsn`.
     fn sync_group(&self, lsn: Lsn) -> Result<()> {
         let Some(writer) = &self.log.writer else { return Ok(()) };
-        let Some(_turn) = self.log.sync_turn.take(|| self.log.synced.load(Ordering::Acquire) >= lsn) else {
-            return Ok(());
-        };
+        let (synced, appended) =
+            (|| self.log.synced.load(Ordering::Acquire), || lock(&self.state).log.appended);
+        let Some(turn) = self.log.sync_turn.take(lsn, synced, appended) else { return Ok(()) };
         self.store.health.check_writable()?;
-        let appended = lock(&self.state).log.appended;
-        self.write_to_os(appended)?;
+        self.write_to_os(turn.covers)?;
         // Everything written so far is in the closed segments or in the current one. Read `written` under the writer's
         // lock, so that it is consistent with the segment's length.
         let (closed, segment, target, offset) = {
