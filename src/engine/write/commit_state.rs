@@ -61,50 +61,97 @@ fn memory_of(op: &Op<'_>) -> usize {
     op.key.len() + op.value.len() + ENTRY_BYTES + order
 }
 
-/// The memtables that a write goes to, and the bytes reserved in each.
-pub(super) enum Reserved {
-    One(Arc<Memtable>, usize),
-    /// Ascending by keyspace.
-    Many(Vec<Share>),
+/// The room that a write takes in the memtables. It is summed up before the commit lock is taken.
+pub(super) struct Demand {
+    parts: Parts,
+    /// Whether it has a range delete, a merge operand or an expiry.
+    needs_checks: bool,
 }
 
-/// The part of a batch that goes to one keyspace.
-pub(crate) struct Share {
+enum Parts {
+    One(Part),
+    /// Ascending by keyspace.
+    Many(Vec<Part>),
+}
+
+/// The part of a write that goes to one keyspace.
+#[derive(Default)]
+struct Part {
     keyspace: KeyspaceId,
-    mem: Arc<Memtable>,
-    /// Bytes reserved in the memtable.
+    /// Set when the room is reserved.
+    mem: Option<Arc<Memtable>>,
+    /// Bytes to reserve in the memtable.
     bound: usize,
     /// The estimated memory.
     bytes: usize,
 }
 
-impl Reserved {
-    /// Inserts the operations and ends the reservations.
+#[inline]
+fn needs_check(op: &Op<'_>) -> bool {
+    op.range_end().is_some() || op.needs_mark()
+}
+
+impl Part {
     #[inline]
-    pub(super) fn insert(self, ops: &Ops<'_>, first_seqno: SeqNo) {
-        if let Reserved::Many(shares) = &self
-            && let [share] = &shares[..]
-        {
-            share.mem.insert_batch(
-                ops.iter().zip(first_seqno..).map(|(op, seqno)| (op.key, op.trailer(seqno), op.value)),
-            );
-            return share.mem.release(share.bound);
+    fn add(&mut self, op: &Op<'_>) {
+        self.keyspace = op.keyspace;
+        self.bound += entry_bound(op.key.len(), op.value.len());
+        self.bytes += memory_of(op);
+    }
+
+    /// Ends the reservation, if there is one.
+    #[inline]
+    fn release(&mut self) {
+        if let Some(mem) = self.mem.take() {
+            mem.release(self.bound);
         }
-        for (op, seqno) in ops.iter().zip(first_seqno..) {
-            let trailer = op.trailer(seqno);
-            match &self {
-                Reserved::One(mem, _) => mem.insert(op.key, trailer, op.value),
-                Reserved::Many(shares) => {
-                    if let Ok(at) = shares.binary_search_by_key(&op.keyspace, |share| share.keyspace) {
-                        shares[at].mem.insert(op.key, trailer, op.value);
-                    }
-                }
+    }
+}
+
+impl Demand {
+    #[inline]
+    pub(super) fn of(ops: &Ops<'_>) -> Demand {
+        let Ops::Single(op) = ops else { return Demand::of_batch(ops) };
+        let mut part = Part::default();
+        part.add(op);
+        Demand { parts: Parts::One(part), needs_checks: needs_check(op) }
+    }
+
+    #[inline(never)]
+    fn of_batch(ops: &Ops<'_>) -> Demand {
+        let (mut parts, mut needs_checks) = (Vec::<Part>::new(), false);
+        for op in ops.iter() {
+            let at = parts.binary_search_by_key(&op.keyspace, |part| part.keyspace).unwrap_or_else(|at| {
+                parts.insert(at, Part::default());
+                at
+            });
+            parts[at].add(&op);
+            needs_checks |= needs_check(&op);
+        }
+        Demand { parts: Parts::Many(parts), needs_checks }
+    }
+
+    #[inline]
+    fn parts(&mut self) -> &mut [Part] {
+        match &mut self.parts {
+            Parts::One(part) => std::slice::from_mut(part),
+            Parts::Many(parts) => parts,
+        }
+    }
+
+    /// Inserts the operations into the [reserved](CommitState::reserve) room, and ends the reservations.
+    #[inline]
+    pub(super) fn insert(mut self, ops: &Ops<'_>, first_seqno: SeqNo) {
+        let (parts, numbered) = (self.parts(), ops.iter().zip(first_seqno..));
+        if let (Ops::Encoded { .. }, [Part { mem: Some(mem), .. }]) = (ops, &*parts) {
+            mem.insert_batch(numbered.map(|(op, seqno)| (op.key, op.trailer(seqno), op.value)));
+        } else {
+            for (op, seqno) in numbered {
+                let part = &parts[parts.partition_point(|part| part.keyspace < op.keyspace)];
+                part.mem.as_ref().expect("the room is reserved").insert(op.key, op.trailer(seqno), op.value);
             }
         }
-        match &self {
-            Reserved::One(mem, bound) => mem.release(*bound),
-            Reserved::Many(shares) => shares.iter().for_each(|share| share.mem.release(share.bound)),
-        }
+        parts.iter_mut().for_each(Part::release);
     }
 }
 
@@ -135,7 +182,9 @@ impl ActiveMemtable {
     /// write's record, or `None` if the write is not logged.
     #[inline]
     fn count(&mut self, bytes: usize, segment: Option<u64>) {
-        self.first_segment = self.first_segment.or(segment);
+        if self.first_segment.is_none() {
+            self.first_segment = segment;
+        }
         self.bytes += bytes;
     }
 }
@@ -161,9 +210,59 @@ impl CommitState {
     pub(super) fn reserve(
         &mut self,
         ops: &Ops<'_>,
+        demand: &mut Demand,
         options: WriteOptions,
-    ) -> Result<(Reserved, Needs), NotReady> {
-        for op in ops.iter().filter(|op| op.range_end().is_some() || op.needs_mark()) {
+    ) -> Result<Needs, NotReady> {
+        if demand.needs_checks {
+            self.check(ops)?;
+        }
+        let parts = demand.parts();
+        let needs =
+            self.reserve_parts(parts, options).inspect_err(|_| parts.iter_mut().for_each(Part::release))?;
+        // The write can no longer fail, so add it to the memtable sizes. If any keyspace of a batch is logged, the whole
+        // batch is logged, which keeps it atomic after a crash. The memtables of its unlogged keyspaces then depend on the
+        // log segment too.
+        for part in parts {
+            if let Some(active) = self.active.get_mut(&part.keyspace) {
+                active.count(part.bytes, needs.logged.then_some(self.log.segment));
+            }
+        }
+        self.active_bytes += needs.bytes;
+        Ok(needs)
+    }
+
+    #[inline]
+    fn reserve_parts(&mut self, parts: &mut [Part], options: WriteOptions) -> Result<Needs, NotReady> {
+        let (mut needs, mut full) = (Needs { logged: false, dated: false, bytes: 0 }, None);
+        for part in parts {
+            let active = self.active_in(part.keyspace)?;
+            needs.logged |= active.keyspace.options.log && !options.unlogged;
+            needs.dated |= active.keyspace.ttl_buckets.has_ttl();
+            needs.bytes += part.bytes;
+            if active.mem.try_reserve(part.bound) {
+                part.mem = Some(active.mem.clone());
+            } else {
+                full = full.or(Some((part.keyspace, part.bound)));
+            }
+        }
+        if !needs.logged && options.durability == Durability::Synced {
+            let what =
+                "the keyspace or the write has no log: write with `Buffered`, and `flush` to make it durable";
+            return Err(NotReady::Refused(Error::invalid("durability", what)));
+        }
+        if needs.dated && needs.logged && !self.log.has_times {
+            return Err(NotReady::Undated);
+        }
+        match full {
+            Some((keyspace, bound)) => Err(NotReady::Full(keyspace, bound)),
+            None => Ok(needs),
+        }
+    }
+
+    /// Checks the range deletes, and whether the log takes merge operands and expiries. Tells the keyspaces of the expiries.
+    #[inline(never)]
+    fn check(&mut self, ops: &Ops<'_>) -> Result<(), NotReady> {
+        for op in ops.iter().filter(needs_check) {
             if op.range_end().is_some() {
                 self.check_range_delete(&op)?;
             } else if !self.log.is_marked {
@@ -174,70 +273,7 @@ impl CommitState {
                 keyspace.note_expiry(millis);
             }
         }
-        let (segment, has_times) = (self.log.segment, self.log.has_times);
-        let unlogged = || {
-            let what =
-                "the keyspace or the write has no log: write with `Buffered`, and `flush` to make it durable";
-            NotReady::Refused(Error::invalid("durability", what))
-        };
-        if let Ops::Single(op) = ops {
-            let bound = entry_bound(op.key.len(), op.value.len());
-            let bytes = memory_of(op);
-            let active = self.active_in(op.keyspace)?;
-            let (logged, dated) =
-                (active.keyspace.options.log && !options.unlogged, active.keyspace.ttl_buckets.has_ttl());
-            if dated && logged && !has_times {
-                return Err(NotReady::Undated);
-            }
-            if !logged && options.durability == Durability::Synced {
-                return Err(unlogged());
-            }
-            if !active.mem.try_reserve(bound) {
-                return Err(NotReady::Full(op.keyspace, bound));
-            }
-            let mem = active.mem.clone();
-            active.count(bytes, logged.then_some(segment));
-            self.active_bytes += bytes;
-            return Ok((Reserved::One(mem, bound), Needs { logged, dated, bytes }));
-        }
-        let mut shares: Vec<Share> = Vec::new();
-        let (mut logged, mut dated) = (false, false);
-        for op in ops.iter() {
-            let (bound, bytes) = (entry_bound(op.key.len(), op.value.len()), memory_of(&op));
-            match shares.binary_search_by_key(&op.keyspace, |share| share.keyspace) {
-                Ok(at) => {
-                    (shares[at].bound, shares[at].bytes) =
-                        (shares[at].bound + bound, shares[at].bytes + bytes)
-                }
-                Err(at) => {
-                    let active = self.active_in(op.keyspace)?;
-                    logged |= active.keyspace.options.log && !options.unlogged;
-                    dated |= active.keyspace.ttl_buckets.has_ttl();
-                    shares.insert(at, Share { keyspace: op.keyspace, mem: active.mem.clone(), bound, bytes });
-                }
-            }
-        }
-        if !logged && options.durability == Durability::Synced {
-            return Err(unlogged());
-        }
-        if dated && logged && !has_times {
-            return Err(NotReady::Undated);
-        }
-        if let Some(full) = shares.iter().position(|share| !share.mem.try_reserve(share.bound)) {
-            shares[..full].iter().for_each(|share| share.mem.release(share.bound));
-            return Err(NotReady::Full(shares[full].keyspace, shares[full].bound));
-        }
-        // The write can no longer fail, so add it to the memtable sizes. If any keyspace of a batch is logged, the whole
-        // batch is logged, which keeps it atomic after a crash. The memtables of its unlogged keyspaces then depend on the
-        // log segment too.
-        for share in &shares {
-            if let Some(active) = self.active.get_mut(&share.keyspace) {
-                active.count(share.bytes, logged.then_some(segment));
-                self.active_bytes += share.bytes;
-            }
-        }
-        let bytes = shares.iter().map(|share| share.bytes).sum();
-        Ok((Reserved::Many(shares), Needs { logged, dated, bytes }))
+        Ok(())
     }
 
     #[inline]

@@ -13,7 +13,7 @@
 //! number go to the old memtable, and all later entries go to the new one.
 
 use super::backpressure::{Backpressure, Step};
-use super::commit_state::{ActiveMemtable, CommitState, Needs, NotReady, Reserved};
+use super::commit_state::{ActiveMemtable, CommitState, Demand, Needs, NotReady};
 use super::limits::WriteLimits;
 use super::log::{Log, PackedOps, SyncRequests};
 use super::options::WriteOptions;
@@ -67,7 +67,6 @@ pub(crate) struct Committed {
 
 /// A write whose sequence numbers are assigned and whose entries are not in the memtables yet.
 struct Appended {
-    reserved: Reserved,
     first_seqno: SeqNo,
     ticket: Ticket,
     lsn: Lsn,
@@ -119,6 +118,7 @@ impl Committer {
         Committer::check_size(ops, self.limits.batch_bytes)?;
         let is_final = !options.unlogged && !matches!(ops, Ops::Encoded { has_open_end: true, .. });
         let packed = is_final.then(|| self.log.packing.pack(ops)).flatten();
+        let mut demand = Demand::of(ops);
         let state = self.lock_for(reads, options.no_stall)?;
         let (closed, closed_ops);
         let ops = if let Ops::Encoded { has_open_end: true, .. } = ops {
@@ -129,13 +129,14 @@ impl Committer {
                 &closed_ops,
                 (2 * self.limits.batch_bytes).min(MAX_PAYLOAD_LEN - MAX_TIME_HEADER_LEN),
             )?;
+            demand = Demand::of(&closed_ops);
             &closed_ops
         } else {
             ops
         };
-        let Appended { reserved, first_seqno, ticket, lsn, watches } =
-            self.append(state, ops, packed.as_deref(), options)?;
-        reserved.insert(ops, first_seqno);
+        let Appended { first_seqno, ticket, lsn, watches } =
+            self.append(state, ops, &mut demand, packed.as_deref(), options)?;
+        demand.insert(ops, first_seqno);
         self.publish.publish(ticket);
         watches.iter().for_each(|watch| watch.wake());
         self.store.metrics.write.writes.add(u64::from(ops.count()));
@@ -175,11 +176,12 @@ impl Committer {
         &self,
         mut state: MutexGuard<'_, CommitState>,
         ops: &Ops<'_>,
+        demand: &mut Demand,
         packed: Option<&PackedOps>,
         options: WriteOptions,
     ) -> Result<Appended> {
-        let (reserved, Needs { logged, dated, bytes }) = loop {
-            match state.reserve(ops, options) {
+        let Needs { logged, dated, bytes } = loop {
+            match state.reserve(ops, demand, options) {
                 Ok(ready) => break ready,
                 Err(NotReady::Refused(error)) => return Err(error),
                 Err(NotReady::Undated) => {
@@ -228,7 +230,7 @@ impl Committer {
             self.log.wants_rotation.store(true, Ordering::Relaxed);
             self.workers.wake();
         }
-        Ok(Appended { reserved, first_seqno, ticket, lsn, watches })
+        Ok(Appended { first_seqno, ticket, lsn, watches })
     }
 
     /// Tells the keyspaces and the watches of a write that is not in the log. Returns the watches to wake.
