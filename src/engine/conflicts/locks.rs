@@ -8,6 +8,7 @@
 //! Each owner waits for at most one lock, and so for the holders of that lock. A deadlock is a cycle of such waits. Only an
 //! owner that begins to wait can close a cycle, and it gets an error instead.
 
+use super::uncontended::{Hold, LockedKey, OwnerId, Uncontended};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
@@ -17,12 +18,13 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-pub(crate) type LockedKey = (KeyspaceId, Arc<[u8]>);
-
 /// The locks of one store.
 #[derive(Debug, Default)]
 pub struct KeyLocks {
     origin: Origin,
+    /// The table counts the keys. So with a limit, it has all locks.
+    limit: Option<usize>,
+    uncontended: Uncontended,
     table: Mutex<LockTable>,
 }
 
@@ -69,17 +71,6 @@ impl LockOwner {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct OwnerId(u64);
-
-/// How one owner holds a lock, or wants to hold it.
-#[derive(Clone, Copy, Debug)]
-struct Hold {
-    owner: OwnerId,
-    is_exclusive: bool,
-    expires: Option<Instant>,
-}
-
 /// The lock on one key. It is in the table only while it has a holder.
 #[derive(Debug)]
 struct Lock {
@@ -101,8 +92,6 @@ struct LockTable {
     locks: HashMap<LockedKey, Lock>,
     /// The owners that are in a queue. One that finds itself removed has got its lock.
     waiters: HashMap<OwnerId, Waiter>,
-    last_owner: u64,
-    limit: Option<usize>,
     /// The number of locked keys of each keyspace, if there is a limit.
     counts: HashMap<KeyspaceId, usize>,
 }
@@ -200,8 +189,7 @@ impl LockTable {
 impl KeyLocks {
     /// Locks for at most `limit` keys of each keyspace at a time.
     pub fn with_limit(limit: usize) -> KeyLocks {
-        let table = Mutex::new(LockTable { limit: Some(limit), ..LockTable::default() });
-        KeyLocks { origin: Origin::default(), table }
+        KeyLocks { limit: Some(limit), ..KeyLocks::default() }
     }
 
     /// Locks a key exclusively. Does nothing if the owner holds it already.
@@ -232,34 +220,42 @@ impl KeyLocks {
         request: LockRequest,
     ) -> Result<(), LockFailure> {
         let key: LockedKey = (keyspace, key.into());
+        let id = *owner.id.get_or_insert_with(OwnerId::new);
+        let wanted = Hold { owner: id, is_exclusive: request.is_exclusive, expires: owner.expires };
+        let needs_table = self.limit.is_some() || owner.expires.is_some();
+        let granted = if needs_table { None } else { self.uncontended.try_grant(&key, wanted) };
+        if granted.map_or_else(|| self.acquire_in_table(&key, wanted, request), Ok)? {
+            owner.held.push(key);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the lock is new to its owner.
+    fn acquire_in_table(
+        &self,
+        key: &LockedKey,
+        wanted: Hold,
+        request: LockRequest,
+    ) -> Result<bool, LockFailure> {
         let mut guard = lock(&self.table);
         let table = &mut *guard;
-        let id = *owner.id.get_or_insert_with(|| {
-            table.last_owner += 1;
-            OwnerId(table.last_owner)
-        });
-        let wanted = Hold { owner: id, is_exclusive: request.is_exclusive, expires: owner.expires };
-        if let Some(lock) = table.locks.get_mut(&key) {
-            let was_held = lock.holders.iter().any(|hold| hold.owner == id);
-            if !lock.try_grant(wanted) {
-                lock.queue.push_back(wanted);
-                wait_in_queue(guard, &key, id, request)?;
+        if let Some(limit) = self.limit.filter(|_| !table.locks.contains_key(key)) {
+            let count = table.counts.entry(key.0).or_default();
+            if *count >= limit {
+                return Err(LockFailure::Limit);
             }
-            if was_held {
-                return Ok(());
-            }
-        } else {
-            if let Some(limit) = table.limit {
-                let count = table.counts.entry(keyspace).or_default();
-                if *count >= limit {
-                    return Err(LockFailure::Limit);
-                }
-                *count += 1;
-            }
-            table.locks.insert(key.clone(), Lock { holders: vec![wanted], queue: VecDeque::new() });
+            *count += 1;
         }
-        owner.held.push(key);
-        Ok(())
+        let lock = table.locks.entry(key.clone()).or_insert_with(|| Lock {
+            holders: Vec::from_iter(self.uncontended.leave_to_table(key)),
+            queue: VecDeque::new(),
+        });
+        let is_new = lock.holders.iter().all(|hold| hold.owner != wanted.owner);
+        if !lock.try_grant(wanted) {
+            lock.queue.push_back(wanted);
+            wait_in_queue(guard, key, wanted.owner, request)?;
+        }
+        Ok(is_new)
     }
 
     /// Keeps the locks that the owner holds now from expiring. Returns false if it is too late for that.
@@ -293,10 +289,13 @@ impl KeyLocks {
         if owner.held.len() <= kept || self.origin.is_inherited() {
             return;
         }
-        let mut signals = Vec::new();
-        let mut table = lock(&self.table);
-        for key in owner.held.drain(kept..) {
-            table.remove_holder(key, id, |signal| signals.push(signal));
+        let (mut signals, mut table) = (Vec::new(), None);
+        for key in owner.held.drain(kept..).filter(|key| !self.uncontended.release(key, Some(id))) {
+            let table = table.get_or_insert_with(|| lock(&self.table));
+            table.remove_holder(key.clone(), id, |signal| signals.push(signal));
+            if !table.locks.contains_key(&key) {
+                self.uncontended.release(&key, None);
+            }
         }
         // A thread that woke earlier would only wait for the mutex.
         drop(table);
@@ -402,7 +401,7 @@ mod tests {
             locks.release(&mut reader);
         }
         locks.release(&mut writer.join().unwrap().unwrap());
-        assert!(lock(&locks.table).locks.is_empty());
+        assert!(lock(&locks.table).locks.is_empty() && locks.uncontended.is_empty());
     }
 
     #[test]
@@ -494,7 +493,7 @@ mod loom_tests {
                 threads.into_iter().map(|thread| usize::from(thread.join().unwrap())).sum::<usize>() <= 1
             );
             let table = lock(&shared.0.table);
-            assert!(table.locks.is_empty() && table.waiters.is_empty());
+            assert!(table.locks.is_empty() && table.waiters.is_empty() && shared.0.uncontended.is_empty());
         });
     }
 

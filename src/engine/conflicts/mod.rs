@@ -5,7 +5,7 @@
 //! | [`read_set`] | records what a transaction has read |
 //! | [`recent`], [`searches`] | find a write that has changed it |
 //! | [`expiry_conflicts`] | orders transactions that disagree on what has expired |
-//! | [`locks`], [`reservations`] | make others wait, so that a transaction need not run again |
+//! | [`locks`], [`uncontended`], [`reservations`] | make others wait, so that a transaction need not run again |
 //! | [`outside_writes`] | finds a closure that conflicts with itself |
 
 mod expiry_conflicts;
@@ -16,9 +16,9 @@ mod read_set;
 mod recent;
 mod reservations;
 mod searches;
+mod uncontended;
 
 pub(crate) use expiry_conflicts::ExpiryConflicts;
-pub(crate) use locks::LockedKey;
 pub use locks::{KeyLocks, LockFailure, LockOwner, LockRequest};
 pub(crate) use outside_writes::OutsideWrites;
 pub(crate) use range_map::RangeMap;
@@ -26,3 +26,4 @@ pub(crate) use read_set::{KeyspaceReads, ReadRange, ReadSet};
 pub(crate) use recent::RecentWrites;
 pub(crate) use reservations::{Reservations, Turn};
 pub(crate) use searches::{Searches, check_op};
+pub(crate) use uncontended::LockedKey;

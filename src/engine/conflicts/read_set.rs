@@ -19,7 +19,7 @@ pub(crate) struct ReadSet {
     pub(crate) since: SeqNo,
     /// The instant by which the reads judge expiry, in milliseconds since 1970.
     pub(crate) instant: u64,
-    /// No snapshot of the store has an earlier instant. Set just before the commit.
+    /// No snapshot that could disagree on an expiry has an earlier instant. Set just before the commit.
     pub(crate) earliest_instant: u64,
     /// No value that was read expires before this time. `None` if none expires.
     pub(crate) first_expiry: Option<u64>,
@@ -141,6 +141,12 @@ impl KeyspaceReads {
 impl ReadSet {
     pub(crate) fn is_empty(&self) -> bool {
         self.keyspaces.is_empty() && self.growing.is_empty()
+    }
+
+    /// Whether it can have found a value expired.
+    pub(crate) fn may_have_met_expiry(&self) -> bool {
+        let settled = self.keyspaces.iter().map(|reads| &reads.keyspace);
+        settled.chain(self.growing.iter().map(|(keyspace, _)| keyspace)).any(|keyspace| keyspace.may_expire())
     }
 
     fn reads_in(&mut self, keyspace: &Arc<KeyspaceState>) -> &mut KeyspaceReads {

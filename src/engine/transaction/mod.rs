@@ -366,9 +366,11 @@ impl Transaction {
             if checks_writes {
                 reads.add_writes(&core.keyspaces.read(), writes.batch.ops_from(writes.batch.start()));
             }
-            if !reads.is_empty() {
-                reads.earliest_instant = core.snapshots.floor_at(reads.instant);
-            }
+            reads.earliest_instant = if reads.may_have_met_expiry() {
+                core.snapshots.floor_at(reads.instant)
+            } else {
+                reads.instant
+            };
             let (ops, reads) =
                 (writes.batch.checked(core.id)?, Some(reads).filter(|reads| !reads.is_empty()));
             self.default.handle.write(None, &ops, reads, options, Until::Visible)
