@@ -423,6 +423,19 @@ impl<'a> Ops<'a> {
             }
     }
 
+    /// The exact length of the operations in a payload.
+    #[inline]
+    pub(crate) fn encoded_len(&self) -> usize {
+        let with_len = |bytes: &[u8]| varint::len(bytes.len() as u64) + bytes.len();
+        match self {
+            Ops::Single(op) => {
+                let value = if op.kind == Kind::Delete { 0 } else { with_len(op.value) };
+                1 + varint::len(op.keyspace.into()) + with_len(op.key) + value
+            }
+            Ops::Encoded { bytes, .. } => bytes.len(),
+        }
+    }
+
     pub(crate) fn iter(&self) -> OpIter<'a> {
         match *self {
             Ops::Single(op) => OpIter { single: Some(op), reader: Reader::new(&[]) },

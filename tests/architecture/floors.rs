@@ -70,7 +70,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/conflicts",
-        "locks range_map recent < read_set < expiry_conflicts outside_writes reservations searches",
+        "range_map recent uncontended < locks read_set < expiry_conflicts outside_writes reservations searches",
     ),
     ("src/engine/context", "full_disk < health < store_context"),
     (
@@ -79,7 +79,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/fs",
-        "cgroup direct eviction filename interrupted lock_owner no_wait polling system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
+        "cgroup direct eviction filename interrupted lock_owner no_wait polling ready_pages system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
@@ -142,10 +142,10 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/workers", "awaited fetchers load side_by_side stand_in"),
     (
         "src/engine/write",
-        "limits log options publish_queue schedule < commit_state < backpressure < committer < failures group_commit \
+        "limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \
          rotation seal submitted sync_thread unbounded_deletes validation watching < awaiting",
     ),
-    ("src/engine/write/log", "log_index packing requests sync_turn < buffer < segments"),
+    ("src/engine/write/log", "lease log_index packing requests sync_turn < buffer < segments"),
     (
         "src/cluster",
         "component id random tree < bytes < causality ring < config consensus membership < store < request \

@@ -14,6 +14,20 @@ pub fn put(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
+/// Writes `number` to the front of `out`, and returns the rest.
+///
+/// # Panics
+/// If `out` is shorter than the number's [`len`].
+#[inline]
+pub fn write(mut out: &mut [u8], mut number: u64) -> &mut [u8] {
+    while number >= 0x80 {
+        out[0] = number as u8 | 0x80;
+        (out, number) = (&mut out[1..], number >> 7);
+    }
+    out[0] = number as u8;
+    &mut out[1..]
+}
+
 /// Appends the length of `bytes`, then the bytes.
 #[inline]
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

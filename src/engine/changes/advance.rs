@@ -33,7 +33,7 @@ pub(super) fn advance(core: &Core, durability: Durability, known: LogPlace) -> R
     let frontier = match (persisted, durability) {
         (Ok(()), _) => Frontier { end, seqno, logged },
         (Err(error), durability) => {
-            let written = committer.log.written_end().filter(|_| durability == Durability::Buffered);
+            let written = committer.written_end().filter(|_| durability == Durability::Buffered);
             let reached = written.unwrap_or_else(|| committer.synced_end()).min(end);
             if reached <= known {
                 return Err(error);

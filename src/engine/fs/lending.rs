@@ -196,6 +196,10 @@ impl WritableFile for Borrower {
         self.file.append(bytes).or_else(|error| self.append_again(bytes, error))
     }
 
+    fn ready_pages(&self) -> Option<&dyn super::ReadyPages> {
+        self.file.ready_pages()
+    }
+
     fn prepare(&self) {
         self.file.prepare();
     }

@@ -13,10 +13,10 @@
 //! ```
 //!
 //! Making pages ready takes far longer than filling them. So one thread [prepares](WritableFile::prepare) the next pages
-//! while others append to those that are ready.
+//! while others append to those that are ready, or [fill](ReadyPages) them.
 //!
 //! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory is locked. Nobody
-//! else maps the file. The engine never reads through the map: readers of a log use pread. The engine touches nothing after the
+//! else maps the file. Only its writer reads a record through the map: others use pread. The engine touches nothing after the
 //! zeros, and unmaps the file before it shortens it.
 //!
 //! If the disk is full, writing the zeros fails with an ordinary error. Each page is populated (pre-faulted) for writing before
@@ -29,8 +29,9 @@
 
 #![allow(unsafe_code)]
 
-use super::WritableFile;
 use super::local_file::write_zeros;
+use super::ready_pages::LONG_RECORD;
+use super::{ReadyPages, WritableFile};
 use crate::sync::{std_lock, std_try_lock};
 use memmap2::{MmapOptions, MmapRaw, UncheckedAdvice};
 use std::fs::File;
@@ -38,7 +39,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
-use std::sync::atomic::AtomicPtr;
+use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 
 /// The size of the *window*, the part of the file that is mapped at one time. Mapping and unmapping take a process-wide lock that
 /// other threads may need, so they should be rare.
@@ -54,10 +55,6 @@ const STEP: usize = 64 << 10;
 /// Records go through the map only after this many bytes have been written since the last sync.
 const SELDOM: u64 = STEP as u64;
 
-/// Records of at least this length are written by a system call. Writing zeros first and then the record would cost more.
-/// For records of 10 KiB, the map is still about a tenth faster.
-const LONG: usize = 16 << 10;
-
 /// Windows begin at multiples of this, the page size of most machines.
 const ALIGN: u64 = 4096;
 
@@ -68,6 +65,9 @@ pub(super) struct MappedLog {
     /// Owns the map of the window. Held for any change of the window, and of the file beyond the ready pages. Taken before `end`.
     beyond: Mutex<Option<MmapRaw>>,
     end: Mutex<AppendState>,
+    /// During a lease, the address at which offset 0 would be mapped, and the end of the ready pages. Written under `end`.
+    origin: AtomicPtr<u8>,
+    leased_end: AtomicU64,
 }
 
 /// The state of the log's end.
@@ -137,14 +137,20 @@ impl MappedLog {
         let is_plain = super::system::copies_on_write(&file);
         let end =
             AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain, uses_map: false, mapped };
-        MappedLog { file, beyond: Mutex::default(), end: Mutex::new(end) }
+        MappedLog {
+            file,
+            beyond: Mutex::default(),
+            end: Mutex::new(end),
+            origin: AtomicPtr::default(),
+            leased_end: 0.into(),
+        }
     }
 
     /// Appends `bytes` if they are meant for the map, and its ready part has room for them.
     #[inline]
     fn append_if_ready(&self, bytes: &[u8]) -> bool {
         let end = &mut *std_lock(&self.end);
-        end.uses_map = bytes.len() < LONG && end.is_seldom_synced();
+        end.uses_map = bytes.len() < LONG_RECORD && end.is_seldom_synced();
         let is_ready = end.uses_map && end.ready_bytes() >= bytes.len();
         if is_ready {
             end.lay(bytes);
@@ -164,8 +170,12 @@ impl AppendState {
     /// How many more bytes the ready part of the map takes.
     #[inline]
     fn ready_bytes(&self) -> usize {
-        let ready_end = self.window.as_ref().map_or(0, |window| window.start + window.ready as u64);
-        ready_end.saturating_sub(self.len) as usize
+        self.ready_end().saturating_sub(self.len) as usize
+    }
+
+    #[inline]
+    fn ready_end(&self) -> u64 {
+        self.window.as_ref().map_or(0, |window| window.start + window.ready as u64)
     }
 
     /// Copies as much of `bytes` as fits into the ready part of the map. Returns the number of bytes copied.
@@ -174,7 +184,7 @@ impl AppendState {
         let n = bytes.len().min(self.ready_bytes());
         if let Some(window) = self.window.as_mut().filter(|_| n > 0) {
             let at = (self.len - window.start) as usize;
-            // SAFETY: these `n` bytes lie in the ready part of the map, which only the holder of this state touches.
+            // SAFETY: these `n` bytes lie in the ready part of the map, which outside of a lease only the holder of this state touches.
             unsafe { window.base.get_mut().add(at).copy_from_nonoverlapping(bytes.as_ptr(), n) };
             self.len += n as u64;
         }
@@ -221,6 +231,32 @@ impl AppendState {
     }
 }
 
+impl ReadyPages for MappedLog {
+    fn lease(&self) -> bool {
+        let end = &mut *std_lock(&self.end);
+        let is_wanted = end.uses_map && end.is_seldom_synced();
+        let Some(window) = end.window.as_mut().filter(|_| is_wanted) else { return false };
+        self.origin.store(window.base.get_mut().wrapping_sub(window.start as usize), Ordering::Release);
+        self.leased_end.store(end.ready_end(), Ordering::Release);
+        true
+    }
+
+    fn end(&self) -> u64 {
+        self.leased_end.load(Ordering::Acquire)
+    }
+
+    unsafe fn fill(&self, offset: u64, len: usize, write: &mut dyn FnMut(&mut [u8])) {
+        let start = self.origin.load(Ordering::Acquire).wrapping_add(offset as usize);
+        // SAFETY: the window stays during a lease. The bytes lie in its ready part, and belong to the caller alone.
+        write(unsafe { std::slice::from_raw_parts_mut(start, len) });
+    }
+
+    fn advance(&self, offset: u64) {
+        let end = &mut *std_lock(&self.end);
+        end.len = end.len.max(offset);
+    }
+}
+
 impl WritableFile for MappedLog {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         if self.append_if_ready(bytes) {
@@ -262,8 +298,14 @@ impl WritableFile for MappedLog {
         drop(end);
         // After a failure, the append that needs the pages tries again.
         if step.run(&self.file, map).is_ok() {
-            std_lock(&self.end).note_done(&step);
+            let mut end = std_lock(&self.end);
+            end.note_done(&step);
+            self.leased_end.store(end.ready_end(), Ordering::Release);
         }
+    }
+
+    fn ready_pages(&self) -> Option<&dyn ReadyPages> {
+        Some(self)
     }
 
     fn appends_again(&self) -> bool {

@@ -30,6 +30,7 @@ pub(crate) mod no_wait;
 mod polling;
 mod positioned;
 mod quota;
+mod ready_pages;
 mod reserve_file;
 #[cfg(any(test, feature = "testing"))]
 #[cfg_attr(
@@ -46,6 +47,7 @@ pub(crate) use lazy_file::{LazyFile, Opened};
 pub(crate) use lending::LendingEnv;
 pub use local::LocalEnv;
 pub use quota::TableQuota;
+pub(crate) use ready_pages::{LONG_RECORD, ReadyPages};
 pub(crate) use reserve_file::{LEAST_FLOOR, LEAST_PIECE, ReserveFile};
 pub(crate) use system::is_of_damage;
 
@@ -135,6 +137,12 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Does work that later appends would otherwise do. It may run during any other call. A log calls it for every 32 KiB, while
     /// other threads can append. The default does nothing.
     fn prepare(&self) {}
+
+    /// The pages of a mapped log. A file without any gets all its bytes through `append`.
+    #[doc(hidden)]
+    fn ready_pages(&self) -> Option<&dyn ReadyPages> {
+        None
+    }
 
     /// Whether an append that failed because the disk was full may be repeated. The repeated append then writes at the same
     /// offset. If `false`, nothing can be appended after such a failure.

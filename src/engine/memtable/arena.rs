@@ -579,9 +579,9 @@ mod modelled {
     use loom::cell::UnsafeCell;
 
     /// The number of nodes in an arena.
-    const NODES: usize = 8;
+    const NODES: usize = 12;
     /// The number of blocks in an arena.
-    const BLOCKS: usize = 24;
+    const BLOCKS: usize = 26;
 
     #[derive(Default)]
     struct Body {

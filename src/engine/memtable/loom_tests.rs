@@ -78,6 +78,25 @@ fn loom_no_insert_is_lost() {
     }
 }
 
+/// Two writers split different leaves. Their parents are the same or different, and are full or have room.
+#[test]
+fn loom_splits_side_by_side_lose_nothing() {
+    let before: [&'static [&'static str]; 3] =
+        [&["b", "d", "f", "h"], &["b", "d", "f", "h", "j", "l"], &["b", "d", "f", "h", "j", "l", "n", "p"]];
+    for before in before {
+        check(2, move || {
+            let memtable = prepared(before);
+            let other = memtable.clone();
+            let writer = thread::spawn(move || insert(&other, "c", 20));
+            insert(&memtable, "z", 21);
+            writer.join().unwrap();
+            let all = contents(&memtable);
+            assert_eq!(all.len(), before.len() + 2);
+            assert!(all.iter().all(|(key, seqno)| memtable.get(&LookupKey::new(key, *seqno)).is_some()));
+        });
+    }
+}
+
 /// One writer makes an anchor and a version above it. The version of the other belongs between these.
 #[test]
 fn loom_no_anchor_comes_to_lie_among_versions() {

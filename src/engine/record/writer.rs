@@ -14,6 +14,9 @@ use esker_table::codec::checksum::crc32c_append;
 use esker_table::codec::varint;
 use std::io;
 
+/// The bytes of the checksum and of the tag, with which a record begins.
+const FIXED_LEN: usize = 8;
+
 /// What all records of a log have in common.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Framing {
@@ -52,6 +55,28 @@ impl Framing {
         }
     }
 
+    /// The number of bytes that [`append`](Framing::append) would add.
+    #[inline]
+    pub(crate) fn record_len(self, synced: u32, payload_len: usize) -> usize {
+        let len = payload_len + usize::from(self.is_encrypted) * TAG_LEN;
+        FIXED_LEN + varint::len(len as u64) + varint::len(synced.into()) + len
+    }
+
+    /// Like [`append`](Framing::append), into a `record` of the right [length](Framing::record_len). The log must not be encrypted.
+    #[inline]
+    pub(crate) fn encode(self, record: &mut [u8], offset: u64, synced: u32, payload_parts: &[&[u8]]) {
+        let len: usize = payload_parts.iter().map(|part| part.len()).sum();
+        record[4..FIXED_LEN].copy_from_slice(&self.tag.to_le_bytes());
+        let mut rest = varint::write(varint::write(&mut record[FIXED_LEN..], len as u64), synced.into());
+        for part in payload_parts {
+            let (front, after) = rest.split_at_mut(part.len());
+            front.copy_from_slice(part);
+            rest = after;
+        }
+        debug_assert!(rest.is_empty() && !self.is_encrypted);
+        self.put_checksum(record, offset);
+    }
+
     /// Appends a link to `out`. It must be the first record of the log, and states where the previous log ends.
     pub(crate) fn append_link(self, out: &mut Vec<u8>, link: Link) {
         let mut synced = Vec::with_capacity(2 * varint::MAX_LEN);
@@ -66,8 +91,9 @@ impl Framing {
         record[..4].copy_from_slice(&crc.to_le_bytes());
     }
 
+    /// Encrypts encoded records that begin at `offset`.
     #[inline]
-    fn encrypt(self, key: &LogKey, offset: u64, records: &mut [u8]) {
+    pub(crate) fn encrypt(self, key: &LogKey, offset: u64, records: &mut [u8]) {
         self.each(records, offset, |record, offset, header| {
             key.cipher.encrypt(
                 Nonce::at(offset),

@@ -346,7 +346,7 @@ impl Retention {
             .map(|anchor| anchor.segment)
             .max();
         // Records that are still in the log's buffer are not searched.
-        let end = committer.log.written_end().unwrap_or(self.recovered.end);
+        let end = committer.written_end().unwrap_or(self.recovered.end);
         let follow = |segment| committer.store.follow_log(segment);
         let mut later = follow(known.map_or(self.oldest, |known| known + 1)).segments()?;
         later.retain(|&segment| segment <= end.0);

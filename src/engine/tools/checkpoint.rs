@@ -212,7 +212,7 @@ impl Moment {
             let (lsn, end, seqno, _) = core.committer.log_end_and_seqnos();
             core.committer.write_to_os(lsn)?;
             let left = core.committer.log.closed_segments();
-            (state, end, seqno, core.committer.log.written_end(), left)
+            (state, end, seqno, core.committer.written_end(), left)
         };
         let mut segments = Vec::new();
         for number in chain(core.store.log_files(), &state, last_segment)? {

@@ -2,7 +2,7 @@
 
 use crate::encryption::Keys;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, WritableFile};
+use crate::fs::{Env, ReadyPages, WritableFile};
 use crate::options::TableIo;
 use crate::record::{
     HEADER_LEN, INDEX, LogHeader, LogKey, LogKind, append_encrypted, append_record, begin_log,
@@ -145,6 +145,25 @@ impl Segment {
         appended.map_err(|e| Error::io(&self.path, "write", e))?;
         self.len.fetch_add(records.len() as u64, Ordering::AcqRel);
         Ok(())
+    }
+
+    /// The pages of the file, if it is mapped.
+    #[inline]
+    pub(crate) fn ready_pages(&self) -> Option<&dyn ReadyPages> {
+        self.file.ready_pages()
+    }
+
+    #[inline]
+    pub(crate) fn key(&self) -> Option<&LogKey> {
+        self.key.as_ref()
+    }
+
+    /// Counts the next `bytes` of the ready pages as appended. They must be filled.
+    pub(crate) fn advance(&self, bytes: u64) {
+        let len = self.len.fetch_add(bytes, Ordering::AcqRel) + bytes;
+        if let Some(pages) = self.ready_pages() {
+            pages.advance(len);
+        }
     }
 
     /// See [`WritableFile::prepare`].

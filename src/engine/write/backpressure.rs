@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::keyspaces::{KeyspaceState, Keyspaces, Memtables, Pace};
 use crate::manifest::KeyspaceId;
-use crate::sync::std_lock;
+use crate::sync::{Apart, std_lock};
 use crate::workers::Workers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -41,10 +41,7 @@ pub(crate) struct Backpressure {
     keyspaces: Arc<Keyspaces>,
     workers: Arc<Workers>,
     limits: WriteLimits,
-    /// Bytes in active memtables.
-    active_bytes: AtomicUsize,
-    /// Bytes that the memtables have taken since the store was opened.
-    taken_bytes: AtomicU64,
+    filled: Apart<Filled>,
     /// Bytes in sealed memtables that are not flushed yet.
     sealed_bytes: AtomicUsize,
     /// One for each reason. So a write that a flush slows a little does not queue behind those of an overrun keyspace.
@@ -55,6 +52,15 @@ pub(crate) struct Backpressure {
     stopped: Mutex<Vec<&'static str>>,
     pub(crate) progress: Progress,
     pub(crate) counters: StallCounters,
+}
+
+/// The counters that each commit writes.
+#[derive(Default)]
+struct Filled {
+    /// Bytes in active memtables.
+    active_bytes: AtomicUsize,
+    /// Bytes that the memtables have taken since the store was opened.
+    taken_bytes: AtomicU64,
 }
 
 /// See [`Backpressure::stall`].
@@ -144,8 +150,7 @@ impl Backpressure {
             keyspaces,
             workers,
             limits,
-            active_bytes: AtomicUsize::new(0),
-            taken_bytes: AtomicU64::new(0),
+            filled: Apart::default(),
             sealed_bytes: AtomicUsize::new(0),
             schedules: Mutex::default(),
             opened: Instant::now(),
@@ -371,22 +376,22 @@ impl Backpressure {
 
     /// Bytes in the active memtables after the last write.
     pub(crate) fn active_bytes(&self) -> usize {
-        self.active_bytes.load(Ordering::Relaxed)
+        self.filled.0.active_bytes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_active_bytes(&self, bytes: usize) {
-        self.active_bytes.store(bytes, Ordering::Relaxed);
+        self.filled.0.active_bytes.store(bytes, Ordering::Relaxed);
     }
 
     #[inline]
     pub(crate) fn taken_bytes(&self) -> u64 {
-        self.taken_bytes.load(Ordering::Relaxed)
+        self.filled.0.taken_bytes.load(Ordering::Relaxed)
     }
 
     /// Called under the commit lock, so the addition need not be atomic.
     #[inline]
     pub(super) fn add_taken_bytes(&self, bytes: usize) {
-        self.taken_bytes.store(self.taken_bytes() + bytes as u64, Ordering::Relaxed);
+        self.filled.0.taken_bytes.store(self.taken_bytes() + bytes as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn add_sealed_bytes(&self, bytes: usize) {

@@ -15,11 +15,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The state under the commit lock.
+// The fields that each commit writes come first. So they share a cache line with each other, and with the lock.
+#[repr(C)]
 pub(crate) struct CommitState {
     pub(super) next_seqno: SeqNo,
+    pub(super) active_bytes: usize,
     pub(super) log: LogBuffer,
     pub(super) active: BTreeMap<KeyspaceId, ActiveMemtable>,
-    pub(super) active_bytes: usize,
     pub(super) recent: Option<Box<RecentWrites>>,
     pub(super) searches: Searches,
     pub(super) expiry_conflicts: ExpiryConflicts,

@@ -2,9 +2,9 @@
 //!
 //! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`]. Then [pack](super::log::packing) long values.
 //! 2. *Append* under the commit lock, which is held only briefly: check the reads of a [transaction](super::validation),
-//!    reserve memory in the memtables, assign sequence numbers, encode the record into the log's buffer, and tell the
+//!    reserve memory in the memtables, assign sequence numbers, give the record its place in the log, and tell the
 //!    [watches](crate::watches).
-//! 3. *Insert* into the memtables, in parallel with other writers and without a lock.
+//! 3. *Insert* into the memtables, and write the record [in place](super::in_place), in parallel with other writers and without a lock.
 //! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a batch, or a
 //!    write without the writes before it.
 //! 5. *Persist* the record with the durability that the write requested: see [`super::group_commit`].
@@ -15,7 +15,7 @@
 use super::backpressure::{Backpressure, Step};
 use super::commit_state::{ActiveMemtable, CommitState, Demand, Needs, NotReady};
 use super::limits::WriteLimits;
-use super::log::{Log, PackedOps, SyncRequests};
+use super::log::{Log, PackedOps, Place, SyncRequests};
 use super::options::WriteOptions;
 use super::publish_queue::{PublishQueue, Ticket};
 use crate::batch::{MAX_TIME_HEADER_LEN, Ops};
@@ -24,6 +24,7 @@ use crate::context::StoreContext;
 use crate::error::{Error, Result};
 use crate::keyspaces::{KeyspaceState, Keyspaces};
 use crate::manifest::KeyspaceId;
+use crate::options::Durability;
 use crate::record::MAX_PAYLOAD_LEN;
 use crate::sync::{Condvar, Mutex, MutexGuard, Ordering, lock, wait, yield_now};
 use crate::wal::Lsn;
@@ -33,13 +34,15 @@ use esker_table::SeqNo;
 use std::sync::Arc;
 
 /// The write path of an open store. See the head of this file.
+// The commit lock begins a cache line.
+#[repr(C, align(128))]
 pub(crate) struct Committer {
+    /// The commit lock.
+    pub(super) state: Mutex<CommitState>,
     pub(crate) store: Arc<StoreContext>,
     pub(crate) limits: WriteLimits,
     pub(crate) workers: Arc<Workers>,
     pub(crate) backpressure: Backpressure,
-    /// The commit lock.
-    pub(super) state: Mutex<CommitState>,
     /// Signalled when [paused](Committer::pause) writers may continue.
     resumed: Condvar,
     pub(crate) publish: PublishQueue,
@@ -60,7 +63,7 @@ pub(crate) enum Until {
 /// A write that is visible.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committed {
-    /// The log position after the write's record, or 0 if the write is not logged.
+    /// The log position after the write's record. 0 if the write is not logged, or is as durable as requested already.
     pub(crate) lsn: Lsn,
     pub(crate) last_seqno: SeqNo,
 }
@@ -70,6 +73,7 @@ struct Appended {
     first_seqno: SeqNo,
     ticket: Ticket,
     lsn: Lsn,
+    place: Option<Place>,
     /// The sleeping watches that the write concerns.
     watches: Vec<Arc<Watch>>,
 }
@@ -84,7 +88,7 @@ impl Committer {
         log: Log,
         last_seqno: SeqNo,
     ) -> Committer {
-        let segment = log.written_end().map_or(0, |(segment, _)| segment);
+        let segment = log.current.load(Ordering::Relaxed);
         let state = CommitState::new(last_seqno + 1, segment, store.keys().is_encrypted());
         Committer {
             backpressure: Backpressure::new(store.clone(), keyspaces, workers.clone(), limits),
@@ -134,13 +138,22 @@ impl Committer {
         } else {
             ops
         };
-        let Appended { first_seqno, ticket, lsn, watches } =
+        let Appended { first_seqno, ticket, mut lsn, mut place, watches } =
             self.append(state, ops, &mut demand, packed.as_deref(), options)?;
+        if let Some(place) = &mut place {
+            place.fill(ops);
+        }
         demand.insert(ops, first_seqno);
         self.publish.publish(ticket);
         watches.iter().for_each(|watch| watch.wake());
         self.store.metrics.write.writes.add(u64::from(ops.count()));
         self.store.metrics.write.user_bytes.add(ops.byte_len() as u64);
+        if let Some(place) = &place {
+            self.note_filled(place);
+            if options.durability == Durability::Buffered {
+                lsn = 0;
+            }
+        }
         if until == Until::Durable {
             self.persist(lsn, options.durability)?;
         }
@@ -170,7 +183,7 @@ impl Committer {
         self.store.health.check_writable().map(|()| state)
     }
 
-    /// Reserves memory in the memtables, assigns sequence numbers, and appends the record to the log's buffer.
+    /// Reserves memory in the memtables, assigns sequence numbers, and appends the record to the log.
     #[inline]
     fn append(
         &self,
@@ -199,7 +212,7 @@ impl Committer {
         if !state.searches.is_empty() {
             state.searches.note_write(ops, last_seqno);
         }
-        let mut watches = Vec::new();
+        let (mut watches, mut place) = (Vec::new(), None);
         let millis = dated.then(|| self.date(&state, ops, first_seqno));
         let (lsn, is_nearly_full) = if logged {
             let len =
@@ -209,12 +222,12 @@ impl Committer {
             }
             let was_nearly_full = state.log.is_nearly_full(self.limits.segment_bytes);
             let start = state.log.end();
-            let lsn = state.log.append(millis, first_seqno, ops, packed);
+            place = state.log.append(millis, first_seqno, ops, packed);
             if !state.watches.is_empty() {
                 let record = start..state.log.end();
                 watches = state.watches.tell(ops, first_seqno, record);
             }
-            (lsn, !was_nearly_full && state.log.is_nearly_full(self.limits.segment_bytes))
+            (state.log.appended, !was_nearly_full && state.log.is_nearly_full(self.limits.segment_bytes))
         } else {
             watches = self.note_unlogged(&mut state, ops, first_seqno);
             (0, false)
@@ -230,7 +243,7 @@ impl Committer {
             self.log.wants_rotation.store(true, Ordering::Relaxed);
             self.workers.wake();
         }
-        Ok(Appended { first_seqno, ticket, lsn, watches })
+        Ok(Appended { first_seqno, ticket, lsn, place, watches })
     }
 
     /// Tells the keyspaces and the watches of a write that is not in the log. Returns the watches to wake.

@@ -10,6 +10,8 @@
 //!    so far. Threads that arrive during a sync form the next group. So the speed of the device determines the size of
 //!    the groups.
 //!
+//! Most records of a log that is seldom synced skip the buffer: see [`super::in_place`].
+//!
 //! A pause before each sync, syncs in parallel and direct I/O do not make synced writes faster.
 //!
 //! A position in the log ([`Lsn`]) counts the bytes of records over all segments, and only grows. For segment rotation, see
@@ -20,6 +22,7 @@
 //! never while it holds the commit lock.
 
 use super::committer::Committer;
+use super::in_place::must_prepare;
 use super::log::{FIRST_BUFFER, LogWriter};
 use crate::error::{Error, Result};
 use crate::options::Durability;
@@ -32,9 +35,6 @@ use esker_table::SeqNo;
 /// `KEEP_BUSY_BUFFER`, because long values seldom come alone.
 const KEEP_BUFFER: usize = 1 << 20;
 const KEEP_BUSY_BUFFER: usize = 4 << 20;
-
-/// The writer that passes a multiple of this many bytes prepares the next pages of the segment.
-const PREPARE_EVERY: u64 = 32 << 10;
 
 impl Committer {
     /// Waits until everything up to `lsn` has the requested durability. The caller must hold no lock.
@@ -53,18 +53,30 @@ impl Committer {
         }
         let Some(writer) = &self.log.writer else { return Ok(()) };
         let mut writer = lock(writer);
-        let before = self.log.written.load(Ordering::Acquire);
-        if before >= lsn {
+        if self.has_written(&mut writer, lsn) {
             return Ok(());
         }
         self.store.health.check_writable()?;
+        let before = self.log.written.load(Ordering::Relaxed);
         self.write_buffer(&mut writer, true)?;
-        if before / PREPARE_EVERY != self.log.written.load(Ordering::Relaxed) / PREPARE_EVERY {
+        if must_prepare(&(before..self.log.written.load(Ordering::Relaxed))) {
+            self.begin_lease(&mut writer);
             let segment = writer.segment.clone();
             drop(writer);
             segment.prepare();
         }
         Ok(())
+    }
+
+    /// Whether everything up to `lsn` is written. If not, the lease has ended.
+    #[inline]
+    fn has_written(&self, writer: &mut LogWriter, lsn: Lsn) -> bool {
+        let is_written = || self.log.written.load(Ordering::Acquire) >= lsn;
+        // The records of the threads that waited for the lock were written when the lease began. They must leave it in force.
+        if writer.is_leased && !is_written() {
+            self.end_lease(writer);
+        }
+        is_written()
     }
 
     /// Writes the log's buffer to the operating system. Does nothing if another thread is writing. Also does nothing if the
@@ -75,7 +87,7 @@ impl Committer {
         let Some(writer) = self.log.writer.as_ref().filter(|_| !is_written()) else { return Ok(true) };
         let Some(mut writer) = try_lock(writer) else { return Ok(false) };
         self.store.health.check_writable()?;
-        Ok(is_written() || self.write_buffer(&mut writer, false)?)
+        Ok(self.has_written(&mut writer, lsn) || self.write_buffer(&mut writer, false)?)
     }
 
     /// Writes the log's buffer to the operating system if it has become large. Called after writes that no thread waits for.
@@ -87,6 +99,7 @@ impl Committer {
     /// Writes everything appended so far. If this would need a new file and `may_create` is false, it writes nothing and
     /// returns `false`. A failure makes the store read-only.
     pub(super) fn write_buffer(&self, writer: &mut LogWriter, may_create: bool) -> Result<bool> {
+        assert!(!writer.is_leased, "other threads may be writing to the segment");
         let (closed, number, end) = {
             let mut state = lock(&self.state);
             let buffer = &mut state.log;
@@ -170,7 +183,7 @@ impl Committer {
         // Everything written so far is in the closed segments or in the current one. Read `written` under the writer's
         // lock, so that it is consistent with the segment's length.
         let (closed, segment, target, offset) = {
-            let mut writer = lock(writer);
+            let mut writer = self.lock_writer(writer);
             writer.unsynced.retain(|segment| segment.synced() < segment.len());
             writer.segment.make_room();
             let target = self.log.written.load(Ordering::Acquire);

@@ -6,6 +6,7 @@ pub(crate) mod commit_state;
 pub(crate) mod committer;
 mod failures;
 mod group_commit;
+mod in_place;
 pub(crate) mod limits;
 pub(crate) mod log;
 mod options;

@@ -61,7 +61,7 @@ impl Committer {
                 next
             }
         };
-        let closed = std::mem::replace(&mut writer.segment, Arc::new(next));
+        let closed = writer.switch_to(next);
         std_lock(&self.log.closed).insert(before, len);
         self.log.current.store(number, Ordering::Relaxed);
         if let Some(offered) =
@@ -127,7 +127,7 @@ impl Committer {
     /// The new file exists when this returns.
     pub(super) fn rotate_if(&self, shall: impl Fn(&CommitState) -> bool) -> Result<()> {
         let Some(writer) = &self.log.writer else { return Ok(()) };
-        let mut writer = lock(writer);
+        let mut writer = self.lock_writer(writer);
         self.store.health.check_writable()?;
         {
             let mut state = lock(&self.state);
@@ -165,7 +165,7 @@ impl Committer {
         let (current, next) = {
             // The writer switches files only under its lock. If the writer is on the newest segment, that segment's file
             // exists, and it is safe to create the next one.
-            let writer = lock(writer);
+            let writer = self.lock_writer(writer);
             let mut state = lock(&self.state);
             let buffer = &mut state.log;
             let is_due = buffer.holds_records() && buffer.is_nearly_full(self.limits.segment_bytes);
@@ -220,7 +220,7 @@ impl Committer {
             return health.check_writable();
         };
         {
-            let writer = &mut *lock(writer);
+            let writer = &mut *self.lock_writer(writer);
             if !health.is_out_of_space() {
                 return health.check_writable();
             }
@@ -272,7 +272,7 @@ impl Committer {
     pub(crate) fn forget_segments_before(&self, oldest: u64) -> Vec<u64> {
         if let Some(writer) = &self.log.writer {
             let is_old = |segment: &mut Arc<Segment>| segment.number() < oldest;
-            let unsynced: Vec<_> = lock(writer).unsynced.extract_if(.., is_old).collect();
+            let unsynced: Vec<_> = self.lock_writer(writer).unsynced.extract_if(.., is_old).collect();
             let untrimmed: Vec<_> = std_lock(&self.log.untrimmed).extract_if(.., is_old).collect();
             let offered: Vec<_> =
                 lock(&self.state).log.value_segments.extract_if(.., |one| one.number < oldest).collect();
@@ -299,7 +299,7 @@ impl Committer {
         self.sync_under_locks(appended)?;
         self.trim_closed_segments();
         if let Some(writer) = &self.log.writer {
-            self.trim(&lock(writer).segment);
+            self.trim(&self.lock_writer(writer).segment);
         }
         let (end, segment, offset) = {
             let buffer = &mut lock(&self.state).log;

@@ -1,11 +1,14 @@
 //! [`LogBuffer`]: the records that are appended and not yet written.
 
+use super::lease::{Lease, Place, fill_encoded};
 use super::log_index::{LogIndex, SPACING};
 use super::packing::PackedOps;
 use crate::batch::{Ops, PayloadHeader};
+use crate::fs::LONG_RECORD;
 use crate::record::{Framing, HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
-use crate::wal::{LogPlace, LoggedValue, Lsn, ValueSegment};
+use crate::wal::{LogPlace, LoggedValue, Lsn, Segment, ValueSegment};
 use esker_table::SeqNo;
+use esker_table::stripes::Share;
 use std::collections::VecDeque;
 
 /// The initial capacity of a buffer, in bytes. It holds the records of a few small puts.
@@ -15,13 +18,19 @@ pub(crate) const FIRST_BUFFER: usize = 4 << 10;
 const MOST_VALUE_SEGMENTS: usize = 64;
 
 /// Records that were appended to the log and not yet written. Belongs to the commit state.
+// The fields that each commit writes come first, next to those of the commit state.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct LogBuffer {
+    /// The offset of the next record in this segment.
+    pub(crate) offset: u64,
+    /// The end of the log.
+    pub(crate) appended: Lsn,
+    /// The last sequence number that has a record, or 0 if none was appended since the store was opened.
+    pub(crate) logged: SeqNo,
     /// The segment that records are appended to. Its file may not exist yet.
     pub(crate) segment: u64,
     framing: Framing,
-    /// The offset of the next record in this segment.
-    pub(crate) offset: u64,
     /// The offset after the segment's link. The link is the first record, and describes the end of the previous segment.
     begin: u64,
     /// How far the log is synced, as a segment number and an offset. All older segments that recovery needs are synced too.
@@ -29,8 +38,8 @@ pub(crate) struct LogBuffer {
     pub(crate) synced: (u64, u64),
     /// Records of this segment that no thread has taken for writing yet.
     pub(crate) records: Vec<u8>,
-    /// The end of the log.
-    pub(crate) appended: Lsn,
+    /// While this is set and `records` is empty, records are written in place.
+    pub(crate) lease: Option<Lease>,
     /// The unwritten records of closed segments, each with its segment number.
     pub(crate) closed: VecDeque<(u64, Vec<u8>)>,
     /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that segment may follow
@@ -49,8 +58,6 @@ pub(crate) struct LogBuffer {
     values: Vec<LoggedValue>,
     /// The closed segments that a flush may adopt, ascending.
     pub(crate) value_segments: Vec<ValueSegment>,
-    /// The last sequence number that has a record, or 0 if none was appended since the store was opened.
-    pub(crate) logged: SeqNo,
     pub(crate) index: LogIndex,
 }
 
@@ -63,6 +70,7 @@ impl LogBuffer {
             begin: HEADER_LEN as u64,
             synced: (segment, HEADER_LEN as u64),
             records: Vec::with_capacity(FIRST_BUFFER),
+            lease: None,
             appended: 0,
             closed: VecDeque::new(),
             next: None,
@@ -149,6 +157,7 @@ impl LogBuffer {
     }
 
     /// Appends one commit as one record. `millis` is its time, if it carries one. `packed` stands for `ops`, if it is given.
+    /// If this returns a place, the caller must fill it before it publishes the commit.
     #[inline(always)]
     pub(crate) fn append(
         &mut self,
@@ -156,21 +165,50 @@ impl LogBuffer {
         first_seqno: SeqNo,
         ops: &Ops<'_>,
         packed: Option<&PackedOps>,
-    ) -> Lsn {
+    ) -> Option<Place> {
         let (mut header, start) = (PayloadHeader::dated(millis, first_seqno, ops.count()), self.offset);
-        let lsn = match packed {
-            Some(packed) => self.append_packed(header.bytes(), first_seqno, packed),
-            None => header.with_ops(ops, |parts| self.append_payload(parts)),
-        };
+        let mut place = None;
+        if let Some(packed) = packed {
+            self.append_packed(header.bytes(), first_seqno, packed);
+        } else if let Some((segment, synced)) = self.take_place(header.bytes().len() + ops.encoded_len()) {
+            place =
+                Some(Place { segment, offsets: start..self.offset, framing: self.framing, synced, header });
+        } else {
+            header.with_ops(ops, |parts| self.append_payload(parts));
+        }
         self.logged = first_seqno + u64::from(ops.count()) - 1;
         if start / SPACING != self.offset / SPACING {
             self.index.add(self.logged + 1, self.end());
         }
-        lsn
+        place
+    }
+
+    /// Moves the end of the log past a record that can be written in place. Returns its segment, and how far that is synced.
+    #[inline(always)]
+    fn take_place(&mut self, payload_len: usize) -> Option<(Share<Segment>, u32)> {
+        // After a rotation, `records` has the link.
+        let lease = self.lease.as_ref().filter(|_| self.records.is_empty() && payload_len < LONG_RECORD)?;
+        let synced = u32::try_from(self.synced_offset()).ok()?;
+        let len = self.framing.record_len(synced, payload_len) as u64;
+        let segment = lease.reaching(self.offset + len)?.clone();
+        self.offset += len;
+        self.appended += len;
+        Some((segment, synced))
+    }
+
+    /// Puts a lease in force, if all unwritten records fit into its pages. Writes them there, and returns their length.
+    pub(crate) fn begin_lease(&mut self, lease: &Lease) -> Option<usize> {
+        let segment = lease.reaching(self.offset).filter(|segment| segment.number() == self.segment)?;
+        let len = self.records.len();
+        fill_encoded(segment, self.framing, segment.len()..self.offset, &mut self.records);
+        segment.advance(len as u64);
+        self.records.clear();
+        self.lease = Some(lease.clone());
+        Some(len)
     }
 
     #[inline(never)]
-    fn append_packed(&mut self, header: &[u8], first_seqno: SeqNo, packed: &PackedOps) -> Lsn {
+    fn append_packed(&mut self, header: &[u8], first_seqno: SeqNo, packed: &PackedOps) {
         let blocks = packed.payload.append_with(header, |parts| {
             self.append_payload(parts);
             self.offset
@@ -183,7 +221,6 @@ impl LogBuffer {
                 compression: packed.compression,
             });
         }
-        self.appended
     }
 
     /// How far this segment is synced.

@@ -1,6 +1,7 @@
 //! The state of the log in an open store. [`super::group_commit`] takes records through it, and [`crate::wal`] has the files.
 
 mod buffer;
+mod lease;
 mod log_index;
 pub(crate) mod packing;
 mod requests;
@@ -8,6 +9,7 @@ mod segments;
 mod sync_turn;
 
 pub(crate) use buffer::{FIRST_BUFFER, LogBuffer};
+pub(crate) use lease::Place;
 pub(crate) use packing::PackedOps;
 pub(crate) use requests::{Awaited, Callback, Requested, SyncRequests};
 pub(crate) use segments::{Log, LogWriter};

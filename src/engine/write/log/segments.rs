@@ -1,10 +1,11 @@
 //! [`Log`]: the segments of an open store, and how far they are written and synced.
 
 use super::buffer::FIRST_BUFFER;
+use super::lease::Lease;
 use super::packing::Packing;
 use super::sync_turn::SyncTurn;
 use crate::options::TableIo;
-use crate::sync::{AtomicU64, Mutex, Ordering, lock, std_lock};
+use crate::sync::{AtomicU64, Mutex, Ordering, std_lock};
 use crate::wal::{Lsn, Segment};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use std::sync::atomic::AtomicBool;
 pub(crate) struct Log {
     /// `None` if the store is open read-only.
     pub(crate) writer: Option<Mutex<LogWriter>>,
-    /// Everything before this position was written to the operating system.
+    /// Everything before this position was written to the operating system. It stands still during a lease.
     pub(crate) written: AtomicU64,
     /// Everything before this position is on the device.
     pub(crate) synced: AtomicU64,
@@ -43,7 +44,9 @@ impl Log {
     /// `closed` maps the numbers of the older segments on disk to their lengths.
     pub(crate) fn new(segment: Option<Segment>, closed: BTreeMap<u64, u64>, io: TableIo) -> Log {
         let writer = |segment| LogWriter {
-            segment: Arc::new(segment),
+            lease: Lease::of(&segment),
+            is_leased: false,
+            segment,
             unsynced: Vec::new(),
             spare: Vec::with_capacity(FIRST_BUFFER),
             unwritten: VecDeque::new(),
@@ -51,7 +54,7 @@ impl Log {
         };
         Log {
             current: AtomicU64::new(segment.as_ref().map_or(0, Segment::number)),
-            writer: segment.map(|segment| Mutex::new(writer(segment))),
+            writer: segment.map(|segment| Mutex::new(writer(Arc::new(segment)))),
             written: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             sync_turn: SyncTurn::default(),
@@ -64,13 +67,6 @@ impl Log {
             is_bypassed: AtomicBool::new(false),
             packing: Packing::default(),
         }
-    }
-
-    /// Returns the number of the segment that is being written, and how many of its bytes are written. `None` if the log is
-    /// read-only.
-    pub(crate) fn written_end(&self) -> Option<(u64, u64)> {
-        let writer = lock(self.writer.as_ref()?);
-        Some((writer.segment.number(), writer.segment.len()))
     }
 
     /// The number of the oldest segment on disk. `None` if the log is read-only. It does not wait for the writer.
@@ -88,6 +84,9 @@ impl Log {
 /// The state under the writer's lock.
 pub(crate) struct LogWriter {
     pub(crate) segment: Arc<Segment>,
+    /// That of `segment`, and whether it is in force.
+    pub(crate) lease: Option<Lease>,
+    pub(crate) is_leased: bool,
     /// Closed segments whose ends may still need a sync, oldest first. Recovery may not need all of them.
     pub(crate) unsynced: Vec<Arc<Segment>>,
     /// The buffer of the last write, kept for reuse.
@@ -100,6 +99,13 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
+    /// Goes on in the `next` segment. Returns the closed one.
+    pub(crate) fn switch_to(&mut self, next: Segment) -> Arc<Segment> {
+        let closed = std::mem::replace(&mut self.segment, Arc::new(next));
+        self.lease = Lease::of(&self.segment);
+        closed
+    }
+
     /// Adds records to `unwritten`: first the records in `closed`, then those in `spare`, which belong to segment `number`.
     /// `end` is the log position after them.
     #[cold]

@@ -1,6 +1,7 @@
 //! Model checker tests of the commit pipeline: real commits, memtables and log, on a simulated device that checks each step.
 
 mod conflicts;
+mod pages;
 mod store;
 mod watches;
 
@@ -76,6 +77,28 @@ fn loom_synced_writes_are_synced_once_acknowledged() {
         store.log.assert_holds(committed.last_seqno, Synced);
     };
     check(3, Setup::default(), [synced, written_first], |store| assert_eq!(store.log.records(), 2));
+}
+
+/// The first write begins a lease. A record has 19 bytes at most.
+#[test]
+fn loom_records_in_place_are_acknowledged_without_holes() {
+    let all_are_logged: fn(&Store) = |store| {
+        assert_eq!(*std_lock(&store.outcome), (store.log.records(), 0));
+        let (_, segment, offset) = store.committer.log_end();
+        assert_eq!(store.committer.written_end(), Some((segment, offset)));
+    };
+    let two: fn(&Store) = |store| {
+        store.write(Buffered);
+        store.write(Buffered);
+    };
+    let mapped = Setup { ready_end: 1 << 20, ..Setup::default() };
+    check(3, mapped, [buffered, two], all_are_logged);
+    assert!(pages::HOLES.load(Ordering::Relaxed) > 0, "no record was ever filled before an earlier one");
+    check(2, mapped, [synced, two], all_are_logged);
+    // The third record does not fit into the pages, or into the segment.
+    let two_records = crate::record::HEADER_LEN as u64 + 2 * 19;
+    check(2, Setup { ready_end: two_records, ..mapped }, [two, two], all_are_logged);
+    check(2, Setup { segment_bytes: 150, ..mapped }, [two, two], all_are_logged);
 }
 
 /// Each segment holds only one record here, so a sync must also cover all segments that were closed before it.

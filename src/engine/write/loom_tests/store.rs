@@ -1,12 +1,13 @@
 //! [`Store`]: a commit pipeline with one keyspace, on a [`Log`] that checks every step against its rules.
 
+use super::pages::Pages;
 use crate::WriteOptions;
 use crate::batch::{DEFAULT_KEYSPACE, Op, Ops};
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
-use crate::fs::{Background, DirLock, Env, LockMode, WritableFile};
+use crate::fs::{Background, DirLock, Env, LockMode, ReadyPages, WritableFile};
 use crate::keyspaces::{KeyspaceState, Keyspaces};
 use crate::manifest::{Ages, FileGuard, FileMeta, KeyspaceEdit, KeyspaceRecord, VersionEdit, VersionSet};
 use crate::memtable::Memtable;
@@ -38,11 +39,13 @@ pub(super) struct Setup {
     pub(super) failing_write: u64,
     /// The number of the log sync that fails. 0 for none.
     pub(super) failing_sync: u64,
+    /// The offset up to which each segment has ready pages. 0 if segments are not mapped.
+    pub(super) ready_end: u64,
 }
 
 impl Default for Setup {
     fn default() -> Setup {
-        Setup { segment_bytes: 1 << 20, failing_write: 0, failing_sync: 0 }
+        Setup { segment_bytes: 1 << 20, failing_write: 0, failing_sync: 0, ready_end: 0 }
     }
 }
 
@@ -293,6 +296,11 @@ impl Log {
 
     fn append(&self, number: u64, bytes: &[u8]) -> io::Result<()> {
         self.step();
+        self.extend(number, bytes)
+    }
+
+    /// Checks and adds the next bytes of a segment.
+    pub(super) fn extend(&self, number: u64, bytes: &[u8]) -> io::Result<()> {
         let mut files = std_lock(&self.files);
         let files = &mut *files;
         let is_whole = |before: (&u64, &File)| before.1.synced == before.1.len;
@@ -443,13 +451,19 @@ struct Device {
 
 #[derive(Debug)]
 struct LogFile {
+    pages: Option<Pages>,
     number: u64,
     log: Arc<Log>,
 }
 
 impl WritableFile for LogFile {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        self.pages.iter().for_each(|pages| pages.note_append(bytes.len()));
         self.log.append(self.number, bytes)
+    }
+
+    fn ready_pages(&self) -> Option<&dyn ReadyPages> {
+        Some(self.pages.as_ref()?)
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -462,7 +476,9 @@ impl Env for Device {
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let name = path.file_name().and_then(|name| name.to_str()).and_then(FileName::parse);
         let Some(FileName::Wal(number)) = name else { panic!("{path:?} is no segment of the log") };
-        Ok(Box::new(LogFile { number, log: self.log.clone() }))
+        let end = self.log.setup.ready_end;
+        let pages = (end > 0).then(|| Pages::new(self.log.clone(), number, end));
+        Ok(Box::new(LogFile { pages, number, log: self.log.clone() }))
     }
 
     fn sync_dir(&self, _: &Path) -> io::Result<()> {

@@ -1,0 +1,85 @@
+//! Records that their writers put into the log's pages themselves, in parallel and without a lock.
+//!
+//! While a mapped log is seldom synced, its ready pages are *leased* to the commit state. A commit then takes only an offset under
+//! the commit lock. Its writer encodes, encrypts and checksums the record afterwards, and before it publishes the commit. Commits are
+//! published in order. So when one is acknowledged, the operating system has it and all records before it. A kill may leave a
+//! hole, but only unacknowledged records follow that.
+//!
+//! A record that is long, or does not fit, goes to the [buffer](super::group_commit). So do all records after it.
+//!
+//! One rule keeps the two ways apart: whoever uses the log's writer first ends the lease. That waits for the places which are
+//! not filled yet, and brings the length of the segment up to date.
+
+use super::committer::Committer;
+use super::log::{LogWriter, Place};
+use crate::sync::{Mutex, MutexGuard, Ordering, lock};
+use std::ops::Range;
+
+/// The writer that passes a multiple of this many bytes prepares the next pages of the segment, and begins a lease.
+const PREPARE_EVERY: u64 = if cfg!(loom) { 1 } else { 32 << 10 };
+
+/// Whether the writer of these bytes has that duty.
+#[inline]
+pub(super) fn must_prepare(written: &Range<u64>) -> bool {
+    written.start / PREPARE_EVERY != written.end / PREPARE_EVERY
+}
+
+impl Committer {
+    /// Takes the writer's lock, and ends the lease.
+    pub(super) fn lock_writer<'a>(&self, writer: &'a Mutex<LogWriter>) -> MutexGuard<'a, LogWriter> {
+        let mut writer = lock(writer);
+        self.end_lease(&mut writer);
+        writer
+    }
+
+    /// Begins a lease, if the file offers one. The last write must have succeeded.
+    pub(super) fn begin_lease(&self, writer: &mut LogWriter) {
+        if let Some(lease) = &writer.lease
+            && writer.segment.ready_pages().is_some_and(|pages| pages.lease())
+            && let Some(bytes) = lock(&self.state).log.begin_lease(lease)
+        {
+            writer.is_leased = true;
+            if bytes > 0 {
+                self.count_written(bytes);
+                self.log.written.fetch_add(bytes as u64, Ordering::Release);
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn end_lease(&self, writer: &mut LogWriter) {
+        if !std::mem::take(&mut writer.is_leased) {
+            return;
+        }
+        let (placed, last_seqno) = {
+            let buffer = &mut lock(&self.state).log;
+            buffer.lease = None;
+            (buffer.appended - buffer.unwritten() as u64, buffer.logged)
+        };
+        // No writer needs the writer's lock between its append and its publication.
+        if self.visible() < last_seqno {
+            self.publish.wait_for(last_seqno, None, || false);
+        }
+        writer.segment.advance(placed - self.log.written.load(Ordering::Relaxed));
+        self.log.written.store(placed, Ordering::Release);
+    }
+
+    /// Follows the publication of a commit that was written in place.
+    #[inline]
+    pub(super) fn note_filled(&self, Place { segment, offsets, .. }: &Place) {
+        self.count_written((offsets.end - offsets.start) as usize);
+        if must_prepare(offsets)
+            && let Some(pages) = segment.ready_pages()
+        {
+            pages.advance(offsets.end);
+            segment.prepare();
+        }
+    }
+
+    /// Returns the number of the segment that is being written, and how many of its bytes are written. `None` if the log is
+    /// read-only.
+    pub(crate) fn written_end(&self) -> Option<(u64, u64)> {
+        let writer = self.lock_writer(self.log.writer.as_ref()?);
+        Some((writer.segment.number(), writer.segment.len()))
+    }
+}
