@@ -1,7 +1,7 @@
 //! Measures what many threads gain, and what they wait for.
 //!
 //! ```text
-//! cargo run --release -p esker-benches --bin threads -- gain|flush|pacing THREADS
+//! cargo run --release -p esker-benches --bin threads -- gain|flush|pacing|crowded THREADS
 //! ```
 //!
 //! | part | result |
@@ -9,6 +9,7 @@
 //! | `gain` | the rate of puts, batches and transactions, against one thread. Nothing is flushed |
 //! | `flush` | the speed of one flush, against one thread |
 //! | `pacing` | the longest wait of a batch, while merges are far too slow |
+//! | `crowded` | the same for one writer and free merges, beside so many readers that never rest |
 //!
 //! The stores lie in `TMPDIR`.
 
@@ -22,13 +23,17 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 /// Writes some pairs, and returns their number.
 type Write = fn(&Db, &mut Random) -> esker::Result<u64>;
 
-const USAGE: &str = "give gain, flush or pacing, and a number of threads";
-const ROUNDS: usize = 5;
+const USAGE: &str = "give gain, flush, pacing or crowded, and a number of threads";
+const ROUNDS: usize = 11;
 const BATCH: u64 = 100;
 
 /// The pairs of one round, and a budget with which they fit into one memtable.
 const PAIRS: u64 = 400_000;
 const BUDGET: usize = 1 << 30;
+
+/// How long writers try to overrun background work, and the budget of their store.
+const OVERRUN: Duration = Duration::from_secs(20);
+const SMALL_BUDGET: usize = 32 << 20;
 
 fn key(random: &mut Random) -> [u8; 16] {
     esker_benches::scattered_key(random.below(u64::MAX))
@@ -107,9 +112,28 @@ fn compare(name: &str, threads: u64, time: impl Fn(u64) -> Result<Duration>) -> 
 
 fn pacing(threads: u64) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let db = Db::builder().memory_budget(32 << 20).open(dir.path())?;
+    let db = Db::builder().memory_budget(SMALL_BUDGET).open(dir.path())?;
     db.set_compaction_rate(Some(8 << 20))?;
-    let end = Instant::now() + Duration::from_secs(20);
+    overrun(&db, threads, Instant::now() + OVERRUN)
+}
+
+fn crowded(readers: u64) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (db, end) = (&Db::builder().memory_budget(SMALL_BUDGET).open(dir.path())?, Instant::now() + OVERRUN);
+    std::thread::scope(|scope| {
+        for mut random in (0..readers).map(Random::new) {
+            scope.spawn(move || {
+                while Instant::now() < end {
+                    db.get(key(&mut random)).expect("the store is readable");
+                }
+            });
+        }
+        overrun(db, 1, end)
+    })
+}
+
+/// Writes batches as fast as possible, and prints the longest wait.
+fn overrun(db: &Db, threads: u64, end: Instant) -> Result<()> {
     let longest = longest_of(threads, |mut random| {
         let mut longest = Duration::ZERO;
         while Instant::now() < end {
@@ -143,6 +167,7 @@ fn main() -> Result<()> {
         }
         "flush" => compare("flush", threads, time_flush),
         "pacing" => pacing(threads),
+        "crowded" => crowded(threads),
         _ => Err(USAGE.into()),
     }
 }
