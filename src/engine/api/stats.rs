@@ -21,7 +21,7 @@ pub struct Stats {
     pub user_bytes: u64,
     /// Bytes written to the log.
     pub wal_bytes: u64,
-    /// How many times the log's buffer was written to the operating system. Commits in a group share one write.
+    /// How many times records of the log were handed to the operating system. Commits in a group share one write.
     pub wal_writes: u64,
     /// Bytes written to tables by flushes and ingests.
     pub flush_bytes: u64,

@@ -73,7 +73,7 @@ pub(super) struct MappedLog {
 /// The state of the log's end.
 #[derive(Debug)]
 struct AppendState {
-    /// Where the next record goes.
+    /// Where the next record goes. It lags during a lease.
     len: u64,
     /// The end of the zeros that follow `len`.
     room_end: u64,

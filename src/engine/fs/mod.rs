@@ -134,7 +134,7 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. The file may then end with a part of the bytes.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Does work that later appends would otherwise do. It may run during any other call. A log calls it for every 32 KiB, while
+    /// Does work that later appends would otherwise do. It may run during any other call. A log calls it every few KiB, while
     /// other threads can append. The default does nothing.
     fn prepare(&self) {}
 

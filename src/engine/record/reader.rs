@@ -83,7 +83,7 @@ pub(crate) struct Link {
 pub(crate) enum LogEnd {
     /// The last record is followed by the end of the file, or only by zeros.
     Clean,
-    /// The log ends with bytes that are not a valid record, and nothing proves that they were synced. A power loss during
+    /// The log ends with bytes that are not a valid record, and nothing proves that they were synced. A crash during
     /// unsynced writes can leave such bytes.
     Torn {
         /// The offset at which the torn tail begins. 0 if not even the header was durable.

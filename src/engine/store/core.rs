@@ -280,7 +280,7 @@ impl Core {
     pub(crate) fn leave_tables_to_readers(&self) {
         let states = self.all_keyspaces().into_iter().map(|keyspace| keyspace.read_state());
         let idle = states.filter(|state| !state.has_readers());
-        // A table is not idle if a reader of an earlier read state still uses it.
+        // A table is not idle if a reader of an earlier read state still uses it. Each cursor holds its state.
         let of_state = |state: Arc<ReadState>| {
             let unshared = state.runs().iter().filter(|view| Arc::strong_count(view) == 1);
             let slots = unshared.flat_map(|view| view.slots()).chain(state.values().slots());

@@ -29,7 +29,7 @@ pub(crate) struct Segment {
     path: PathBuf,
     file: Box<dyn WritableFile>,
     key: Option<LogKey>,
-    /// How many bytes were handed to the operating system.
+    /// How many bytes were handed to the operating system, without those of a running lease.
     len: AtomicU64,
     /// How many bytes are known to be on the device.
     synced: AtomicU64,
@@ -121,7 +121,7 @@ impl Segment {
         &self.path
     }
 
-    /// How many bytes were appended, including the header. The next record goes here.
+    /// How many bytes were appended, including the header. Outside of a lease, the next record goes here.
     pub(crate) fn len(&self) -> u64 {
         self.len.load(Ordering::Acquire)
     }

@@ -19,7 +19,7 @@
 //!
 //! Locks are taken in this order: the sync lock (`SyncTurn`), the writer's lock, the lock on the prepared next segment, the
 //! commit lock. A thread may take the MANIFEST's lock while it holds the writer's lock or the next segment's lock, but
-//! never while it holds the commit lock.
+//! never while it holds the commit lock. The holder of the writer's lock may wait for commits to be published.
 
 use super::committer::Committer;
 use super::in_place::must_prepare;
@@ -59,8 +59,8 @@ impl Committer {
         self.store.health.check_writable()?;
         let before = self.log.written.load(Ordering::Relaxed);
         self.write_buffer(&mut writer, true)?;
+        self.lease_if_due(&mut writer, before);
         if must_prepare(&(before..self.log.written.load(Ordering::Relaxed))) {
-            self.begin_lease(&mut writer);
             let segment = writer.segment.clone();
             drop(writer);
             segment.prepare();
@@ -85,9 +85,16 @@ impl Committer {
     pub(super) fn try_write_to_os(&self, lsn: Lsn) -> Result<bool> {
         let is_written = || self.log.written.load(Ordering::Acquire) >= lsn;
         let Some(writer) = self.log.writer.as_ref().filter(|_| !is_written()) else { return Ok(true) };
-        let Some(mut writer) = try_lock(writer) else { return Ok(false) };
-        self.store.health.check_writable()?;
-        Ok(self.has_written(&mut writer, lsn) || self.write_buffer(&mut writer, false)?)
+        let Some(mut writer) = try_lock(writer).filter(|writer| !self.has_open_places(writer)) else {
+            return Ok(false);
+        };
+        if !self.has_written(&mut writer, lsn) {
+            self.store.health.check_writable()?;
+            let before = self.log.written.load(Ordering::Relaxed);
+            self.write_buffer(&mut writer, false)?;
+            self.lease_if_due(&mut writer, before);
+        }
+        Ok(is_written())
     }
 
     /// Writes the log's buffer to the operating system if it has become large. Called after writes that no thread waits for.
@@ -96,15 +103,15 @@ impl Committer {
         if unwritten > KEEP_BUFFER / 4 { self.try_write_to_os(lsn).map(|_| ()) } else { Ok(()) }
     }
 
-    /// Writes everything appended so far. If this would need a new file and `may_create` is false, it writes nothing and
-    /// returns `false`. A failure makes the store read-only.
-    pub(super) fn write_buffer(&self, writer: &mut LogWriter, may_create: bool) -> Result<bool> {
+    /// Writes everything appended so far. If this would need a new file and `may_create` is false, it writes nothing.
+    /// A failure makes the store read-only.
+    pub(super) fn write_buffer(&self, writer: &mut LogWriter, may_create: bool) -> Result<()> {
         assert!(!writer.is_leased, "other threads may be writing to the segment");
         let (closed, number, end) = {
             let mut state = lock(&self.state);
             let buffer = &mut state.log;
             if !may_create && !buffer.closed.is_empty() {
-                return Ok(false);
+                return Ok(());
             }
             std::mem::swap(&mut buffer.records, &mut writer.spare);
             (std::mem::take(&mut buffer.closed), buffer.segment, buffer.appended)
@@ -127,7 +134,7 @@ impl Committer {
         }
         writer.spare.clear();
         self.log.written.store(end, Ordering::Release);
-        Ok(true)
+        Ok(())
     }
 
     pub(super) fn count_written(&self, bytes: usize) {

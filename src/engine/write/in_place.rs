@@ -5,18 +5,20 @@
 //! published in order. So when one is acknowledged, the operating system has it and all records before it. A kill may leave a
 //! hole, but only unacknowledged records follow that.
 //!
-//! A record that is long, or does not fit, goes to the [buffer](super::group_commit). So do all records after it.
+//! A record that is long, or does not fit, goes to the [buffer](super::group_commit). So do later ones, until the next lease.
 //!
-//! One rule keeps the two ways apart: whoever uses the log's writer first ends the lease. That waits for the places which are
+//! One rule keeps the two ways apart: whoever uses the segment's file or its length first ends the lease. That waits for the places which are
 //! not filled yet, and brings the length of the segment up to date.
 
 use super::committer::Committer;
 use super::log::{LogWriter, Place};
 use crate::sync::{Mutex, MutexGuard, Ordering, lock};
+use crate::wal::Lsn;
 use std::ops::Range;
 
-/// The writer that passes a multiple of this many bytes prepares the next pages of the segment, and begins a lease.
-const PREPARE_EVERY: u64 = if cfg!(loom) { 1 } else { 32 << 10 };
+/// The writer that passes a multiple of this many bytes prepares the next pages of the segment, if few are left.
+/// If it has written the buffer, it also begins a lease.
+const PREPARE_EVERY: u64 = if cfg!(loom) { 1 } else { 4 << 10 };
 
 /// Whether the writer of these bytes has that duty.
 #[inline]
@@ -32,9 +34,11 @@ impl Committer {
         writer
     }
 
-    /// Begins a lease, if the file offers one. The last write must have succeeded.
-    pub(super) fn begin_lease(&self, writer: &mut LogWriter) {
+    /// Follows a successful write of the buffer, which began at `before`. Begins a lease if one is due, and the file offers it.
+    #[inline]
+    pub(super) fn lease_if_due(&self, writer: &mut LogWriter, before: Lsn) {
         if let Some(lease) = &writer.lease
+            && must_prepare(&(before..self.log.written.load(Ordering::Relaxed)))
             && writer.segment.ready_pages().is_some_and(|pages| pages.lease())
             && let Some(bytes) = lock(&self.state).log.begin_lease(lease)
         {
@@ -46,6 +50,17 @@ impl Committer {
         }
     }
 
+    /// Whether the end of the lease would have to wait now.
+    pub(super) fn has_open_places(&self, writer: &LogWriter) -> bool {
+        writer.is_leased && lock(&self.state).log.last_placed > self.visible()
+    }
+
+    /// The position up to which the log must be written for all visible commits. 0 if their writers have done that.
+    pub(super) fn unwritten_end(&self) -> Lsn {
+        let buffer = &lock(&self.state).log;
+        if buffer.lease.is_some() && buffer.records.is_empty() { 0 } else { buffer.appended }
+    }
+
     #[inline]
     pub(super) fn end_lease(&self, writer: &mut LogWriter) {
         if !std::mem::take(&mut writer.is_leased) {
@@ -54,7 +69,7 @@ impl Committer {
         let (placed, last_seqno) = {
             let buffer = &mut lock(&self.state).log;
             buffer.lease = None;
-            (buffer.appended - buffer.unwritten() as u64, buffer.logged)
+            (buffer.appended - buffer.unwritten() as u64, buffer.last_placed)
         };
         // No writer needs the writer's lock between its append and its publication.
         if self.visible() < last_seqno {

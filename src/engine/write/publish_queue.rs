@@ -48,7 +48,7 @@ pub(crate) struct PublishQueue {
     /// The number of writers among them. Only a hint for polling, so loom need not model it.
     late: std::sync::atomic::AtomicUsize,
     sleepers: Mutex<Sleepers>,
-    /// Wakes the readers of change feeds.
+    /// Wakes the threads in [`wait_for`](PublishQueue::wait_for), mostly readers of change feeds.
     published: Condvar,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct PublishQueue {
 struct Sleepers {
     /// The tickets that were left, by their `after`. Each has its last sequence number, and wakes its writer.
     writers: BTreeMap<SeqNo, (SeqNo, Arc<Condvar>)>,
-    /// The number of threads that wait for a change feed.
+    /// The number of threads that wait for `published`.
     readers: usize,
     /// The tasks that await the next write, by the ids of their feeds.
     tasks: BTreeMap<u64, Waker>,

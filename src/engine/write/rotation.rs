@@ -136,7 +136,7 @@ impl Committer {
             }
             state.log.rotate(|| self.store.versions.new_file_number());
         }
-        self.write_buffer(&mut writer, true).map(|_| ())
+        self.write_buffer(&mut writer, true)
     }
 
     /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and switches to a new segment that has this flag in its header.
@@ -165,7 +165,7 @@ impl Committer {
         let (current, next) = {
             // The writer switches files only under its lock. If the writer is on the newest segment, that segment's file
             // exists, and it is safe to create the next one.
-            let writer = self.lock_writer(writer);
+            let writer = lock(writer);
             let mut state = lock(&self.state);
             let buffer = &mut state.log;
             let is_due = buffer.holds_records() && buffer.is_nearly_full(self.limits.segment_bytes);
@@ -272,7 +272,7 @@ impl Committer {
     pub(crate) fn forget_segments_before(&self, oldest: u64) -> Vec<u64> {
         if let Some(writer) = &self.log.writer {
             let is_old = |segment: &mut Arc<Segment>| segment.number() < oldest;
-            let unsynced: Vec<_> = self.lock_writer(writer).unsynced.extract_if(.., is_old).collect();
+            let unsynced: Vec<_> = lock(writer).unsynced.extract_if(.., is_old).collect();
             let untrimmed: Vec<_> = std_lock(&self.log.untrimmed).extract_if(.., is_old).collect();
             let offered: Vec<_> =
                 lock(&self.state).log.value_segments.extract_if(.., |one| one.number < oldest).collect();

@@ -61,7 +61,11 @@ impl Commit {
     pub(crate) fn barrier(committer: &Arc<Committer>, durability: Durability) -> Commit {
         // Read the sequence number first. The log up to `lsn` then contains all writes up to that number.
         let seqno = committer.visible();
-        let awaited = Awaited { lsn: committer.log_end().0, durability };
+        let lsn = match durability {
+            Durability::Buffered => committer.unwritten_end(),
+            Durability::Synced => committer.log_end().0,
+        };
+        let awaited = Awaited { lsn, durability };
         if !committer.has_reached(awaited) {
             committer.request(awaited);
         }

@@ -192,7 +192,7 @@ fn store(page: &mut Exposition, server: &Server) {
         ("writes", "Operations written to the store.", stats.writes),
         ("user_bytes", "Bytes of keys and values written, with their framing.", stats.user_bytes),
         ("wal_bytes", "Bytes written to the log.", stats.wal_bytes),
-        ("wal_writes", "Calls that wrote to the log.", stats.wal_writes),
+        ("wal_writes", "Writes to the log.", stats.wal_writes),
         ("flush_bytes", "Bytes written to tables by flushes.", stats.flush_bytes),
         ("compaction_bytes", "Bytes written to tables by compactions.", stats.compaction_bytes),
         ("compaction_read_bytes", "Bytes of tables read by compactions.", stats.compaction_read_bytes),

@@ -28,6 +28,8 @@ pub(crate) struct LogBuffer {
     pub(crate) appended: Lsn,
     /// The last sequence number that has a record, or 0 if none was appended since the store was opened.
     pub(crate) logged: SeqNo,
+    /// The first sequence number of the last commit that has got a [`Place`].
+    pub(crate) last_placed: SeqNo,
     /// The segment that records are appended to. Its file may not exist yet.
     pub(crate) segment: u64,
     framing: Framing,
@@ -38,7 +40,7 @@ pub(crate) struct LogBuffer {
     pub(crate) synced: (u64, u64),
     /// Records of this segment that no thread has taken for writing yet.
     pub(crate) records: Vec<u8>,
-    /// While this is set and `records` is empty, records are written in place.
+    /// While this is set and `records` is empty, short records are written in place.
     pub(crate) lease: Option<Lease>,
     /// The unwritten records of closed segments, each with its segment number.
     pub(crate) closed: VecDeque<(u64, Vec<u8>)>,
@@ -81,6 +83,7 @@ impl LogBuffer {
             values: Vec::new(),
             value_segments: Vec::new(),
             logged: 0,
+            last_placed: 0,
             index: LogIndex::new(),
         }
     }
@@ -171,6 +174,7 @@ impl LogBuffer {
         if let Some(packed) = packed {
             self.append_packed(header.bytes(), first_seqno, packed);
         } else if let Some((segment, synced)) = self.take_place(header.bytes().len() + ops.encoded_len()) {
+            self.last_placed = first_seqno;
             place =
                 Some(Place { segment, offsets: start..self.offset, framing: self.framing, synced, header });
         } else {
