@@ -128,6 +128,7 @@ impl Env for LendingEnv {
         fn remove_dir_all(path: &Path) -> io::Result<()>;
         fn sync_dir(path: &Path) -> io::Result<()>;
         fn lock(path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>>;
+        fn is_locked(path: &Path) -> bool;
         fn now_millis() -> u64;
         fn monotonic() -> Duration;
         fn free_space(dir: &Path) -> Option<u64>;

@@ -5,11 +5,7 @@ use std::fs::File;
 /// Names a process that holds a lock on this file. `None` if that is unknown.
 #[cfg(target_os = "linux")]
 pub(super) fn of(file: &File) -> Option<String> {
-    use std::os::unix::fs::MetadataExt;
-    let found = file.metadata().ok()?;
-    let device = (rustix::fs::major(found.dev()), rustix::fs::minor(found.dev()));
-    let locks = std::fs::read_to_string("/proc/locks").ok()?;
-    let process = locks.lines().find_map(|line| holder_in(line, device, found.ino()))?;
+    let process = process_of(&file.metadata().ok()?)?;
     if process == std::process::id() {
         return Some("this process itself".to_owned());
     }
@@ -18,6 +14,15 @@ pub(super) fn of(file: &File) -> Option<String> {
         // The process has ended, but a child that inherited the open file still holds the lock.
         Err(_) => format!("a process that process {process} started before it ended"),
     })
+}
+
+/// The id of such a process. The list leaves out those of other PID namespaces.
+#[cfg(target_os = "linux")]
+pub(super) fn process_of(file: &std::fs::Metadata) -> Option<u32> {
+    use std::os::unix::fs::MetadataExt;
+    let device = (rustix::fs::major(file.dev()), rustix::fs::minor(file.dev()));
+    let locks = std::fs::read_to_string("/proc/locks").ok()?;
+    locks.lines().find_map(|line| holder_in(line, device, file.ino()))
 }
 
 #[cfg(not(target_os = "linux"))]

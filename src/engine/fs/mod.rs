@@ -410,6 +410,11 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// `WouldBlock` if somebody else holds the lock. See [`create`](Env::create).
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>>;
 
+    /// Whether some process is known to have [locked](Env::lock) this file. Takes no lock. The default is `false`.
+    fn is_locked(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// The wall clock in milliseconds since 1970, for time stamps and expiry.
     fn now_millis(&self) -> u64;
 

@@ -3,6 +3,7 @@
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fs::Env;
+use crate::fs::filename::FileName;
 use crate::options::Recovery;
 use crate::record::{Expect, HEADER_LEN, LogKind, LogReader};
 use esker_table::{ByteSource, Slice};
@@ -10,6 +11,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The milliseconds before each look at an unfinished record. The long ones follow only while the store has a writer.
+const PAUSES: [u64; 3] = [0, 1, 10];
+const LONG_PAUSES: [u64; 6] = [20, 50, 100, 200, 500, 1000];
 
 /// The first `front` bytes of a file, which no writer changes unless the power has failed, and a copy of those that came after them.
 pub(super) struct Frozen {
@@ -68,8 +73,8 @@ pub(super) fn end_before(file: &Arc<dyn ByteSource>, path: &Path, number: u64) -
 /// Freezes a segment after its last intact record. A record ends at `from`.
 ///
 /// Whatever follows may be a record that is being written, a torn tail or damage. Only recovery can tell, and it must see bytes that
-/// stand still. So they are copied. If the record is still not intact after that, the writer had not finished it, and the copy holds
-/// no later record that would prove it damaged.
+/// stand still. So they are copied. If the record is still not intact after that, the writer had not finished it, and no sync has
+/// passed it. So the copy holds no later record that would prove it damaged.
 pub(super) fn freeze_segment(
     env: &dyn Env,
     file: Arc<dyn ByteSource>,
@@ -94,6 +99,38 @@ pub(super) fn freeze_segment(
             .and_then(|file| reader(&file, path, number, front));
         again.is_some_and(|mut again| matches!(again.next_intact(), Ok(Some(_))))
     };
-    let is_clean = tail.iter().all(|&byte| byte == 0) || [0, 1, 10].into_iter().any(has_grown);
+    // A record in place gets its checksum last. Its thread may wait long for a core.
+    let is_being_filled = || {
+        tail.starts_with(&[0; size_of::<u32>()])
+            && path.parent().is_some_and(|dir| env.is_locked(&FileName::Lock.path(dir)))
+    };
+    let is_clean = tail.iter().all(|&byte| byte == 0)
+        || PAUSES.into_iter().any(has_grown)
+        || is_being_filled() && LONG_PAUSES.into_iter().any(has_grown);
     Ok(Frozen { file, front, tail: if is_clean { Slice::new() } else { tail } })
+}
+
+#[cfg(all(test, target_os = "linux", not(loom), not(miri)))]
+mod tests {
+    use super::*;
+    use crate::Db;
+    use std::os::unix::fs::FileExt;
+
+    #[test]
+    fn a_hole_that_a_living_writer_fills_late_is_no_torn_tail() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path()).unwrap();
+        db.put("first", "").and_then(|()| db.put("second", "")).unwrap();
+        let path = FileName::Wal(db.core().committer.log_end().1).path(dir.path());
+        let (whole, file) =
+            (std::fs::read(&path).unwrap(), std::fs::File::options().write(true).open(path).unwrap());
+        file.write_all_at(&[0; 12], HEADER_LEN as u64).unwrap();
+        std::thread::scope(|scope| {
+            let reader =
+                scope.spawn(|| Db::builder().read_only(true).recovery(Recovery::Absolute).open(dir.path()));
+            std::thread::sleep(Duration::from_millis(300));
+            file.write_all_at(&whole, 0).unwrap();
+            reader.join().unwrap().unwrap();
+        });
+    }
 }

@@ -181,6 +181,11 @@ impl Env for DirHandleEnv {
         local_file::fingerprint(&self.open_file(path, OFlags::PATH).ok()?.metadata().ok()?)
     }
 
+    fn is_locked(&self, path: &Path) -> bool {
+        let file = self.open_file(path, OFlags::PATH).and_then(|file| file.metadata());
+        file.is_ok_and(|file| crate::fs::lock_owner::process_of(&file).is_some())
+    }
+
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         let dir = Dir::new(self.open_file(path, OFlags::RDONLY | OFlags::DIRECTORY)?)?;
         // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.

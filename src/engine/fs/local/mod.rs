@@ -92,6 +92,11 @@ impl Env for LocalEnv {
         fingerprint(&fs::metadata(path).ok()?)
     }
 
+    #[cfg(target_os = "linux")]
+    fn is_locked(&self, path: &Path) -> bool {
+        fs::metadata(path).is_ok_and(|file| super::lock_owner::process_of(&file).is_some())
+    }
+
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.
         fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()

@@ -63,6 +63,9 @@ impl Env for ResolvedEnv {
     fn fingerprint(&self, path: &Path) -> Option<u64> {
         LocalEnv.fingerprint(&self.at(path))
     }
+    fn is_locked(&self, path: &Path) -> bool {
+        LocalEnv.is_locked(&self.at(path))
+    }
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         LocalEnv.read_dir(&self.at(path))
     }
