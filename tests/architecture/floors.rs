@@ -83,7 +83,7 @@ const FLOORS: &[(&str, &str)] = &[
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
-    ("src/engine/fs/simulated", "call disk < crash open_files"),
+    ("src/engine/fs/simulated", "call disk < crash open_files < pages"),
     ("src/engine/image", "frozen < capture"),
     ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (

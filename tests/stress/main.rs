@@ -1,7 +1,7 @@
 //! The stress test of the whole library: random options, operations and failures, compared with a model. `docs/testing.md` has its
 //! variables. The cases and the model are in `tests/support`, because the fuzz target `db_operations` runs them too.
 //!
-//! A case has one writer. `threads`, `transactions` and `serializable` test what several writers do to each other. `recovery`
+//! A case has one writer. `threads`, `writers`, `transactions` and `serializable` test what several writers do to each other. `recovery`
 //! tests whether stores get out of a full disk, and what background work costs. `histories` tests restores
 //! after stores were restarted, wiped and restored into one place.
 
@@ -16,6 +16,7 @@ mod serializable;
 mod surface;
 mod threads;
 mod transactions;
+mod writers;
 
 use campaign::Campaign;
 use esker_test_depth::by_depth;

@@ -403,7 +403,9 @@ fn run(seed: u64) {
     let env: Arc<dyn Env> = if is_real {
         Arc::new(LocalEnv)
     } else {
-        Arc::new(SimEnv::new().with_memory_limit(Some(0)).with_background(Background::Threads))
+        Arc::new(
+            SimEnv::new().with_ready_pages().with_memory_limit(Some(0)).with_background(Background::Threads),
+        )
     };
     let io = if (seed / 2).is_multiple_of(2) { TableIo::Mmap } else { TableIo::Pread };
     let db = builder_for(seed).env(env.clone()).table_io(io).open(&store).expect("a new store");

@@ -352,6 +352,7 @@ fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
 mod tests {
     use super::super::scheduler::compact_once;
     use super::*;
+    use crate::fs::filename::FileName;
     use crate::testing::SimEnv;
     use crate::{CompactionStrategy, Db, KeyspaceOptions};
 
@@ -387,13 +388,16 @@ mod tests {
         if let CompactionStrategy::Leveled { table_bytes, .. } = &mut strategy {
             *table_bytes = 1 << 20;
         }
-        let builder = Db::builder().env(Arc::new(SimEnv::new())).background_threads(4);
+        let env = Arc::new(SimEnv::new());
+        let builder = Db::builder().env(env.clone()).background_threads(4);
         let db =
             builder.keyspace_defaults(KeyspaceOptions::new().compaction(strategy)).open("/store").unwrap();
         let key = |number: u32| number.to_be_bytes();
         (0..20_000).for_each(|number| db.put(key(number * 7919 % 20_000), [7; 50]).unwrap());
         let before = db.snapshot();
         db.delete_range(key(10)..key(19_990)).unwrap();
+        let log = FileName::Wal(db.core().committer.log_end().1).path("/store".as_ref());
+        let records = env.read_file(&log).unwrap();
         db.flush().unwrap();
 
         let version = db.state.version();
@@ -401,5 +405,11 @@ mod tests {
         assert_eq!((version.runs().count(), entries.len()), (1, 4));
         assert!(entries.iter().all(|entries| (4500..5500).contains(entries)), "{entries:?}");
         assert_eq!((before.range(..).count(), db.range(..).count()), (20_000, 20));
+
+        // A repair that meets the log again finds the whole range delete in its pieces.
+        drop((before, version, db));
+        env.write_file(log, &records).and_then(|()| env.write_file("/store/CURRENT", b"")).unwrap();
+        crate::repair("/store", crate::RepairOptions::new().env(env.clone())).unwrap();
+        assert_eq!(Db::builder().env(env).open("/store").unwrap().range(..).count(), 20);
     }
 }

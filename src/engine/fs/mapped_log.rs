@@ -438,4 +438,28 @@ mod tests {
         log.prepare();
         assert!(fs::read(&path).unwrap() == expected);
     }
+
+    #[test]
+    fn leases_and_appends_take_turns_over_several_windows() {
+        let ((_dir, path, log), mut random) = (log(), Random::new(7));
+        let (mut expected, mut is_leased, mut filled) = (Vec::new(), false, 0);
+        while expected.len() < 3 * SMALL {
+            let (start, len) = (expected.len(), random.index(LONG_RECORD + 500));
+            expected.resize(start + len, len as u8 | 1);
+            if is_leased && len < LONG_RECORD && expected.len() as u64 <= log.end() {
+                // SAFETY: the condition above.
+                unsafe {
+                    log.fill(start as u64, len, &mut |place| place.copy_from_slice(&expected[start..]))
+                };
+                log.advance(expected.len() as u64);
+                filled += len;
+            } else {
+                log.append(&expected[start..]).unwrap();
+                is_leased = log.lease();
+            }
+            log.prepare();
+        }
+        log.take_back(expected.len() as u64).unwrap();
+        assert!(filled > 2 * SMALL && !log.lease() && fs::read(&path).unwrap() == expected);
+    }
 }

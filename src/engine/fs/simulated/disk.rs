@@ -85,6 +85,16 @@ impl File {
         self.live.resize(len.min(self.end + 2 * SECTOR).max(self.live.len()), 0);
     }
 
+    /// Counts the bytes before `end` as appended.
+    pub(super) fn advance(&mut self, end: usize) {
+        self.end = self.end.max(end);
+    }
+
+    /// Adds zeros until at least `len` bytes follow the appended data.
+    pub(super) fn make_ready(&mut self, len: usize) {
+        self.live.resize(self.live.len().max(self.end + len), 0);
+    }
+
     /// Takes the space for a length of `len`.
     pub(super) fn allocate(&mut self, len: u64) {
         self.reserved = self.reserved.max(len);

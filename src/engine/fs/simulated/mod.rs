@@ -9,6 +9,7 @@ mod call;
 mod crash;
 mod disk;
 mod open_files;
+mod pages;
 
 pub use call::{Call, Fault, Op, PowerLoss};
 pub use crash::CrashMode;
@@ -54,6 +55,7 @@ pub struct SimEnv {
     memory_limit: Option<u64>,
     quota: Arc<TableQuota>,
     forbidden: &'static [&'static [u8]],
+    has_ready_pages: bool,
 }
 
 #[derive(Debug)]
@@ -119,6 +121,7 @@ impl SimEnv {
             memory_limit: None,
             quota: TableQuota::unlimited(),
             forbidden: &[],
+            has_ready_pages: false,
         }
     }
 
@@ -149,6 +152,19 @@ impl SimEnv {
     pub fn with_forbidden(mut self, markers: &'static [&'static [u8]]) -> SimEnv {
         self.forbidden = markers;
         self
+    }
+
+    /// Lets writers fill the pages of a mapped log side by side, as on Linux. Such a write is no call, and meets no [`Fault`].
+    #[must_use]
+    pub fn with_ready_pages(mut self) -> SimEnv {
+        self.has_ready_pages = true;
+        self
+    }
+
+    fn is_leak(&self, bytes: &[u8]) -> bool {
+        self.forbidden
+            .iter()
+            .any(|marker| bytes.windows(marker.len()).any(|part| part[0] == marker[0] && part == *marker))
     }
 
     /// The files to which [forbidden](SimEnv::with_forbidden) bytes were appended since the last crash.

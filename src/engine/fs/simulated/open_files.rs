@@ -1,7 +1,7 @@
 //! The handles of the simulated file system: open files, maps, locks, and the guard that holds back syncs.
 
 use super::{Fault, Op, SimEnv, SimShared, outcome, place};
-use crate::fs::{DirLock, LockMode, WritableFile, within};
+use crate::fs::{DirLock, LockMode, ReadyPages, WritableFile, within};
 use crate::sync::std_lock;
 use esker_table::{ByteSource, Slice};
 use std::io;
@@ -9,12 +9,15 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
+/// How far the ready pages of a log reach beyond its records. Writers often use them up.
+const READY_BYTES: usize = 6 << 10;
+
 /// An open file.
 #[derive(Debug)]
 pub(super) struct SimFile {
-    env: SimEnv,
-    id: u64,
-    path: PathBuf,
+    pub(super) env: SimEnv,
+    pub(super) id: u64,
+    pub(super) path: PathBuf,
     /// Whether each append leaves zeros after its data, like a log that is written through a map.
     makes_room: AtomicBool,
 }
@@ -24,6 +27,17 @@ impl SimFile {
     pub(super) fn new(env: SimEnv, id: u64, path: &Path, makes_room: bool) -> SimFile {
         env.state().descriptors += 1;
         SimFile { env, id, path: path.to_owned(), makes_room: AtomicBool::new(makes_room) }
+    }
+
+    /// Returns whether the file still has pages.
+    pub(super) fn make_pages_ready(&self) -> bool {
+        let disk = &mut self.env.state().disk;
+        let is_mapped = self.makes_room.load(Ordering::Relaxed);
+        if is_mapped {
+            let len = disk.room(self.id, READY_BYTES);
+            disk.file(self.id).make_ready(len);
+        }
+        is_mapped
     }
 }
 
@@ -38,12 +52,7 @@ impl Drop for SimFile {
 impl WritableFile for SimFile {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         let (mut state, fault) = self.env.begin(Op::Append, &self.path, bytes.len() as u64)?;
-        if self
-            .env
-            .forbidden
-            .iter()
-            .any(|marker| bytes.windows(marker.len()).any(|part| part[0] == marker[0] && part == *marker))
-        {
+        if self.env.is_leak(bytes) {
             state.leaks.push(self.path.clone());
         }
         let room = state.disk.room(self.id, bytes.len());
@@ -62,6 +71,16 @@ impl WritableFile for SimFile {
             Some(_) => file.append(half),
         }
         outcome(fault)
+    }
+
+    fn prepare(&self) {
+        if self.env.has_ready_pages {
+            self.make_pages_ready();
+        }
+    }
+
+    fn ready_pages(&self) -> Option<&dyn ReadyPages> {
+        self.env.has_ready_pages.then_some(self)
     }
 
     fn appends_again(&self) -> bool {
