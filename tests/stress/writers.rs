@@ -74,10 +74,14 @@ impl Case<'_> {
         Ok(())
     }
 
-    /// Opens what `crash` leaves. It must have the writes that were `promised` before.
-    fn check(&self, promised: fn(&Progress) -> &AtomicU64, crash: impl FnOnce(Builder) -> Builder) -> Db {
+    /// The store that `crash` opens must have the writes that were `promised` before.
+    fn check(
+        &self,
+        promised: fn(&Progress) -> &AtomicU64,
+        crash: impl FnOnce(Builder) -> esker::Result<Db>,
+    ) -> Db {
         let promised = Vec::from_iter(self.writers.iter().map(|writer| promised(writer).load(SeqCst)));
-        let db = crash(self.builder.clone()).open(self.dir).unwrap();
+        let db = crash(self.builder.clone()).unwrap();
         for (writer, least) in promised.into_iter().enumerate() {
             let mut count = 0;
             for (found_key, found) in db.prefix(format!("{writer:02}/")).map(Result::unwrap) {
@@ -94,14 +98,18 @@ impl Case<'_> {
         let Some(sim) = sim else {
             self.check(
                 |writer| &writer.written,
-                |builder| builder.read_only(true).recovery(Recovery::Absolute),
+                |builder| builder.recovery(Recovery::Absolute).open_reader(self.dir),
             );
             return;
         };
-        let killed = self.check(|writer| &writer.written, |builder| builder.env(Arc::new(sim.kill())));
+        let killed =
+            self.check(|writer| &writer.written, |builder| builder.env(Arc::new(sim.kill())).open(self.dir));
         HOLES.fetch_add(killed.recovery().torn.iter().filter(|torn| torn.records > 0).count() as u64, SeqCst);
         let mode = [CrashMode::LoseAll, CrashMode::Subset(random.below(u64::MAX))][random.index(2)];
-        self.check(|writer| &writer.synced, |builder| builder.env(Arc::new(sim.power_loss(mode))));
+        self.check(
+            |writer| &writer.synced,
+            |builder| builder.env(Arc::new(sim.power_loss(mode))).open(self.dir),
+        );
     }
 }
 

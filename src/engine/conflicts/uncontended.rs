@@ -43,7 +43,8 @@ pub(super) struct Uncontended(Box<[Apart<Mutex<Shard>>]>);
 
 impl Default for Uncontended {
     fn default() -> Uncontended {
-        Uncontended((0..esker_table::stripes::count()).map(|_| Apart::default()).collect())
+        let shards = if cfg!(loom) { 2 } else { esker_table::stripes::count() };
+        Uncontended((0..shards).map(|_| Apart::default()).collect())
     }
 }
 

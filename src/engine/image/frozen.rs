@@ -126,8 +126,7 @@ mod tests {
             (std::fs::read(&path).unwrap(), std::fs::File::options().write(true).open(path).unwrap());
         file.write_all_at(&[0; 12], HEADER_LEN as u64).unwrap();
         std::thread::scope(|scope| {
-            let reader =
-                scope.spawn(|| Db::builder().read_only(true).recovery(Recovery::Absolute).open(dir.path()));
+            let reader = scope.spawn(|| Db::builder().recovery(Recovery::Absolute).open_reader(dir.path()));
             std::thread::sleep(Duration::from_millis(300));
             file.write_all_at(&whole, 0).unwrap();
             reader.join().unwrap().unwrap();

@@ -581,7 +581,7 @@ mod modelled {
     /// The number of nodes in an arena.
     const NODES: usize = 12;
     /// The number of blocks in an arena.
-    const BLOCKS: usize = 26;
+    const BLOCKS: usize = 30;
 
     #[derive(Default)]
     struct Body {
