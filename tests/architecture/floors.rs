@@ -70,7 +70,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/conflicts",
-        "range_map recent uncontended < locks read_set < expiry_conflicts outside_writes reservations searches",
+        "digests range_map uncontended < locks read_set recent < expiry_conflicts outside_writes reservations searches",
     ),
     ("src/engine/context", "full_disk < health < store_context"),
     (

@@ -3,11 +3,12 @@
 //! | module | job |
 //! |---|---|
 //! | [`read_set`] | records what a transaction has read |
-//! | [`recent`], [`searches`] | find a write that has changed it |
+//! | [`recent`], [`digests`], [`searches`] | find a write that has changed it |
 //! | [`expiry_conflicts`] | orders transactions that disagree on what has expired |
 //! | [`locks`], [`uncontended`], [`reservations`] | make others wait, so that a transaction need not run again |
 //! | [`outside_writes`] | finds a closure that conflicts with itself |
 
+mod digests;
 mod expiry_conflicts;
 mod locks;
 mod outside_writes;

@@ -1,5 +1,6 @@
 //! [`ReadSet`]: what a transaction has read. [`crate::write::validation`] checks that it is unchanged.
 
+use super::digests::Digests;
 use super::range_map::RangeMap;
 use crate::batch::Op;
 use crate::error::{Error, Result};
@@ -29,6 +30,8 @@ pub(crate) struct ReadSet {
     growing: Vec<(Arc<KeyspaceState>, ReadRange)>,
     /// How many ranges have left `growing`.
     settled: usize,
+    /// Those of the single keys of all keyspaces.
+    digests: Digests,
 }
 
 /// What a transaction has read in one keyspace.
@@ -143,6 +146,11 @@ impl ReadSet {
         self.keyspaces.is_empty() && self.growing.is_empty()
     }
 
+    /// A filter of the operations that may conflict. The ranges must be [settled](ReadSet::settle).
+    pub(crate) fn digests(&self) -> Digests {
+        if self.keyspaces.iter().all(|reads| reads.ranges.is_empty()) { self.digests } else { Digests::ALL }
+    }
+
     /// Whether it can have found a value expired.
     pub(crate) fn may_have_met_expiry(&self) -> bool {
         let settled = self.keyspaces.iter().map(|reads| &reads.keyspace);
@@ -162,6 +170,7 @@ impl ReadSet {
 
     /// Records that a key was looked up.
     pub(crate) fn add_key(&mut self, keyspace: &Arc<KeyspaceState>, key: &[u8], has_value: bool) {
+        self.digests.add(key);
         let may_lack_parts = keyspace.may_expire() && keyspace.operator.get().is_some();
         let reads = self.reads_in(keyspace);
         if has_value && !may_lack_parts { &mut reads.found } else { &mut reads.missing }.insert(key.into());
@@ -170,6 +179,7 @@ impl ReadSet {
     /// Lets the keys of these operations count as read. The commit itself refuses those of a dropped keyspace.
     pub(crate) fn add_writes<'a>(&mut self, keyspaces: &KeyspaceMap, ops: impl Iterator<Item = Op<'a>>) {
         for op in ops {
+            self.digests.add(op.key);
             let Some(reads) = keyspaces.by_id.get(&op.keyspace).map(|keyspace| self.reads_in(keyspace))
             else {
                 continue;

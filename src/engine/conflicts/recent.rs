@@ -3,6 +3,7 @@
 //! The list exists only while transactions overlap with other writes. So programs without such transactions do not pay for
 //! it.
 
+use super::digests::{Digest, Digests};
 use crate::batch::{Op, Ops};
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
@@ -28,6 +29,8 @@ pub(crate) struct RecentWrites {
 #[derive(Debug, Default)]
 struct Half {
     ops: Vec<RecentOp>,
+    /// One for each operation. Most checks read only these.
+    digests: Vec<Digest>,
     bytes: Vec<u8>,
 }
 
@@ -43,6 +46,7 @@ struct RecentOp {
 
 impl Half {
     fn push(&mut self, op: &Op<'_>) {
+        self.digests.push(Digest::of(op));
         let start = self.bytes.len() as u32;
         self.bytes.extend_from_slice(op.key);
         let key = start..self.bytes.len() as u32;
@@ -50,8 +54,9 @@ impl Half {
         self.ops.push(RecentOp { kind: op.kind, keyspace: op.keyspace, key, end: self.bytes.len() as u32 });
     }
 
-    fn ops_from(&self, first: usize) -> impl Iterator<Item = Op<'_>> {
-        self.ops.get(first..).unwrap_or_default().iter().inspect(|_| step()).map(|op| Op {
+    fn ops_from(&self, first: usize, wanted: Digests) -> impl Iterator<Item = Op<'_>> {
+        let ops = self.digests.iter().zip(&self.ops).skip(first).inspect(|_| step());
+        ops.filter(move |(digest, _)| wanted.contain(**digest)).map(|(_, op)| Op {
             kind: op.kind,
             keyspace: op.keyspace,
             key: &self.bytes[op.key.start as usize..op.key.end as usize],
@@ -73,6 +78,7 @@ impl RecentWrites {
                 self.after += self.older.ops.len() as u64;
                 std::mem::swap(&mut self.older, &mut self.newer);
                 self.newer.ops.clear();
+                self.newer.digests.clear();
                 self.newer.bytes.clear();
                 self.unused_halves += 1;
                 if self.unused_halves > 2 {
@@ -89,13 +95,15 @@ impl RecentWrites {
         self.unused_halves = 0;
     }
 
-    /// All operations after `since`. Values are empty, except that a range delete has its end key. `None` if the list does
+    /// The `wanted` operations after `since`. Values are empty, except that a range delete has its end key. `None` if the list does
     /// not reach back that far.
-    pub(crate) fn since(&mut self, since: SeqNo) -> Option<impl Iterator<Item = Op<'_>>> {
+    pub(crate) fn since(&mut self, since: SeqNo, wanted: Digests) -> Option<impl Iterator<Item = Op<'_>>> {
         self.note_use();
         let first = usize::try_from(since.checked_sub(self.after)?).ok()?;
         Some(
-            self.older.ops_from(first).chain(self.newer.ops_from(first.saturating_sub(self.older.ops.len()))),
+            self.older
+                .ops_from(first, wanted)
+                .chain(self.newer.ops_from(first.saturating_sub(self.older.ops.len()), wanted)),
         )
     }
 }

@@ -39,6 +39,7 @@ impl Committer {
         no_stall: Option<bool>,
     ) -> Result<MutexGuard<'_, CommitState>> {
         reads.settle();
+        let digests = reads.digests();
         let (mut state, mut searches) = (lock(&self.state), 0);
         loop {
             if let Some(no_stall) = no_stall {
@@ -50,7 +51,7 @@ impl Committer {
             }
             let recent = state.recent.get_or_insert_with(|| Box::new(RecentWrites::new(last)));
             let check = |op| check_op(&reads.keyspaces, &op);
-            match recent.since(reads.since).map(|mut ops| ops.try_for_each(check)) {
+            match recent.since(reads.since, digests).map(|mut ops| ops.try_for_each(check)) {
                 Some(Ok(())) => reads.since = last,
                 Some(Err(conflict)) => return Err(self.once_visible(state, (conflict, last))),
                 None if searches < FREE_SEARCHES => {
