@@ -30,7 +30,7 @@
 #![allow(unsafe_code)]
 
 use super::local_file::write_zeros;
-use super::ready_pages::LONG_RECORD;
+use super::ready_pages::{LONG_RECORD, STRETCH};
 use super::{ReadyPages, WritableFile};
 use crate::sync::{std_lock, std_try_lock};
 use memmap2::{MmapOptions, MmapRaw, UncheckedAdvice};
@@ -146,6 +146,25 @@ impl MappedLog {
         }
     }
 
+    /// Makes the next pages ready, if fewer than `wanted` bytes are, and no other thread is at it. Returns whether it did.
+    fn step_towards(&self, wanted: usize) -> bool {
+        let Some(beyond) = std_try_lock(&self.beyond) else { return false };
+        let Some(map) = &*beyond else { return false };
+        let end = std_lock(&self.end);
+        let Some(step) = end.next_step().filter(|_| end.uses_map && end.ready_bytes() < wanted) else {
+            return false;
+        };
+        drop(end);
+        // After a failure, the append that needs the pages tries again.
+        let is_done = step.run(&self.file, map).is_ok();
+        if is_done {
+            let mut end = std_lock(&self.end);
+            end.note_done(&step);
+            self.leased_end.store(end.ready_end(), Ordering::Release);
+        }
+        is_done
+    }
+
     /// Appends `bytes` if they are meant for the map, and its ready part has room for them.
     #[inline]
     fn append_if_ready(&self, bytes: &[u8]) -> bool {
@@ -251,6 +270,20 @@ impl ReadyPages for MappedLog {
         write(unsafe { std::slice::from_raw_parts_mut(start, len) });
     }
 
+    fn prepare_ahead(&self) {
+        let wanted = {
+            let end = std_lock(&self.end);
+            // A log that is short, or was synced lately, gets few zeros.
+            ((end.len - end.synced) / 4).min(2 * STRETCH as u64) as usize
+        };
+        // The caller has other work too, so it does not follow the writers for ever.
+        for _ in 0..wanted / STEP {
+            if !self.step_towards(wanted) {
+                break;
+            }
+        }
+    }
+
     fn advance(&self, offset: u64) {
         let end = &mut *std_lock(&self.end);
         end.len = end.len.max(offset);
@@ -291,17 +324,7 @@ impl WritableFile for MappedLog {
     }
 
     fn prepare(&self) {
-        let Some(beyond) = std_try_lock(&self.beyond) else { return };
-        let Some(map) = &*beyond else { return };
-        let end = std_lock(&self.end);
-        let Some(step) = end.next_step().filter(|_| end.uses_map && end.ready_bytes() < STEP) else { return };
-        drop(end);
-        // After a failure, the append that needs the pages tries again.
-        if step.run(&self.file, map).is_ok() {
-            let mut end = std_lock(&self.end);
-            end.note_done(&step);
-            self.leased_end.store(end.ready_end(), Ordering::Release);
-        }
+        self.step_towards(STEP);
     }
 
     fn ready_pages(&self) -> Option<&dyn ReadyPages> {
@@ -456,6 +479,7 @@ mod tests {
             } else {
                 log.append(&expected[start..]).unwrap();
                 is_leased = log.lease();
+                log.prepare_ahead();
             }
             log.prepare();
         }

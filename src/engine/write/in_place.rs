@@ -12,6 +12,7 @@
 
 use super::committer::Committer;
 use super::log::{LogWriter, Place};
+use crate::fs::STRETCH;
 use crate::sync::{Mutex, MutexGuard, Ordering, lock};
 use crate::wal::Lsn;
 use std::ops::Range;
@@ -88,6 +89,19 @@ impl Committer {
         {
             pages.advance(offsets.end);
             segment.prepare();
+            if offsets.start / STRETCH as u64 != offsets.end / STRETCH as u64 {
+                lock(&self.requests.state).pages = true;
+                self.requests.changed.notify_one();
+            }
+        }
+    }
+
+    /// Takes the preparation of pages off the writers. Only a store with a sync thread of its own does this.
+    pub(super) fn prepare_ahead(&self) {
+        let Some(writer) = &self.log.writer else { return };
+        let segment = lock(writer).segment.clone();
+        if let Some(pages) = segment.ready_pages() {
+            pages.prepare_ahead();
         }
     }
 

@@ -71,12 +71,12 @@ impl Committer {
         wanted.map_or(Ok(owes_calls), |awaited| self.bring_to(awaited).map(|()| true))
     }
 
-    /// The body of the sync thread, which makes submitted writes durable. It also resumes writing when a full disk has
+    /// The body of the sync thread, which makes submitted writes durable. It also prepares pages of the log, and resumes writing when a full disk has
     /// space again.
     pub(crate) fn run_sync_thread(&self) {
         debug_assert_eq!(self.store.env.background(), Background::Threads);
         loop {
-            let wanted = {
+            let (wanted, wants_pages) = {
                 let mut state = lock(&self.requests.state);
                 loop {
                     if state.stopped {
@@ -84,10 +84,11 @@ impl Committer {
                     }
                     let wanted = self.unfinished(&state);
                     if wanted.is_some()
+                        || state.pages
                         || self.owes_calls(&state)
                         || self.store.health.check_writable().is_err()
                     {
-                        break wanted;
+                        break (wanted, std::mem::take(&mut state.pages));
                     }
                     state = wait(&self.requests.changed, state);
                 }
@@ -96,6 +97,9 @@ impl Committer {
                 // An error is not needed here: handles and callbacks report it.
                 Some(wanted) => drop(self.bring_to(wanted)),
                 None => self.notify_done(),
+            }
+            if wants_pages {
+                self.prepare_ahead();
             }
             // A failure on any thread makes the store read-only. The sync thread then reports the failure to the callbacks
             // and exits. If the disk was merely full, it keeps trying to resume instead.

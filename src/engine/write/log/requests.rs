@@ -33,6 +33,8 @@ pub(crate) struct Requested {
     /// How far the log must be synced.
     pub(crate) synced: Lsn,
     pub(crate) callbacks: Vec<(Awaited, Callback)>,
+    /// Whether the next pages of the log should be prepared.
+    pub(crate) pages: bool,
     pub(crate) stopped: bool,
 }
 
