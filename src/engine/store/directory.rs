@@ -219,7 +219,7 @@ impl Directory {
     /// Makes the store read-only if the current log file was removed, because its records are lost when the process ends.
     fn watch_log(committer: &Committer) {
         let StoreContext { env, dir, health, .. } = &*committer.store;
-        let written = || committer.written_end().map(|(number, _)| number);
+        let written = || committer.log.written_segment();
         let Some(number) = written().filter(|_| health.check_writable().is_ok()) else {
             return;
         };

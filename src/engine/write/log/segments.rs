@@ -5,7 +5,7 @@ use super::lease::Lease;
 use super::packing::Packing;
 use super::sync_turn::SyncTurn;
 use crate::options::TableIo;
-use crate::sync::{AtomicU64, Mutex, Ordering, std_lock};
+use crate::sync::{AtomicU64, Mutex, Ordering, lock, std_lock};
 use crate::wal::{Lsn, Segment};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -67,6 +67,11 @@ impl Log {
             is_bypassed: AtomicBool::new(false),
             packing: Packing::default(),
         }
+    }
+
+    /// The number of the segment that is being written. `None` if the log is read-only.
+    pub(crate) fn written_segment(&self) -> Option<u64> {
+        Some(lock(self.writer.as_ref()?).segment.number())
     }
 
     /// The number of the oldest segment on disk. `None` if the log is read-only. It does not wait for the writer.
