@@ -15,11 +15,16 @@ use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
 use crate::sync::std_lock;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, ThreadId};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+thread_local! {
+    static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
 
 /// The reservations of one store.
 #[derive(Default)]
@@ -28,7 +33,6 @@ pub(crate) struct Reservations {
     /// Whether there is a reservation. Writers read it without the lock.
     any: AtomicBool,
     list: Mutex<ReservationList>,
-    changed: Condvar,
 }
 
 #[derive(Default)]
@@ -45,6 +49,8 @@ struct Reservation {
     whole: BTreeSet<KeyspaceId>,
     deadline: Instant,
     is_suspended: bool,
+    /// Signalled when it ends or is suspended.
+    lifted: Arc<Condvar>,
 }
 
 /// The place of a transaction among the reservations. Dropping it ends the reservation.
@@ -67,8 +73,8 @@ impl Reservations {
     pub(crate) fn take_turn(&self) -> Turn<'_> {
         let list = &mut *std_lock(&self.list);
         let (thread, deadline, number) = (thread::current().id(), Instant::now(), list.next);
-        let (reads, whole, is_suspended) = Default::default();
-        list.by_number.insert(number, Reservation { thread, reads, whole, deadline, is_suspended });
+        let (reads, whole, is_suspended, lifted) = Default::default();
+        list.by_number.insert(number, Reservation { thread, reads, whole, deadline, is_suspended, lifted });
         list.next += 1;
         self.any.store(true, Relaxed);
         Turn { reservations: self, number }
@@ -108,7 +114,8 @@ impl Reservations {
         loop {
             let now = Instant::now();
             let mut older = list.by_number.range(..place).map(|(_, reservation)| reservation);
-            let Some(reservation) = older.find(|reservation| {
+            // The youngest ends last. So each end in a queue of transactions wakes only the next one.
+            let Some(reservation) = older.rfind(|reservation| {
                 !reservation.is_suspended && now < reservation.deadline && is_touched(reservation)
             }) else {
                 return Ok(());
@@ -116,9 +123,15 @@ impl Reservations {
             if no_stall {
                 return Err(Error::Busy { what: "a transaction that has read these keys has its turn" });
             }
-            let left = reservation.deadline - now;
-            list = self.changed.wait_timeout(list, left).unwrap_or_else(PoisonError::into_inner).0;
+            let (left, lifted) = (reservation.deadline - now, reservation.lifted.clone());
+            list = lifted.wait_timeout(list, left).unwrap_or_else(PoisonError::into_inner).0;
+            WAITED.set(WAITED.get() + now.elapsed());
         }
+    }
+
+    /// How long this thread has waited for reservations in all.
+    pub(crate) fn waited() -> Duration {
+        WAITED.get()
     }
 
     /// Whether any transaction has a reservation.
@@ -130,11 +143,10 @@ impl Reservations {
     pub(crate) fn suspended<T>(&self, wait: impl FnOnce() -> T) -> T {
         let suspend = |yes| {
             let (mut list, me) = (std_lock(&self.list), thread::current().id());
-            list.by_number
-                .values_mut()
-                .filter(|reservation| reservation.thread == me)
-                .for_each(|reservation| reservation.is_suspended = yes);
-            self.changed.notify_all();
+            for own in list.by_number.values_mut().filter(|reservation| reservation.thread == me) {
+                own.is_suspended = yes;
+                own.lifted.notify_all();
+            }
         };
         suspend(true);
         let result = wait();
@@ -164,10 +176,12 @@ impl Drop for Turn<'_> {
         if self.reservations.origin.is_inherited() {
             return;
         }
-        let _ended;
         let mut list = std_lock(&self.reservations.list);
-        _ended = list.by_number.remove(&self.number);
+        let ended = list.by_number.remove(&self.number);
         self.reservations.any.store(!list.by_number.is_empty(), Relaxed);
-        self.reservations.changed.notify_all();
+        drop(list);
+        if let Some(ended) = ended {
+            ended.lifted.notify_all();
+        }
     }
 }

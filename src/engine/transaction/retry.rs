@@ -124,7 +124,7 @@ pub(crate) fn run<T, E: From<Error>>(
         if let Some(losses) = &losses {
             transaction.lock_again(&losses.locked);
         }
-        let began = Instant::now();
+        let (began, waited) = (Instant::now(), Reservations::waited());
         let error = match outside.watch(|| body(&mut transaction)) {
             Ok(result) => match transaction.finish(commit) {
                 Ok(()) => return Ok(result),
@@ -145,6 +145,7 @@ pub(crate) fn run<T, E: From<Error>>(
         if losses.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Err(error);
         }
+        losses.is_slow |= took.saturating_sub(Reservations::waited() - waited) >= SLOW;
         losses.prepare_retry(&default.core().committer.reservations, reads, took);
         losses.locked = if losses.turn.is_some() { locked } else { Vec::new() };
     }
@@ -156,6 +157,8 @@ struct Losses<'a> {
     deadline: Option<Instant>,
     count: u32,
     longest: Duration,
+    /// Whether an attempt was [`SLOW`] without its waits for the turns of others. If these counted, a queue would keep itself slow.
+    is_slow: bool,
     /// Its turn, the end of its reservation, and how many attempts it has lost all the same.
     turn: Option<(Turn<'a>, Instant, u32)>,
     /// How many attempts have outlasted their reservations.
@@ -173,13 +176,14 @@ impl<'a> Losses<'a> {
     /// Reserves the reads of the last attempt if that is due, and waits if an immediate retry is likely to fail.
     fn prepare_retry(&mut self, reservations: &'a Reservations, reads: ReadSet, took: Duration) {
         (self.count, self.longest) = (self.count.saturating_add(1), self.longest.max(took));
-        let (now, is_slow, before) = (Instant::now(), self.longest >= SLOW, self.turn.take());
+        let (now, is_slow, before) = (Instant::now(), self.is_slow, self.turn.take());
         let lost = before.as_ref().map_or(0, |(.., lost)| lost + 1);
         self.outlasted += u32::from(before.as_ref().is_some_and(|(_, end, _)| now >= *end));
         // A transaction that loses even so may conflict with itself. It lets the others write before it takes another turn.
         let (whole_after, most) =
             if is_slow { (1, FREE_ATTEMPTS) } else { (FREE_ATTEMPTS, 2 * FREE_ATTEMPTS) };
-        let micros = if (self.count >= FREE_ATTEMPTS || is_slow) && lost < most && self.outlasted < 2 {
+        let wants_turn = self.count >= FREE_ATTEMPTS || self.longest >= SLOW;
+        let micros = if wants_turn && lost < most && self.outlasted < 2 {
             let turn = before.map_or_else(|| reservations.take_turn(), |(turn, ..)| turn);
             let end = now + LEAST_RESERVATION + self.longest * 4;
             turn.reserve(reads, lost >= whole_after, end);
