@@ -230,6 +230,7 @@ impl Handle {
             health.close();
         }
         committer.publish.wake();
+        committer.locks.close();
         core.leave_tables_to_readers();
         core.directory.unlock();
         drop(pause);

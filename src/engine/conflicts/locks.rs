@@ -92,6 +92,7 @@ struct LockTable {
     locks: HashMap<LockedKey, Lock>,
     /// The owners that are in a queue. One that finds itself removed has got its lock.
     waiters: HashMap<OwnerId, Waiter>,
+    is_closed: bool,
     /// The number of locked keys of each keyspace, if there is a limit.
     counts: HashMap<KeyspaceId, usize>,
 }
@@ -278,6 +279,13 @@ impl KeyLocks {
         true
     }
 
+    /// Lets all waits time out at once, from now on.
+    pub(crate) fn close(&self) {
+        let mut table = lock(&self.table);
+        table.is_closed = true;
+        table.waiters.values().for_each(|waiter| waiter.signal.notify_one());
+    }
+
     /// Releases all locks of the owner.
     pub fn release(&self, owner: &mut LockOwner) {
         self.release_after(owner, 0);
@@ -335,7 +343,7 @@ fn wait_in_queue(
             }
         }
         let left = timeout.saturating_sub(now - *began.get_or_insert(now));
-        if left.is_zero() {
+        if left.is_zero() || table.is_closed {
             table.remove_waiter(key, owner);
             return Err(LockFailure::Timeout);
         }
@@ -437,6 +445,20 @@ mod tests {
         assert!(!locks.pin(&expired) && locks.pin(&last));
         locks.release(&mut expired);
         assert_eq!(locks.acquire_with(&mut first, 0, b"k", SHARED), Err(Timeout));
+    }
+
+    #[test]
+    fn the_close_of_the_store_ends_a_wait() {
+        let db = crate::Db::in_memory().unwrap();
+        let (holder, waiter) =
+            (db.begin(), db.begin_with(crate::TransactionOptions::new().timeout(Duration::MAX)));
+        holder.lock("k").unwrap();
+        let thread = std::thread::spawn(move || waiter.lock("k"));
+        while waiters(&db.core().committer.locks) == 0 {
+            std::thread::yield_now();
+        }
+        db.close().unwrap();
+        assert!(matches!(thread.join().unwrap(), Err(Error::Closed)));
     }
 
     #[test]

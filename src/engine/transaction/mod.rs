@@ -187,6 +187,8 @@ impl Transaction {
         self.check(keyspace)?;
         let (core, state) = (self.default.core(), &mut *self.state());
         let locked = self.acquire(&mut state.locks, keyspace.state.id, key.as_ref());
+        // A close ends the wait.
+        core.store.health.check_open()?;
         // A store that is not written here has nothing to wait for.
         let moves_on = self.is_serializable() && !core.read_only;
         let renewed = locked.and_then(|()| if moves_on { self.renew_snapshot(state) } else { Ok(()) });
