@@ -109,27 +109,3 @@ pub(super) fn freeze_segment(
         || is_being_filled() && LONG_PAUSES.into_iter().any(has_grown);
     Ok(Frozen { file, front, tail: if is_clean { Slice::new() } else { tail } })
 }
-
-#[cfg(all(test, target_os = "linux", not(loom), not(miri)))]
-mod tests {
-    use super::*;
-    use crate::Db;
-    use std::os::unix::fs::FileExt;
-
-    #[test]
-    fn a_hole_that_a_living_writer_fills_late_is_no_torn_tail() {
-        let dir = tempfile::tempdir().unwrap();
-        let db = Db::open(dir.path()).unwrap();
-        db.put("first", "").and_then(|()| db.put("second", "")).unwrap();
-        let path = FileName::Wal(db.core().committer.log_end().1).path(dir.path());
-        let (whole, file) =
-            (std::fs::read(&path).unwrap(), std::fs::File::options().write(true).open(path).unwrap());
-        file.write_all_at(&[0; 12], HEADER_LEN as u64).unwrap();
-        std::thread::scope(|scope| {
-            let reader = scope.spawn(|| Db::builder().recovery(Recovery::Absolute).open_reader(dir.path()));
-            std::thread::sleep(Duration::from_millis(300));
-            file.write_all_at(&whole, 0).unwrap();
-            reader.join().unwrap().unwrap();
-        });
-    }
-}

@@ -1,6 +1,8 @@
 //! Readers beside a writer, as real processes and one step at a time. `ESKER_READERS_SECONDS=600` runs the processes for longer.
 
 mod catching_up;
+#[cfg(target_os = "linux")]
+mod holes;
 
 use crate::ordered_key as key;
 use esker::options::{CompactionStrategy, TableIo};
