@@ -5,6 +5,7 @@
 mod changed_files;
 mod cluster_downloads;
 mod copies;
+mod fetches;
 mod keys;
 mod secrets;
 #[cfg(target_os = "linux")]

@@ -44,20 +44,6 @@ fn an_awaited_fetch_has_the_value_of_its_call_even_after_the_close() {
 }
 
 #[test]
-fn a_fetch_decrypts() {
-    let dir = tempfile::tempdir().unwrap();
-    let open = || Db::builder().encryption_key([7; 32]).open(dir.path()).unwrap();
-    let db = open();
-    (0..PAIRS).for_each(|number| db.put(key(number), value(number)).unwrap());
-    db.flush().and_then(|()| db.close()).unwrap();
-    let db = open();
-    assert!(db.fetch(key(0)).if_ready().is_none());
-    for number in 0..PAIRS {
-        assert_eq!(block_on(db.fetch(key(number))).unwrap().unwrap(), value(number));
-    }
-}
-
-#[test]
 #[cfg(target_os = "linux")]
 fn a_fetch_leaves_the_reads_of_a_cold_map_to_other_threads() {
     let from_device = || {
