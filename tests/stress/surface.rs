@@ -57,7 +57,10 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
         "*",
     ),
     // Traits that the engine calls.
-    ("AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock SpareTime WritableFile", "*"),
+    (
+        "AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock ReadyPages SpareTime WritableFile",
+        "*",
+    ),
     ("Bucket Collector CollectorFactory CompactionFilter EventListener Fold KeyWrapper MergeOperator", "*"),
     // The lock table that `esker-rocksdb` keeps beside a store.
     ("KeyLocks LockOwner Origin", "*"),
