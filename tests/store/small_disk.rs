@@ -146,6 +146,19 @@ fn a_small_store_stays_small_and_opens_again_and_again_on_a_disk_that_others_fil
     db.delete_range(..).and_then(|()| db.compact(..)).unwrap();
 }
 
+#[test]
+fn all_that_is_accepted_on_a_disk_that_others_have_filled_can_be_flushed() {
+    for count in (20..400).step_by(20) {
+        let env = disk_of(DISK);
+        let db = on(&env).open("/db").unwrap();
+        db.put("k", "v").unwrap();
+        env.set_capacity(Some(env.used_space()));
+        let accepted = (0..count).take_while(|&i| db.delete(noise(i, 200)).is_ok()).count();
+        assert!(accepted >= 20, "{accepted}");
+        db.flush().unwrap_or_else(|error| panic!("after {accepted} deletes: {error}"));
+    }
+}
+
 /// That is how 0.1.3 got stuck.
 #[test]
 fn replaced_tables_free_a_store_that_has_no_reserve() {

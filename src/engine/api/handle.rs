@@ -265,7 +265,7 @@ fn shorten_log(core: &Core, replayed: usize) {
         // The store opens even if this fails. It can be read, and reports why it cannot be written.
         let _ = core.all_keyspaces().iter().try_for_each(|keyspace| {
             // The segments of earlier openings may have taken the room for this flush, and only it frees them.
-            core.reserve.file.floor.store(LEAST_FLOOR / 2, Ordering::Relaxed);
+            core.reserve.file.set_floor(LEAST_FLOOR / 2);
             background::flush_keyspace(core, keyspace)
         });
         core.note_tables();

@@ -39,7 +39,7 @@ impl ReserveFile {
 
     /// What a write of user data must leave.
     fn kept_from(&self, bytes: u64) -> u64 {
-        if bytes <= SMALL { 0 } else { self.floor.load(Relaxed) }
+        if bytes <= SMALL { 0 } else { self.floor() }
     }
 
     fn is_nearly_full(&self) -> bool {
@@ -169,7 +169,7 @@ impl Borrower {
         self.table_bytes.fetch_add(bytes, Relaxed);
         let lacking = self.reserve.free().map_or(0, |free| (bytes + SMALL).saturating_sub(free));
         if lacking > 0 {
-            self.reserve.lend(lacking, self.reserve.floor.load(Relaxed));
+            self.reserve.lend(lacking, self.reserve.floor());
         }
     }
 

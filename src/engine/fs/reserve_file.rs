@@ -43,8 +43,7 @@ pub(crate) struct ReserveFile {
     path: PathBuf,
     /// The length of the file. `None` while this process must leave it alone, or if the environment cannot allocate.
     len: Mutex<Option<u64>>,
-    /// The bytes at its start that only small writes may take.
-    pub(crate) floor: AtomicU64,
+    floor: AtomicU64,
     /// Writers need not look at the disk until the memtables have taken this many bytes. A loan ends that.
     pub(crate) allowed: AtomicU64,
     /// Whether the store has freed space that the disk may not report yet.
@@ -83,6 +82,16 @@ impl ReserveFile {
     /// Leaves the file to the next opening.
     pub(crate) fn close(&self) {
         *std_lock(&self.len) = None;
+    }
+
+    /// The bytes at its start that only small writes may take.
+    pub(crate) fn floor(&self) -> u64 {
+        self.floor.load(Relaxed)
+    }
+
+    /// The floor takes whole pieces. The rest of its last one cannot be lent, so no write may count on it.
+    pub(crate) fn set_floor(&self, bytes: u64) {
+        self.floor.store(round_up(bytes), Relaxed);
     }
 
     pub(super) fn free(&self) -> Option<u64> {
@@ -127,10 +136,10 @@ impl ReserveFile {
         self.cut(|_| round_up(wanted));
     }
 
-    /// Frees at least `bytes` for a write, but keeps `kept` bytes. Returns whether it has freed any.
+    /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are whole pieces. Returns whether it has freed any.
     pub(super) fn lend(&self, bytes: u64, kept: u64) -> bool {
         self.allowed.store(0, Relaxed);
-        self.cut(|len| round_down(len.saturating_sub(bytes)).max(round_up(kept)))
+        self.cut(|len| round_down(len.saturating_sub(bytes)).max(kept))
     }
 
     fn cut(&self, to: impl FnOnce(u64) -> u64) -> bool {

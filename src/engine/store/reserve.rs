@@ -180,7 +180,7 @@ impl Reserve {
         self.delete_bytes.store(runs().map(deletes).sum(), Relaxed);
         let records = |run: &SortedRun| run.tables.len() as u64 * (RECORD_BYTES + 2 * key_bytes(run));
         let manifest = runs().map(records).sum::<u64>() + value_tables().count() as u64 * RECORD_BYTES;
-        self.file.floor.store(LEAST_FLOOR + 2 * manifest + versions.len() as u64 * 2 * RECORD_BYTES, Relaxed);
+        self.file.set_floor(LEAST_FLOOR + 2 * manifest + versions.len() as u64 * 2 * RECORD_BYTES);
 
         self.file.allowed.store(0, Relaxed);
     }
@@ -198,7 +198,7 @@ impl Reserve {
         let (reported, held) = self.file.free_and_held()?;
         let free = if is_overstated { 0 } else { reported };
         let whole = free.saturating_add(held + self.table_bytes());
-        let usable = free.saturating_add(held).saturating_sub(self.file.floor.load(Relaxed));
+        let usable = free.saturating_add(held).saturating_sub(self.file.floor());
         let unflushed = (committer.active_bytes() + committer.backpressure.sealed_bytes()) as u64;
         // Each keyspace may get a table and a value table, and each of those wastes a part of a block.
         let tables = 2 * committer.store.versions.with_state(|state| state.keyspaces.len() as u64);
@@ -260,7 +260,7 @@ impl Reserve {
         }
         let accepted = if space.leaves(0, bytes) { bytes } else { 0 };
         let ahead = (2 * space.allowance().max(accepted)).min(space.spare / 4).max(2 * LEAST_ALLOWED);
-        self.file.floor.load(Relaxed) + space.for_flush + to_free + ahead
+        self.file.floor() + space.for_flush + to_free + ahead
     }
 
     /// Whether a late report could change a decision. It may count the unsynced log as free, and removed files as taken.
