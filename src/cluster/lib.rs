@@ -53,6 +53,7 @@ mod settling;
 mod state;
 pub mod store;
 mod tree;
+mod window;
 
 pub use anti_entropy::{AntiEntropyCounters, RepairStatus};
 pub use clocks::TimeOfDay;

@@ -148,7 +148,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/write/log", "lease log_index packing requests sync_turn < buffer < segments"),
     (
         "src/cluster",
-        "component id random tree < bytes < causality ring < config consensus membership < store < request \
+        "component id random tree window < bytes < causality ring < config consensus membership < store < request \
          state < cluster_view message < event < clocks outbox < formation handoff rebuild replica < anti_entropy \
          coordinator < settling < node",
     ),

@@ -7,6 +7,7 @@ use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::Ticket;
 use crate::id::{Address, NodeId};
+use crate::message::encoding::limits::RANGES_MAX;
 use crate::message::{Message, QuestionId};
 use crate::outbox::Outbox;
 use crate::replica::DamagedRecord;
@@ -20,10 +21,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-/// The largest number of ranges in one request for digests. The answer then has 8 KiB.
-const RANGES: usize = 64;
-/// The number of leaves (small ranges of keys) whose keys are listed together.
-const LEAVES: usize = 16;
+/// The largest number of ranges in one request for digests. The answer then has 64 KiB.
+const RANGES: usize = 512;
+/// The least number of leaves (small ranges of keys) whose keys are listed together.
+const LEAST_LEAVES: usize = 16;
+/// A thorough comparison asks for this many keys although the other side has not listed them. Such a side has no write to give, but
+/// in rare cases a clock that covers the key. If more keys are missing, it has simply been away.
+const UNLISTED_KEYS: usize = 256;
 /// A comparison fails if it makes no progress for this long.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -76,7 +80,8 @@ impl<A> BothSides<A> {
 #[derive(Debug)]
 enum Step {
     Ranges(Vec<DigestRange>, BothSides<Vec<Parts>>),
-    Keys(BothSides<KeyList>),
+    /// Lists the keys of so many leaves.
+    Keys(usize, BothSides<KeyList>),
     Transfers,
 }
 
@@ -104,6 +109,8 @@ pub(super) struct Comparison {
     transfers: Transfers,
     /// Whether each differing key is exchanged in both directions. If false, only the side with the newer write sends the key.
     is_thorough: bool,
+    /// The number of differing keys that only one side has listed.
+    unlisted: usize,
     progress_at: Duration,
 }
 
@@ -136,6 +143,7 @@ impl Comparison {
             keys: BTreeSet::new(),
             transfers: Transfers::new(peer, keyspace, view.watermark),
             is_thorough,
+            unlisted: 0,
             progress_at: out.now.monotonic,
         })
     }
@@ -184,7 +192,7 @@ impl Comparison {
                 StoreOutcome::Digests(Some(parts)) => both.mine = Some(parts),
                 _ => return Progress::Failed,
             },
-            Step::Keys(both) if both.ticket == ticket => match outcome {
+            Step::Keys(_, both) if both.ticket == ticket => match outcome {
                 StoreOutcome::Keys(list) => both.mine = Some(list),
                 _ => return Progress::Failed,
             },
@@ -209,7 +217,7 @@ impl Comparison {
                     _ => return Progress::Failed,
                 }
             }
-            (Step::Keys(both), Message::KeyList { question, result }) if both.question == question => {
+            (Step::Keys(_, both), Message::KeyList { question, result }) if both.question == question => {
                 match result {
                     Ok(list) => both.theirs = Some(list),
                     Err(_) => return Progress::Failed,
@@ -244,40 +252,46 @@ impl Comparison {
                 self.step = ask_ranges(self.keyspace, &self.shared, next, view.settled, address, out);
                 Progress::Waiting
             }
-            Step::Keys(both) => {
-                let Some((mine, theirs)) = both.take() else { return Progress::Waiting };
-                self.compare_keys(&mine, &theirs);
+            &mut Step::Keys(leaves, ref mut both) => {
+                let Some((mine, theirs)) = both.take() else {
+                    self.transfers.advance(view, out);
+                    return Progress::Waiting;
+                };
+                self.compare_keys(leaves, &mine, &theirs);
                 self.next_leaves(view, out)
             }
             Step::Transfers => self.next_leaves(view, out),
         }
     }
 
-    /// Exchanges the keys that differ. Then lists the keys of the next leaves.
+    /// Exchanges the keys that differ, and meanwhile lists the keys of the next leaves.
     fn next_leaves(&mut self, view: &ClusterView, out: &mut Outbox<'_>) -> Progress {
         self.step = Step::Transfers;
-        if !self.transfers.advance(view, out) {
-            return Progress::Waiting;
-        }
+        let has_exchanged_all = self.transfers.advance(view, out);
         let (keyspace, from) = (self.keyspace, self.from);
-        if self.leaves.is_empty() {
+        if self.leaves.is_empty() && has_exchanged_all {
             for leaf in std::mem::take(&mut self.equal) {
                 out.store(Component::AntiEntropy, StoreOperation::Recount { keyspace, leaf: Some(leaf) });
             }
             return if self.transfers.has_failed { Progress::Failed } else { Progress::Done };
         }
         let Some(address) = view.address(self.peer) else { return Progress::Failed };
-        let leaves = self.leaves[..self.leaves.len().min(LEAVES)].to_vec();
+        let Some(wanted) = self.transfers.wanted().filter(|_| !self.leaves.is_empty()) else {
+            return Progress::Waiting;
+        };
+        // Each leaf has at least one key that differs.
+        let count = wanted.clamp(LEAST_LEAVES, RANGES_MAX).min(self.leaves.len());
+        let leaves = self.leaves[..count].to_vec();
         let operation =
             StoreOperation::ListKeys { keyspace, leaves: leaves.clone(), from, limit: LISTED_KEYS };
         let message = |question| Message::ListKeys { question, keyspace, leaves, from };
-        self.step = Step::Keys(BothSides::ask(operation, address, message, out));
+        self.step = Step::Keys(count, BothSides::ask(operation, address, message, out));
         Progress::Waiting
     }
 
     /// Compares this node's list of keys with the other node's, and queues transfers for the keys that differ. Either list may be
     /// cut short, so only the keys before the earlier cut are compared.
-    fn compare_keys(&mut self, mine: &KeyList, theirs: &KeyList) {
+    fn compare_keys(&mut self, leaves: usize, mine: &KeyList, theirs: &KeyList) {
         let end = mine.next.into_iter().chain(theirs.next).min();
         let listed = |list: &KeyList| -> BTreeMap<Token, KeyDigest> {
             let keys = list.keys.iter().filter(|key| end.is_none_or(|end| key.token < end));
@@ -294,14 +308,17 @@ impl Comparison {
             let oldest = [mine, theirs].into_iter().flatten().map(|key| key.oldest).min();
             self.oldest.entry(leaf).and_modify(|least| *least = oldest.map_or(*least, |o| o.min(*least)));
             self.keys.insert(*token);
+            let have_both = mine.is_some() && theirs.is_some();
+            self.unlisted += usize::from(!have_both);
+            let is_thorough = self.is_thorough && (have_both || self.unlisted <= UNLISTED_KEYS);
             let newest = |key: Option<&KeyDigest>| key.map_or(0, |key| key.newest);
             // The side with the newest write usually has all writes of the key. So that side receives the key only in a thorough
             // comparison.
             let (mine, theirs) = (newest(mine), newest(theirs));
-            if mine >= theirs || self.is_thorough {
+            if mine >= theirs || is_thorough {
                 self.transfers.add(Transfer::send(*token));
             }
-            if theirs >= mine || self.is_thorough {
+            if theirs >= mine || is_thorough {
                 self.transfers.add(Transfer::fetch(*token));
             }
         }
@@ -312,8 +329,7 @@ impl Comparison {
             }
             None => {
                 self.from = Token(0);
-                let listed = self.leaves.len().min(LEAVES);
-                self.leaves.drain(..listed);
+                self.leaves.drain(..leaves);
             }
         }
     }

@@ -10,15 +10,14 @@ use crate::outbox::Outbox;
 use crate::replica::DamagedRecord;
 use crate::ring::Token;
 use crate::store::{KeyspaceId, Page, Record, StoreFailure, StoreOperation, StoreOutcome};
+use crate::window::Window;
 use esker::Slice;
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
-/// The largest number of keys that are exchanged at the same time. Each exchanged key causes a disk write, which competes with
-/// the writes of clients.
-const WINDOW: usize = 32;
-/// The approximate size of the records that are exchanged at the same time, in bytes. This limit leaves room for clients'
-/// writes in the queue of messages to the other node.
-const WINDOW_BYTES: usize = 4 << 20;
+/// The bounds on the number of keys that are exchanged at the same time.
+const LEAST_EXCHANGED: usize = 32;
+const MOST_EXCHANGED: usize = 1024;
 
 /// A transfer of the keys that have one token, to or from the other replica. A token nearly always has just one key.
 ///
@@ -69,15 +68,14 @@ pub(super) struct Transfers {
     pub(super) has_failed: bool,
     /// Records that this store reads, to send them.
     reading: BTreeMap<Ticket, Transfer>,
-    /// Records that were sent and not answered yet, with the recipients. Fetched records are sent to this node itself, so
-    /// that it treats them like all writes of other nodes.
-    sent: BTreeMap<QuestionId, (NodeId, Slice)>,
-    /// Records that the other replica was asked for.
-    fetching: BTreeMap<QuestionId, Transfer>,
+    /// Records that were sent and not answered yet, with the recipients and times. Fetched records are sent to this node itself,
+    /// so that it treats them like all writes of other nodes.
+    sent: BTreeMap<QuestionId, (NodeId, Slice, Duration)>,
+    /// Records that the other replica was asked for, with the times.
+    fetching: BTreeMap<QuestionId, (Transfer, Duration)>,
     /// Keys that this store sends, and also reads from the other replica, which may have deleted them.
     checking: BTreeMap<QuestionId, Slice>,
-    /// An estimate of the next record's size in bytes, based on recent records.
-    record_bytes: usize,
+    window: Window<LEAST_EXCHANGED, MOST_EXCHANGED>,
     /// The highest counter of writes that are settled.
     watermark: u64,
     pub(super) unreadable: Vec<DamagedRecord>,
@@ -94,7 +92,7 @@ impl Transfers {
             sent: BTreeMap::new(),
             fetching: BTreeMap::new(),
             checking: BTreeMap::new(),
-            record_bytes: WINDOW_BYTES,
+            window: Window::for_long_records(),
             watermark,
             unreadable: Vec::new(),
         }
@@ -107,12 +105,17 @@ impl Transfers {
     /// Begins waiting transfers. Returns whether all are done.
     pub(super) fn advance(&mut self, view: &ClusterView, out: &mut Outbox<'_>) -> bool {
         let Some(address) = view.address(self.peer) else { return false };
-        while self.in_progress() < (WINDOW_BYTES / self.record_bytes.max(1)).clamp(1, WINDOW)
+        while self.in_progress() < self.window.records()
             && let Some(transfer) = self.waiting.pop_front()
         {
             self.begin(transfer, address, view.me, out);
         }
         self.in_progress() == 0
+    }
+
+    /// How many more keys it could begin within a round trip. `None` while enough are waiting.
+    pub(super) fn wanted(&self) -> Option<usize> {
+        Some(self.window.records()).filter(|&window| self.waiting.len() < window)
     }
 
     fn in_progress(&self) -> usize {
@@ -125,7 +128,7 @@ impl Transfers {
             let question = out.question(Component::AntiEntropy);
             let replica = Some(me);
             out.send(address, Message::Page { question, keyspace, from, records: 1, bodies, replica });
-            self.fetching.insert(question, transfer);
+            self.fetching.insert(question, (transfer, out.now.monotonic));
         } else {
             let operation = StoreOperation::Page { keyspace, from, records: 1, bytes: 0, bodies };
             self.reading.insert(out.store(Component::AntiEntropy, operation), transfer);
@@ -165,7 +168,7 @@ impl Transfers {
         self.waiting.extend(rest);
         unreadable.into_iter().for_each(|key| self.is_damaged(key, from));
         for Record { key, set } in records {
-            self.record_bytes = (key.len() + set.value_bytes()).max(self.record_bytes / 2);
+            self.window.note_record(key.len() + set.value_bytes());
             if to == self.peer && set.siblings().iter().any(|sibling| sibling.dot.counter <= self.watermark) {
                 let (question, keyspace, key) =
                     (out.question(Component::AntiEntropy), self.keyspace, key.clone());
@@ -174,7 +177,7 @@ impl Transfers {
             }
             let question = out.question(Component::AntiEntropy);
             out.send(address, Message::known(question, self.keyspace, key.clone(), set, false));
-            self.sent.insert(question, (to, key));
+            self.sent.insert(question, (to, key, out.now.monotonic));
         }
     }
 
@@ -187,10 +190,13 @@ impl Transfers {
     ) {
         match answer {
             Message::WriteAnswer { question, result } => {
-                let Some((to, key)) = self.sent.remove(&question) else { return };
+                let Some((to, key, at)) = self.sent.remove(&question) else { return };
                 match result {
                     Ok(()) if to == view.me => counters.fetched += 1,
-                    Ok(()) => counters.sent += 1,
+                    Ok(()) => {
+                        counters.sent += 1;
+                        self.window.note_answer(1, out.now.monotonic.saturating_sub(at));
+                    }
                     Err(Refusal::Store(StoreFailure::Unreadable(_))) => self.is_damaged(key, to),
                     Err(_) => self.has_failed = true,
                 }
@@ -201,11 +207,12 @@ impl Transfers {
                 if let (Ok(set), Some(address)) = (result, view.address(view.me)) {
                     let question = out.question(Component::AntiEntropy);
                     out.send(address, Message::known(question, self.keyspace, key.clone(), set, false));
-                    self.sent.insert(question, (view.me, key));
+                    self.sent.insert(question, (view.me, key, out.now.monotonic));
                 }
             }
             Message::PageAnswer { question, result, .. } => {
-                let Some(transfer) = self.fetching.remove(&question) else { return };
+                let Some((transfer, at)) = self.fetching.remove(&question) else { return };
+                self.window.note_answer(1, out.now.monotonic.saturating_sub(at));
                 match result {
                     Ok(page) => self.pass_on(&transfer, page, self.peer, view.me, view, out),
                     Err(_) => self.has_failed = true,

@@ -5,8 +5,8 @@
 //! of the key, so it stores the whole sibling set.
 //!
 //! Hints are stored in the engine, and their number is bounded. A fallback's copy counts as an acknowledgement only at level ANY,
-//! and at level ONE if the request is sloppy. Hints are sent in batches. The next batch follows when the last one is
-//! acknowledged.
+//! and at level ONE if the request is sloppy. Hints are listed and sent in batches, as long as their [`Window`] has
+//! room.
 
 use crate::causality::{Sibling, SiblingSet};
 use crate::cluster_view::ClusterView;
@@ -19,12 +19,16 @@ use crate::outbox::Outbox;
 use crate::request::{Level, Operation, Request};
 use crate::store::{Change, Copy, Hint, HintKey, KeyspaceId, StoreFailure, StoreOperation, StoreOutcome};
 use crate::tree::CollectTree;
+use crate::window::Window;
 use esker::{Durability, Slice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The number of hints in a batch.
-const BATCH: usize = 32;
+/// The most hints in a batch.
+const BATCH: usize = 512;
+/// The bounds on the number of hints that are on their way to one target.
+const LEAST_SENT: usize = 32;
+const MOST_SENT: usize = 4096;
 /// The pause before hints are listed again, after the list has ended or something has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long to wait for an acknowledgement.
@@ -40,16 +44,38 @@ struct Delivery {
     /// The last hint listed. The next batch begins after it.
     after: Option<HintKey>,
     listing: Option<Ticket>,
-    /// The hints that were sent and not acknowledged, each with its stamp.
-    sent: BTreeMap<QuestionId, (HintKey, u64)>,
-    asked_at: Duration,
+    /// The hints that were sent and not acknowledged, oldest first.
+    sent: BTreeMap<QuestionId, SentHint>,
+    window: Window<LEAST_SENT, MOST_SENT>,
     next_try: Duration,
 }
 
+#[derive(Debug)]
+struct SentHint {
+    key: HintKey,
+    stamp: u64,
+    at: Duration,
+}
+
 impl Delivery {
+    /// The number of hints to list next, if it is worth a batch. A new pass waits for all answers, so that no hint is sent twice.
+    fn next_batch(&self) -> Option<usize> {
+        let room = self.window.records().saturating_sub(self.sent.len()).min(BATCH);
+        let is_due = self.sent.is_empty() || (self.after.is_some() && room >= LEAST_SENT);
+        (is_due && self.listing.is_none()).then_some(room)
+    }
+
+    /// When the oldest unanswered hint counts as lost.
+    fn deadline(&self) -> Option<Duration> {
+        self.sent.values().next().map(|oldest| oldest.at + ANSWER_TIMEOUT)
+    }
+
     /// Gives up on the hints that were sent, and lists all hints again after a pause.
     fn start_over(&mut self, now: Duration) {
         self.sent.clear();
+        self.window = Window::default();
+        // A listing in progress may have started in the middle, so it cannot prove that no hints are left.
+        self.may_have_more = true;
         (self.after, self.next_try) = (None, now + RETRY_DELAY);
     }
 }
@@ -215,15 +241,15 @@ impl Handoff {
         let (Some(address), Some(delivery)) = (view.address(node), self.targets.get_mut(&node)) else {
             return;
         };
-        delivery.asked_at = out.now.monotonic;
         for Hint { key, stamp, set } in hints {
+            delivery.window.note_record(key.key.len() + set.value_bytes());
             let question = out.question(Component::Handoff);
             let message = if protected!(config, MergedHints) {
                 Message::known(question, key.keyspace, key.key.clone(), set, false)
             } else {
                 as_new_write(question, &key, &set, view)
             };
-            delivery.sent.insert(question, (key, stamp));
+            delivery.sent.insert(question, SentHint { key, stamp, at: out.now.monotonic });
             out.send(address, message);
         }
     }
@@ -243,13 +269,15 @@ impl Handoff {
     ) -> Option<HintKey> {
         let found = self.targets.iter_mut().find(|(_, delivery)| delivery.sent.contains_key(&question));
         let (&node, delivery) = found?;
-        let (hint, stamp) = delivery.sent.remove(&question)?;
+        let SentHint { key: hint, stamp, at } = delivery.sent.remove(&question)?;
         match result {
             Ok(()) => {
+                delivery.window.note_answer(1, out.now.monotonic.saturating_sub(at));
                 self.totals.delivered += 1;
                 self.drop_hint(node, hint, stamp, out);
             }
             Err(refusal) => {
+                delivery.window = Window::default();
                 delivery.next_try = out.now.monotonic + RETRY_DELAY;
                 let is_unreadable = matches!(refusal, Refusal::Store(StoreFailure::Unreadable(_)));
                 return is_unreadable.then_some(hint);
@@ -263,8 +291,6 @@ impl Handoff {
         for (node, delivery) in &mut self.targets {
             if view.address(*node) == Some(address) {
                 delivery.start_over(now);
-                // A listing in progress may have started in the middle, so it cannot prove that no hints are left.
-                delivery.may_have_more = true;
             }
         }
     }
@@ -273,16 +299,15 @@ impl Handoff {
     pub(crate) fn tick(&mut self, view: &ClusterView, out: &mut Outbox<'_>) {
         let now = out.now.monotonic;
         for (&node, delivery) in &mut self.targets {
-            if !delivery.sent.is_empty() && now >= delivery.asked_at + ANSWER_TIMEOUT {
+            if delivery.deadline().is_some_and(|deadline| now >= deadline) {
                 delivery.start_over(now);
             }
-            let idle = delivery.sent.is_empty() && delivery.listing.is_none() && now >= delivery.next_try;
+            let Some(limit) = delivery.next_batch() else { continue };
             let takes_hints = has_left(node, view) || (view.is_writable(node) && node != view.me);
-            if delivery.waiting == 0 || !idle || !takes_hints {
+            if delivery.waiting == 0 || now < delivery.next_try || !takes_hints {
                 continue;
             }
-            let operation =
-                StoreOperation::Hints { target: node, after: delivery.after.clone(), limit: BATCH };
+            let operation = StoreOperation::Hints { target: node, after: delivery.after.clone(), limit };
             let ticket = out.store(Component::Handoff, operation);
             delivery.listing = Some(ticket);
             delivery.may_have_more = false;
@@ -295,16 +320,9 @@ impl Handoff {
         let open =
             self.targets.iter().filter(|(node, delivery)| delivery.waiting > 0 && view.is_writable(**node));
         // No timer is needed while the store lists hints: the result arrives as an event.
-        let timer = |delivery: &Delivery| {
-            if !delivery.sent.is_empty() {
-                Some(delivery.asked_at + ANSWER_TIMEOUT)
-            } else if delivery.listing.is_some() {
-                None
-            } else {
-                Some(delivery.next_try)
-            }
-        };
-        open.filter_map(|(_, delivery)| timer(delivery)).min()
+        let timers =
+            |delivery: &Delivery| [delivery.deadline(), delivery.next_batch().map(|_| delivery.next_try)];
+        open.flat_map(|(_, delivery)| timers(delivery)).flatten().min()
     }
 
     /// Logs each target whose hints have all been delivered, and removes its entry so that it is logged only once.

@@ -41,13 +41,13 @@ use crate::event::{Effect, Event, Moment, Notice};
 use crate::formation::{Decisions, Formation, LEAST_AGE, OtherStates, StoredState};
 use crate::handoff::Handoff;
 use crate::id::NodeId;
-use crate::message::WantedChange;
+use crate::message::{Envelope, Message, WantedChange};
 use crate::outbox::Sender;
 use crate::replica::Replica;
 use crate::request::Response;
 use crate::settling::Settling;
 use crate::state::ClusterState;
-use crate::store::Identity;
+use crate::store::{Identity, StoreOutcome};
 use absence::Absence;
 use address::AddressRequest;
 use cluster::Cluster;
@@ -260,12 +260,25 @@ impl Node {
         }
     }
 
-    /// Whether `event` belongs to a client request, or stores a record in the middle of a page that a rebuild copies. After such
+    /// Whether `event` belongs to a client request, or to one of the many records that hints, repairs and rebuilds move. After such
     /// an event, the node skips checking its timers.
     fn concerns_only_requests(&self, event: &Event) -> bool {
         match event {
             Event::Request { .. } => self.cluster.formation.is_open(),
-            Event::Received(envelope) => envelope.message.is_of_a_request(),
+            Event::Received(Envelope { message, .. }) => {
+                message.is_of_a_request()
+                    || match message {
+                        Message::WriteAnswer { .. } => true,
+                        Message::PageAnswer { .. } => message.asker() == Some(Component::AntiEntropy),
+                        _ => false,
+                    }
+            }
+            Event::Stored { outcome: StoreOutcome::Hinted { .. }, .. } => true,
+            Event::Stored { ticket, outcome: StoreOutcome::Page(_) }
+                if component_of(ticket.0) == Component::AntiEntropy =>
+            {
+                true
+            }
             Event::Stored { ticket, .. } | Event::Durable { ticket, .. } => {
                 component_of(ticket.0) == Component::Replica
                     || self
