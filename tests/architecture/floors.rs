@@ -50,7 +50,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/api",
         "handle new_runs stats view < keyspace spilled < damaged fetch ingest large snapshot writes < \
-         conditions db table_files < builder compactions definitions ingest_files < in_memory keys reader scrubbing",
+         conditions db table_files < builder compactions definitions ingest_batch ingest_files < in_memory keys reader scrubbing",
     ),
     (
         "src/engine/background",

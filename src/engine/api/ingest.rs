@@ -172,6 +172,7 @@ impl Keyspace {
         tombstones: Fragments,
         fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
     ) -> Result<u64, E> {
+        self.refuse_fold()?;
         let Built { new, entries, keys } = self.build(tombstones, fill)?;
         let core = &**self.core();
         core.committer.reservations.wait_for_keyspaces(|id| id == self.state.id)?;
@@ -180,6 +181,14 @@ impl Keyspace {
             None => add(),
             Some(limit) => limit.ingest(core, &self.state, &keys, add),
         }?)
+    }
+
+    pub(super) fn refuse_fold(&self) -> Result<()> {
+        if self.state.options.fold.is_some() {
+            let what = format!("keyspace `{}` has a fold, which ingested tables would pass by", self.name());
+            return Err(Error::invalid("ingest", what));
+        }
+        Ok(())
     }
 
     /// Writes the tables of an ingest, and does not add them.
@@ -193,10 +202,6 @@ impl Keyspace {
             return Err(only_puts().into());
         }
         self.check_open().and_then(|()| core.store.health.check_writable())?;
-        if self.state.options.fold.is_some() {
-            let what = format!("keyspace `{}` has a fold, which ingested tables would pass by", self.name());
-            return Err(Error::invalid("ingest", what).into());
-        }
         let context = background::job_context(core, &self.state, None);
         let splitter = Splitter::by_size(context.options.compaction.table_bytes());
         let mut outputs =

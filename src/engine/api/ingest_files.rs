@@ -98,6 +98,7 @@ impl Keyspace {
     fn build_of_files(&self, paths: &[PathBuf]) -> Result<Built<'_>> {
         let files = TableFiles::survey(self, paths.iter().map(PathBuf::as_path))?;
         files.check(|file| file.tombstones.is_empty())?;
+        self.refuse_fold()?;
         self.build(files.tombstones(), |writer| files.copy(self.core(), writer))
     }
 }

@@ -12,6 +12,7 @@ mod fetch;
 mod handle;
 mod in_memory;
 mod ingest;
+mod ingest_batch;
 mod ingest_files;
 mod keys;
 mod keyspace;
