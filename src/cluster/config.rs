@@ -52,9 +52,12 @@ pub struct NodeConfig {
     /// longer gets a hint. Default 1 s.
     pub hint_after: Duration,
     /// How much this node slows down copying data from other nodes while it serves clients. After each page of records, it pauses
-    /// this many times as long as the page took. If n copies have the same source or target, each pause is n times as long.
+    /// this many times as long as the page took. If n copies load the same serving node, each pause is n times as long.
     /// With 0, the node copies at full speed. Default 2.
     pub copy_pause: u32,
+    /// About how many bytes of copied records this node gathers, to store them as tables. With more than 0, the driver must call
+    /// [`Node::take_copied`](crate::Node::take_copied). With 0, each record takes a store operation. Default 0.
+    pub copy_buffer_bytes: usize,
     /// A safety mechanism to switch off. Tests use it to show that the mechanism is needed.
     #[cfg(feature = "testing")]
     pub unprotected: Option<Protection>,
@@ -138,6 +141,7 @@ impl NodeConfig {
             settle_after: Duration::from_secs(2),
             hint_after: Duration::from_secs(1),
             copy_pause: 2,
+            copy_buffer_bytes: 0,
             #[cfg(feature = "testing")]
             unprotected: None,
         }

@@ -80,9 +80,14 @@ impl Outbox<'_> {
         QuestionId(self.number(component))
     }
 
+    /// Returns a new ticket. The outcome will be routed to `component`.
+    pub(crate) fn ticket(&mut self, component: Component) -> Ticket {
+        Ticket(self.number(component))
+    }
+
     /// Requests a store operation.
     pub(crate) fn store(&mut self, component: Component, operation: StoreOperation) -> Ticket {
-        let ticket = Ticket(self.number(component));
+        let ticket = self.ticket(component);
         self.effects.push(Effect::Store { ticket, operation });
         ticket
     }

@@ -186,7 +186,7 @@ const FLOORS: &[(&str, &str)] = &[
         "limits version < fields malformed < causal checksum consensus refusal < cluster request < body < \
          frame",
     ),
-    ("src/cluster/rebuild", "damage ending known pace promises share"),
+    ("src/cluster/rebuild", "damage ending known pace promises share storing < asking"),
     ("src/cluster/replica", "pending < clear < questions"),
     ("src/cluster/request", "level < request < session"),
     (
@@ -199,7 +199,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster/store",
         "config keyspace lock < failure < engine layout < record < watermark < digests identity < operation \
-         < replicated < keys offline < hints votes < progress < damage placement < store < execute \
+         < replicated < keys offline < hints votes < progress < damage placement < store < cold execute \
          single_copy < journals",
     ),
     ("src/cluster/store/record", "scan < newest"),

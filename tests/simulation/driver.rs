@@ -13,7 +13,9 @@ use esker_cluster::causality::{Context, VectorClock};
 use esker_cluster::formation::{kept, kept_decisions};
 use esker_cluster::message::Envelope;
 use esker_cluster::message::encoding::{decode, encode};
-use esker_cluster::store::{Change, Copy, Store, StoreFailure, StoreOperation, StoreOutcome};
+use esker_cluster::store::{
+    Change, CopiedRecords, Copy, Record, Store, StoreFailure, StoreOperation, StoreOutcome,
+};
 use esker_cluster::{Address, Effect, Event, Notice, Ticket};
 use std::time::Duration;
 
@@ -29,6 +31,10 @@ impl World {
         let Some(process) = &mut self.machines[machine].process else { return };
         let mut effects = Vec::new();
         process.node.step(moment, event, &mut effects);
+        for (ticket, copied) in Vec::from_iter(std::iter::from_fn(|| process.node.take_copied())) {
+            let delay = self.disk_time(machine, 100, 20_000);
+            self.after(delay, ScheduledEvent::Ingest { machine, life, ticket, copied: Box::new(copied) });
+        }
         for effect in effects {
             self.execute(machine, life, effect);
         }
@@ -233,6 +239,32 @@ impl World {
         }
     }
 
+    pub(crate) fn ingest(&mut self, machine: MachineId, life: u64, ticket: Ticket, copied: &CopiedRecords) {
+        let process = self.machines[machine].process.as_ref().filter(|_| self.machines[machine].life == life);
+        let Some(store) = process.map(|process| process.store.clone()) else { return };
+        let outcome = store.ingest(copied.clone());
+        self.trace.note(self.now, || format!("{machine} ingests {ticket:?} {}: {outcome:?}", short(copied)));
+        if matches!(outcome, StoreOutcome::Done) && !self.plan.is_linearizable() {
+            for Record { key, set } in &copied.records {
+                let read =
+                    StoreOperation::Read { keyspace: copied.keyspace, key: key.clone(), bodies: false };
+                // The store skips the keys that it cannot read.
+                if let Some(subject) = Subject::of(self, &read).filter(|one| one.before(&store).is_some()) {
+                    self.note_durable(machine, subject.key, set.clock().clone(), true);
+                }
+            }
+        }
+        let delay = self.disk_time(machine, 5, 100);
+        self.after(delay, ScheduledEvent::Stored { machine, life, ticket, outcome: Box::new(outcome) });
+    }
+
+    fn note_durable(&mut self, machine: MachineId, key: KeyIndex, clock: VectorClock, synced: bool) {
+        if synced && self.holds(machine, key) {
+            self.synced.entry((machine, key)).or_default().join(&clock);
+        }
+        self.history.durable.push(Durable { at: self.now, machine, key, clock, synced });
+    }
+
     /// Records what an operation shows of a key. For a write to the replica's own record, returns the key, the clock that becomes
     /// durable with the write, and whether the write is synced.
     fn observe(
@@ -380,10 +412,7 @@ impl World {
             return;
         }
         if let (Ok(()), Some((key, clock))) = (&result, pending.note) {
-            if pending.synced && self.holds(machine, key) {
-                self.synced.entry((machine, key)).or_default().join(&clock);
-            }
-            self.history.durable.push(Durable { at: self.now, machine, key, clock, synced: pending.synced });
+            self.note_durable(machine, key, clock, pending.synced);
         }
         self.step(machine, life, Event::Durable { ticket: pending.ticket, result });
     }

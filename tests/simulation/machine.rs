@@ -224,6 +224,8 @@ impl Machine {
         config.weight = self.plan.weight;
         config.replicas = plan.replicas;
         config.partitions = 16;
+        // No tables; one for each page; one for several pages; and only for long records.
+        config.copy_buffer_bytes = [0, 1, 4 << 10, 8 << 10, 64 << 10][(plan.seed % 5) as usize];
         config.found_after = Duration::from_millis(250);
         config.mode = plan.first_mode.unwrap_or(plan.mode);
         config.unprotected = plan.unprotected;

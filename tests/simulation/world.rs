@@ -23,7 +23,7 @@ use esker_cluster::ClusterState;
 use esker_cluster::causality::VectorClock;
 use esker_cluster::formation::Decisions;
 use esker_cluster::request::Request;
-use esker_cluster::store::{StoreOperation, StoreOutcome};
+use esker_cluster::store::{CopiedRecords, StoreOperation, StoreOutcome};
 use esker_cluster::{Address, Event, NodeId, RequestId, Ticket};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,6 +38,8 @@ pub(crate) enum ScheduledEvent {
     Ask { machine: MachineId, life: u64, op: OpId, request: Box<Request> },
     /// A store operation runs.
     Run { machine: MachineId, life: u64, ticket: Ticket, operation: Box<StoreOperation> },
+    /// A store ingests records.
+    Ingest { machine: MachineId, life: u64, ticket: Ticket, copied: Box<CopiedRecords> },
     /// A node receives the outcome of a store operation.
     Stored { machine: MachineId, life: u64, ticket: Ticket, outcome: Box<StoreOutcome> },
     /// A store's background work runs.
@@ -89,6 +91,7 @@ impl ScheduledEvent {
             ScheduledEvent::Deliver { to, .. } => Some(*to),
             ScheduledEvent::Wake { machine, .. }
             | ScheduledEvent::Ask { machine, .. }
+            | ScheduledEvent::Ingest { machine, .. }
             | ScheduledEvent::Run { machine, .. }
             | ScheduledEvent::Stored { machine, .. }
             | ScheduledEvent::Background { machine, .. }
@@ -239,6 +242,9 @@ impl World {
             ScheduledEvent::Wake { machine, life, at } => self.wake(machine, life, at),
             ScheduledEvent::Ask { machine, life, op, request } => {
                 self.step(machine, life, Event::Request { id: RequestId(op), request: *request });
+            }
+            ScheduledEvent::Ingest { machine, life, ticket, copied } => {
+                self.ingest(machine, life, ticket, &copied)
             }
             ScheduledEvent::Run { machine, life, ticket, operation } => {
                 self.run_operation(machine, life, ticket, *operation)

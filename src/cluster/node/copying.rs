@@ -57,7 +57,7 @@ impl Copying {
                 None => Rebuild::begin(view),
             }
         });
-        rebuild.tick(replica.served, cluster.config.copy_pause, view, out);
+        rebuild.tick(replica.served, &cluster.config, view, out);
         let is_copied = joins && !protected!(cluster.config, CopyBeforeJoin);
         if (is_copied || rebuild.check_done(view, out.now.monotonic))
             && cluster.state().is_some_and(|state| rebuild.check_damage(state, view))
@@ -91,7 +91,7 @@ impl Copying {
         }
         let Some(state) = cluster.state() else { return };
         let rebuild = self.rebuild.get_or_insert_with(|| Rebuild::of_gained(state, view));
-        rebuild.tick(replica.served, cluster.config.copy_pause, view, out);
+        rebuild.tick(replica.served, &cluster.config, view, out);
         if rebuild.has_read_all() && rebuild.check_damage(state, view) {
             let records = rebuild.records();
             let why = match change {

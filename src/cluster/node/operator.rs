@@ -6,12 +6,13 @@ use super::peers::DRIVER_SHIFT;
 use super::report::{self, NodeStatus, NodeView, Problem};
 use crate::causality::ConflictMode;
 use crate::clocks::TimeOfDay;
+use crate::event::Ticket;
 use crate::id::NodeId;
 use crate::membership::Vote;
 use crate::message::WantedChange;
 use crate::request::Level;
 use crate::state::ClusterState;
-use crate::store::KeyspaceId;
+use crate::store::{CopiedRecords, KeyspaceId};
 use std::collections::BTreeSet;
 
 impl Node {
@@ -20,6 +21,13 @@ impl Node {
         let has_done_its_part = self.ring_change.has_done_its_part(cluster, data, departure);
         let (view, verify_until, now) = (&cluster.view, self.identity.verify_until, self.ticked_at);
         NodeView { cluster, view, data, departure, strangers, sender, has_done_its_part, verify_until, now }
+    }
+
+    /// Takes records that the node has [gathered](crate::NodeConfig::copy_buffer_bytes). The driver passes them to
+    /// [`Store::ingest`](crate::store::Store::ingest), and reports the outcome under the ticket. The copy waits until then. So a driver
+    /// whose store [stalls](crate::store::Store::is_stalled) can call this later.
+    pub fn take_copied(&mut self) -> Option<(Ticket, CopiedRecords)> {
+        self.data.copying.rebuild.as_mut()?.take_copied()
     }
 
     /// The current status of this node and its cluster.

@@ -9,8 +9,8 @@ use crate::component::Component;
 use crate::event::Ticket;
 use crate::outbox::Outbox;
 use crate::store::{
-    CopiedLeaves, DigestRange, FANOUT, KeyspaceId, KeyspaceLeaves, LAST_DEPTH, LEAVES, StoreOperation,
-    StoreOutcome, first_key,
+    CopiedLeaves, DigestRange, FANOUT, KeyspaceId, LAST_DEPTH, LEAVES, StoreOperation, StoreOutcome,
+    first_key,
 };
 use std::ops::Range;
 
@@ -22,6 +22,8 @@ const WIDTH: u32 = FANOUT as u32;
 pub(super) struct Known {
     /// The ranges and their digests. A digest is 0 if it is not known.
     pub(super) leaves: Vec<CopiedLeaves>,
+    /// The epoch in which they were chosen.
+    pub(super) epoch: u64,
     /// The store operation that reads the digests. `None` once it has ended.
     ticket: Option<Ticket>,
 }
@@ -40,7 +42,7 @@ impl Known {
         let (shared, settled) = (std::iter::once(0..LEAVES).collect(), view.settled);
         let ticket =
             out.store(Component::Rebuild, StoreOperation::Digests { keyspace, ranges, shared, settled });
-        Known { leaves, ticket: Some(ticket) }
+        Known { leaves, epoch: view.epoch, ticket: Some(ticket) }
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -74,19 +76,15 @@ fn digest_ranges(leaves: &[CopiedLeaves]) -> Vec<u32> {
     indexes
 }
 
-/// Returns the gained leaves of `keyspace`, starting at the storage key `from`, in ranges of at most `WIDTH` leaves.
-pub(super) fn next_leaves(
-    gained: &KeyspaceLeaves,
-    keyspace: KeyspaceId,
-    from: &[u8],
-) -> impl Iterator<Item = Range<u32>> {
+/// Returns the `wanted` leaves, starting at the storage key `from`, in ranges of at most `WIDTH` leaves.
+pub(super) fn next_leaves(wanted: &[Range<u32>], from: &[u8]) -> impl Iterator<Item = Range<u32>> {
     let small = |leaves: &Range<u32>| {
         let end = leaves.end;
         (leaves.start..end).step_by(WIDTH as usize).map(move |start| start..end.min(start + WIDTH))
     };
     // `first_key(LEAVES)` would wrap around to 0, so handle a range that ends with the last leaf separately.
     let is_next = |leaves: &Range<u32>| leaves.end == LEAVES || first_key(leaves.end)[..] > *from;
-    gained.get(&keyspace).into_iter().flatten().flat_map(small).filter(is_next)
+    wanted.iter().flat_map(small).filter(is_next)
 }
 
 #[cfg(test)]
@@ -98,7 +96,7 @@ mod tests {
         let leaves = [8..24, 24..26, 160..176].map(|leaves| CopiedLeaves { leaves, digest: 0 }).to_vec();
         let of_range = |index: u32| std::array::from_fn(|part| u64::from(index * WIDTH) + part as u64);
         let outcome = StoreOutcome::Digests(Some(digest_ranges(&leaves).into_iter().map(of_range).collect()));
-        let mut known = Known { leaves, ticket: Some(Ticket(3)) };
+        let mut known = Known { leaves, epoch: 1, ticket: Some(Ticket(3)) };
         assert!(!known.on_store_outcome(Ticket(4), &outcome) && !known.is_ready());
         assert!(known.on_store_outcome(Ticket(3), &outcome) && known.is_ready());
         for CopiedLeaves { leaves, digest } in known.leaves {

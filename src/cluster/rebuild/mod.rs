@@ -17,54 +17,50 @@
 //! If a record of this store itself is damaged, the rebuild skips it. Reads of that key are refused until the record is
 //! healed. For records that a source cannot read, see `damage.rs`.
 //!
+//! A store that began empty reads each range from the nearest source first. The others follow behind it, and send only the ranges
+//! whose digests differ. Any other store may have lost what its digests still count, so it reads all sources in full.
+//!
 //! A store that joins a cluster copies each key from one member. If it becomes a replica of every key, it then
 //! compares its data with each member, and copies the ranges that differ.
 //!
 //! A store that is already serving requests and gains partitions copies only those partitions. It copies each from one member
 //! that has it. If that member fails, the copy begins again with another one, and skips what the store has by then.
 
+mod asking;
 mod damage;
 mod ending;
 mod known;
 mod pace;
 mod promises;
 mod share;
+mod storing;
 
 pub(crate) use pace::Pace;
 
 use crate::cluster_view::ClusterView;
-use crate::component::Component;
+use crate::config::NodeConfig;
 use crate::event::Ticket;
 use crate::id::{Address, NodeId};
-use crate::message::{Message, QuestionId, Refusal};
+use crate::message::QuestionId;
 use crate::outbox::Outbox;
 use crate::state::ClusterState;
-use crate::store::{
-    COPIED_RECORDS, Copy, KeyspaceId, KeyspaceLeaves, LEAVES, Page, Record, StoreFailure, StoreOperation,
-    StoreOutcome, first_key,
-};
+use crate::store::{COPIED_RECORDS, CopiedRecords, KeyspaceId, KeyspaceLeaves, LEAVES, MOST_COPIED_RECORDS};
 use crate::tree::CollectTree;
+use crate::window::Window;
 use damage::Damage;
-use esker::Durability;
-use known::{Known, next_leaves};
-use std::collections::{BTreeMap, BTreeSet};
+use known::Known;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter;
 use std::time::Duration;
+use storing::Gathered;
 
-/// The largest number of ranges of leaves (small ranges of keys) in one request for a page. If there is little data, one page
-/// holds the records of many ranges.
-const RANGES: usize = 256;
-/// The number of records in a page while this node serves clients. Requests wait while the node stores a page.
-const RECORDS_IN_USE: u32 = 64;
 /// An upper estimate of the processing time for a page on idle nodes. The rest of the fastest page's time counts as network
 /// delay.
 const PAGE_WORK: Duration = Duration::from_millis(5);
-/// The longest pause after a page. A page may have been slow for other reasons than load.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// A node counts as serving clients for this long after a request.
+const IN_USE_FOR: Duration = Duration::from_secs(5);
 /// The pause after a source refused a page, its connection was lost, or a record could not be stored.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// How long to wait for a page.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The progress of copying from one source (another member).
 #[derive(Debug, Default)]
@@ -76,8 +72,13 @@ struct SourceProgress {
     asked: Option<QuestionId>,
     /// The next values of `keyspace` and `from`. Set while the records of a page are being stored.
     after_page: Option<(usize, Vec<u8>)>,
-    /// The number of records of the current page that are not stored yet.
-    records_left: usize,
+    gathered: Gathered,
+    /// The number of unfinished store operations for the gathered records.
+    tickets_left: usize,
+    /// The number of records in a page, while they are gathered.
+    window: Window<COPIED_RECORDS, MOST_COPIED_RECORDS>,
+    /// Whether the next leaves are still to come from a nearer source.
+    is_held_back: bool,
     next_try: Duration,
     /// When the current page was requested, and [`Rebuild::served`] at that time.
     requested: (Duration, u64),
@@ -125,10 +126,16 @@ pub(crate) struct Rebuild {
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
     /// Whether the second pass has begun: all data was copied once, and `rest` has replaced `sources`.
     reads_rest: bool,
-    tickets: BTreeMap<Ticket, NodeId>,
+    /// The unfinished store operations, each with its source and its number of records.
+    tickets: BTreeMap<Ticket, (NodeId, u64)>,
+    /// The records that wait for the driver.
+    copied: VecDeque<(Ticket, CopiedRecords)>,
+    /// How many bytes the sources may gather together. 0 if each page is stored at once.
+    buffer_bytes: usize,
     records: u64,
     /// How many reads and writes of single keys this node has done. If the number grows, the node serves clients.
     served: u64,
+    in_use_until: Duration,
     /// Whether an operator accepted the loss of data that cannot be found.
     accepted: bool,
     /// The members that could send data when the sources of the gained leaves were chosen.
@@ -217,10 +224,21 @@ impl Rebuild {
     /// Requests the next page from every idle source. `served` is the number of single-key reads and writes that this node has
     /// done. If that number grows, the node is serving clients, so the rebuild pauses between pages; see
     /// [`copy_pause`](crate::NodeConfig::copy_pause).
-    pub(crate) fn tick(&mut self, served: u64, copy_pause: u32, view: &ClusterView, out: &mut Outbox<'_>) {
+    pub(crate) fn tick(
+        &mut self,
+        served: u64,
+        config: &NodeConfig,
+        view: &ClusterView,
+        out: &mut Outbox<'_>,
+    ) {
         self.damage.note_witnesses(view);
         let now = out.now.monotonic;
-        self.served = served;
+        if served != self.served {
+            (self.served, self.in_use_until) = (served, now + IN_USE_FOR);
+        }
+        // All requests to a store wait while it ingests. Quorums can do without a store that joins or is rebuilt.
+        let is_needed = self.is_of_gained && now < self.in_use_until;
+        self.buffer_bytes = if is_needed { 0 } else { config.copy_buffer_bytes };
         if !self.is_of_gained && self.keyspaces.len() < view.keyspaces.len() {
             // Keyspaces are only ever added. The sources must be read for the new ones too.
             self.keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
@@ -231,41 +249,11 @@ impl Rebuild {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.reads_rest = true;
         }
-        let unread = self.sources.values().filter(|source| !source.done).count();
-        for (&node, source) in &mut self.sources {
-            if source.asked.is_some() && now >= source.next_try {
-                source.asked = None;
-            }
-            let busy = source.done || source.asked.is_some() || source.after_page.is_some();
-            if busy || now < source.next_try || !view.is_in_step(node) {
-                continue;
-            }
-            if !self.is_of_gained && source.ask_for_promises(node, view, out) {
-                continue;
-            }
-            source.skip_others(&self.keyspaces);
-            let (Some(&keyspace), Some(address)) = (self.keyspaces.get(source.keyspace), view.address(node))
-            else {
-                source.done = true;
-                continue;
-            };
-            // A copy is urgent, and is throttled less, if it replaces lost data: the data of this whole store, or of a member that
-            // is gone.
-            let is_urgent = source.gained.is_none() || view.has_lost;
-            let is_in_use = source.requested.1 != served && copy_pause > 0 && !is_urgent;
-            let records = if is_in_use { RECORDS_IN_USE } else { COPIED_RECORDS };
-            if let Some(message) = source.next_question(keyspace, records, view, out) {
-                out.send(address, message);
-                source.next_try = now + ANSWER_TIMEOUT;
-                source.requested = (now, served);
-                // Scale the pause by the number of copies that run at the same time. If the source is leaving, all other members
-                // copy from it.
-                let is_leaver = self.is_of_gained && view.is_copied_from(node);
-                let copies = if is_leaver { view.members.len() - 1 } else { unread };
-                // Smaller pages with longer pauses make a change up to four times as long, and do not lower the clients' p99.
-                source.pause = copy_pause.saturating_mul(if is_urgent { 1 } else { copies as u32 });
-            }
-        }
+        self.ask_sources(config.copy_pause, view, out);
+    }
+
+    fn unread_sources(&self) -> usize {
+        self.sources.values().filter(|source| !source.done).count()
     }
 
     /// Adds members that joined after the rebuild began as sources, because they may now be replicas of this store's keys. Drops
@@ -283,106 +271,13 @@ impl Rebuild {
         if !self.rest.is_empty() && self.sources.values().all(|source| source.done) {
             return Some(Duration::ZERO);
         }
-        // Unreachable sources need no timer, because an event arrives when they become reachable.
+        // Sources that are unreachable or held back need no timer, because an event ends that.
         self.sources
             .iter()
             .filter(|(node, source)| !source.done && source.after_page.is_none() && view.is_in_step(**node))
+            .filter(|(_, source)| !source.is_held_back)
             .map(|(_, source)| source.next_try)
             .min()
-    }
-
-    /// Handles a page: stores its records.
-    pub(crate) fn on_page(
-        &mut self,
-        question: QuestionId,
-        ready: bool,
-        result: Result<Page, Refusal>,
-        out: &mut Outbox<'_>,
-    ) {
-        let found = self.sources.iter_mut().find(|(_, source)| source.asked == Some(question));
-        let Some((&node, source)) = found else { return };
-        source.asked = None;
-        // Accept gained leaves only from a source that has all its data. A full rebuild also accepts pages from sources that lack
-        // data.
-        let Some(page) = result.ok().filter(|_| ready || source.gained.is_none()) else {
-            source.next_try = out.now.monotonic + RETRY_DELAY;
-            return;
-        };
-        source.next_try = out.now.monotonic;
-        // Records that this source cannot read come from the other replicas.
-        source.incomplete |= !ready || !page.is_whole();
-        source.was_rebuilding |= !ready;
-        let Some(&keyspace) = self.keyspaces.get(source.keyspace) else { return };
-        self.damage.note(node, source, keyspace, &page);
-        let Page { mut records, next, .. } = page;
-        if self.is_of_gained {
-            // Skip records without siblings. They hold only a clock, which the other replicas have anyway.
-            records.retain(|record| !record.set.siblings().is_empty());
-        }
-        source.after_page =
-            Some(next.map_or((source.keyspace + 1, Vec::new()), |next| (source.keyspace, next)));
-        source.records_left = records.len();
-        for Record { key, set } in records {
-            let operation = StoreOperation::Join {
-                keyspace,
-                key,
-                set,
-                copy: Copy::Own,
-                durability: Durability::Synced,
-                wall_millis: out.write_millis(),
-            };
-            let ticket = out.store(Component::Rebuild, operation);
-            self.tickets.insert(ticket, node);
-        }
-        advance(source, self.served, out.now.monotonic);
-    }
-
-    /// Handles the outcome of storing a record. After a failure the page is requested again, unless this store's own
-    /// record is damaged.
-    pub(crate) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome, now: Duration) {
-        let mut known = self.sources.values_mut().filter_map(|source| source.known.as_mut());
-        let is_of_digests = known.any(|known| known.on_store_outcome(ticket, outcome));
-        match outcome {
-            _ if is_of_digests => {}
-            StoreOutcome::Promised(_) => self.on_promise_stored(ticket, now),
-            StoreOutcome::Failed(StoreFailure::Unreadable(_)) => self.record_done(ticket, now),
-            StoreOutcome::Failed(_) => self.record_failed(ticket, now),
-            _ => {}
-        }
-    }
-
-    /// Handles the report that the record with `ticket` became durable, or failed to.
-    pub(crate) fn on_durable(&mut self, ticket: Ticket, is_durable: bool, now: Duration) {
-        if !is_durable {
-            return self.record_failed(ticket, now);
-        }
-        self.records += u64::from(self.tickets.contains_key(&ticket));
-        self.record_done(ticket, now);
-    }
-
-    /// Returns whether `ticket` belongs to a record of a page that has other records still being stored.
-    pub(crate) fn is_within_page(&self, ticket: Ticket) -> bool {
-        let source = self.tickets.get(&ticket).and_then(|node| self.sources.get(node));
-        source.is_some_and(|source| source.records_left > 1)
-    }
-
-    /// Counts a record as done.
-    fn record_done(&mut self, ticket: Ticket, now: Duration) {
-        let Some(node) = self.tickets.remove(&ticket) else { return };
-        if let Some(source) = self.sources.get_mut(&node) {
-            source.records_left = source.records_left.saturating_sub(1);
-            advance(source, self.served, now);
-        }
-    }
-
-    fn record_failed(&mut self, ticket: Ticket, now: Duration) {
-        let Some(node) = self.tickets.remove(&ticket) else { return };
-        self.tickets.retain(|_, other| *other != node);
-        if let Some(source) = self.sources.get_mut(&node) {
-            source.after_page = None;
-            source.records_left = 0;
-            source.next_try = now + RETRY_DELAY;
-        }
     }
 
     /// Handles a lost connection to this address.
@@ -399,62 +294,4 @@ impl Rebuild {
 fn sources_of(gained: BTreeMap<NodeId, KeyspaceLeaves>) -> BTreeMap<NodeId, SourceProgress> {
     let source = |gained| SourceProgress { gained: Some(gained), ..SourceProgress::default() };
     gained.into_iter().map(|(node, gained)| (node, source(gained))).collect_tree()
-}
-
-impl SourceProgress {
-    /// Returns the request for the next page. When copying selected leaves, first asks the store for its digests of them, and
-    /// returns `None` until they have arrived.
-    fn next_question(
-        &mut self,
-        keyspace: KeyspaceId,
-        records: u32,
-        view: &ClusterView,
-        out: &mut Outbox<'_>,
-    ) -> Option<Message> {
-        let known = self.known.take_if(|known| known.is_ready());
-        if let Some(gained) = self.gained.as_ref()
-            && known.is_none()
-        {
-            let leaves = next_leaves(gained, keyspace, &self.from).take(RANGES.min(records as usize));
-            self.known.get_or_insert_with(|| Known::ask(keyspace, leaves, view, out));
-            return None;
-        }
-        let (question, from) = (out.question(Component::Rebuild), self.from.clone());
-        self.asked = Some(question);
-        Some(match known {
-            Some(Known { leaves, .. }) => Message::CopyLeaves { question, keyspace, leaves, from, records },
-            None => Message::Page { question, keyspace, from, records, bodies: true, replica: Some(view.me) },
-        })
-    }
-
-    /// Advances `keyspace` and `from` to the next gained leaf, past the leaves that need not be copied.
-    fn skip_others(&mut self, keyspaces: &[KeyspaceId]) {
-        let Some(gained) = &self.gained else { return };
-        while let Some(keyspace) = keyspaces.get(self.keyspace) {
-            let next =
-                next_leaves(gained, *keyspace, &self.from).next().map(|leaves| first_key(leaves.start));
-            if let Some(first) = next {
-                self.from = first.to_vec().max(std::mem::take(&mut self.from));
-                return;
-            }
-            self.keyspace += 1;
-            self.from.clear();
-        }
-    }
-}
-
-/// Moves `source` to its next page once all records of the current page are stored. If the node is serving clients, delays the
-/// next request, so that the clients have the node to themselves for a while.
-fn advance(source: &mut SourceProgress, served: u64, now: Duration) {
-    let Some(next) = source.after_page.take_if(|_| source.records_left == 0) else { return };
-    (source.keyspace, source.from) = next;
-    let (requested_at, served_before) = source.requested;
-    if served != served_before {
-        let took = now.saturating_sub(requested_at);
-        let fastest = source.fastest.map_or(took, |fastest| fastest.min(took));
-        source.fastest = Some(fastest);
-        // Subtract the network delay, because both nodes are idle during it. Estimate the delay from the fastest page so far.
-        let work = took - fastest.saturating_sub(PAGE_WORK);
-        source.next_try = now + work.saturating_mul(source.pause).min(LONGEST_PAUSE);
-    }
 }

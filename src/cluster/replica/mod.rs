@@ -100,6 +100,7 @@ impl Replica {
         if let StoreOperation::Join { copy: Copy::For(target), .. } = operation {
             pending.stands_in_for = Some(target);
         }
+        pending.was_ready = self.answers_reads();
         let is_own = pending.stands_in_for.is_none()
             && !matches!(operation, StoreOperation::Mint { copy: Copy::For(_), .. });
         let ticket = out.store(Component::Replica, operation);
@@ -172,7 +173,7 @@ impl Replica {
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) {
-        let PendingOperation { reply_to, question, kind, .. } = pending;
+        let PendingOperation { reply_to, question, kind, was_ready, .. } = pending;
         let message = match (kind, outcome) {
             (OperationKind::Read(key), StoreOutcome::Set { set }) => {
                 let message = Message::ReadAnswer { question, result: Ok(set) };
@@ -201,7 +202,10 @@ impl Replica {
             }
             (OperationKind::Page(keyspace, reader), StoreOutcome::Page(page)) => {
                 let result = self.page_for(reader, keyspace, page, view);
-                let message = Message::PageAnswer { question, ready: self.answers_reads(), result };
+                let message =
+                    Message::PageAnswer { question, ready: was_ready && self.answers_reads(), result };
+                // A driver may read a page beside other operations. So the answer also waits for writes with later tickets.
+                let read = self.pending.keys().next_back().map_or(read, |last| Ticket(last.0 + 1));
                 return self.send_after_writes(WaitingAnswer { read, reply_to, message }, out);
             }
             (OperationKind::CollectClock(keyspace, mut clock), StoreOutcome::Known { clock: more, next }) => {

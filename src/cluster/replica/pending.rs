@@ -18,11 +18,13 @@ pub(super) struct PendingOperation {
     pub(super) kind: OperationKind,
     /// The absent replica for which a copy is stored, if this node is a fallback.
     pub(super) stands_in_for: Option<NodeId>,
+    /// Whether the replica answered reads when the operation began.
+    pub(super) was_ready: bool,
 }
 
 impl PendingOperation {
     pub(super) fn new(reply_to: Address, question: QuestionId, kind: OperationKind) -> PendingOperation {
-        PendingOperation { reply_to, question, kind, stands_in_for: None }
+        PendingOperation { reply_to, question, kind, stands_in_for: None, was_ready: false }
     }
 
     /// An operation whose result no other node waits for.

@@ -9,7 +9,9 @@ use crate::consensus::Ballot;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::store::{Copy, KeyspaceId, LISTED_KEYS, PAGE_BYTES, StoreOperation, Vote};
+use crate::store::{
+    COPIED_RECORDS, Copy, KeyspaceId, LISTED_KEYS, MOST_COPIED_RECORDS, PAGE_BYTES, StoreOperation, Vote,
+};
 
 /// The largest number of records in a page. A page of this size does not delay other messages for long.
 const PAGE_RECORDS: usize = 1000;
@@ -124,7 +126,6 @@ impl Replica {
 
 /// What the store must do for a question.
 fn work_for(message: Message, wall_millis: u64) -> Option<(QuestionId, (OperationKind, StoreOperation))> {
-    let (bounded, bytes) = (|records: u32| (records as usize).clamp(1, PAGE_RECORDS), PAGE_BYTES);
     Some(match message {
         Message::Read { question, keyspace, key, bodies } => {
             let kind = OperationKind::Read((keyspace, key.clone()));
@@ -141,11 +142,13 @@ fn work_for(message: Message, wall_millis: u64) -> Option<(QuestionId, (Operatio
         }
         Message::Page { question, keyspace, from, records, bodies, replica } => {
             let kind = OperationKind::Page(keyspace, replica.map_or(PageReader::Scan, PageReader::Replica));
-            let records = bounded(records);
+            let (records, bytes) = ((records as usize).clamp(1, PAGE_RECORDS), PAGE_BYTES);
             (question, (kind, StoreOperation::Page { keyspace, from, records, bytes, bodies }))
         }
         Message::CopyLeaves { question, keyspace, leaves, from, records } => {
-            let (kind, records) = (OperationKind::Page(keyspace, PageReader::Copier), bounded(records));
+            let kind = OperationKind::Page(keyspace, PageReader::Copier);
+            let records = (records as usize).clamp(1, MOST_COPIED_RECORDS);
+            let bytes = PAGE_BYTES * records.div_ceil(COPIED_RECORDS);
             (question, (kind, StoreOperation::PageOf { keyspace, leaves, from, records, bytes }))
         }
         Message::Known { question, keyspace } => {

@@ -3,7 +3,7 @@
 use super::damage::{Gaps, Mended, heal};
 use super::failure::{self, StoreFailure};
 use super::identity::left;
-use super::operation::{Copy, Executed, HintKey, StoreOperation, StoreOutcome};
+use super::operation::{CopiedRecords, Copy, Executed, HintKey, StoreOperation, StoreOutcome};
 use super::store::Store;
 use crate::causality::Shift;
 use crate::consensus::Ballot;
@@ -17,6 +17,15 @@ impl Store {
     /// Callbacks of commits may run during this call, while locks are held. They must not call the store.
     pub fn execute(&self, operation: StoreOperation) -> (StoreOutcome, Option<Commit>) {
         self.run(operation).unwrap_or_else(|failure| (StoreOutcome::Failed(failure), None))
+    }
+
+    /// Does a [`Join`](StoreOperation::Join) for each of the records, but writes them as tables, all or none. Skips the keys whose
+    /// own records are damaged. The outcome is [`StoreOutcome::Done`], once they are durable.
+    ///
+    /// Other writes wait meanwhile, or fail as busy. So the driver should begin no other operation but
+    /// [`Digests`](StoreOperation::Digests).
+    pub fn ingest(&self, copied: CopiedRecords) -> StoreOutcome {
+        self.records.ingest(copied).map_or_else(StoreOutcome::Failed, |()| StoreOutcome::Done)
     }
 
     fn run(&self, operation: StoreOperation) -> Executed {

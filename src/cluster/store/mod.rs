@@ -38,6 +38,7 @@
 //!
 #![doc = include_str!("RECORD.md")]
 
+mod cold;
 mod config;
 mod damage;
 mod digests;
@@ -65,6 +66,7 @@ mod tests;
 mod votes;
 mod watermark;
 
+pub use cold::Probe;
 pub use config::StoreConfig;
 pub(crate) use damage::Gaps;
 pub use digests::{
@@ -81,12 +83,13 @@ pub(crate) use layout::{first_key, leaf_of};
 pub use offline::{DirectoryOptions, Offline};
 pub(crate) use operation::sibling_of;
 pub use operation::{
-    Change, CopiedLeaves, Copy, Hint, HintKey, Page, Record, StoreOperation, StoreOutcome, Vote,
+    Change, CopiedLeaves, CopiedRecords, Copy, Hint, HintKey, Page, Record, StoreOperation, StoreOutcome,
+    Vote,
 };
 pub use replicated::Value;
 pub use replicated::options::options_for;
 pub use replicated::pages::Keys;
-pub(crate) use replicated::pages::{COPIED_RECORDS, PAGE_BYTES};
+pub(crate) use replicated::pages::{COPIED_RECORDS, MOST_COPIED_RECORDS, PAGE_BYTES};
 pub use replicated::size::DataSize;
 pub use single_copy::{KeyVersion, Pair, Seen, Swept, Update};
 pub use store::Store;

@@ -361,6 +361,18 @@ pub struct Record {
     pub set: SiblingSet,
 }
 
+/// Records of another replica, for [`Store::ingest`](super::Store::ingest).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct CopiedRecords {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The records, with distinct keys and the bytes of every value.
+    pub records: Vec<Record>,
+    /// The time of writes, in milliseconds since 1970.
+    pub wall_millis: u64,
+}
+
 /// The records in a range of storage keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {

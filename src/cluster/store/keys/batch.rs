@@ -5,7 +5,7 @@ use crate::causality::{Sibling, SiblingSet};
 use crate::store::config::StoreConfig;
 use crate::store::digests::DigestChange;
 use crate::store::engine::Engine;
-use crate::store::failure::Result;
+use crate::store::failure::{self, Result};
 use crate::store::layout;
 use crate::store::record::{self, ReplacedDot};
 use crate::store::replicated::{Expiry, PreviousRecord, ReplicatedKeyspace};
@@ -160,6 +160,13 @@ impl RecordBatch {
         engine
             .submit_or_wait(&self.writes, options.unlimited(!self.has_values))
             .inspect(|_| self.note_written(to))
+    }
+
+    /// Writes the batch as tables. Then it is durable, and so are all earlier writes.
+    pub(super) fn ingest(&self, engine: &Engine, to: &ReplicatedKeyspace) -> Result<()> {
+        let written =
+            if self.writes.is_empty() { engine.db.sync() } else { engine.db.ingest_batch(&self.writes) };
+        written.map(|()| self.note_written(to)).map_err(failure::of_write)
     }
 
     fn note_written(&self, replicated: &ReplicatedKeyspace) {

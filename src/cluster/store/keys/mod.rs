@@ -6,8 +6,7 @@ mod stripes;
 pub(crate) use batch::RecordBatch;
 pub(crate) use stripes::Stripes;
 
-use crate::causality::{ConflictMode, Content, Context, Dot, Sibling, SiblingSet, VectorClock};
-use crate::consensus::without_vote;
+use crate::causality::{ConflictMode, Content, Context, Sibling, SiblingSet, VectorClock};
 use crate::ring::Token;
 use crate::store::engine::{Engine, Submit, deferred, no_stall};
 use crate::store::failure::{self, Result, StoreFailure};
@@ -15,7 +14,7 @@ use crate::store::identity::Author;
 use crate::store::keyspace::KeyspaceId;
 use crate::store::layout;
 use crate::store::lock::locked;
-use crate::store::operation::{Change, Executed, StoreOutcome, joined, sibling_of};
+use crate::store::operation::{Change, CopiedRecords, Executed, Record, StoreOutcome, joined, sibling_of};
 use crate::store::record::{each_intact, each_record, newest};
 use crate::store::replicated::{CLEARED, DELETED, PreviousRecord, Registry, ReplicatedKeyspace, UNTIDY};
 use esker::{Commit, Durability, ReadOptions, Slice, WriteOptions};
@@ -176,22 +175,29 @@ impl Records {
     ) -> Executed {
         let replicated = self.keyspaces.for_key(id, key)?;
         self.check_foreign(other, wall_millis)?;
-        let other = &*without_vote(other);
         let mut stripe = self.stripes.lock_key(key);
-        let (mut before, mut set) = replicated.read_previous(&stripe.storage_key)?;
-        // A repair of the engine may have lost the bytes of a value, but not the record that refers to it. If `other` has the
-        // bytes, they are written again.
-        let brought = other.siblings().iter().filter(|sibling| sibling.bytes().is_some());
-        let is_lost = |dot: &Dot| {
-            before.separate.contains(dot) && replicated.is_damaged(&stripe.storage_key, &set, *dot)
-        };
-        let lost: Vec<Dot> = brought.map(|sibling| sibling.dot).filter(is_lost).collect();
-        before.separate.retain(|dot| !lost.contains(dot));
-        if !set.join(other, replicated.definition.mode) && lost.is_empty() {
+        let Some((before, set)) = replicated.read_joined(&stripe.storage_key, other)? else {
             drop(stripe);
             return joined(false, self.engine.barrier(durability)?);
-        }
+        };
         joined(true, self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?)
+    }
+
+    /// Joins many records, and writes the results as tables; see [`Store::ingest`](crate::store::Store::ingest).
+    pub(crate) fn ingest(&self, copied: CopiedRecords) -> Result<()> {
+        let (replicated, _stripes) = (self.keyspaces.get(copied.keyspace)?, self.stripes.lock_all());
+        let (mut batch, mut storage_key) = (RecordBatch::new(&self.engine.config), Vec::new());
+        for Record { key, set: other } in copied.records {
+            layout::check_key(&key)?;
+            self.check_foreign(&other, copied.wall_millis)?;
+            layout::storage_key(&mut storage_key, Token::of_key(&key), &key);
+            match replicated.read_joined(&storage_key, &other) {
+                Ok(Some((before, set))) => batch.put(&replicated, &storage_key, &before, &set),
+                Ok(None) | Err(StoreFailure::Unreadable(_)) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        batch.ingest(&self.engine, &replicated)
     }
 
     /// Validates a sibling set from another store. Fails if a counter is too far in the future, or if the bytes of a value are

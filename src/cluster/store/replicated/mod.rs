@@ -16,6 +16,7 @@ pub(crate) use key_count::Expiry;
 pub(crate) use registry::{KEYSPACES_KEY, Keyspaces, Registry};
 
 use crate::causality::{Body, Content, Dot, Period, Sibling, SiblingSet, VectorClock};
+use crate::consensus::without_vote;
 use crate::ring::Token;
 use crate::store::digests::{DigestRange, KeyList, Parts, RangeDigests};
 use crate::store::engine::{Engine, deferred, no_stall, uncached};
@@ -101,6 +102,42 @@ impl ReplicatedKeyspace {
         Ok((PreviousRecord { prev, separate }, self.with_store_wide(storage_key, set)))
     }
 
+    /// Like [`read_previous`](Self::read_previous), but joins `other` into the set. `None` if the record can stay as it is.
+    pub(crate) fn read_joined(
+        &self,
+        storage_key: &[u8],
+        other: &SiblingSet,
+    ) -> Result<Option<(PreviousRecord, SiblingSet)>> {
+        let other = &*without_vote(other);
+        let (mut before, mut set) = self.read_previous(storage_key)?;
+        // A repair of the engine may have lost the bytes of a value, but not the record that refers to it. If `other` has the
+        // bytes, they are written again.
+        let brought = other.siblings().iter().filter(|sibling| sibling.bytes().is_some());
+        let is_lost = |dot: &Dot| before.separate.contains(dot) && self.is_damaged(storage_key, &set, *dot);
+        let lost: Vec<Dot> = brought.map(|sibling| sibling.dot).filter(is_lost).collect();
+        before.separate.retain(|dot| !lost.contains(dot));
+        let has_changed = set.join(other, self.definition.mode);
+        Ok((has_changed || !lost.is_empty()).then_some((before, set)))
+    }
+
+    /// Reads a record, and its separate values if `bodies` is set. `None` if that would wait for the device, or fails.
+    pub(crate) fn read_from_memory(&self, storage_key: &[u8], bodies: bool) -> Option<SiblingSet> {
+        let mut set = match self.heads.fetch(storage_key).if_ready()?.ok()? {
+            Some(head) => self.decode(storage_key, &head).ok()?,
+            None => self.with_store_wide(storage_key, SiblingSet::new()),
+        };
+        if !bodies || !set.siblings().iter().any(is_elsewhere) {
+            return Some(set);
+        }
+        for (dot, content) in set.siblings_mut() {
+            if let Content::Value { hash, len, body: body @ Body::Elsewhere } = content {
+                let bytes = self.bodies.fetch(layout::body_key(storage_key, dot)).if_ready()?.ok()?;
+                *body = checked_body(bytes, dot, *hash, *len).ok()?;
+            }
+        }
+        Some(set)
+    }
+
     fn read_stored(&self, storage_key: &[u8]) -> Result<SiblingSet> {
         let head = self.heads.get(storage_key).map_err(failure::of_read)?;
         head.map_or(Ok(SiblingSet::new()), |head| stored_set(storage_key, &head))
@@ -180,15 +217,8 @@ impl ReplicatedKeyspace {
     ) -> Result<()> {
         let Content::Value { hash, len, body: body @ Body::Elsewhere } = content else { return Ok(()) };
         let key = layout::body_key(storage_key, dot);
-        let Some(bytes) = self.bodies.get_with(&key, options).map_err(failure::of_read)? else {
-            let what = format!("the record knows the value {dot:?}, but its bytes are not there");
-            return Err(StoreFailure::Unreadable(what));
-        };
-        if bytes.len() as u64 != u64::from(*len) || xxh3_64(&bytes) != *hash {
-            let what = format!("the bytes of the value {dot:?} are not those that were written");
-            return Err(StoreFailure::Unreadable(what));
-        }
-        *body = Body::Here(bytes);
+        let bytes = self.bodies.get_with(&key, options).map_err(failure::of_read)?;
+        *body = checked_body(bytes, dot, *hash, *len)?;
         Ok(())
     }
 
@@ -337,6 +367,19 @@ impl ReplicatedKeyspace {
 /// Decodes the sibling set of a record, as it is stored.
 fn stored_set(storage_key: &[u8], head: &Slice) -> Result<SiblingSet> {
     Ok(HeadRecord::decode(head).map_err(|error| error.at(storage_key))?.set)
+}
+
+/// Checks the bytes of a separate value against what its record says.
+fn checked_body(bytes: Option<Slice>, dot: Dot, hash: u64, len: u32) -> Result<Body> {
+    let Some(bytes) = bytes else {
+        let what = format!("the record knows the value {dot:?}, but its bytes are not there");
+        return Err(StoreFailure::Unreadable(what));
+    };
+    if bytes.len() as u64 != u64::from(len) || xxh3_64(&bytes) != hash {
+        let what = format!("the bytes of the value {dot:?} are not those that were written");
+        return Err(StoreFailure::Unreadable(what));
+    }
+    Ok(Body::Here(bytes))
 }
 
 fn is_elsewhere(sibling: &Sibling) -> bool {

@@ -11,6 +11,7 @@ mod given_up;
 mod heal;
 mod hints;
 mod identity;
+mod ingest;
 mod keyspace_options;
 mod left;
 mod mending;
