@@ -309,7 +309,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/demo", "client narrator processes < embedded load < scenario"),
     (
         "src/server/node",
-        "identity notices responders traffic view < clock inbox < handle < pending_commits transport < driver",
+        "identity notices responders traffic view < clock inbox < handle < pending_commits store_queue transport < driver",
     ),
     ("src/server/rpc", "convert limits peer < client"),
     ("src/server/runtime", "cache continuous_backup descriptors listener signals store_watch users_watch"),

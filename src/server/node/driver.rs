@@ -3,9 +3,9 @@
 //! The driver is a tokio task like those of the connections. A thread of its own would be slower: every request would change
 //! threads twice on each of its replicas, which takes longer than the work itself.
 //!
-//! Store operations run within this task, and their results go back to the node at once. When a write becomes durable, the engine
-//! reports it through the inbox, once for all writes of a batch. Messages to other nodes and responses to callers are sent after
-//! each batch of events.
+//! Most store operations run within this task, and their results go back to the node at once. [`StoreQueue`] has the exceptions.
+//! When a write becomes durable, the engine reports it through the inbox, once for all writes of a batch. Messages to other nodes
+//! and responses to callers are sent after each batch of events.
 //!
 //! New requests wait in a queue of their own, and all other items overtake them. Otherwise a crowd of clients would hold up the
 //! answers of replicas, and gossip, until this node took the others for dead.
@@ -16,10 +16,11 @@
 use super::clock::Clock;
 use super::handle::{NodeHandle, Shared};
 use super::identity::Opened;
-use super::inbox::{Inbox, InboxItem, reject};
+use super::inbox::{Inbox, InboxItem, LastWrite, reject};
 use super::notices::Notices;
 use super::pending_commits::PendingCommits;
 use super::responders::{PendingRequest, Responder, STOPPED, interrupted};
+use super::store_queue::{Next, StoreQueue};
 use super::traffic::Traffic;
 use super::transport::Transport;
 use super::view::View;
@@ -49,7 +50,7 @@ use tokio::time::Sleep;
 /// responses.
 const BATCH: usize = 64;
 
-/// A batch begins no further requests once they have taken this long. Each scan reads a page of records.
+/// A batch begins no further requests once they have taken this long.
 const REQUEST_TIME: Duration = Duration::from_millis(10);
 
 /// The driver checks for a write stall once in this many writes. So a few writes may escape the throttle of a few milliseconds
@@ -135,6 +136,7 @@ pub(crate) fn start_with(
         effects: Vec::new(),
         to_do: VecDeque::new(),
         pending_commits: PendingCommits::default(),
+        store_queue: StoreQueue::new(shared.clone()),
         writes: 0,
         stalled: false,
         answers: Vec::new(),
@@ -193,6 +195,7 @@ struct Driver {
     /// Effects that were not carried out yet. Empty between events.
     to_do: VecDeque<Effect>,
     pending_commits: PendingCommits,
+    store_queue: StoreQueue,
     /// How many writes the store has received.
     writes: u64,
     /// Whether the store was in a write stall at the last check.
@@ -270,11 +273,22 @@ impl Driver {
             self.event(Event::Tick);
             self.wake = self.node.next_wake(now);
         }
+        self.begin_ingest();
         self.shared.clock.follow(self.node.time_of_day());
         self.pending_commits.notify_when_durable(&self.shared);
         self.transport.flush();
         for (to, response) in self.answers.drain(..) {
             to.answer(response);
+        }
+    }
+
+    /// Lets the store ingest what the node has copied. Nothing else slows ingests down when compactions are behind.
+    fn begin_ingest(&mut self) {
+        let is_due =
+            self.stopping.is_none() && !self.store_queue.is_ingesting() && !self.shared.store.is_stalled();
+        if is_due && let Some((ticket, copied)) = self.node.take_copied() {
+            self.store_queue.push_ingest(ticket, copied);
+            self.work_off();
         }
     }
 
@@ -304,8 +318,12 @@ impl Driver {
     /// Whether the driver can end. A stopping node first answers all pending requests, including writes that other nodes
     /// forwarded.
     fn is_finished(&self) -> bool {
-        let is_done =
-            || self.pending_requests.is_empty() && self.node.is_idle() && self.leave_delay_left().is_zero();
+        let is_done = || {
+            self.pending_requests.is_empty()
+                && self.node.is_idle()
+                && self.store_queue.is_empty()
+                && self.leave_delay_left().is_zero()
+        };
         let stops = |s: &Stopping| Instant::now() >= s.until || is_done();
         self.fatal.is_some() || self.stopping.as_ref().is_some_and(stops)
     }
@@ -338,7 +356,14 @@ impl Driver {
                     self.transport.send_events(&member.peer_address, &batch);
                 }
             }
-            InboxItem::Durable(durability, upto, result) => self.durable(durability, upto, result),
+            InboxItem::Durable(last, result) => self.durable(last, result),
+            InboxItem::Returned(ticket, result) => {
+                let outcome = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                if let Some(next) = self.store_queue.on_returned(ticket, outcome) {
+                    self.go_on(ticket, next);
+                }
+                self.work_off();
+            }
             InboxItem::Request(request, answer) => self.request(request, Responder::One(answer)),
             InboxItem::Requests(requests) => {
                 for (request, one) in requests {
@@ -377,8 +402,24 @@ impl Driver {
     /// Passes an event to the node, and carries out all effects.
     fn event(&mut self, event: Event) {
         self.step(event);
-        while let Some(effect) = self.to_do.pop_front() {
+        self.work_off();
+    }
+
+    /// Carries out all effects, and the store operations that need not wait.
+    fn work_off(&mut self) {
+        loop {
+            while let Some((ticket, next)) = self.store_queue.next() {
+                self.go_on(ticket, next);
+            }
+            let Some(effect) = self.to_do.pop_front() else { return };
             self.apply(effect);
+        }
+    }
+
+    fn go_on(&mut self, ticket: Ticket, next: Next) {
+        match next {
+            Next::Execute(operation) => self.store(ticket, operation),
+            Next::Report(outcome) => self.step(Event::Stored { ticket, outcome }),
         }
     }
 
@@ -392,7 +433,11 @@ impl Driver {
     fn apply(&mut self, effect: Effect) {
         match effect {
             Effect::Send { to, envelope } => self.transport.send(&to, &envelope),
-            Effect::Store { ticket, operation } => self.store(ticket, operation),
+            // Digests are in memory. A copy needs them to ask for its next page during an ingest.
+            Effect::Store { ticket, operation: operation @ StoreOperation::Digests { .. } } => {
+                self.store(ticket, operation)
+            }
+            Effect::Store { ticket, operation } => self.store_queue.push(ticket, operation),
             Effect::Respond { id, response } => {
                 if let Some(waiter) = self.pending_requests.remove(&id.0) {
                     self.answers.push((waiter.to, response));
@@ -452,15 +497,14 @@ impl Driver {
         }
     }
 
-    /// Tells the node that all writes with `durability`, up to the ticket `upto`, are durable or have failed. `result` is the
-    /// result of the last one.
-    fn durable(&mut self, durability: Durability, upto: Ticket, result: esker::Result<()>) {
-        while let Some((ticket, commit)) = self.pending_commits.next(durability, upto) {
+    /// Tells the node that all writes up to `last` are durable or have failed. `result` is the result of the last one.
+    fn durable(&mut self, last: LastWrite, result: esker::Result<()>) {
+        while let Some((ticket, commit)) = self.pending_commits.next(last) {
             // The log becomes durable in order, so an earlier write has a result by now, unless the log has failed.
             let own = commit.poll().unwrap_or_else(|| result.clone());
             self.event(durable(ticket, own));
         }
-        self.event(durable(upto, result));
+        self.event(durable(last.ticket, result));
     }
 
     /// Publishes what the node knows about its cluster, if that has changed.
@@ -498,6 +542,7 @@ impl Driver {
             reject(item);
         }
         self.transport.finish().await;
+        self.store_queue.close().await;
         while let Some(work) = self.stopping.as_mut().and_then(|stopping| stopping.last_work.pop()) {
             work.await;
         }
@@ -537,13 +582,10 @@ fn may_block(operation: &StoreOperation) -> bool {
         StoreOperation::Adopt(_)
             | StoreOperation::KeepClusterState { .. }
             | StoreOperation::KeepLeft
-            | StoreOperation::Page { .. }
-            | StoreOperation::Hints { .. }
             | StoreOperation::Heal { .. }
             | StoreOperation::Known { .. }
             | StoreOperation::Clear { .. }
             | StoreOperation::Tidy { .. }
-            | StoreOperation::ListKeys { .. }
             | StoreOperation::Recount { .. }
             | StoreOperation::RemoveEnded { .. }
             | StoreOperation::RemoveLeaves { .. }

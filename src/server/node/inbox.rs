@@ -9,12 +9,21 @@ use bytes::Bytes;
 use esker::Durability;
 use esker_cluster::message::Envelope;
 use esker_cluster::request::{Rejection, Request, Response};
-use esker_cluster::store::StoreFailure;
+use esker_cluster::store::{StoreFailure, StoreOutcome};
 use esker_cluster::{Event, Node, Ticket};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+/// The last write of a batch.
+#[derive(Clone, Copy)]
+pub(super) struct LastWrite {
+    pub(super) durability: Durability,
+    pub(super) ticket: Ticket,
+    /// The number of the batch. Tickets do not tell the order in the log, because writes overtake those of cold keys.
+    pub(super) batch: u64,
+}
 
 /// An item for the driver.
 pub(super) enum InboxItem {
@@ -24,8 +33,10 @@ pub(super) enum InboxItem {
     Messages(Vec<Envelope>, OwnedSemaphorePermit),
     /// A batch of events for all other members. The permit counts its bytes.
     Broadcast(Bytes, OwnedSemaphorePermit),
-    /// All writes with this durability, up to the one with this ticket, are durable or have failed.
-    Durable(Durability, Ticket, esker::Result<()>),
+    /// The last write of a batch is durable or has failed, and so are all earlier ones with its durability.
+    Durable(LastWrite, esker::Result<()>),
+    /// Work on the store has ended beside the driver.
+    Returned(Ticket, std::thread::Result<Option<StoreOutcome>>),
     /// A request.
     Request(Request, ResponseCallback),
     /// Requests that were made together.

@@ -3,13 +3,13 @@
 //! ```text
 //!   NodeHandle ──requests──┐                       ┌── responses ──► callers
 //!   rpc::peer ───messages──┤► Inbox ──► Driver ────┤── messages ───► Transport ──► other nodes
-//!   the engine ──durable───┤           owns Node   └── operations ─► Store, within the driver
+//!   the engine ──durable───┤           owns Node   └── operations ─► StoreQueue ──► Store
 //!   Transport ──lost/found─┘
 //! ```
 //!
 //! Only the driver uses the [`Node`](esker_cluster::Node). The driver never waits for another node. It waits for the device only
-//! in reads, in the rare synced writes of [`Store::execute`](esker_cluster::store::Store::execute), and before writes while the
-//! store stalls.
+//! in upkeep, for single hints, in the rare synced writes of [`Store::execute`](esker_cluster::store::Store::execute), and before
+//! writes while the store stalls.
 
 mod clock;
 mod driver;
@@ -19,6 +19,7 @@ mod inbox;
 mod notices;
 mod pending_commits;
 mod responders;
+mod store_queue;
 mod traffic;
 mod transport;
 mod view;

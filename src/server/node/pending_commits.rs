@@ -4,7 +4,7 @@
 //! earlier ones are durable by then.
 
 use super::handle::Shared;
-use super::inbox::InboxItem;
+use super::inbox::{InboxItem, LastWrite};
 use esker::{Commit, Durability};
 use esker_cluster::Ticket;
 use std::collections::VecDeque;
@@ -15,13 +15,15 @@ use std::sync::Arc;
 pub(super) struct PendingCommits {
     synced: CommitQueue,
     buffered: CommitQueue,
+    /// The number of the current batch.
+    batch: u64,
 }
 
 /// The pending writes with the same durability.
 #[derive(Debug, Default)]
 struct CommitQueue {
-    /// All pending writes except the last of each batch, in log order. The engine sends no notification for them.
-    earlier: VecDeque<(Ticket, Commit)>,
+    /// All pending writes except the last of each batch, in log order and with their batches. The engine sends no notification for them.
+    earlier: VecDeque<(u64, (Ticket, Commit))>,
     /// The last write of the current batch.
     last: Option<(Ticket, Commit)>,
 }
@@ -36,25 +38,24 @@ impl PendingCommits {
 
     /// Adds a write. It must be later in the log than all that were added before.
     pub(super) fn add(&mut self, durability: Durability, ticket: Ticket, commit: Commit) {
-        let queue = self.queue(durability);
-        queue.earlier.extend(queue.last.replace((ticket, commit)));
+        let (batch, queue) = (self.batch, self.queue(durability));
+        queue.earlier.extend(queue.last.replace((ticket, commit)).map(|write| (batch, write)));
     }
 
     /// Asks the engine to notify the driver when the writes since the last call are durable or have failed.
     pub(super) fn notify_when_durable(&mut self, shared: &Arc<Shared>) {
         for durability in [Durability::Buffered, Durability::Synced] {
             let Some((ticket, commit)) = self.queue(durability).last.take() else { continue };
-            let shared = shared.clone();
-            commit.on_done(move |result| {
-                drop(shared.inbox.push(InboxItem::Durable(durability, ticket, result)))
-            });
+            let (shared, last) = (shared.clone(), LastWrite { durability, ticket, batch: self.batch });
+            commit.on_done(move |result| drop(shared.inbox.push(InboxItem::Durable(last, result))));
         }
+        self.batch += 1;
     }
 
-    /// Removes and returns the next write before `upto`.
-    pub(super) fn next(&mut self, durability: Durability, upto: Ticket) -> Option<(Ticket, Commit)> {
-        let earlier = &mut self.queue(durability).earlier;
-        let (ticket, _) = earlier.front()?;
-        if *ticket < upto { earlier.pop_front() } else { None }
+    /// Removes and returns the next write before `last`.
+    pub(super) fn next(&mut self, last: LastWrite) -> Option<(Ticket, Commit)> {
+        let earlier = &mut self.queue(last.durability).earlier;
+        let (batch, _) = earlier.front()?;
+        if *batch <= last.batch { earlier.pop_front().map(|(_, write)| write) } else { None }
     }
 }

@@ -51,6 +51,11 @@ const STATUS_FORCED: u8 = 130;
 /// [quotas](esker_redis::keyspace::ThreadQuota) of clients add up to 208, so a worker always finds a thread to move to.
 const BLOCKING_THREADS: usize = 256;
 
+/// A node that copies data gathers 1/`COPY_BUFFER_SHARE` of its memory budget, up to this many bytes. Its other writes wait while it
+/// stores them.
+const COPY_BUFFER_SHARE: u64 = 12;
+const MOST_COPY_BUFFER: u64 = 64 << 20;
+
 /// Longer than any server runs.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
@@ -311,6 +316,7 @@ fn node_config(config: &Config, bound: Addresses) -> NodeConfig {
     node.dc.clone_from(&config.dc);
     node.weight = config.weight;
     node.copy_pause = config.copy_pause;
+    node.copy_buffer_bytes = (config.memory_budget / COPY_BUFFER_SHARE).min(MOST_COPY_BUFFER) as usize;
     node.replicas = u8::try_from(config.replicas).unwrap_or(u8::MAX);
     node.mode = config.conflicts;
     node.max_pair_bytes = usize::try_from(config.max_pair_bytes).unwrap_or(usize::MAX);

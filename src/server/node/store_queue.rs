@@ -1,0 +1,179 @@
+//! [`StoreQueue`]: decides when each operation of the store runs, and whether in the driver or beside it.
+//!
+//! | operation | runs | what waits for it |
+//! |---|---|---|
+//! | on keys that are in memory | in the driver | |
+//! | on cold keys | reads beside the driver, then writes in it | later operations on their slot |
+//! | reads a range | beside the driver | nothing |
+//! | changes the rules for all keys | in the driver, after all earlier ones on keys | all later ones |
+//! | an ingest | beside the driver, after all earlier ones on keys | all later ones |
+//!
+//! So writes never run side by side, and each key sees its operations in the node's order.
+
+use super::handle::Shared;
+use super::inbox::InboxItem;
+use crate::tasks;
+use esker_cluster::Ticket;
+use esker_cluster::store::{CopiedRecords, Probe, Store, StoreOperation, StoreOutcome};
+use std::collections::{HashMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// The threads that may wait for cold keys or ingest, and those that may read ranges.
+const KEY_THREADS: u32 = 32;
+const RANGE_THREADS: u32 = 4;
+
+enum Job {
+    Operation(StoreOperation),
+    Ingest(CopiedRecords),
+}
+
+/// What the driver must do next for a ticket.
+pub(super) enum Next {
+    Execute(StoreOperation),
+    Report(StoreOutcome),
+}
+
+/// See the head of this file.
+pub(super) struct StoreQueue {
+    shared: Arc<Shared>,
+    /// What has not begun, in the node's order.
+    waiting: VecDeque<(Ticket, Job)>,
+    /// The operations whose keys are being read from the device.
+    cold: HashMap<Ticket, Arc<StoreOperation>>,
+    /// Their slots, each with the operations that wait for it.
+    slots: HashMap<u16, Vec<(Ticket, Job)>>,
+    ingest: Option<Ticket>,
+    key_threads: Arc<Semaphore>,
+    range_threads: Arc<Semaphore>,
+}
+
+impl StoreQueue {
+    pub(super) fn new(shared: Arc<Shared>) -> StoreQueue {
+        let [key_threads, range_threads] =
+            [KEY_THREADS, RANGE_THREADS].map(|threads| Arc::new(Semaphore::new(threads as usize)));
+        let (waiting, cold, slots) = Default::default();
+        StoreQueue { shared, waiting, cold, slots, ingest: None, key_threads, range_threads }
+    }
+
+    pub(super) fn push(&mut self, ticket: Ticket, operation: StoreOperation) {
+        self.waiting.push_back((ticket, Job::Operation(operation)));
+    }
+
+    pub(super) fn push_ingest(&mut self, ticket: Ticket, copied: CopiedRecords) {
+        self.waiting.push_back((ticket, Job::Ingest(copied)));
+    }
+
+    pub(super) fn is_ingesting(&self) -> bool {
+        self.ingest.is_some()
+    }
+
+    /// Whether all writes have been executed.
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.cold.is_empty() && self.ingest.is_none()
+    }
+
+    /// Begins waiting jobs, until one needs the driver or must wait longer.
+    pub(super) fn next(&mut self) -> Option<(Ticket, Next)> {
+        loop {
+            let (_, job) = self.waiting.front()?;
+            if self.is_ingesting() || (!self.cold.is_empty() && job.concerns_all_keys()) {
+                return None;
+            }
+            match self.waiting.pop_front()? {
+                (ticket, Job::Ingest(copied)) => {
+                    self.ingest = Some(ticket);
+                    self.beside(&self.key_threads, ticket, |store| Some(store.ingest(copied)));
+                }
+                (ticket, Job::Operation(operation)) => {
+                    if let Some(next) = self.begin(ticket, operation) {
+                        return Some((ticket, next));
+                    }
+                }
+            }
+        }
+    }
+
+    fn begin(&mut self, ticket: Ticket, operation: StoreOperation) -> Option<Next> {
+        if reads_range(&operation) {
+            self.beside(&self.range_threads, ticket, |store| Some(store.execute(operation).0));
+            return None;
+        }
+        let Some(slot) = operation.slot() else { return Some(Next::Execute(operation)) };
+        if let Some(behind) = self.slots.get_mut(&slot) {
+            behind.push((ticket, Job::Operation(operation)));
+            return None;
+        }
+        match self.shared.store.probe(&operation) {
+            Probe::Answered(outcome) => Some(Next::Report(outcome)),
+            Probe::Warm => Some(Next::Execute(operation)),
+            Probe::Cold => {
+                let operation = Arc::new(operation);
+                self.slots.insert(slot, Vec::new());
+                self.cold.insert(ticket, operation.clone());
+                self.beside(&self.key_threads, ticket, move |store| store.load(&operation));
+                None
+            }
+        }
+    }
+
+    /// Takes the result of work beside the driver. The driver must act on the answer before it calls [`next`](Self::next).
+    pub(super) fn on_returned(&mut self, ticket: Ticket, outcome: Option<StoreOutcome>) -> Option<Next> {
+        self.ingest.take_if(|ingest| *ingest == ticket);
+        let Some(operation) = self.cold.remove(&ticket) else { return outcome.map(Next::Report) };
+        let behind = operation.slot().and_then(|slot| self.slots.remove(&slot));
+        behind.into_iter().flatten().rev().for_each(|job| self.waiting.push_front(job));
+        Some(outcome.map_or_else(|| Next::Execute(Arc::unwrap_or_clone(operation)), Next::Report))
+    }
+
+    fn beside(
+        &self,
+        threads: &Arc<Semaphore>,
+        ticket: Ticket,
+        work: impl FnOnce(&Store) -> Option<StoreOutcome> + Send + 'static,
+    ) {
+        let (shared, threads) = (self.shared.clone(), threads.clone());
+        tasks::spawn(async move {
+            let Ok(_permit) = threads.acquire().await else { return };
+            let run = move || {
+                let result = catch_unwind(AssertUnwindSafe(|| work(&shared.store)));
+                shared.inbox.push(InboxItem::Returned(ticket, result));
+            };
+            // This fails only when the runtime ends.
+            let _ = tasks::blocking(run).await;
+        });
+    }
+
+    /// Waits until no other thread uses the store.
+    pub(super) async fn close(&self) {
+        for (threads, all) in [(&self.key_threads, KEY_THREADS), (&self.range_threads, RANGE_THREADS)] {
+            let _all = threads.acquire_many(all).await;
+            threads.close();
+        }
+    }
+}
+
+impl Job {
+    fn concerns_all_keys(&self) -> bool {
+        use StoreOperation::*;
+        match self {
+            Job::Ingest(_) => true,
+            Job::Operation(operation) => matches!(
+                operation,
+                Adopt(_)
+                    | KeepClusterState { .. }
+                    | KeepLeft
+                    | Settle { .. }
+                    | PromiseAll(_)
+                    | Known { .. }
+                    | Clear { .. }
+            ),
+        }
+    }
+}
+
+fn reads_range(operation: &StoreOperation) -> bool {
+    use StoreOperation::*;
+    matches!(operation, Page { .. } | PageOf { .. } | Hints { .. } | ListKeys { .. })
+}
