@@ -23,6 +23,11 @@ impl Node {
         NodeView { cluster, view, data, departure, strangers, sender, has_done_its_part, verify_until, now }
     }
 
+    /// Whether [`take_copied`](Node::take_copied) would return records.
+    pub fn has_copied(&self) -> bool {
+        self.data.copying.rebuild.as_ref().is_some_and(|rebuild| rebuild.has_copied())
+    }
+
     /// Takes records that the node has [gathered](crate::NodeConfig::copy_buffer_bytes). The driver passes them to
     /// [`Store::ingest`](crate::store::Store::ingest), and reports the outcome under the ticket. The copy waits until then. So a driver
     /// whose store [stalls](crate::store::Store::is_stalled) can call this later.

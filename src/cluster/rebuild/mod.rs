@@ -132,6 +132,7 @@ pub(crate) struct Rebuild {
     copied: VecDeque<(Ticket, CopiedRecords)>,
     /// How many bytes the sources may gather together. 0 if each page is stored at once.
     buffer_bytes: usize,
+    received_bytes: usize,
     records: u64,
     /// How many reads and writes of single keys this node has done. If the number grows, the node serves clients.
     served: u64,

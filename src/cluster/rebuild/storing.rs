@@ -7,7 +7,9 @@ use crate::event::Ticket;
 use crate::id::NodeId;
 use crate::message::{QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::store::{CopiedRecords, Copy, Page, Record, StoreFailure, StoreOperation, StoreOutcome};
+use crate::store::{
+    CopiedRecords, Copy, PAGE_BYTES, Page, Record, StoreFailure, StoreOperation, StoreOutcome,
+};
 use esker::Durability;
 use std::time::Duration;
 
@@ -15,6 +17,8 @@ use std::time::Duration;
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// Records are worth a table if they fill 1/`TABLE_SHARE` of the buffer.
 const TABLE_SHARE: usize = 32;
+/// A restart loses what is gathered. That is at most 1/`RISKED_SHARE` of all that has arrived, or a page from each source.
+const RISKED_SHARE: usize = 32;
 /// About how much memory a record takes beside its key and its values, in bytes.
 const RECORD_BYTES: usize = 256;
 
@@ -32,7 +36,9 @@ pub(super) struct Gathered {
 impl Rebuild {
     /// How many bytes each source may gather.
     pub(super) fn buffer_of_a_source(&self) -> usize {
-        self.buffer_bytes.div_ceil(self.unread_sources().clamp(1, TABLE_SHARE))
+        let sources = self.unread_sources().clamp(1, TABLE_SHARE);
+        let at_risk = (self.received_bytes / RISKED_SHARE / sources).max(PAGE_BYTES);
+        self.buffer_bytes.div_ceil(sources).min(at_risk)
     }
 
     /// Handles a page: gathers or stores its records.
@@ -66,7 +72,8 @@ impl Rebuild {
         }
         if !records.is_empty() {
             source.window.note_answer(source.window.records(), now.saturating_sub(source.requested.0));
-            source.gather(records, self.buffer_bytes);
+            self.received_bytes =
+                self.received_bytes.saturating_add(source.gather(records, self.buffer_bytes));
         }
         if buffer_bytes > 0 {
             // Only the source has clients to spare, and its work is done.
@@ -100,6 +107,10 @@ impl Rebuild {
             self.tickets.insert(out.store(Component::Rebuild, operation), (node, 1));
         }
         source.advance(self.served, out.now.monotonic);
+    }
+
+    pub(crate) fn has_copied(&self) -> bool {
+        !self.copied.is_empty()
     }
 
     pub(crate) fn take_copied(&mut self) -> Option<(Ticket, CopiedRecords)> {
@@ -160,15 +171,18 @@ impl Rebuild {
 }
 
 impl SourceProgress {
-    fn gather(&mut self, records: Vec<Record>, buffer_bytes: usize) {
+    /// Returns the size of the records.
+    fn gather(&mut self, records: Vec<Record>, buffer_bytes: usize) -> usize {
         let gathered = &mut self.gathered;
         if gathered.from.is_none() {
             gathered.from = Some(self.from.clone());
             gathered.table_bytes = (buffer_bytes > 0).then_some(buffer_bytes / TABLE_SHARE);
         }
         let bytes = |record: &Record| record.key.len() + record.set.value_bytes() + RECORD_BYTES;
-        gathered.bytes += records.iter().map(bytes).sum::<usize>();
+        let added = records.iter().map(bytes).sum();
+        gathered.bytes += added;
         gathered.records.extend(records);
+        added
     }
 
     /// Moves to the next page once all gathered records are stored.

@@ -175,6 +175,9 @@ impl Replica {
     ) {
         let PendingOperation { reply_to, question, kind, was_ready, .. } = pending;
         let message = match (kind, outcome) {
+            (OperationKind::Read(key), _) if self.failed_keys.contains(&key) => {
+                Message::ReadAnswer { question, result: Err(self.doubt()) }
+            }
             (OperationKind::Read(key), StoreOutcome::Set { set }) => {
                 let message = Message::ReadAnswer { question, result: Ok(set) };
                 if self.clearing > 0 {

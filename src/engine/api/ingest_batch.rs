@@ -43,7 +43,7 @@ impl Db {
             let id = ops[0].keyspace;
             let dropped = || Error::NoSuchKeyspace { name: format!("number {id}, which was dropped") };
             let state = core.keyspaces.read().by_id.get(&id).cloned().ok_or_else(dropped)?;
-            let keyspace = Keyspace { state, handle: self.handle.clone() };
+            let keyspace = Keyspace::new(self.handle.clone(), state);
             let mut built = keyspace
                 .build(Fragments::default(), |writer| ops.iter().try_for_each(|op| add(writer, op)))?;
             all.runs.append(&mut built.new.runs);

@@ -177,3 +177,64 @@ fn reads_range(operation: &StoreOperation) -> bool {
     use StoreOperation::*;
     matches!(operation, Page { .. } | PageOf { .. } | Hints { .. } | ListKeys { .. })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::clock::Clock;
+    use super::super::inbox::Inbox;
+    use super::*;
+    use esker_cluster::causality::ConflictMode;
+    use esker_cluster::ring::Token;
+    use esker_cluster::store::{Continuity, KeyspaceDefinition, KeyspaceId, StoreConfig};
+
+    /// A store in which the key `{a}cold` cannot be answered from memory, whatever the page cache has: its record is damaged.
+    fn shared(dir: &std::path::Path) -> Arc<Shared> {
+        let store =
+            Store::open(dir, StoreConfig::default(), Continuity { fingerprint: 1, boot: 1 }, 1, 1).unwrap();
+        let keyspaces = vec![KeyspaceDefinition {
+            id: KeyspaceId(0),
+            name: "k".to_owned(),
+            mode: ConflictMode::Causal,
+            replicas: 3,
+        }];
+        store.execute(StoreOperation::KeepClusterState { bytes: Vec::new(), keyspaces, gained: None });
+        let storage_key = [&Token::of_key(b"{a}cold").to_be_bytes()[..], b"{a}cold"].concat();
+        store.db().keyspace("k.heads").unwrap().put(storage_key, "").unwrap();
+        let (traffic, calls, tls, listener) = Default::default();
+        Arc::new(Shared {
+            clock: Clock::start(),
+            inbox: Inbox::new(),
+            store: Arc::new(store),
+            traffic,
+            calls,
+            tls,
+            listener,
+        })
+    }
+
+    #[tokio::test]
+    async fn only_its_slot_and_changes_for_all_keys_wait_for_a_cold_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let shared = shared(dir.path());
+        let mut queue = StoreQueue::new(shared.clone());
+        let read =
+            |key: &str| StoreOperation::Read { keyspace: KeyspaceId(0), key: key.into(), bodies: true };
+        let operations =
+            [read("{a}cold"), read("{a}1"), read("b"), read("{a}2"), StoreOperation::KeepLeft, read("b")];
+        (0..).zip(operations).for_each(|(ticket, operation)| queue.push(Ticket(ticket), operation));
+        let due = |queue: &mut StoreQueue| {
+            Vec::from_iter(std::iter::from_fn(|| queue.next()).map(|(ticket, _)| ticket.0))
+        };
+        assert_eq!(due(&mut queue), [2]);
+
+        let mut items = Vec::new();
+        std::future::poll_fn(|context| shared.inbox.poll_arrival(context)).await;
+        shared.inbox.take(&mut items);
+        let Some(InboxItem::Returned(Ticket(0), Ok(outcome))) = items.pop() else {
+            panic!("the read has not returned")
+        };
+        assert!(matches!(queue.on_returned(Ticket(0), outcome), Some(Next::Report(StoreOutcome::Failed(_)))));
+        assert_eq!(due(&mut queue), [1, 3, 4, 5]);
+        assert!(queue.is_empty());
+    }
+}

@@ -48,8 +48,9 @@ use tonic::Status;
 const STATUS_FORCED: u8 = 130;
 
 /// The most threads for work that blocks, besides one for each worker that meets a stalled store. The
-/// [quotas](esker_redis::keyspace::ThreadQuota) of clients add up to 208, so a worker always finds a thread to move to.
-const BLOCKING_THREADS: usize = 256;
+/// [quotas](esker_redis::keyspace::ThreadQuota) of clients add up to 208, and the driver takes 36. So a worker always finds a thread
+/// to move to.
+const BLOCKING_THREADS: usize = 292;
 
 /// A node that copies data gathers 1/`COPY_BUFFER_SHARE` of its memory budget, up to this many bytes. Its other writes wait while it
 /// stores them.

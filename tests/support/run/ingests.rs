@@ -10,7 +10,7 @@ use crate::settings::Hook;
 use crate::tally::{call, count};
 use esker::testing::SimEnv;
 use esker::typed::TypedIngestWriter;
-use esker::{Db, Env, Error, IngestWriter, Keyspace, KeyspaceOptions, Typed};
+use esker::{Db, Env, Error, IngestWriter, Keyspace, KeyspaceOptions, Typed, WriteBatch};
 use esker_format_block::BlockFormat;
 use esker_table::{Kind, RangeTombstone, TableFormat, Trailer};
 use std::ops::Bound::{Excluded, Included};
@@ -79,6 +79,28 @@ impl World {
         let entries = all.iter().filter(|write| write.1.key().is_some()).count() as u64;
         ensure!(added == Some(entries), "an ingest took {added:?} of {entries} entries");
         Ok(())
+    }
+
+    /// Ingests the plain puts and deletes as a batch, in their order and into all keyspaces.
+    pub(super) fn ingest_batch(&mut self, writes: &[Write]) -> Check {
+        let (mut batch, mut taken) = (WriteBatch::new(), Vec::<Write>::new());
+        for write in writes {
+            let is_new = taken.iter().all(|other| (other.0, other.1.key()) != (write.0, write.1.key()));
+            match (self.handle(write.0).filter(|_| is_new), &write.1) {
+                (Some(handle), Edit::Put(key, value)) => handle.put_to(&mut batch, key, value),
+                (Some(handle), Edit::Delete(key)) => handle.delete_to(&mut batch, key),
+                _ => continue,
+            };
+            taken.push(write.clone());
+        }
+        if taken.is_empty() {
+            return Ok(());
+        }
+        count("ingests", 1);
+        self.commit(&taken, Path::Tables, |world| {
+            ok("ingest", call!(Db::ingest_batch(world.db()?, &batch))).map(Some)
+        })
+        .map(drop)
     }
 
     pub(super) fn ingest(&mut self, keyspace: usize, writes: &[Write], how: How) -> Check {

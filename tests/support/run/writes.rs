@@ -28,6 +28,7 @@ impl World {
         match how.route {
             Route::Single => writes.into_iter().try_for_each(|write| self.write_together(vec![write], how)),
             Route::File if how.variant % 2 == 1 => self.ingest_together(&writes),
+            Route::Ingest if how.variant % 3 == 2 => self.ingest_batch(&writes),
             Route::Ingest | Route::File => {
                 (0..self.open.len()).try_for_each(|keyspace| self.ingest(keyspace, &writes, how))
             }

@@ -49,7 +49,7 @@ fn records_values_digests_and_counts_are_those_of_joins() {
         assert_eq!(digests(&ingesting), digests(&joining));
         assert_eq!(ingesting.count(CAUSAL, NOW), joining.count(CAUSAL, NOW));
     }
-    let bodies = |store: &Store| store.db().keyspace("causal.bodies").unwrap().len().unwrap();
+    let bodies = |store: &Store| store.db().keyspace("causal.bodies").unwrap().range(..).count();
     assert_eq!(bodies(&ingesting), bodies(&joining));
     assert_eq!(digests(&ingesting), Some(counted(&ingesting)));
 }

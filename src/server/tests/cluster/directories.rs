@@ -1,10 +1,11 @@
 //! Tests of data directories that were emptied or copied.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, http};
 use super::history::History;
 use super::is_full;
 use super::load::Load;
 use super::process::{Addresses, Process};
+use super::reshaping::Sent;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,34 @@ fn an_emptied_directory_is_rebuilt() {
     cluster.heal();
     cluster.nodes[0].kill();
     history.check(&cluster);
+}
+
+#[test]
+fn a_lost_disk_is_fetched_once_and_arrives_as_tables() {
+    const KEYS: u64 = 400;
+    const BYTES: u64 = KEYS * 10_000;
+    let pair = |n| (format!("key-{n}"), format!("{n:010}").repeat(1000));
+    let mut cluster = Cluster::start_with(3, &["--memory-budget=16MiB", "--level=ALL"]);
+    let mut connection = cluster.nodes[0].connect().unwrap();
+    for (key, value) in (0..KEYS).map(pair) {
+        assert_eq!(connection.say(&format!("SET {key} {value}")).unwrap().text(), "OK");
+    }
+    cluster.nodes[2].kill();
+    std::fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
+    cluster.nodes[2].settings.flags = vec!["--memory-budget=16MiB".to_owned(), "--level=ONE".to_owned()];
+    cluster.restart(2);
+    cluster.nodes[2].until("have all data", |node| http(node, "/readyz").0 == 200);
+    let copied = Sent::by(&cluster.nodes).copied;
+    assert!((BYTES..BYTES * 12 / 10).contains(&copied), "{copied} bytes were fetched for {BYTES}");
+    let status: serde_json::Value = serde_json::from_str(&http(&cluster.nodes[2], "/status").1).unwrap();
+    let logged = status["store"]["writes"].as_u64().unwrap();
+    assert!(logged < KEYS / 2, "{logged} writes went through the log");
+
+    cluster.nodes[..2].iter_mut().for_each(Process::kill);
+    let mut connection = cluster.nodes[2].connect().unwrap();
+    for (key, value) in (0..KEYS).map(pair) {
+        assert!(connection.say(&format!("GET {key}")).unwrap().text() == value, "{key}");
+    }
 }
 
 #[test]
