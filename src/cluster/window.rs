@@ -9,6 +9,9 @@ use std::time::Duration;
 /// The size of the records in a window, in bytes. That leaves room for clients in the queue of messages to the other node.
 const MOST_BYTES: usize = 4 << 20;
 
+/// The size of recent records loses 1/`FADING` with each shorter one.
+const FADING: usize = 32;
+
 /// An answer is late after twice the shortest round trip and this time, which allows for a sync.
 const SLACK: Duration = Duration::from_millis(10);
 
@@ -18,21 +21,25 @@ pub(crate) struct Window<const LEAST: usize, const MOST: usize> {
     above_least: usize,
     fastest: Option<Duration>,
     /// The size of recent records. A long one counts at once, and fades.
-    record_bytes: usize,
+    record_bytes: Option<usize>,
+    /// The size that it assumes before the first record.
+    assumed_bytes: usize,
 }
 
 impl<const LEAST: usize, const MOST: usize> Window<LEAST, MOST> {
     pub(crate) fn records(&self) -> usize {
-        (MOST_BYTES / self.record_bytes.max(1)).clamp(1, LEAST + self.above_least)
+        (MOST_BYTES / self.record_bytes.unwrap_or(self.assumed_bytes).max(1))
+            .clamp(1, LEAST + self.above_least)
     }
 
     /// A window that has one record, until it knows their size.
     pub(crate) fn for_long_records() -> Self {
-        Window { record_bytes: MOST_BYTES, ..Window::default() }
+        Window { assumed_bytes: MOST_BYTES, ..Window::default() }
     }
 
     pub(crate) fn note_record(&mut self, bytes: usize) {
-        self.record_bytes = bytes.max(self.record_bytes / 2);
+        let faded = self.record_bytes.map_or(0, |recent| recent - recent / FADING);
+        self.record_bytes = Some(bytes.max(faded));
     }
 
     /// Notes that the round trip of so many `records` took this long.

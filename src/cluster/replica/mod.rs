@@ -316,6 +316,7 @@ impl Replica {
         {
             self.set_read_only(why.clone(), out);
         }
+        self.send_waiting_answers(out);
         match &pending.kind {
             OperationKind::NewVersion(key) => {
                 self.finish_write(key, ticket, Ok(()), out);
@@ -328,7 +329,6 @@ impl Replica {
         pending.refuse(Refusal::Store(failure), self.answers_reads(), out);
         if let OperationKind::Clear(..) = pending.kind {
             self.clearing -= 1;
-            self.send_waiting_answers(out);
         }
         None
     }

@@ -75,6 +75,10 @@ impl Store {
                 StoreOutcome::Tidied { next: records.tidy(keyspace, &from, most)? }
             }
             StoreOperation::Cleared => StoreOutcome::Cleared(records.keyspaces.cleared()),
+            StoreOperation::Digests { .. } if self.db().recovery().repaired > 0 && self.identity().empty => {
+                // A copy would skip the records whose separate values the repair has lost.
+                return Err(StoreFailure::Busy("the store was repaired, and is not rebuilt yet".to_owned()));
+            }
             StoreOperation::Digests { keyspace, ranges, shared, settled } => {
                 StoreOutcome::Digests(records.keyspaces.get(keyspace)?.digests_of(&ranges, &shared, settled)?)
             }

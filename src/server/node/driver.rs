@@ -218,6 +218,8 @@ impl Driver {
     async fn run(mut self) -> Option<String> {
         let shared = self.shared.clone();
         let (mut arrived, mut items, mut requests) = (Vec::new(), VecDeque::new(), VecDeque::new());
+        // They keep their room in the inbox. So a store that is behind slows down the streams of other nodes.
+        let mut held_messages = VecDeque::new();
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         while !self.is_finished() {
             let now = self.update_clock();
@@ -235,6 +237,15 @@ impl Driver {
             self.update_clock();
             self.wake = wake;
             for item in items.drain(..items.len().min(BATCH)) {
+                let must_wait = self.store_queue.is_full() || !held_messages.is_empty();
+                match item {
+                    InboxItem::Messages(..) if must_wait => held_messages.push_back(item),
+                    item => self.handle_item(item),
+                }
+            }
+            while !self.store_queue.is_full()
+                && let Some(item) = held_messages.pop_front()
+            {
                 self.handle_item(item);
             }
             self.begin_requests(&mut requests);
@@ -410,11 +421,11 @@ impl Driver {
     /// Carries out all effects, and the store operations that need not wait.
     fn work_off(&mut self) {
         loop {
-            while let Some((ticket, next)) = self.store_queue.next() {
-                self.go_on(ticket, next);
+            while let Some(effect) = self.to_do.pop_front() {
+                self.apply(effect);
             }
-            let Some(effect) = self.to_do.pop_front() else { return };
-            self.apply(effect);
+            let Some((ticket, next)) = self.store_queue.next() else { return };
+            self.go_on(ticket, next);
         }
     }
 

@@ -4,11 +4,11 @@
 //! |---|---|---|
 //! | on keys that are in memory | in the driver | |
 //! | on cold keys | reads beside the driver, then writes in it | later operations on their slot |
-//! | reads a range | beside the driver | nothing |
+//! | reads a range | beside the driver | changes of the watermark and the ring |
 //! | changes the rules for all keys | in the driver, after all earlier ones on keys | all later ones |
 //! | an ingest | beside the driver, after all earlier ones on keys | all later ones |
 //!
-//! So writes never run side by side, and each key sees its operations in the node's order.
+//! So writes never run side by side, and each key sees its operations in the node's order. Only votes overtake a new cluster state.
 
 use super::handle::Shared;
 use super::inbox::InboxItem;
@@ -23,6 +23,9 @@ use tokio::sync::Semaphore;
 /// The threads that may wait for cold keys or ingest, and those that may read ranges.
 const KEY_THREADS: u32 = 32;
 const RANGE_THREADS: u32 = 4;
+
+/// While this many operations wait with their values, the driver takes no messages.
+const MOST_WAITING: usize = 2048;
 
 enum Job {
     Operation(StoreOperation),
@@ -43,7 +46,13 @@ pub(super) struct StoreQueue {
     /// The operations whose keys are being read from the device.
     cold: HashMap<Ticket, Arc<StoreOperation>>,
     /// Their slots, each with the operations that wait for it.
-    slots: HashMap<u16, Vec<(Ticket, Job)>>,
+    slots: HashMap<u16, VecDeque<(Ticket, StoreOperation)>>,
+    /// The number of operations in `slots`.
+    held: usize,
+    /// The slot whose cold operation has just ended.
+    resumed: Option<u16>,
+    /// The number of unfinished reads of ranges.
+    ranges: usize,
     ingest: Option<Ticket>,
     key_threads: Arc<Semaphore>,
     range_threads: Arc<Semaphore>,
@@ -54,7 +63,18 @@ impl StoreQueue {
         let [key_threads, range_threads] =
             [KEY_THREADS, RANGE_THREADS].map(|threads| Arc::new(Semaphore::new(threads as usize)));
         let (waiting, cold, slots) = Default::default();
-        StoreQueue { shared, waiting, cold, slots, ingest: None, key_threads, range_threads }
+        StoreQueue {
+            shared,
+            waiting,
+            cold,
+            slots,
+            held: 0,
+            resumed: None,
+            ranges: 0,
+            ingest: None,
+            key_threads,
+            range_threads,
+        }
     }
 
     pub(super) fn push(&mut self, ticket: Ticket, operation: StoreOperation) {
@@ -74,12 +94,21 @@ impl StoreQueue {
         self.waiting.is_empty() && self.cold.is_empty() && self.ingest.is_none()
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.waiting.len() + self.cold.len() + self.held >= MOST_WAITING
+    }
+
     /// Begins waiting jobs, until one needs the driver or must wait longer.
     pub(super) fn next(&mut self) -> Option<(Ticket, Next)> {
+        if let Some(next) = self.next_of_resumed() {
+            return Some(next);
+        }
         loop {
-            let (_, job) = self.waiting.front()?;
-            if self.is_ingesting() || (!self.cold.is_empty() && job.concerns_all_keys()) {
-                return None;
+            let (_, job) = self.waiting.front().filter(|(_, job)| self.may_begin(job))?;
+            if matches!(job, Job::Operation(StoreOperation::KeepClusterState { .. }))
+                && let Some(vote) = self.take_vote()
+            {
+                return Some(vote);
             }
             match self.waiting.pop_front()? {
                 (ticket, Job::Ingest(copied)) => {
@@ -95,22 +124,64 @@ impl StoreQueue {
         }
     }
 
+    fn may_begin(&self, job: &Job) -> bool {
+        use StoreOperation::*;
+        match job {
+            _ if self.is_ingesting() => false,
+            // A page must not apply a new watermark to the records of an old snapshot.
+            Job::Operation(KeepClusterState { .. } | Settle { .. }) => {
+                self.cold.is_empty() && self.ranges == 0
+            }
+            Job::Operation(Adopt(_) | KeepLeft | PromiseAll(_) | Known { .. } | Clear { .. })
+            | Job::Ingest(_) => self.cold.is_empty(),
+            Job::Operation(_) => true,
+        }
+    }
+
+    /// The node admits votes of the old epoch while a cluster state waits. They must be stored before that epoch ends, cold or not.
+    fn take_vote(&mut self) -> Option<(Ticket, Next)> {
+        let at = self
+            .waiting
+            .iter()
+            .position(|(_, job)| matches!(job, Job::Operation(StoreOperation::Vote { .. })))?;
+        let (ticket, Job::Operation(vote)) = self.waiting.remove(at)? else { return None };
+        Some((ticket, Next::Execute(vote)))
+    }
+
+    fn next_of_resumed(&mut self) -> Option<(Ticket, Next)> {
+        let slot = self.resumed.take()?;
+        let Some((ticket, operation)) = self.slots.get_mut(&slot)?.pop_front() else {
+            self.slots.remove(&slot);
+            return None;
+        };
+        self.held -= 1;
+        let next = self.probe(slot, ticket, operation)?;
+        self.resumed = Some(slot);
+        Some((ticket, next))
+    }
+
     fn begin(&mut self, ticket: Ticket, operation: StoreOperation) -> Option<Next> {
         if reads_range(&operation) {
+            self.ranges += 1;
             self.beside(&self.range_threads, ticket, |store| Some(store.execute(operation).0));
             return None;
         }
         let Some(slot) = operation.slot() else { return Some(Next::Execute(operation)) };
         if let Some(behind) = self.slots.get_mut(&slot) {
-            behind.push((ticket, Job::Operation(operation)));
+            behind.push_back((ticket, operation));
+            self.held += 1;
             return None;
         }
+        self.probe(slot, ticket, operation)
+    }
+
+    fn probe(&mut self, slot: u16, ticket: Ticket, operation: StoreOperation) -> Option<Next> {
         match self.shared.store.probe(&operation) {
             Probe::Answered(outcome) => Some(Next::Report(outcome)),
             Probe::Warm => Some(Next::Execute(operation)),
             Probe::Cold => {
                 let operation = Arc::new(operation);
-                self.slots.insert(slot, Vec::new());
+                self.slots.entry(slot).or_default();
                 self.cold.insert(ticket, operation.clone());
                 self.beside(&self.key_threads, ticket, move |store| store.load(&operation));
                 None
@@ -118,12 +189,16 @@ impl StoreQueue {
         }
     }
 
-    /// Takes the result of work beside the driver. The driver must act on the answer before it calls [`next`](Self::next).
+    /// Takes the result of work beside the driver. The driver must act on the answer, and then on all that comes
+    /// [next](Self::next).
     pub(super) fn on_returned(&mut self, ticket: Ticket, outcome: Option<StoreOutcome>) -> Option<Next> {
-        self.ingest.take_if(|ingest| *ingest == ticket);
-        let Some(operation) = self.cold.remove(&ticket) else { return outcome.map(Next::Report) };
-        let behind = operation.slot().and_then(|slot| self.slots.remove(&slot));
-        behind.into_iter().flatten().rev().for_each(|job| self.waiting.push_front(job));
+        let Some(operation) = self.cold.remove(&ticket) else {
+            if self.ingest.take_if(|ingest| *ingest == ticket).is_none() {
+                self.ranges -= 1;
+            }
+            return outcome.map(Next::Report);
+        };
+        self.resumed = operation.slot();
         Some(outcome.map_or_else(|| Next::Execute(Arc::unwrap_or_clone(operation)), Next::Report))
     }
 
@@ -154,25 +229,6 @@ impl StoreQueue {
     }
 }
 
-impl Job {
-    fn concerns_all_keys(&self) -> bool {
-        use StoreOperation::*;
-        match self {
-            Job::Ingest(_) => true,
-            Job::Operation(operation) => matches!(
-                operation,
-                Adopt(_)
-                    | KeepClusterState { .. }
-                    | KeepLeft
-                    | Settle { .. }
-                    | PromiseAll(_)
-                    | Known { .. }
-                    | Clear { .. }
-            ),
-        }
-    }
-}
-
 fn reads_range(operation: &StoreOperation) -> bool {
     use StoreOperation::*;
     matches!(operation, Page { .. } | PageOf { .. } | Hints { .. } | ListKeys { .. })
@@ -185,7 +241,7 @@ mod tests {
     use super::*;
     use esker_cluster::causality::ConflictMode;
     use esker_cluster::ring::Token;
-    use esker_cluster::store::{Continuity, KeyspaceDefinition, KeyspaceId, StoreConfig};
+    use esker_cluster::store::{Continuity, KeyspaceDefinition, KeyspaceId, StoreConfig, Vote};
 
     /// A store in which the key `{a}cold` cannot be answered from memory, whatever the page cache has: its record is damaged.
     fn shared(dir: &std::path::Path) -> Arc<Shared> {
@@ -219,8 +275,13 @@ mod tests {
         let mut queue = StoreQueue::new(shared.clone());
         let read =
             |key: &str| StoreOperation::Read { keyspace: KeyspaceId(0), key: key.into(), bodies: true };
-        let operations =
-            [read("{a}cold"), read("{a}1"), read("b"), read("{a}2"), StoreOperation::KeepLeft, read("b")];
+        let state =
+            StoreOperation::KeepClusterState { bytes: Vec::new(), keyspaces: Vec::new(), gained: None };
+        let vote = StoreOperation::Vote {
+            keyspace: KeyspaceId(0),
+            vote: Vote::Prepare { ballot: None, keys: vec!["c".into()] },
+        };
+        let operations = [read("{a}cold"), read("{a}1"), read("b"), read("{a}2"), state, read("b"), vote];
         (0..).zip(operations).for_each(|(ticket, operation)| queue.push(Ticket(ticket), operation));
         let due = |queue: &mut StoreQueue| {
             Vec::from_iter(std::iter::from_fn(|| queue.next()).map(|(ticket, _)| ticket.0))
@@ -234,7 +295,7 @@ mod tests {
             panic!("the read has not returned")
         };
         assert!(matches!(queue.on_returned(Ticket(0), outcome), Some(Next::Report(StoreOutcome::Failed(_)))));
-        assert_eq!(due(&mut queue), [1, 3, 4, 5]);
+        assert_eq!(due(&mut queue), [1, 3, 6, 4, 5]);
         assert!(queue.is_empty());
     }
 }
