@@ -152,8 +152,10 @@ fn all_that_is_accepted_on_a_disk_that_others_have_filled_can_be_flushed() {
         let env = disk_of(DISK);
         let db = on(&env).open("/db").unwrap();
         db.put("k", "v").unwrap();
-        env.set_capacity(Some(env.used_space()));
+        let capacity = env.used_space();
+        env.set_capacity(Some(capacity));
         let accepted = (0..count).take_while(|&i| db.delete(noise(i, 200)).is_ok()).count();
+        assert!(env.used_space() <= capacity, "the simulated disk holds more than its size");
         assert!(accepted >= 20, "{accepted}");
         db.flush().unwrap_or_else(|error| panic!("after {accepted} deletes: {error}"));
     }

@@ -110,14 +110,6 @@ impl File {
         self.end > 0
     }
 
-    /// Appends, and reserves zeros after the end if there are none.
-    pub(super) fn append_with_room(&mut self, bytes: &[u8]) {
-        self.append(bytes);
-        if self.end == self.live.len() {
-            self.reserve(self.end, usize::MAX);
-        }
-    }
-
     /// Cuts the file at `len`, even if appended data lies after it.
     pub(super) fn take_back(&mut self, len: usize) {
         self.live.truncate(len);
@@ -492,6 +484,17 @@ impl Disk {
             return len;
         }
         self.free().map_or(len, |free| len.min(space + free))
+    }
+
+    /// Appends to a file, and reserves zeros after the end if there are none, as far as the disk has room.
+    pub(super) fn append_with_room(&mut self, id: Id, bytes: &[u8]) {
+        let file = self.file(id);
+        file.append(bytes);
+        let end = file.end;
+        if end == file.live.len() {
+            let room = self.room(id, 2 * SECTOR);
+            self.file(id).reserve(end, end + room);
+        }
     }
 
     /// How many of `len` bytes can be appended to a file.

@@ -63,9 +63,11 @@ impl WritableFile for SimFile {
         let (file, half) = (state.disk.file(self.id), &bytes[..bytes.len() / 2]);
         let makes_room = self.makes_room.load(Ordering::Relaxed);
         match fault {
-            None if makes_room => file.append_with_room(bytes),
+            None if makes_room => state.disk.append_with_room(self.id, bytes),
             // A process that dies while it copies into a map leaves a part of the record. A system call would leave all of it.
-            Some(Fault::Stop) if makes_room && file.has_records() => file.append_with_room(half),
+            Some(Fault::Stop) if makes_room && file.has_records() => {
+                state.disk.append_with_room(self.id, half)
+            }
             None | Some(Fault::Stop) => file.append(bytes),
             Some(Fault::NoSpace) => file.spill(half),
             Some(_) => file.append(half),
