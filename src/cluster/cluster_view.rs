@@ -188,6 +188,11 @@ impl ClusterView {
         self.is_reachable(node) && self.members.get(&node).is_some_and(|member| member.writable)
     }
 
+    /// Whether gossip has come from `node` itself, and not only about it.
+    pub(crate) fn has_heard_from(&self, node: NodeId) -> bool {
+        self.clear_digests.contains_key(&node)
+    }
+
     /// Whether all other members support clearing a keyspace in one step.
     pub(crate) fn all_support_clear(&self) -> bool {
         self.others().all(|node| self.clear_digests.get(&node).is_some_and(|said| said & SUPPORTS_CLEAR != 0))

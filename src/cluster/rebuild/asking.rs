@@ -66,6 +66,11 @@ impl Rebuild {
             }
             return None;
         }
+        if source.gained.is_none() && compares_with(node, view) && !view.has_heard_from(node) {
+            // Only its own gossip tells whether it runs 0.1.0.
+            source.is_held_back = true;
+            return None;
+        }
         if !self.is_of_gained && source.ask_for_promises(node, view, out) {
             return None;
         }
@@ -134,8 +139,8 @@ fn compares_with(node: NodeId, view: &ClusterView) -> bool {
         view.other_ring.is_none() && view.resize.is_none() && !view.is_copying && view.former_ring.is_none();
     is_steady
         && view.members.get(&view.me).is_some_and(|me| me.empty)
-        && view.is_in_step(node)
-        && view.members.get(&node).is_some_and(|member| member.ready && member.periods.is_some())
+        && view.is_readable(node)
+        && (view.members[&node].periods.is_some() || !view.has_heard_from(node))
 }
 
 impl SourceProgress {

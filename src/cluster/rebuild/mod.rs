@@ -77,7 +77,7 @@ struct SourceProgress {
     tickets_left: usize,
     /// The number of records in a page, while they are gathered.
     window: Window<COPIED_RECORDS, MOST_COPIED_RECORDS>,
-    /// Whether the next leaves are still to come from a nearer source.
+    /// Whether it waits for a nearer source to deliver the next leaves, or for its first gossip.
     is_held_back: bool,
     next_try: Duration,
     /// When the current page was requested, and [`Rebuild::served`] at that time.
