@@ -25,7 +25,7 @@ impl Db {
     /// let mut batch = esker::WriteBatch::new();
     /// batch.put("venus", "2").put("earth", "3").delete("pluto");
     /// db.ingest_batch(&batch)?;
-    /// assert_eq!(db.len()?, 2);
+    /// assert_eq!(db.range(..).count(), 2);
     /// assert!(db.ingest_batch(batch.put("earth", "again")).is_err());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
