@@ -1,7 +1,7 @@
 //! [`Window`]: how many records may be on their way to another node.
 //!
 //! A far node needs thousands to fill its link. On a near or a slow one, they would only form a queue in front of the clients'
-//! requests. So the window follows the delay, like that of TCP Vegas (Brakmo and Peterson, 1995). It doubles in each round trip
+//! requests. So the window follows the delay, like that of TCP Vegas. It doubles in each round trip
 //! while answers come nearly as fast as the fastest, and shrinks when they do not.
 
 use std::time::Duration;

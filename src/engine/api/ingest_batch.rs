@@ -9,8 +9,8 @@ use crate::fs::filename::FileName;
 use esker_table::{Fragments, Kind};
 
 impl Db {
-    /// Like [`write`](Db::write), but builds tables, as an [`ingest`](Keyspace::ingest) does. The pairs go to the disk once, and are
-    /// durable when this returns. That pays from about a megabyte on, because each call flushes the keyspaces of the batch.
+    /// Like [`write`](Db::write), but builds tables, as an [`ingest`](Keyspace::ingest) does. The pairs bypass the log, and are
+    /// durable when this returns. It suits large batches: each call flushes their keyspaces, and adds a run to each.
     ///
     /// The batch may have puts and deletes, in any order and for any keyspaces, but only one for each key. A [`Fold`](crate::Fold)
     /// sees them when compactions merge them with older entries.
