@@ -177,6 +177,12 @@ pub trait Fold: Send + Sync {
         false
     }
 
+    /// Return `true` to allow range deletes and [`drop_tables`](crate::Keyspace::drop_tables) in the keyspace. The fold does not see
+    /// the entries that they remove. The default is `false`.
+    fn allows_range_deletes(&self) -> bool {
+        false
+    }
+
     /// Returns whether to drop an entry that has reached the bottom of the LSM tree, where its key has no older version. Called
     /// for deletes too. The default drops deletes and keeps everything else.
     ///

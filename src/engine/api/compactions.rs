@@ -25,7 +25,7 @@ impl Keyspace {
     /// The drop [bypasses the log](crate#changes-that-bypass-the-log): it flushes the keyspace, and all earlier writes are durable before it is.
     ///
     /// # Errors
-    /// `Invalid` in a keyspace with a fold, and in a store with a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
+    /// `Invalid` if a fold does not [allow](crate::Fold::allows_range_deletes) it, and in a store with a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
     pub fn drop_tables(&self, range: impl KeyRange) -> Result<()> {
         self.check_open().and_then(|()| self.check_range_deletes())?;
         if self.handle.has_limit() {

@@ -30,6 +30,15 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn ingest_batch(&self, batch: &WriteBatch) -> Result<()> {
+        self.ingest_batch_with(batch, || {})
+    }
+
+    /// Like [`ingest_batch`](Db::ingest_batch), and calls `before_pause` once the tables are built. From then until this returns,
+    /// other writes may have to wait for several syncs. An event loop can hold its writes back meanwhile.
+    ///
+    /// # Errors
+    /// Those of [`ingest_batch`](Db::ingest_batch).
+    pub fn ingest_batch_with(&self, batch: &WriteBatch, before_pause: impl FnOnce()) -> Result<()> {
         let core = &**self.core();
         core.store.health.check_writable()?;
         if self.handle.has_limit() {
@@ -51,7 +60,12 @@ impl Db {
         core.committer
             .reservations
             .wait_for_keyspaces(|id| all.runs.iter().any(|run| run.keyspace.id == id))?;
-        all.add_last()
+        before_pause();
+        let keyspaces = Vec::from_iter(all.runs.iter().map(|run| run.keyspace.clone()));
+        all.add_last()?;
+        // A batch counts as a full memtable, so merges wait for those that follow it.
+        keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(true));
+        Ok(())
     }
 }
 

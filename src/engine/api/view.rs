@@ -7,6 +7,7 @@ use crate::memtable::MemtableCursor;
 use crate::read::ReadState;
 use esker_table::{Found, SeqNo};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A consistent view of a keyspace. Every entry is in exactly one live table or among the unflushed entries.
@@ -95,6 +96,21 @@ impl View {
     /// The live tables, each with the bytes that the keyspace's collector stored in it.
     pub fn tables(&self) -> &[TableInfo] {
         &self.tables
+    }
+
+    /// The ranges of the range deletes that the keyspace still keeps, in any order. Elsewhere, no range delete hides an entry of the
+    /// view.
+    ///
+    /// # Errors
+    /// `Io` or `Corruption` if a table cannot be read.
+    pub fn deleted_ranges(&self) -> Result<Vec<Range<Vec<u8>>>> {
+        let owned = |(start, end, _): (&[u8], &[u8], SeqNo)| start.to_vec()..end.to_vec();
+        let unflushed = self.state.memtables().flat_map(|memtable| memtable.range_deletes());
+        let mut ranges = Vec::from_iter(unflushed.filter(|(_, _, seqno)| *seqno <= self.seqno).map(owned));
+        for (_, slot) in self.state.slots().filter(|(_, slot)| slot.meta().range_tombstones > 0) {
+            ranges.extend(slot.fragments()?.into_iter().flat_map(|fragments| fragments.ranges()).map(owned));
+        }
+        Ok(ranges)
     }
 
     /// Every put and delete that is in no table yet. Range deletes are left out. Memtables come newest first, and each in the

@@ -110,7 +110,11 @@ impl Keyspace {
     }
 
     pub(crate) fn check_range_deletes(&self) -> Result<()> {
-        if self.state.options.fold.is_some() { Err(self.state.refuse_range_delete()) } else { Ok(()) }
+        if self.state.options.refuses_range_deletes() {
+            Err(self.state.refuse_range_delete())
+        } else {
+            Ok(())
+        }
     }
 
     /// The released form of `put` in a [scope](crate::scope).

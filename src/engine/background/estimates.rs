@@ -48,8 +48,8 @@ pub(super) fn estimate_idle(core: &Core) -> bool {
     for keyspace in core.all_keyspaces().iter().filter(|one| is_idle(core, one) && uses_estimates(one)) {
         let version = keyspace.version();
         // Ingested and attached tables have one version of each key, and are not opened for this alone.
-        let tables =
-            version.tables().filter(|table| table.min_seqno < table.max_seqno || !version.values.is_empty());
+        let wants_all = !version.values.is_empty() || keyspace.options.fold.is_some();
+        let tables = version.tables().filter(|table| wants_all || table.min_seqno < table.max_seqno);
         for meta in keyspace.estimates.missing(&version, tables) {
             keyspace.estimates.note(&meta, estimate(core, keyspace, &version, &meta));
             looked_at += 1;

@@ -98,7 +98,12 @@ impl World {
         }
         count("ingests", 1);
         self.commit(&taken, Path::Tables, |world| {
-            ok("ingest", call!(Db::ingest_batch(world.db()?, &batch))).map(Some)
+            let ingested = if taken.len() % 2 == 0 {
+                call!(Db::ingest_batch(world.db()?, &batch))
+            } else {
+                call!(Db::ingest_batch_with(world.db()?, &batch, std::thread::yield_now))
+            };
+            ok("ingest", ingested).map(Some)
         })
         .map(drop)
     }

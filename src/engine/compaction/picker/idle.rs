@@ -124,6 +124,8 @@ fn droppable(context: &PickContext<'_>, table: &FileMeta, is_oldest: bool) -> u6
     }
     let deletes = match &context.options.fold {
         _ if !is_oldest => 0,
+        // A snapshot has kept them. The collector's sums count what they cover.
+        Some(_) if table.range_tombstones > 0 => table.entries.max(1),
         // A fold may keep deletes.
         Some(_) => ended(context, table),
         None => table.deletes + table.range_tombstones,

@@ -601,7 +601,10 @@ fn similar(sizes: &[u64]) -> usize {
 /// Whether a merge at the bottom would do something that a move does not: drop deletes and expired entries, or
 /// apply a hook.
 fn must_rewrite_at_bottom(context: &PickContext<'_>, tables: &[Arc<FileMeta>]) -> bool {
+    // An ingested table has nothing to fold, and a collector tells when its entries can be dropped.
+    let needs_fold =
+        |table: &Arc<FileMeta>| table.seqno_override.is_none() || context.options.collector.is_none();
     context.options.filter.is_some()
-        || context.options.fold.is_some()
+        || (context.options.fold.is_some() && tables.iter().any(needs_fold))
         || tables.iter().any(|t| t.deletes > 0 || t.range_tombstones > 0 || context.has_expired(t))
 }
