@@ -6,6 +6,7 @@ use crate::causality::{Actor, Dot};
 use crate::id::NodeId;
 use crate::ring::{MAX_PARTITIONS, Token};
 use esker::{MAX_KEY_LEN, Slice};
+use std::ops::{Bound, Range};
 
 /// The label (`KeyspaceOptions::kind`) of the engine keyspaces that hold the data of a replicated keyspace.
 pub const REPLICATED_KIND: &str = "replicated";
@@ -72,6 +73,19 @@ pub(crate) fn leaf_of(storage_key: &[u8]) -> u16 {
 /// Returns the lowest storage key of a leaf.
 pub(crate) fn first_key(leaf: u32) -> [u8; 2] {
     (leaf as u16).to_be_bytes()
+}
+
+/// The storage keys of some leaves.
+pub(crate) fn keys_of(leaves: &Range<u32>) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
+    let first = |leaf| first_key(leaf).to_vec();
+    let end = if leaves.end < LEAVES { Bound::Excluded(first(leaves.end)) } else { Bound::Unbounded };
+    (Bound::Included(first(leaves.start)), end)
+}
+
+/// The leaves that a range of storage keys touches.
+pub(crate) fn leaves_of(keys: &Range<Vec<u8>>) -> Range<u32> {
+    let last = u32::from(leaf_of(&keys.end));
+    leaf_of(&keys.start).into()..last + u32::from(keys.end != first_key(last))
 }
 
 /// The token in a storage key.

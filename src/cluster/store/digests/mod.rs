@@ -35,9 +35,9 @@ pub(crate) use tree::{DigestChange, hash_of};
 pub use tree::{DigestRange, FANOUT, LAST_DEPTH, Parts};
 
 use crate::causality::{Ends, Period};
-use crate::store::engine::Engine;
+use crate::store::engine::{Engine, uncached};
 use crate::store::failure::Result;
-use crate::store::layout::leaf_of;
+use crate::store::layout::{keys_of, leaf_of, leaves_of};
 use crate::store::lock::locked;
 use crate::store::record::newest;
 use crate::store::watermark::Settlement;
@@ -74,7 +74,8 @@ impl RangeDigests {
         let digests = RangeDigests::default();
         digests.sums.settle(settlement.settled);
         digests.sums.merge_old(settlement.promised);
-        if !heads.view().is_ok_and(|view| digests.add_view(&view, ends)) || doubtful {
+        let add = |view| digests.add_view(&view, ends) && digests.void_removed(heads, &view).is_ok();
+        if !heads.view().is_ok_and(add) || doubtful {
             digests.count_all_again();
         }
         digests.files_agree.store(doubtful, Ordering::Relaxed);
@@ -98,6 +99,27 @@ impl RangeDigests {
             complete &= entry.value.is_some_and(|head| newest::each_dot(&head, add).is_ok());
         }
         complete
+    }
+
+    /// Tables count the records of removed leaves until compactions have dropped them, and then their range deletes. So the sums of
+    /// such leaves are void. Only those that have records again need a recount.
+    fn void_removed(&self, heads: &Keyspace, view: &View) -> esker::Result<()> {
+        for leaves in view.deleted_ranges()?.iter().map(leaves_of).filter(|leaves| !leaves.is_empty()) {
+            if heads.range_with(keys_of(&leaves), &uncached()).next().is_none() {
+                self.sums.empty(&leaves);
+            } else {
+                self.count_range_again(&(leaves.start as u16..=(leaves.end - 1) as u16));
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes that these leaves have no records any more. The caller must hold all stripes.
+    pub(crate) fn empty(&self, leaves: &Range<u32>) {
+        let Uncounted { chunks, counting } = &mut *locked(&self.uncounted);
+        // That recount still sees the records.
+        chunks.extend(*counting);
+        self.sums.empty(leaves);
     }
 
     /// Returns whether all digests are correct, that is, no recount is pending or running.

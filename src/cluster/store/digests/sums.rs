@@ -129,6 +129,13 @@ impl Sums {
         ending.by_period.values().for_each(|sums| sums.each(leaves.clone(), &mut visit));
     }
 
+    /// Sets all sums of these leaves to 0. Nobody may add to them meanwhile.
+    pub(super) fn empty(&self, leaves: &Range<u32>) {
+        for sums in read_locked(&self.ending).by_period.values().chain([&self.lasting]) {
+            sums.each(leaves.clone(), |leaf, sum| sums.add(leaf as u16, sum.wrapping_neg()));
+        }
+    }
+
     /// Returns a copy of the sums of the chunk that begins at the leaf `first`.
     pub(super) fn chunk(&self, first: u16) -> ChunkSums {
         let ending = read_locked(&self.ending);

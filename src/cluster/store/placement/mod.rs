@@ -19,6 +19,9 @@ use std::sync::{Arc, Mutex};
 
 const CLUSTER_KEY: &str = "cluster";
 
+/// How many ranges of leaves one step removes. Writes wait meanwhile.
+const REMOVED_RANGES: usize = 16;
+
 /// Keeps the cluster state, creates keyspaces, and empties the leaves that the store gains or gives up.
 pub(crate) struct Placement {
     engine: Engine,
@@ -147,19 +150,15 @@ impl Placement {
             if let Some(replicated) = keyspaces.get(&id) {
                 let heads = replicated.heads.name();
                 Removal { records: &self.records, replicated, leaves: before.others(heads, &leaves) }
-                    .run()?;
+                    .run(unlimited(Durability::Buffered))?;
                 now.by_heads.insert(heads.to_owned(), leaves);
             }
         }
         Ok(now)
     }
 
-    /// Runs one step of removing the records in `leaves`, starting at the storage key `from`. The last step removes their
-    /// separate values. Returns where to continue. Skips leaves that the store currently [gains](Gained). Call
+    /// Runs one step of removing the records in `leaves`, starting at the storage key `from`. Returns where to continue. Skips leaves that the store currently [gains](Gained). Call
     /// this only when no other node needs these records from this store.
-    ///
-    /// The digests of the leaves stay as they are. That does no harm: no other node compares these leaves, and the next opening
-    /// recomputes the digests.
     pub(crate) fn remove_leaves(
         &self,
         id: KeyspaceId,
@@ -169,8 +168,12 @@ impl Placement {
         let replicated = self.records.keyspaces.get(id)?;
         // Holding this lock prevents the store from gaining leaves during the removal.
         let _state = locked(&self.cluster_state);
-        let leaves = self.progress.watermark.gained().others(replicated.heads.name(), leaves);
-        let removal = Removal { records: &self.records, replicated: &replicated, leaves };
-        removal.step(from, no_stall(Durability::Buffered))
+        let mut leaves = self.progress.watermark.gained().others(replicated.heads.name(), leaves);
+        leaves.retain(|leaves| leaves.end > layout::leaf_of(from).into());
+        let next = leaves.get(REMOVED_RANGES).map(|next| layout::first_key(next.start).to_vec());
+        leaves.truncate(REMOVED_RANGES);
+        Removal { records: &self.records, replicated: &replicated, leaves }
+            .run(no_stall(Durability::Buffered))?;
+        Ok(next)
     }
 }

@@ -22,7 +22,7 @@ pub(crate) const CLEARED: &[u8] = b"cleared";
 pub(crate) const UNTIDY: &[u8] = b"untidy";
 
 /// A marker key in `NAME.bodies`. It exists while the digests stored in tables may be wrong. They become wrong when records are
-/// removed instead of overwritten: by a clear, by healing, with a damaged table, or because their partition moves.
+/// removed instead of overwritten: by a clear, by healing, or with a damaged table.
 pub(crate) const DELETED: &[u8] = b"deleted";
 
 /// The keys in `NAME.bodies` that do not belong to a value.

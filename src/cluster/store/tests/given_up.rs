@@ -1,5 +1,6 @@
 //! Partitions that moved to other nodes leave nothing behind.
 
+use super::digests::{counted, digests};
 use super::*;
 use crate::ring::Token;
 
@@ -30,6 +31,7 @@ fn only_the_keys_of_the_given_leaves_are_removed() {
     }
     // `causal.bodies` also holds marker keys that belong to no value. The marker `deleted` sorts into one of the removed ranges,
     // and must survive.
+    store.records.keyspaces.get(CAUSAL).unwrap().distrust_files().unwrap();
     let gone = [10..20_000, 25_000..30_000, 40_000..LEAVES];
     let is_gone = |key: &str| gone.iter().any(|span| span.contains(&leaf(key)));
     remove(&store, &gone);
@@ -46,4 +48,38 @@ fn only_the_keys_of_the_given_leaves_are_removed() {
     check(&store);
     drop(store);
     check(&open(&env, 2));
+}
+
+#[test]
+fn the_digests_are_right_at_each_start_and_only_refilled_leaves_are_counted() {
+    let gone = Vec::from_iter((0..64).map(|part| part * 1024 + 512..(part + 1) * 1024));
+    for (stage, refills) in (0..3).flat_map(|stage| [(stage, false), (stage, true)]) {
+        let env = SimEnv::new();
+        let store = open(&env, 1);
+        let heads = store.db().keyspace("causal.heads").unwrap();
+        let write =
+            |keys| (0..keys).for_each(|n| drop(create_version(&store, &format!("k{n}"), put("v"), None)));
+        write(400);
+        heads.flush().unwrap();
+        write(200);
+        remove(&store, &gone);
+        let left = (0..400).filter(|n| leaf(&format!("k{n}")) % 1024 < 512).count();
+        assert_eq!(heads.range(..).count(), left);
+        write(if refills { 100 } else { 0 });
+        let expected = Some(counted(&store));
+        assert_eq!(digests(&store), expected);
+        match stage {
+            0 => {}
+            1 => heads.flush().unwrap(),
+            _ => heads.compact_all().unwrap(),
+        }
+        store.close().unwrap();
+        drop((heads, store));
+        let store = open(&env, 2);
+        if refills && stage < 2 {
+            assert_eq!(digests(&store), None);
+            while !store.records.recount(CAUSAL, None).unwrap() {}
+        }
+        assert_eq!(digests(&store), expected, "stage {stage}");
+    }
 }

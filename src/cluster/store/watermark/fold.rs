@@ -55,6 +55,10 @@ impl Fold for PrevFold {
         true
     }
 
+    fn allows_range_deletes(&self) -> bool {
+        true
+    }
+
     fn drop_at_bottom(&self, storage_key: &[u8], record: Option<&[u8]>) -> bool {
         let Some(record) = record else { return true };
         if self.watermark.counter_of(&self.heads, storage_key) == 0 {
