@@ -341,10 +341,6 @@ impl KeyspaceOptions {
             && !matches!(self.compaction, CompactionStrategy::Fifo { .. })
     }
 
-    pub(crate) fn refuses_range_deletes(&self) -> bool {
-        self.fold.as_ref().is_some_and(|fold| !fold.allows_range_deletes())
-    }
-
     /// Creates options with nothing set. A new keyspace gets the defaults, and an existing one does not change.
     pub fn new() -> KeyspaceOptions {
         KeyspaceOptions::default()

@@ -86,7 +86,7 @@ impl Spilled {
             let part = self.part(core, op.keyspace)?;
             part.run.note(&op);
             match op.range_end() {
-                Some(_) if part.run.keyspace.options.refuses_range_deletes() => {
+                Some(_) if part.run.keyspace.refuses_range_deletes() => {
                     return Err(part.run.keyspace.refuse_range_delete());
                 }
                 Some(end) => part.range_deletes.push((op.key.to_vec(), end.to_vec(), next.count.into())),

@@ -78,8 +78,8 @@ impl Keyspace {
     /// keyspace: a series of 0xff bytes.
     ///
     /// # Errors
-    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`crate::Fold`], because the fold would not see
-    /// the deleted entries.
+    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`crate::Fold`], unless the fold
+    /// [allows](crate::Fold::allows_range_deletes) it.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -110,7 +110,7 @@ impl Keyspace {
     }
 
     pub(crate) fn check_range_deletes(&self) -> Result<()> {
-        if self.state.options.refuses_range_deletes() {
+        if self.state.refuses_range_deletes() {
             Err(self.state.refuse_range_delete())
         } else {
             Ok(())

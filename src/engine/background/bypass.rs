@@ -10,7 +10,7 @@
 //! | feeds, also in a reader | reporting the change when they pass its number |
 //! | a repair | taking no entry from the log that is older than the change |
 
-use super::flush::flush_keyspace;
+use super::flush::{flush_in_passing, flush_keyspace};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
@@ -35,7 +35,7 @@ impl<'a> Bypass<'a> {
     pub(crate) fn begin(core: &'a Core, keyspaces: &'a [Arc<KeyspaceState>]) -> Result<Bypass<'a>> {
         let flush = || {
             for keyspace in keyspaces.iter().filter(|keyspace| !keyspace.is_dropped()) {
-                flush_keyspace(core, keyspace)?;
+                flush_in_passing(core, std::slice::from_ref(keyspace))?;
             }
             flush_unlogged_writes(core)
         };

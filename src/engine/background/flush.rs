@@ -114,6 +114,15 @@ pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Resu
 
 /// The same for several keyspaces, which share their syncs.
 pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
+    flush_in_passing(core, keyspaces)?;
+    // Not earlier: the merge of L0 would begin without the last run, and that run would cost a second merge.
+    keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(false));
+    core.committer.workers.wake_for(Duty::Compaction);
+    Ok(())
+}
+
+/// The same, but merges do not take it for the end of the writes.
+pub(super) fn flush_in_passing(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
     core.store.health.check_writable()?;
     for keyspace in keyspaces {
         core.committer.seal(keyspace.id);
@@ -123,9 +132,6 @@ pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> 
         let due: Vec<_> = some.iter().map(|one| one.sealed().last().map(|last| last.seqno)).collect();
         while flush_together(core, some)? && some.iter().zip(&due).any(|(one, &due)| has_due(one, due)) {}
     }
-    // Not earlier: the merge of L0 would begin without the last run, and that run would cost a second merge.
-    keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(false));
-    core.committer.workers.wake_for(Duty::Compaction);
     Ok(())
 }
 

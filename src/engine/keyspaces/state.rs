@@ -274,6 +274,10 @@ impl KeyspaceState {
         self.last_unlogged.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn refuses_range_deletes(&self) -> bool {
+        self.options.fold.as_ref().is_some_and(|fold| !fold.allows_range_deletes())
+    }
+
     /// The error for a range delete in a keyspace with a fold.
     pub(crate) fn refuse_range_delete(&self) -> Error {
         Error::invalid(

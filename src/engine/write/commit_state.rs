@@ -295,7 +295,7 @@ impl CommitState {
     /// Each range delete is checked separately, because it is not known how many entries several ranges cover together.
     fn check_range_delete(&self, op: &Op<'_>) -> Result<(), NotReady> {
         let Some(active) = self.active.get(&op.keyspace) else { return Ok(()) };
-        if active.keyspace.options.refuses_range_deletes() {
+        if active.keyspace.refuses_range_deletes() {
             return Err(NotReady::Refused(active.keyspace.refuse_range_delete()));
         }
         if active.mem.entries() > COVERED_ENTRIES
