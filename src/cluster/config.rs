@@ -51,9 +51,8 @@ pub struct NodeConfig {
     /// How long the remaining replicas may take to acknowledge a write after the client has its answer. A replica that takes
     /// longer gets a hint. Default 1 s.
     pub hint_after: Duration,
-    /// How much this node slows down copying data from other nodes while it serves clients. After each page of records, it pauses
-    /// this many times as long as the page took. If n copies load the same serving node, each pause is n times as long.
-    /// With 0, the node copies at full speed. Default 2.
+    /// How far this node may slow down copying data from other nodes, while any member answers its clients later than before: to 16 MB
+    /// a second, divided by this number. With 0, the node copies at full speed. Default 2.
     pub copy_pause: u32,
     /// About how many bytes of copied records this node gathers, to store them as tables. With more than 0, the driver must call
     /// [`Node::take_copied`](crate::Node::take_copied). With 0, each record takes a store operation. Default 0.

@@ -37,6 +37,11 @@ impl<const LEAST: usize, const MOST: usize> Window<LEAST, MOST> {
         Window { assumed_bytes: MOST_BYTES, ..Window::default() }
     }
 
+    /// The shortest round trip so far, or 0.
+    pub(crate) fn fastest(&self) -> Duration {
+        self.fastest.unwrap_or_default()
+    }
+
     pub(crate) fn note_record(&mut self, bytes: usize) {
         let faded = self.record_bytes.map_or(0, |recent| recent - recent / FADING);
         self.record_bytes = Some(bytes.max(faded));

@@ -166,7 +166,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",
-        "latency slow_nodes task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan \
+        "client_latency latency slow_nodes task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan \
          write",
     ),
     ("src/cluster/coordinator/linearizable", "round < early proposal read"),
@@ -186,7 +186,7 @@ const FLOORS: &[(&str, &str)] = &[
         "limits version < fields malformed < causal checksum consensus refusal < cluster request < body < \
          frame",
     ),
-    ("src/cluster/rebuild", "damage ending known pace promises share storing < asking"),
+    ("src/cluster/rebuild", "damage ending gathered known pace promises share throttle < storing < asking"),
     ("src/cluster/replica", "pending < clear < questions"),
     ("src/cluster/request", "level < request < session"),
     (
@@ -207,7 +207,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/store/identity", "directory_info left marks < author"),
     ("src/cluster/store/digests", "tree < collector key_list sums < recount"),
     ("src/cluster/store/replicated", "cleared options survey < key_count pages registry size"),
-    ("src/cluster/store/keys", "batch < stripes"),
+    ("src/cluster/store/keys", "batch < ingest stripes"),
     ("src/cluster/store/hints", "hint_record < usage"),
     ("src/cluster/store/damage", "gaps healing < mending"),
     (
@@ -309,7 +309,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/demo", "client narrator processes < embedded load < scenario"),
     (
         "src/server/node",
-        "identity notices responders traffic view < clock inbox < handle < pending_commits store_queue transport < driver",
+        "identity notices responders traffic view < clock inbox < handle < beside pending_commits transport < upkeep < store_queue < driver",
     ),
     ("src/server/rpc", "convert limits peer < client"),
     ("src/server/runtime", "cache continuous_backup descriptors listener signals store_watch users_watch"),

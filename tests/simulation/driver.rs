@@ -242,10 +242,10 @@ impl World {
     pub(crate) fn ingest(&mut self, machine: MachineId, life: u64, ticket: Ticket, copied: &CopiedRecords) {
         let process = self.machines[machine].process.as_ref().filter(|_| self.machines[machine].life == life);
         let Some(store) = process.map(|process| process.store.clone()) else { return };
-        let outcome = store.ingest(copied.clone());
+        let outcome = store.ingest(copied.clone(), || {});
         self.trace.note(self.now, || format!("{machine} ingests {ticket:?} {}: {outcome:?}", short(copied)));
         if matches!(outcome, StoreOutcome::Done) && !self.plan.is_linearizable() {
-            for Record { key, set } in &copied.records {
+            for Record { key, set } in copied.pages.iter().flatten() {
                 let read =
                     StoreOperation::Read { keyspace: copied.keyspace, key: key.clone(), bodies: false };
                 // The store skips the keys that it cannot read.

@@ -28,6 +28,9 @@ const LEAST_LEAVES: usize = 16;
 /// A thorough comparison asks for this many keys although the other side has not listed them. Such a side has no write to give, but
 /// in rare cases a clock that covers the key. If more keys are missing, it has simply been away.
 const UNLISTED_KEYS: usize = 256;
+/// The remaining leaves are copied whole once this store has lacked so many keys, if those are 1/`DENSE` of the listed ones.
+const MANY_KEYS: usize = 1024;
+const DENSE: usize = 8;
 /// A comparison fails if it makes no progress for this long.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -43,6 +46,16 @@ pub(super) enum Progress {
     Done,
     /// The comparison has failed: one of the two nodes cannot continue, or refused a key.
     Failed,
+}
+
+/// Leaves that differ so much that a copy of all their records is cheaper than an exchange of keys.
+#[derive(Debug)]
+pub(crate) struct WantedCopy {
+    pub(crate) peer: NodeId,
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) leaves: Vec<Range<u32>>,
+    /// The epoch in which both stored them.
+    pub(crate) epoch: u64,
 }
 
 /// A request that was sent both to this node's store and to the other node, with the answers received so far.
@@ -111,6 +124,10 @@ pub(super) struct Comparison {
     is_thorough: bool,
     /// The number of differing keys that only one side has listed.
     unlisted: usize,
+    /// The number of keys that the other side has listed, and of those in which it has the newer write.
+    listed: usize,
+    lacking: usize,
+    epoch: u64,
     progress_at: Duration,
 }
 
@@ -144,6 +161,9 @@ impl Comparison {
             transfers: Transfers::new(peer, keyspace, view.watermark),
             is_thorough,
             unlisted: 0,
+            listed: 0,
+            lacking: 0,
+            epoch: view.epoch,
             progress_at: out.now.monotonic,
         })
     }
@@ -166,6 +186,16 @@ impl Comparison {
     /// Returns the examined leaves in which only writes with counters above `watermark` differed.
     pub(super) fn equal_up_to(&self, watermark: u64) -> impl Iterator<Item = u16> + '_ {
         self.oldest.iter().filter(move |(_, oldest)| **oldest > watermark).map(|(leaf, _)| *leaf)
+    }
+
+    /// The leaves that are left to examine, if this store probably lacks many of their keys.
+    pub(super) fn wanted_copy(&self) -> Option<WantedCopy> {
+        let has_most_ahead = 2 * self.leaves.len() > self.oldest.len();
+        (self.lacking >= MANY_KEYS && self.lacking * DENSE >= self.listed && has_most_ahead).then(|| {
+            let rows = self.leaves.chunk_by(|a, b| a + 1 == *b);
+            let leaves = rows.map(|row| row[0].into()..u32::from(row[0]) + row.len() as u32).collect();
+            WantedCopy { peer: self.peer, keyspace: self.keyspace, leaves, epoch: self.epoch }
+        })
     }
 
     pub(super) fn is_stuck(&self, view: &ClusterView, now: Duration) -> bool {
@@ -298,6 +328,7 @@ impl Comparison {
             keys.map(|key| (key.token, *key)).collect_tree()
         };
         let (mine, theirs) = (listed(mine), listed(theirs));
+        self.listed += theirs.len();
         for token in mine.keys().chain(theirs.keys().filter(|token| !mine.contains_key(token))) {
             let (mine, theirs) = (mine.get(token), theirs.get(token));
             if mine == theirs {
@@ -315,6 +346,7 @@ impl Comparison {
             // The side with the newest write usually has all writes of the key. So that side receives the key only in a thorough
             // comparison.
             let (mine, theirs) = (newest(mine), newest(theirs));
+            self.lacking += usize::from(theirs > mine);
             if mine >= theirs || is_thorough {
                 self.transfers.add(Transfer::send(*token));
             }

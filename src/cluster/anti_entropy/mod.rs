@@ -44,7 +44,7 @@ use crate::replica::DamagedRecord;
 use crate::ring::Token;
 use crate::store::{Gaps, KeyspaceId, StoreOperation, StoreOutcome};
 use crate::tree::CollectTree;
-use comparison::{Comparison, Progress};
+use comparison::{Comparison, Progress, WantedCopy};
 use given_up::GivenUp;
 use inquiries::Inquiries;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -154,6 +154,10 @@ pub(crate) struct AntiEntropy {
     /// list replicas for which hints did not fit in an earlier run.
     has_forgotten: bool,
     counters: AntiEntropyCounters,
+    /// A copy that the node should begin.
+    pub(crate) wanted_copy: Option<WantedCopy>,
+    /// The replicas and keyspaces that were copied since their last finished comparison. A second copy would not help either.
+    copied: BTreeSet<(NodeId, KeyspaceId)>,
     given_up: GivenUp,
     pub(crate) inquiries: Inquiries,
     /// The period to verify next, and its watermark: the highest counter of a write from before the period.
@@ -172,6 +176,11 @@ impl AntiEntropy {
     /// Returns the counters of anti-entropy's work since the node started.
     pub(crate) fn counters(&self) -> AntiEntropyCounters {
         self.counters
+    }
+
+    /// Counts the records of a copy that it has asked for.
+    pub(crate) fn count_fetched(&mut self, records: u64) {
+        self.counters.fetched += records;
     }
 
     /// The time of the oldest tombstone or expired value that a replica may lack: when it was written, or when it expired. In
@@ -256,7 +265,7 @@ impl AntiEntropy {
         }
         self.failed |=
             self.comparison.take_if(|comparison| comparison.is_stuck(view, out.now.monotonic)).is_some();
-        if self.comparison.is_some() {
+        if self.comparison.is_some() || self.wanted_copy.is_some() {
             return;
         }
         if !self.in_round {
@@ -367,6 +376,18 @@ impl AntiEntropy {
                 };
                 self.examined |= !leaves.is_empty();
                 comparison.examine(leaves, view, out)
+            }
+            Progress::Waiting if !self.copied.contains(&subject) => match comparison.wanted_copy() {
+                Some(wanted) => {
+                    self.wanted_copy = Some(wanted);
+                    self.copied.insert(subject);
+                    Progress::Failed
+                }
+                None => Progress::Waiting,
+            },
+            Progress::Done => {
+                self.copied.remove(&subject);
+                Progress::Done
             }
             other => other,
         };

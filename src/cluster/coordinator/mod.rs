@@ -19,6 +19,7 @@
 
 mod catch_up;
 mod clear;
+mod client_latency;
 mod coverage;
 mod forward;
 mod heal;
@@ -47,6 +48,7 @@ use crate::replica::{DamagedRecord, Replica};
 use crate::request::{Operation, Rejection, Request, Response};
 use crate::store::{Change, Page, StoreFailure, StoreOutcome, counted_pair_bytes};
 use clear::ClearTask;
+use client_latency::ClientLatency;
 use heal::HealTask;
 use proposer::EarlyPromises;
 use read::ReadTask;
@@ -119,6 +121,7 @@ pub(crate) struct Coordinator {
     /// Unreadable records that are being healed, by their task.
     healing: BTreeMap<TaskId, DamagedRecord>,
     shared: Shared,
+    pub(crate) client_latency: ClientLatency,
 }
 
 /// A task, who still waits for its answer, and the time at which its timer is due.
@@ -126,6 +129,7 @@ pub(crate) struct Coordinator {
 struct ScheduledTask {
     task: Box<dyn Task>,
     requester: Option<Requester>,
+    began_at: Duration,
     wake_at: Duration,
 }
 
@@ -194,7 +198,7 @@ impl Coordinator {
         let (id, mut requester) = (TaskId(self.last_task), Some(requester));
         let mut env = node_env.of_task(id, &mut requester, &mut self.shared);
         match begin(request, &mut env) {
-            Ok(task) => self.insert_task(id, task, requester),
+            Ok(task) => self.insert_task(id, task, requester, node_env.out.now.monotonic),
             Err(rejection) => env.respond(Response::Rejected(rejection)),
         }
         self.wake_proposals(node_env);
@@ -222,16 +226,22 @@ impl Coordinator {
             let begun = HealTask::begin(&damaged, &mut node_env.of_task(id, &mut None, &mut self.shared));
             if let Some(task) = begun {
                 self.healing.insert(id, damaged);
-                self.insert_task(id, Box::new(task), None);
+                self.insert_task(id, Box::new(task), None, node_env.out.now.monotonic);
             }
         }
     }
 
     /// Keeps a task until its next answer or timer.
-    fn insert_task(&mut self, id: TaskId, task: Box<dyn Task>, requester: Option<Requester>) {
+    fn insert_task(
+        &mut self,
+        id: TaskId,
+        task: Box<dyn Task>,
+        requester: Option<Requester>,
+        began_at: Duration,
+    ) {
         let wake_at = task.next_timer();
         self.timers.insert((wake_at, id));
-        self.tasks.insert(id, ScheduledTask { task, requester, wake_at });
+        self.tasks.insert(id, ScheduledTask { task, requester, began_at, wake_at });
     }
 
     /// Passes a reply to its task.
@@ -253,8 +263,14 @@ impl Coordinator {
         node_env: &mut NodeEnv<'_, '_>,
         step: impl FnOnce(&mut dyn Task, &mut TaskEnv<'_, '_>) -> Progress,
     ) {
-        let Some(ScheduledTask { task, requester, wake_at }) = self.tasks.get_mut(&id) else { return };
+        let Some(ScheduledTask { task, requester, began_at, wake_at }) = self.tasks.get_mut(&id) else {
+            return;
+        };
+        let client_waits = requester.as_ref().is_some_and(Requester::is_client);
         let progress = step(&mut **task, &mut node_env.of_task(id, requester, &mut self.shared));
+        if client_waits && requester.is_none() {
+            self.client_latency.record(node_env.out.now.monotonic.saturating_sub(*began_at));
+        }
         let is_done = matches!(progress, Progress::Done);
         if let Progress::ReplacedBy(other) = progress {
             *task = other;

@@ -4,11 +4,13 @@
 //! leaves or a keyspace gets more copies. Each node measures its own progress, and gossip tells the others.
 
 use super::cluster::Cluster;
+use crate::anti_entropy::AntiEntropy;
 use crate::config::protected;
 use crate::event::Notice;
+use crate::id::NodeId;
 use crate::membership::CopyProgress;
 use crate::outbox::Outbox;
-use crate::rebuild::{Obstacle, Pace, Rebuild};
+use crate::rebuild::{Clients, Obstacle, Pace, Rebuild};
 use crate::replica::Replica;
 use crate::state::Reshaping;
 use std::time::Duration;
@@ -22,6 +24,9 @@ pub(super) struct Copying {
     pub(super) rebuild: Option<Rebuild>,
     /// The departure or resize for which this node has finished copying the data that it gains.
     pub(super) has_copied: Option<Reshaping>,
+    /// The source and the epoch, if the copy only repairs a large difference.
+    repair: Option<(NodeId, u64)>,
+    pub(super) clients: Clients,
     pace: Pace,
     measure_at: Duration,
     /// The last measurement. `None` if the node copies nothing.
@@ -42,6 +47,7 @@ impl Copying {
         if replica.ready || view.ring.is_none() || view.address_mismatch {
             return false;
         }
+        self.repair = None;
         self.rebuild.take_if(|rebuild| rebuild.is_of_gained() || rebuild.needs_other_sources(view));
         let joins = view.joining == Some(view.me);
         if joins && self.rebuild.is_none() && !view.is_agreed {
@@ -57,7 +63,7 @@ impl Copying {
                 None => Rebuild::begin(view),
             }
         });
-        rebuild.tick(replica.served, &cluster.config, view, out);
+        rebuild.tick(self.clients, &cluster.config, view, out);
         let is_copied = joins && !protected!(cluster.config, CopyBeforeJoin);
         if (is_copied || rebuild.check_done(view, out.now.monotonic))
             && cluster.state().is_some_and(|state| rebuild.check_damage(state, view))
@@ -70,8 +76,50 @@ impl Copying {
         self.rebuild.is_none()
     }
 
+    /// Whether a copy repairs a large difference. Anti-entropy rests meanwhile.
+    pub(super) fn repairs(&self) -> bool {
+        self.repair.is_some()
+    }
+
+    /// Copies the leaves in which anti-entropy has found many keys missing. Any trouble ends the copy, and leaves the rest to
+    /// anti-entropy.
+    pub(super) fn tick_repair(
+        &mut self,
+        cluster: &Cluster,
+        replica: &Replica,
+        anti_entropy: &mut AntiEntropy,
+        out: &mut Outbox<'_>,
+    ) {
+        let view = &cluster.view;
+        let may_run = replica.answers_reads() && view.copied_change().is_none() && !view.address_mismatch;
+        if let Some(wanted) = anti_entropy.wanted_copy.take().filter(|_| may_run && self.rebuild.is_none()) {
+            out.notice(Notice::Info(format!(
+                "this node lacks many keys of the member {}, and copies them",
+                wanted.peer
+            )));
+            self.repair = Some((wanted.peer, wanted.epoch));
+            self.rebuild = Some(Rebuild::of_differing(wanted.peer, wanted.keyspace, wanted.leaves));
+        }
+        let (Some((peer, epoch)), Some(rebuild)) = (self.repair, &mut self.rebuild) else { return };
+        let goes_on = may_run
+            && epoch == view.epoch
+            && view.is_readable(peer)
+            && view.is_in_step(peer)
+            && !rebuild.has_failed;
+        if goes_on {
+            rebuild.tick(self.clients, &cluster.config, view, out);
+        }
+        if !goes_on || rebuild.has_read_all() {
+            anti_entropy.count_fetched(rebuild.records());
+            (self.repair, self.rebuild) = (None, None);
+        }
+    }
+
     /// Copies the partitions that this node gains.
     pub(super) fn tick_gained(&mut self, cluster: &Cluster, replica: &Replica, out: &mut Outbox<'_>) {
+        if self.repairs() {
+            return;
+        }
         let view = &cluster.view;
         let change = view.copied_change();
         if change != self.has_copied {
@@ -91,7 +139,7 @@ impl Copying {
         }
         let Some(state) = cluster.state() else { return };
         let rebuild = self.rebuild.get_or_insert_with(|| Rebuild::of_gained(state, view));
-        rebuild.tick(replica.served, &cluster.config, view, out);
+        rebuild.tick(self.clients, &cluster.config, view, out);
         if rebuild.has_read_all() && rebuild.check_damage(state, view) {
             let records = rebuild.records();
             let why = match change {

@@ -4,6 +4,7 @@
 use super::cluster::Cluster;
 use super::copying::Copying;
 use super::journals::JournalSweep;
+use super::peers::DELAYED;
 use crate::anti_entropy::AntiEntropy;
 use crate::cluster_view::{ClusterView, SUPPORTS_CLEAR};
 use crate::component::{Component, component_of};
@@ -15,10 +16,12 @@ use crate::id::{Address, NodeId};
 use crate::membership::Gossip;
 use crate::message::{Message, Refusal};
 use crate::outbox::Outbox;
+use crate::rebuild::Clients;
 use crate::replica::{DamagedRecord, Replica};
 use crate::request::Response;
 use crate::settling::Settling;
 use crate::store::{HintKey, StoreOutcome};
+use std::time::Duration;
 
 /// The parts that work on records.
 #[derive(Debug, Default)]
@@ -105,10 +108,21 @@ impl Data {
             if self.settling.tick_clocks(&mut cluster.clocks, view, out) {
                 self.settling.tick(cluster.reached_millis(), config, &mut self.anti_entropy, view, out);
             }
-            if self.compares(cluster) {
+            if self.compares(cluster) && !self.copying.repairs() {
                 self.anti_entropy.tick(view, out);
             }
         }
+    }
+
+    /// Finds out whether a copy delays the clients of any member.
+    pub(super) fn watch_clients(&mut self, Cluster { view, peers, .. }: &Cluster, now: Duration) {
+        let others = || view.others().filter(|node| peers.is_alive(*node));
+        let copies = |node| peers.note(node).is_some_and(|note| note.copying.is_some());
+        let latency = &mut self.coordinator.client_latency;
+        latency.tick(self.copying.rebuild.is_some() || others().any(copies), now);
+        let are_delayed = latency.is_raised
+            || others().filter_map(|node| peers.traits(node)).any(|traits| traits & DELAYED != 0);
+        self.copying.clients = Clients { served: self.replica.served, are_delayed };
     }
 
     pub(super) fn on_connection_lost(&mut self, address: &Address, cluster: &Cluster, out: &mut Outbox<'_>) {
@@ -143,7 +157,7 @@ impl Data {
                 }
             }
             (Some(Component::Rebuild), Message::PageAnswer { question, ready, result }, Some(rebuild)) => {
-                rebuild.on_page(question, ready, result, out);
+                rebuild.on_page(question, ready, result, out.now.monotonic);
             }
             (_, Message::Promised { question, ballot }, Some(rebuild)) => {
                 rebuild.on_promised(question, ballot, out)

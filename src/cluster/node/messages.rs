@@ -3,7 +3,7 @@
 use super::Node;
 use super::address::{is_fenced, on_moved_member};
 use super::cluster::Cluster;
-use super::peers::{AWAITS_LOSS, DECIDED, MENDS};
+use super::peers::{AWAITS_LOSS, DECIDED, DELAYED, MENDS, traits_of_rate};
 use super::report::join_delay_text;
 use super::strangers::send_notice;
 use crate::config::protected;
@@ -129,7 +129,9 @@ impl Node {
                 if let Message::ListKeys { keyspace, leaves, .. } = &message {
                     data.anti_entropy.examined_by(from, *keyspace, leaves);
                 }
-                data.replica.compare(reply_to, from, message, &cluster.view, out);
+                // The other replica would send key by key what is being copied.
+                let refusal = data.copying.repairs().then_some(Refusal::Overloaded);
+                data.replica.compare(reply_to, from, message, refusal, &cluster.view, out);
             }
             Message::ReadAnswer { .. }
             | Message::WriteAnswer { .. }
@@ -275,8 +277,15 @@ impl Node {
         list.update_me(|mine| *mine = status);
         list.tell(note);
         let decided = if cluster.formation.undecided().is_empty() { DECIDED } else { 0 };
+        let delayed = if data.coordinator.client_latency.is_raised { DELAYED } else { 0 };
+        let rate = data.copying.rebuild.as_ref().map_or(0, |rebuild| traits_of_rate(rebuild.rate()));
         list.tell_traits(
-            cluster.peers.drivers_traits | MENDS | decided | if awaits_loss { AWAITS_LOSS } else { 0 },
+            cluster.peers.drivers_traits
+                | MENDS
+                | delayed
+                | rate
+                | decided
+                | if awaits_loss { AWAITS_LOSS } else { 0 },
         );
         let mut gossip = Vec::new();
         let changes = list.tick(now.monotonic, cluster.clocks.walls.own_millis, &mut gossip);

@@ -286,7 +286,7 @@ impl Node {
                         .copying
                         .rebuild
                         .as_ref()
-                        .is_some_and(|rebuild| rebuild.is_within_page(*ticket))
+                        .is_some_and(|rebuild| rebuild.is_within_load(*ticket))
             }
             _ => false,
         }
@@ -320,7 +320,8 @@ impl Node {
             data.journals.as_ref().and_then(|sweep| sweep.next_timer()),
             (!data.replica.identity_verified).then_some(identity.verify_until),
             data.replica.has_steps().then_some(at),
-            (!self.departure.stops && data.compares(cluster)).then(|| data.anti_entropy.next_timer()),
+            (!self.departure.stops && data.compares(cluster) && !data.copying.repairs())
+                .then(|| data.anti_entropy.next_timer()),
         ];
         let wake = timers.into_iter().flatten().fold(latest, Duration::min).max(at);
         // A timer may stay due after it was handled. Pause briefly, to avoid a busy loop.
@@ -361,9 +362,11 @@ impl Node {
         let known = cluster.state().map_or_else(OtherStates::default, others);
         cluster.formation.tick(&mine, &cluster.config, &known, out);
         data.tick(departure.stops, cluster, out);
+        data.watch_clients(cluster, at);
         if !identity.is_adopting() && data.copying.tick_whole(cluster, &data.replica, out) {
             identity.on_rebuilt(out);
         }
+        data.copying.tick_repair(cluster, &data.replica, &mut data.anti_entropy, out);
         data.copying.tick_gained(cluster, &data.replica, out);
         data.copying.measure(at);
         self.queue.tick(cluster, data, out);

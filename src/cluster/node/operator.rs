@@ -2,7 +2,7 @@
 
 use super::Node;
 use super::forget::{cost_of_forgetting, forget};
-use super::peers::DRIVER_SHIFT;
+use super::peers::{DRIVER_SHIFT, rate_of_traits};
 use super::report::{self, NodeStatus, NodeView, Problem};
 use crate::causality::ConflictMode;
 use crate::clocks::TimeOfDay;
@@ -21,6 +21,11 @@ impl Node {
         let has_done_its_part = self.ring_change.has_done_its_part(cluster, data, departure);
         let (view, verify_until, now) = (&cluster.view, self.identity.verify_until, self.ticked_at);
         NodeView { cluster, view, data, departure, strangers, sender, has_done_its_part, verify_until, now }
+    }
+
+    /// How many bytes of keys and values a member has lately copied in a second. `None` if it copies nothing, or does not tell.
+    pub fn copy_rate(&self, member: NodeId) -> Option<u64> {
+        self.cluster.peers.traits(member).map(rate_of_traits).filter(|rate| *rate > 0)
     }
 
     /// Whether [`take_copied`](Node::take_copied) would return records.

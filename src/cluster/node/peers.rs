@@ -12,8 +12,25 @@ pub(super) const MENDS: u64 = 1;
 pub(super) const AWAITS_LOSS: u64 = 2;
 /// The trait of a node that knows all keyspaces of its state to be decided.
 pub(super) const DECIDED: u64 = 4;
+/// The trait of a node that answers its clients later than before a copy began.
+pub(super) const DELAYED: u64 = 8;
+/// From this bit on, the traits have the rate of the node's copy: its highest `RATE_BITS` bits, and as many for their place.
+const RATE_SHIFT: u32 = 4;
+const RATE_BITS: u32 = 6;
 /// The traits below this bit are the node's own. The others are [its driver's](crate::Node::announce).
 pub(super) const DRIVER_SHIFT: u32 = 16;
+
+/// The traits of a node that copies so many bytes a second.
+pub(super) fn traits_of_rate(rate: u64) -> u64 {
+    let place = (u64::BITS - rate.leading_zeros()).saturating_sub(RATE_BITS);
+    (u64::from(place) << RATE_BITS | rate >> place) << RATE_SHIFT
+}
+
+/// The rate in these traits, rounded down. 0 if there is none.
+pub(super) fn rate_of_traits(traits: u64) -> u64 {
+    let field = |shift: u32| (traits >> shift) % (1 << RATE_BITS);
+    field(RATE_SHIFT) << field(RATE_SHIFT + RATE_BITS)
+}
 
 /// What a node has heard from the members, and about them.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! Which page a [`Rebuild`] asks of each source next.
 
 use super::known::{Known, next_leaves};
-use super::{PAGE_WORK, Rebuild, SourceProgress};
+use super::{Rebuild, SourceProgress};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::id::NodeId;
@@ -15,8 +15,10 @@ use std::time::Duration;
 /// The largest number of ranges of leaves (small ranges of keys) in one request for a page. If there is little data, one page
 /// holds the records of many ranges.
 const RANGES: usize = 256;
-/// The number of records in a page that is stored at once, while this node serves clients. Their requests wait meanwhile.
+/// The number of records in a page that is stored record by record, while there are clients. Their requests wait meanwhile.
 const RECORDS_IN_USE: usize = 64;
+/// A source fills its buffer with at least so many pages.
+const PAGES_OF_A_LOAD: usize = 2;
 /// How long to wait for a page.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,19 +28,19 @@ const END: Place = (usize::MAX, 0);
 
 impl Rebuild {
     /// Requests the next page from every idle source.
-    pub(super) fn ask_sources(&mut self, copy_pause: u32, view: &ClusterView, out: &mut Outbox<'_>) {
+    pub(super) fn ask_sources(&mut self, view: &ClusterView, out: &mut Outbox<'_>) {
         let mut nodes = Vec::from_iter(self.sources.keys().copied());
         nodes.sort_by_key(|node| view.dc_of(*node) != view.my_dc());
         // The nearer sources have delivered all that lies before this.
         let mut delivered = END;
         for node in nodes {
             if let Some(keyspace) = self.next_keyspace(node, view, out) {
-                self.ask(node, keyspace, delivered, copy_pause, view, out);
+                self.ask(node, keyspace, delivered, view, out);
             }
             let source = &self.sources[&node];
             if !source.done && source.gained.is_none() && compares_with(node, view) {
-                let from = source.gathered.from.as_ref().unwrap_or(&source.from);
-                delivered = delivered.min((source.keyspace, leaf_of(from).into()));
+                let from = source.gathered.first().unwrap_or_else(|| source.from.clone());
+                delivered = delivered.min((source.keyspace, leaf_of(&from).into()));
             }
         }
     }
@@ -50,20 +52,16 @@ impl Rebuild {
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) -> Option<KeyspaceId> {
+        let is_full = self.is_full(&self.sources[&node]);
         let source = self.sources.get_mut(&node)?;
-        source.is_held_back = false;
-        if source.done || source.after_page.is_some() || out.now.monotonic < source.next_try {
+        source.is_held_back = is_full;
+        if source.done || is_full || out.now.monotonic < source.next_try {
             return None;
         }
         if source.asked.take().is_some() {
-            source.window = Window::default();
+            (source.window, self.has_failed) = (Window::default(), true);
         }
         if !view.is_in_step(node) {
-            // It may have had the only copy of what it has sent.
-            if source.gathered.from.is_some() {
-                source.after_page = Some((source.keyspace, source.from.clone()));
-                self.store_gathered(node, out);
-            }
             return None;
         }
         if source.gained.is_none() && compares_with(node, view) && !view.has_heard_from(node) {
@@ -76,17 +74,15 @@ impl Rebuild {
         }
         while let Some(&keyspace) = self.keyspaces.get(source.keyspace) {
             let has_more = |wanted| next_leaves(wanted, &source.from).next().is_some();
-            if source.wanted(node, keyspace, view).is_none_or(has_more) {
+            if !source.is_at_end && source.wanted(node, keyspace, view).is_none_or(has_more) {
                 return Some(keyspace);
             }
-            let next = (source.keyspace + 1, Vec::new());
-            source.known = None;
-            if source.gathered.from.is_some() {
-                source.after_page = Some(next);
-                self.store_gathered(node, out);
+            (source.known, source.is_at_end) = (None, true);
+            if source.gathered.first().is_some() {
+                source.is_held_back = true;
                 return None;
             }
-            (source.keyspace, source.from) = next;
+            (source.keyspace, source.from, source.is_at_end) = (source.keyspace + 1, Vec::new(), false);
         }
         source.done = true;
         None
@@ -97,38 +93,31 @@ impl Rebuild {
         node: NodeId,
         keyspace: KeyspaceId,
         before: Place,
-        copy_pause: u32,
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) {
-        let (unread, buffer_bytes, now) =
-            (self.unread_sources(), self.buffer_of_a_source(), out.now.monotonic);
+        let (records, now) = (self.records_of_page(&self.sources[&node]), out.now.monotonic);
         let (Some(source), Some(address)) = (self.sources.get_mut(&node), view.address(node)) else { return };
-        // A copy is urgent, and is throttled less, if it replaces lost data: the data of this whole store, or of a member that is gone.
-        let is_urgent = source.gained.is_none() || view.has_lost;
-        let gives_way = source.requested.1 != self.served && copy_pause > 0 && !is_urgent;
-        let is_near = source.fastest.is_none_or(|fastest| fastest < PAGE_WORK);
-        let records = match (buffer_bytes, gives_way) {
-            (0, true) => RECORDS_IN_USE,
-            (_, true) if is_near => COPIED_RECORDS,
-            _ => source.window.records().min((buffer_bytes / PAGE_BYTES).max(1) * COPIED_RECORDS),
-        };
         let Some(message) = source.next_question(node, keyspace, before, records as u32, view, out) else {
             return;
         };
         out.send(address, message);
         source.next_try = now + ANSWER_TIMEOUT;
-        source.requested = (now, self.served);
-        // Scale the pause by the number of copies that load a serving node. If the source is leaving, all other members copy from it.
-        let copies = if is_urgent || buffer_bytes > 0 {
-            1
-        } else if self.is_of_gained && view.is_copied_from(node) {
-            view.members.len() - 1
-        } else {
-            unread
+        source.asked_at = now;
+    }
+
+    /// A long page delays the messages behind it. So beside clients, a page has only what the limit needs in a round trip.
+    fn records_of_page(&self, source: &SourceProgress) -> usize {
+        let needed = match self.throttle.limit {
+            Some(_) if self.buffer_bytes == 0 => return RECORDS_IN_USE,
+            Some(limit) => (limit * source.window.fastest().as_secs_f64()) as usize,
+            None => usize::MAX,
         };
-        // Smaller pages with longer pauses make a change up to four times as long, and do not lower the clients' p99.
-        source.pause = copy_pause.saturating_mul(copies as u32);
+        let by_memory = self.buffer_of_a_source() / PAGES_OF_A_LOAD / PAGE_BYTES;
+        source
+            .window
+            .records()
+            .min(by_memory.min(needed / source.usual_page_bytes.max(1)).max(1) * COPIED_RECORDS)
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) fn next_leaves(wanted: &[Range<u32>], from: &[u8]) -> impl Iterator<I
     };
     // `first_key(LEAVES)` would wrap around to 0, so handle a range that ends with the last leaf separately.
     let is_next = |leaves: &Range<u32>| leaves.end == LEAVES || first_key(leaves.end)[..] > *from;
-    wanted.iter().flat_map(small).filter(is_next)
+    wanted[wanted.partition_point(|leaves| !is_next(leaves))..].iter().flat_map(small).filter(is_next)
 }
 
 #[cfg(test)]

@@ -29,13 +29,16 @@
 mod asking;
 mod damage;
 mod ending;
+mod gathered;
 mod known;
 mod pace;
 mod promises;
 mod share;
 mod storing;
+mod throttle;
 
 pub(crate) use pace::Pace;
+pub(crate) use throttle::Clients;
 
 use crate::cluster_view::ClusterView;
 use crate::config::NodeConfig;
@@ -44,21 +47,19 @@ use crate::id::{Address, NodeId};
 use crate::message::QuestionId;
 use crate::outbox::Outbox;
 use crate::state::ClusterState;
-use crate::store::{COPIED_RECORDS, CopiedRecords, KeyspaceId, KeyspaceLeaves, LEAVES, MOST_COPIED_RECORDS};
+use crate::store::{COPIED_RECORDS, KeyspaceId, KeyspaceLeaves, LEAVES, MOST_COPIED_RECORDS};
 use crate::tree::CollectTree;
 use crate::window::Window;
 use damage::Damage;
+use gathered::Gathered;
 use known::Known;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
+use std::ops::Range;
 use std::time::Duration;
-use storing::Gathered;
+use storing::Load;
+use throttle::Throttle;
 
-/// An upper estimate of the processing time for a page on idle nodes. The rest of the fastest page's time counts as network
-/// delay.
-const PAGE_WORK: Duration = Duration::from_millis(5);
-/// A node counts as serving clients for this long after a request.
-const IN_USE_FOR: Duration = Duration::from_secs(5);
 /// The pause after a source refused a page, its connection was lost, or a record could not be stored.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -70,22 +71,17 @@ struct SourceProgress {
     /// The storage key at which the next page begins.
     from: Vec<u8>,
     asked: Option<QuestionId>,
-    /// The next values of `keyspace` and `from`. Set while the records of a page are being stored.
-    after_page: Option<(usize, Vec<u8>)>,
+    /// Whether it has sent all of the current keyspace.
+    is_at_end: bool,
     gathered: Gathered,
-    /// The number of unfinished store operations for the gathered records.
-    tickets_left: usize,
-    /// The number of records in a page, while they are gathered.
+    /// The bytes of the keys and values in a page of [`COPIED_RECORDS`].
+    usual_page_bytes: usize,
+    /// The number of records in a page.
     window: Window<COPIED_RECORDS, MOST_COPIED_RECORDS>,
-    /// Whether it waits for a nearer source to deliver the next leaves, or for its first gossip.
+    /// Whether it waits for the store, for a nearer source to deliver the next leaves, or for its first gossip.
     is_held_back: bool,
     next_try: Duration,
-    /// When the current page was requested, and [`Rebuild::served`] at that time.
-    requested: (Duration, u64),
-    /// The pause after the current page, as a multiple of the time that the page takes.
-    pause: u32,
-    /// The shortest time that a page has taken.
-    fastest: Option<Duration>,
+    asked_at: Duration,
     /// The leaves to request next, with this store's digests of them. Set from the time the store is asked for the digests until
     /// the request is sent.
     known: Option<Known>,
@@ -126,17 +122,17 @@ pub(crate) struct Rebuild {
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
     /// Whether the second pass has begun: all data was copied once, and `rest` has replaced `sources`.
     reads_rest: bool,
-    /// The unfinished store operations, each with its source and its number of records.
-    tickets: BTreeMap<Ticket, (NodeId, u64)>,
-    /// The records that wait for the driver.
-    copied: VecDeque<(Ticket, CopiedRecords)>,
-    /// How many bytes the sources may gather together. 0 if each page is stored at once.
+    load: Load,
+    /// How many bytes the sources may gather together. 0 if each record takes a store operation.
     buffer_bytes: usize,
-    received_bytes: usize,
+    /// How many they may gather, given that a restart loses them.
+    risked_bytes: usize,
+    /// The memory of all records that have arrived.
+    received_bytes: u64,
     records: u64,
-    /// How many reads and writes of single keys this node has done. If the number grows, the node serves clients.
-    served: u64,
-    in_use_until: Duration,
+    throttle: Throttle,
+    /// Whether any page was refused, lost, or not stored.
+    pub(crate) has_failed: bool,
     /// Whether an operator accepted the loss of data that cannot be found.
     accepted: bool,
     /// The members that could send data when the sources of the gained leaves were chosen.
@@ -170,6 +166,13 @@ impl Rebuild {
             senders: view.readable().collect_tree(),
             ..Rebuild::default()
         }
+    }
+
+    /// Begins to copy leaves in which this store lacks many keys of the replica `node`.
+    pub(crate) fn of_differing(node: NodeId, keyspace: KeyspaceId, leaves: Vec<Range<u32>>) -> Rebuild {
+        let gained = iter::once((keyspace, leaves)).collect_tree();
+        let sources = sources_of(iter::once((node, gained)).collect_tree());
+        Rebuild { keyspaces: vec![keyspace], is_of_gained: true, sources, ..Rebuild::default() }
     }
 
     /// Begins to copy the data for a store that joins the cluster. The first pass copies each leaf from one member. That member
@@ -222,24 +225,25 @@ impl Rebuild {
         self.records
     }
 
-    /// Requests the next page from every idle source. `served` is the number of single-key reads and writes that this node has
-    /// done. If that number grows, the node is serving clients, so the rebuild pauses between pages; see
-    /// [`copy_pause`](crate::NodeConfig::copy_pause).
+    /// The recent rate, in bytes of keys and values a second.
+    pub(crate) fn rate(&self) -> u64 {
+        self.throttle.rate as u64
+    }
+
+    /// Requests the next page from every idle source, and stores what has arrived.
     pub(crate) fn tick(
         &mut self,
-        served: u64,
+        clients: Clients,
         config: &NodeConfig,
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) {
         self.damage.note_witnesses(view);
-        let now = out.now.monotonic;
-        if served != self.served {
-            (self.served, self.in_use_until) = (served, now + IN_USE_FOR);
-        }
-        // All requests to a store wait while it ingests. Quorums can do without a store that joins or is rebuilt.
-        let is_needed = self.is_of_gained && now < self.in_use_until;
-        self.buffer_bytes = if is_needed { 0 } else { config.copy_buffer_bytes };
+        // All others copy from a member that leaves, so they share one floor.
+        let is_drain = self.sources.keys().any(|node| view.is_copied_from(*node));
+        let copies = if is_drain { view.others().count() as u32 } else { 1 };
+        self.throttle.tick(clients, config.copy_pause.saturating_mul(copies), out.now.monotonic);
+        self.buffer_bytes = config.copy_buffer_bytes;
         if !self.is_of_gained && self.keyspaces.len() < view.keyspaces.len() {
             // Keyspaces are only ever added. The sources must be read for the new ones too.
             self.keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
@@ -250,11 +254,10 @@ impl Rebuild {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.reads_rest = true;
         }
-        self.ask_sources(config.copy_pause, view, out);
-    }
-
-    fn unread_sources(&self) -> usize {
-        self.sources.values().filter(|source| !source.done).count()
+        self.ask_sources(view, out);
+        if self.begin_load(view, out) {
+            self.ask_sources(view, out);
+        }
     }
 
     /// Adds members that joined after the rebuild began as sources, because they may now be replicas of this store's keys. Drops
@@ -275,7 +278,7 @@ impl Rebuild {
         // Sources that are unreachable or held back need no timer, because an event ends that.
         self.sources
             .iter()
-            .filter(|(node, source)| !source.done && source.after_page.is_none() && view.is_in_step(**node))
+            .filter(|(node, source)| !source.done && view.is_in_step(**node))
             .filter(|(_, source)| !source.is_held_back)
             .map(|(_, source)| source.next_try)
             .min()

@@ -58,6 +58,7 @@ impl Replica {
         reply_to: Address,
         from: NodeId,
         message: Message,
+        refusal: Option<Refusal>,
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) {
@@ -73,7 +74,7 @@ impl Replica {
             }
             _ => return,
         };
-        self.admit(operation, PendingOperation::new(reply_to, question, kind), None, out);
+        self.admit(operation, PendingOperation::new(reply_to, question, kind), refusal, out);
     }
 
     fn admit(

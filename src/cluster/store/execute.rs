@@ -22,10 +22,10 @@ impl Store {
     /// Does a [`Join`](StoreOperation::Join) for each of the records, but writes them as tables, all or none. Skips the keys whose
     /// own records are damaged. The outcome is [`StoreOutcome::Done`], once they are durable.
     ///
-    /// Other writes wait meanwhile, or fail as busy. So the driver should begin no other operation but
-    /// [`Digests`](StoreOperation::Digests).
-    pub fn ingest(&self, copied: CopiedRecords) -> StoreOutcome {
-        self.records.ingest(copied).map_or_else(StoreOutcome::Failed, |()| StoreOutcome::Done)
+    /// It takes no locks of keys: nothing else may write to their [slots](CopiedRecords::slots) meanwhile. Operations on all keys wait
+    /// for it. Other writes go on until it calls `before_pause`. From then on they may wait, or fail as busy.
+    pub fn ingest(&self, copied: CopiedRecords, before_pause: impl FnOnce()) -> StoreOutcome {
+        self.records.ingest(copied, before_pause).map_or_else(StoreOutcome::Failed, |()| StoreOutcome::Done)
     }
 
     fn run(&self, operation: StoreOperation) -> Executed {

@@ -79,7 +79,7 @@ pub use layout::{
     INTERNAL_KIND, LEAVES, MAX_USER_KEY_LEN, REPLICATED_KIND, counted_pair_bytes, is_collection_page,
     is_internal,
 };
-pub(crate) use layout::{first_key, leaf_of};
+pub(crate) use layout::{first_key, leaf_of, storage_key_of};
 pub use offline::{DirectoryOptions, Offline};
 pub(crate) use operation::sibling_of;
 pub use operation::{

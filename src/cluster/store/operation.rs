@@ -11,7 +11,7 @@ use super::watermark::Settlement;
 use crate::causality::{Context, Dot, Period, Periods, Sibling, SiblingSet, VectorClock};
 use crate::consensus::{Ballot, Group};
 use crate::id::NodeId;
-use crate::ring::Token;
+use crate::ring::{Token, slot_of_key};
 use esker::{Commit, Durability, Slice};
 use std::ops::Range;
 
@@ -367,10 +367,29 @@ pub struct Record {
 pub struct CopiedRecords {
     /// The keyspace.
     pub keyspace: KeyspaceId,
-    /// The records, with distinct keys and the bytes of every value.
-    pub records: Vec<Record>,
+    /// The records, with distinct keys and the bytes of every value. Each page is in the order of the storage keys.
+    pub pages: Vec<Vec<Record>>,
+    /// Changes of fewer bytes are not worth a table, and go through the log.
+    pub least_table_bytes: usize,
     /// The time of writes, in milliseconds since 1970.
     pub wall_millis: u64,
+}
+
+impl CopiedRecords {
+    /// The [slots](StoreOperation::slot) of the keys, in ascending order.
+    pub fn slots(&self) -> Vec<u16> {
+        let mut slots = Vec::new();
+        for page in &self.pages {
+            let mut rest = &page[..];
+            while let [first, others @ ..] = rest {
+                let slot = slot_of_key(&first.key);
+                slots.push(slot);
+                rest = &others[others.partition_point(|record| slot_of_key(&record.key) == slot)..];
+            }
+        }
+        slots.sort_unstable();
+        slots
+    }
 }
 
 /// The records in a range of storage keys.

@@ -168,7 +168,7 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     OptionInfo {
         name: "copy-pause",
         kind: "number",
-        what: "While the node copies data from other nodes and serves clients, it pauses this many times as long as it copies. A higher \
+        what: "While a copy of data between nodes delays clients, it slows down as far as 16 MB a second, divided by this number. A higher \
                value disturbs clients less; 0 copies at full speed.",
         set: |c, v| value::number(v.text()?, 0, 100).map(|n| c.copy_pause = n as u32),
         show: |c| c.copy_pause.to_string(),

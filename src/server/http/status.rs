@@ -4,8 +4,9 @@ use super::call::{Call, Refused};
 use super::exposition::{Count, LIVENESS, coordinator, traffic};
 use crate::health::{Health, severity_name};
 use crate::server::{Server, why_no_writes};
-use esker_cluster::{MemberStatus, NodeStatus, Problem};
+use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
 /// Builds the `/status` document. Its field `node` is null if the node is stopped, and `recent` unless it is asked for.
@@ -14,6 +15,11 @@ pub(super) async fn document(Call { server, query, recent, .. }: Call) -> Result
     let (Ok(reason) | Err(reason)) = may_stop;
     let stats = server.served_db().stats();
     let addresses = server.addresses.get();
+    let members = Vec::from_iter(node.iter().flat_map(|node| &node.members).map(|member| member.id));
+    let rates = server
+        .node
+        .call(move |node| members.iter().filter_map(|id| Some((*id, node.copy_rate(*id)?))).collect());
+    let rates: HashMap<NodeId, u64> = rates.await.unwrap_or_default();
     Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "has_old_nodes": server.has_old_nodes.load(Ordering::Relaxed),
@@ -39,7 +45,7 @@ pub(super) async fn document(Call { server, query, recent, .. }: Call) -> Result
         "memory": memory(&server, &stats),
         "trees": stats.keyspaces.iter().map(of_tree).collect::<Vec<_>>(),
         "recent": (query.get("recent") == "true").then(|| recent.samples()),
-        "node": node.as_ref().map(|node| of_node(node, problems)),
+        "node": node.as_ref().map(|node| of_node(node, problems, &rates)),
         "traffic": object(&traffic(&server.node.traffic().counts())),
     }))
 }
@@ -109,7 +115,7 @@ fn of_problem(problem: &Problem) -> Value {
 }
 
 /// The node and its cluster.
-fn of_node(node: &NodeStatus, problems: &[Problem]) -> Value {
+fn of_node(node: &NodeStatus, problems: &[Problem], rates: &HashMap<NodeId, u64>) -> Value {
     json!({
         "id": node.id.to_string(),
         "cluster": (!node.members.is_empty()).then(|| format!("{:032x}", node.cluster)),
@@ -138,11 +144,11 @@ fn of_node(node: &NodeStatus, problems: &[Problem]) -> Value {
             "oldest_millis": node.oldest_delete,
             "wait_for": node.deletes_wait_for.map(|node| node.to_string()),
         },
-        "members": node.members.iter().map(of_member).collect::<Vec<_>>(),
+        "members": node.members.iter().map(|member| of_member(member, rates.get(&member.id))).collect::<Vec<_>>(),
     })
 }
 
-fn of_member(member: &MemberStatus) -> Value {
+fn of_member(member: &MemberStatus, rate: Option<&u64>) -> Value {
     json!({
         "id": member.id.to_string(),
         "peer": member.peer_address,
@@ -159,7 +165,7 @@ fn of_member(member: &MemberStatus) -> Value {
         "hints_kept": member.hints_kept,
         "skew_millis": member.skew_millis,
         "copying": member.copying.map(|progress| {
-            json!({ "per_mille": progress.per_mille, "seconds_left": progress.seconds_left })
+            json!({ "per_mille": progress.per_mille, "seconds_left": progress.seconds_left, "bytes_per_second": rate })
         }),
     })
 }

@@ -295,10 +295,7 @@ impl Driver {
 
     /// Lets the store ingest what the node has copied. Nothing else slows ingests down when compactions are behind.
     fn begin_ingest(&mut self) {
-        let is_due = self.node.has_copied()
-            && self.stopping.is_none()
-            && !self.store_queue.is_ingesting()
-            && !self.shared.store.is_stalled();
+        let is_due = self.node.has_copied() && self.stopping.is_none() && !self.shared.store.is_stalled();
         if is_due && let Some((ticket, copied)) = self.node.take_copied() {
             self.store_queue.push_ingest(ticket, copied);
             self.work_off();
@@ -377,6 +374,7 @@ impl Driver {
                 }
                 self.work_off();
             }
+            InboxItem::PauseWrites(_waiter) => self.store_queue.pause_writes(),
             InboxItem::Request(request, answer) => self.request(request, Responder::One(answer)),
             InboxItem::Requests(requests) => {
                 for (request, one) in requests {
@@ -596,12 +594,7 @@ fn may_block(operation: &StoreOperation) -> bool {
             | StoreOperation::KeepClusterState { .. }
             | StoreOperation::KeepLeft
             | StoreOperation::Heal { .. }
-            | StoreOperation::Known { .. }
             | StoreOperation::Clear { .. }
-            | StoreOperation::Tidy { .. }
-            | StoreOperation::Recount { .. }
-            | StoreOperation::RemoveEnded { .. }
-            | StoreOperation::RemoveLeaves { .. }
     )
 }
 

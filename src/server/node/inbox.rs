@@ -37,6 +37,8 @@ pub(super) enum InboxItem {
     Durable(LastWrite, esker::Result<()>),
     /// Work on the store has ended beside the driver.
     Returned(Ticket, std::thread::Result<Option<StoreOutcome>>),
+    /// An ingest is about to pause the writes of the engine. It waits until the driver drops this.
+    PauseWrites(std::sync::mpsc::Sender<()>),
     /// A request.
     Request(Request, ResponseCallback),
     /// Requests that were made together.

@@ -11,6 +11,7 @@
 //! in upkeep, for single hints, for the old separate values that a write needs, in the rare synced writes of
 //! [`Store::execute`](esker_cluster::store::Store::execute), and before writes while the store stalls.
 
+mod beside;
 mod clock;
 mod driver;
 mod handle;
@@ -22,6 +23,7 @@ mod responders;
 mod store_queue;
 mod traffic;
 mod transport;
+mod upkeep;
 mod view;
 
 pub(crate) use driver::start_with;

@@ -6,31 +6,25 @@
 //! | on cold keys | reads beside the driver, then writes in it | later operations on their slot |
 //! | reads a range | beside the driver | changes of the watermark and the ring |
 //! | changes the rules for all keys | in the driver, after all earlier ones on keys | all later ones |
-//! | an ingest | beside the driver, after all earlier ones on keys | all later ones |
+//! | [upkeep](super::upkeep) | beside the driver | the slots of an ingest; at times all writes; changes of the rules |
 //!
-//! So writes never run side by side, and each key sees its operations in the node's order. Only votes overtake a new cluster state.
+//! So each key sees its reads, writes and votes in the node's order. Only votes overtake a new cluster state.
 
+use super::beside::Beside;
 use super::handle::Shared;
-use super::inbox::InboxItem;
-use crate::tasks;
+use super::upkeep::{Job, Upkeep};
 use esker_cluster::Ticket;
-use esker_cluster::store::{CopiedRecords, Probe, Store, StoreOperation, StoreOutcome};
+use esker_cluster::consensus::Ballot;
+use esker_cluster::store::{CopiedRecords, Probe, StoreOperation, StoreOutcome};
 use std::collections::{HashMap, VecDeque};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 
-/// The threads that may wait for cold keys or ingest, and those that may read ranges.
+/// The threads that may wait for cold keys, and those that may read ranges. Copies have as many again.
 const KEY_THREADS: u32 = 32;
 const RANGE_THREADS: u32 = 4;
 
 /// While this many operations wait with their values, the driver takes no messages.
 const MOST_WAITING: usize = 2048;
-
-enum Job {
-    Operation(StoreOperation),
-    Ingest(CopiedRecords),
-}
 
 /// What the driver must do next for a ticket.
 pub(super) enum Next {
@@ -45,35 +39,40 @@ pub(super) struct StoreQueue {
     waiting: VecDeque<(Ticket, Job)>,
     /// The operations whose keys are being read from the device.
     cold: HashMap<Ticket, Arc<StoreOperation>>,
-    /// Their slots, each with the operations that wait for it.
+    /// The slots that wait for the device or for upkeep, each with the operations that have not begun.
     slots: HashMap<u16, VecDeque<(Ticket, StoreOperation)>>,
     /// The number of operations in `slots`.
     held: usize,
-    /// The slot whose cold operation has just ended.
-    resumed: Option<u16>,
+    /// The slots that wait for upkeep, and those whose wait has just ended.
+    parked: Vec<u16>,
+    resumed: Vec<u16>,
+    /// Questions for the highest promise. Each waits for the earlier operations in `slots`, and holds up nothing.
+    looks: VecDeque<Ticket>,
     /// The number of unfinished reads of ranges.
     ranges: usize,
-    ingest: Option<Ticket>,
-    key_threads: Arc<Semaphore>,
-    range_threads: Arc<Semaphore>,
+    upkeep: Upkeep,
+    key_threads: Beside,
+    range_threads: Beside,
+    copy_threads: Beside,
 }
 
 impl StoreQueue {
     pub(super) fn new(shared: Arc<Shared>) -> StoreQueue {
-        let [key_threads, range_threads] =
-            [KEY_THREADS, RANGE_THREADS].map(|threads| Arc::new(Semaphore::new(threads as usize)));
-        let (waiting, cold, slots) = Default::default();
+        let (waiting, cold, slots, parked, resumed, looks) = Default::default();
         StoreQueue {
-            shared,
             waiting,
             cold,
             slots,
             held: 0,
-            resumed: None,
+            parked,
+            resumed,
+            looks,
             ranges: 0,
-            ingest: None,
-            key_threads,
-            range_threads,
+            upkeep: Upkeep::new(&shared),
+            key_threads: Beside::new(&shared, KEY_THREADS),
+            range_threads: Beside::new(&shared, RANGE_THREADS),
+            copy_threads: Beside::new(&shared, RANGE_THREADS).in_background(),
+            shared,
         }
     }
 
@@ -85,13 +84,14 @@ impl StoreQueue {
         self.waiting.push_back((ticket, Job::Ingest(copied)));
     }
 
-    pub(super) fn is_ingesting(&self) -> bool {
-        self.ingest.is_some()
+    /// Holds back all writes until the running ingest has ended.
+    pub(super) fn pause_writes(&mut self) {
+        self.upkeep.pauses_writes = true;
     }
 
     /// Whether all writes have been executed.
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.cold.is_empty() && self.ingest.is_none()
+        self.waiting.is_empty() && self.slots.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -104,38 +104,73 @@ impl StoreQueue {
             return Some(next);
         }
         loop {
+            if let Some(look) = self.next_look() {
+                return Some(look);
+            }
+            self.begin_upkeep();
             let (_, job) = self.waiting.front().filter(|(_, job)| self.may_begin(job))?;
             if matches!(job, Job::Operation(StoreOperation::KeepClusterState { .. }))
                 && let Some(vote) = self.take_vote()
             {
                 return Some(vote);
             }
-            match self.waiting.pop_front()? {
-                (ticket, Job::Ingest(copied)) => {
-                    self.ingest = Some(ticket);
-                    self.beside(&self.key_threads, ticket, |store| Some(store.ingest(copied)));
-                }
-                (ticket, Job::Operation(operation)) => {
+            let (ticket, job) = self.waiting.pop_front()?;
+            let joins_upkeep = job.is_upkeep() || self.is_put_off(&job);
+            match job {
+                Job::Operation(operation) if !joins_upkeep => {
                     if let Some(next) = self.begin(ticket, operation) {
                         return Some((ticket, next));
                     }
                 }
+                job => self.upkeep.waiting.push_back((ticket, job)),
             }
+        }
+    }
+
+    /// A settlement comes often, and counts only once it is stored. So it waits for upkeep where it holds up no requests.
+    fn is_put_off(&self, job: &Job) -> bool {
+        matches!(job, Job::Operation(StoreOperation::Settle { .. })) && self.upkeep.running.is_some()
+    }
+
+    fn begin_upkeep(&mut self) {
+        if self.upkeep.running.is_some() {
+            return;
+        }
+        match self.upkeep.waiting.pop_front() {
+            Some((ticket, job)) if job.is_upkeep() => self.upkeep.begin(ticket, job),
+            Some(put_off) => self.waiting.push_front(put_off),
+            None => {}
         }
     }
 
     fn may_begin(&self, job: &Job) -> bool {
         use StoreOperation::*;
-        match job {
-            _ if self.is_ingesting() => false,
+        let Job::Operation(operation) = job else { return true };
+        let is_alone = self.slots.is_empty() && self.upkeep.is_idle();
+        match operation {
             // A page must not apply a new watermark to the records of an old snapshot.
-            Job::Operation(KeepClusterState { .. } | Settle { .. }) => {
-                self.cold.is_empty() && self.ranges == 0
+            Settle { .. } => self.is_put_off(job) || (self.slots.is_empty() && self.ranges == 0),
+            KeepClusterState { .. } => is_alone && self.ranges == 0,
+            PromiseAll(ballot) => *ballot == Ballot::default() || is_alone,
+            Adopt(_) | KeepLeft | Clear { .. } => is_alone,
+            Known { .. } => self.slots.is_empty(),
+            _ => {
+                !self.upkeep.pauses_writes
+                    || operation.slot().is_some()
+                    || reads_range(operation)
+                    || job.is_upkeep()
             }
-            Job::Operation(Adopt(_) | KeepLeft | PromiseAll(_) | Known { .. } | Clear { .. })
-            | Job::Ingest(_) => self.cold.is_empty(),
-            Job::Operation(_) => true,
         }
+    }
+
+    fn next_look(&mut self) -> Option<(Ticket, Next)> {
+        let look = *self.looks.front()?;
+        let held = self.slots.values().filter_map(|held| held.front().map(|(ticket, _)| ticket));
+        if self.cold.keys().chain(held).any(|ticket| *ticket < look) {
+            return None;
+        }
+        self.looks.pop_front();
+        Some((look, Next::Execute(StoreOperation::PromiseAll(Ballot::default()))))
     }
 
     /// The node admits votes of the old epoch while a cluster state waits. They must be stored before that epoch ends, cold or not.
@@ -149,21 +184,30 @@ impl StoreQueue {
     }
 
     fn next_of_resumed(&mut self) -> Option<(Ticket, Next)> {
-        let slot = self.resumed.take()?;
-        let Some((ticket, operation)) = self.slots.get_mut(&slot)?.pop_front() else {
-            self.slots.remove(&slot);
-            return None;
-        };
-        self.held -= 1;
-        let next = self.probe(slot, ticket, operation)?;
-        self.resumed = Some(slot);
-        Some((ticket, next))
+        while let Some(slot) = self.resumed.pop() {
+            let Some((ticket, operation)) = self.slots.get_mut(&slot).and_then(VecDeque::pop_front) else {
+                self.slots.remove(&slot);
+                continue;
+            };
+            self.held -= 1;
+            if let Some(next) = self.probe(slot, ticket, operation) {
+                self.resumed.push(slot);
+                return Some((ticket, next));
+            }
+        }
+        None
     }
 
     fn begin(&mut self, ticket: Ticket, operation: StoreOperation) -> Option<Next> {
         if reads_range(&operation) {
+            let is_copy = matches!(operation, StoreOperation::PageOf { .. });
+            let threads = if is_copy { &self.copy_threads } else { &self.range_threads };
+            threads.run(ticket, |shared| Some(shared.store.execute(operation).0));
             self.ranges += 1;
-            self.beside(&self.range_threads, ticket, |store| Some(store.execute(operation).0));
+            return None;
+        }
+        if matches!(operation, StoreOperation::PromiseAll(ballot) if ballot == Ballot::default()) {
+            self.looks.push_back(ticket);
             return None;
         }
         let Some(slot) = operation.slot() else { return Some(Next::Execute(operation)) };
@@ -175,7 +219,19 @@ impl StoreQueue {
         self.probe(slot, ticket, operation)
     }
 
+    /// Gives the operation back, unless it must wait for upkeep. It must be the next of its slot.
+    fn park(&mut self, slot: u16, ticket: Ticket, operation: StoreOperation) -> Option<StoreOperation> {
+        if !self.upkeep.holds_up(slot, &operation) {
+            return Some(operation);
+        }
+        self.slots.entry(slot).or_default().push_front((ticket, operation));
+        self.held += 1;
+        self.parked.push(slot);
+        None
+    }
+
     fn probe(&mut self, slot: u16, ticket: Ticket, operation: StoreOperation) -> Option<Next> {
+        let operation = self.park(slot, ticket, operation)?;
         match self.shared.store.probe(&operation) {
             Probe::Answered(outcome) => Some(Next::Report(outcome)),
             Probe::Warm => Some(Next::Execute(operation)),
@@ -183,7 +239,7 @@ impl StoreQueue {
                 let operation = Arc::new(operation);
                 self.slots.entry(slot).or_default();
                 self.cold.insert(ticket, operation.clone());
-                self.beside(&self.key_threads, ticket, move |store| store.load(&operation));
+                self.key_threads.run(ticket, move |shared| shared.store.load(&operation));
                 None
             }
         }
@@ -193,38 +249,27 @@ impl StoreQueue {
     /// [next](Self::next).
     pub(super) fn on_returned(&mut self, ticket: Ticket, outcome: Option<StoreOutcome>) -> Option<Next> {
         let Some(operation) = self.cold.remove(&ticket) else {
-            if self.ingest.take_if(|ingest| *ingest == ticket).is_none() {
+            if self.upkeep.running == Some(ticket) {
+                self.upkeep.end();
+                self.resumed.extend(self.parked.drain(..).rev());
+            } else {
                 self.ranges -= 1;
             }
             return outcome.map(Next::Report);
         };
-        self.resumed = operation.slot();
-        Some(outcome.map_or_else(|| Next::Execute(Arc::unwrap_or_clone(operation)), Next::Report))
-    }
-
-    fn beside(
-        &self,
-        threads: &Arc<Semaphore>,
-        ticket: Ticket,
-        work: impl FnOnce(&Store) -> Option<StoreOutcome> + Send + 'static,
-    ) {
-        let (shared, threads) = (self.shared.clone(), threads.clone());
-        tasks::spawn(async move {
-            let Ok(_permit) = threads.acquire().await else { return };
-            let run = move || {
-                let result = catch_unwind(AssertUnwindSafe(|| work(&shared.store)));
-                shared.inbox.push(InboxItem::Returned(ticket, result));
-            };
-            // This fails only when the runtime ends.
-            let _ = tasks::blocking(run).await;
-        });
+        let slot = operation.slot()?;
+        let next = match outcome {
+            Some(outcome) => Next::Report(outcome),
+            None => Next::Execute(self.park(slot, ticket, Arc::unwrap_or_clone(operation))?),
+        };
+        self.resumed.push(slot);
+        Some(next)
     }
 
     /// Waits until no other thread uses the store.
     pub(super) async fn close(&self) {
-        for (threads, all) in [(&self.key_threads, KEY_THREADS), (&self.range_threads, RANGE_THREADS)] {
-            let _all = threads.acquire_many(all).await;
-            threads.close();
+        for threads in [&self.key_threads, &self.range_threads, &self.copy_threads, &self.upkeep.thread] {
+            threads.close().await;
         }
     }
 }
@@ -237,11 +282,11 @@ fn reads_range(operation: &StoreOperation) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::clock::Clock;
-    use super::super::inbox::Inbox;
+    use super::super::inbox::{Inbox, InboxItem};
     use super::*;
     use esker_cluster::causality::ConflictMode;
     use esker_cluster::ring::Token;
-    use esker_cluster::store::{Continuity, KeyspaceDefinition, KeyspaceId, StoreConfig, Vote};
+    use esker_cluster::store::{Continuity, KeyspaceDefinition, KeyspaceId, Store, StoreConfig, Vote};
 
     /// A store in which the key `{a}cold` cannot be answered from memory, whatever the page cache has: its record is damaged.
     fn shared(dir: &std::path::Path) -> Arc<Shared> {

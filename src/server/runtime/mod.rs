@@ -52,9 +52,8 @@ const STATUS_FORCED: u8 = 130;
 /// to move to.
 const BLOCKING_THREADS: usize = 292;
 
-/// A node that copies data gathers 1/`COPY_BUFFER_SHARE` of its memory budget, up to this many bytes. Its other writes wait while it
-/// stores them.
-const COPY_BUFFER_SHARE: u64 = 12;
+/// A node that copies data gathers 1/`COPY_BUFFER_SHARE` of its memory budget, up to this many bytes. It stores as much meanwhile.
+const COPY_BUFFER_SHARE: u64 = 16;
 const MOST_COPY_BUFFER: u64 = 64 << 20;
 
 /// Longer than any server runs.

@@ -163,9 +163,13 @@ impl RecordBatch {
     }
 
     /// Writes the batch as tables. Then it is durable, and so are all earlier writes.
-    pub(super) fn ingest(&self, engine: &Engine, to: &ReplicatedKeyspace) -> Result<()> {
-        let written =
-            if self.writes.is_empty() { engine.db.sync() } else { engine.db.ingest_batch(&self.writes) };
+    pub(super) fn ingest(
+        &self,
+        engine: &Engine,
+        to: &ReplicatedKeyspace,
+        before_pause: impl FnOnce(),
+    ) -> Result<()> {
+        let written = engine.db.ingest_batch_with(&self.writes, before_pause);
         written.map(|()| self.note_written(to)).map_err(failure::of_write)
     }
 

@@ -1,6 +1,7 @@
 //! [`Records`]: the operations on records that need the locks of their keys: reading, creating versions, joining, tidying.
 
 mod batch;
+mod ingest;
 mod stripes;
 
 pub(crate) use batch::RecordBatch;
@@ -14,7 +15,7 @@ use crate::store::identity::Author;
 use crate::store::keyspace::KeyspaceId;
 use crate::store::layout;
 use crate::store::lock::locked;
-use crate::store::operation::{Change, CopiedRecords, Executed, Record, StoreOutcome, joined, sibling_of};
+use crate::store::operation::{Change, Executed, StoreOutcome, joined, sibling_of};
 use crate::store::record::{each_intact, each_record, newest};
 use crate::store::replicated::{CLEARED, DELETED, PreviousRecord, Registry, ReplicatedKeyspace, UNTIDY};
 use esker::{Commit, Durability, ReadOptions, Slice, WriteOptions};
@@ -181,23 +182,6 @@ impl Records {
             return joined(false, self.engine.barrier(durability)?);
         };
         joined(true, self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?)
-    }
-
-    /// Joins many records, and writes the results as tables; see [`Store::ingest`](crate::store::Store::ingest).
-    pub(crate) fn ingest(&self, copied: CopiedRecords) -> Result<()> {
-        let (replicated, _stripes) = (self.keyspaces.get(copied.keyspace)?, self.stripes.lock_all());
-        let (mut batch, mut storage_key) = (RecordBatch::new(&self.engine.config), Vec::new());
-        for Record { key, set: other } in copied.records {
-            layout::check_key(&key)?;
-            self.check_foreign(&other, copied.wall_millis)?;
-            layout::storage_key(&mut storage_key, Token::of_key(&key), &key);
-            match replicated.read_joined(&storage_key, &other) {
-                Ok(Some((before, set))) => batch.put(&replicated, &storage_key, &before, &set),
-                Ok(None) | Err(StoreFailure::Unreadable(_)) => {}
-                Err(failure) => return Err(failure),
-            }
-        }
-        batch.ingest(&self.engine, &replicated)
     }
 
     /// Validates a sibling set from another store. Fails if a counter is too far in the future, or if the bytes of a value are

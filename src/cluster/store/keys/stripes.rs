@@ -56,7 +56,7 @@ impl Stripes {
             batch: RecordBatch::new(config),
             removals: Removals::default(),
         };
-        Stripes((0..STRIPES).map(|_| Mutex::new(stripe())).collect())
+        Stripes((0..=STRIPES).map(|_| Mutex::new(stripe())).collect())
     }
 
     pub(crate) fn index_of(token: Token) -> usize {
@@ -86,9 +86,16 @@ impl Stripes {
         indexes.into_iter().map(|index| (index, self.lock(index))).collect()
     }
 
+    /// Locks a last stripe that has no keys, and so keeps out only those who lock all.
+    pub(super) fn lock_for_ingest(&self) -> MutexGuard<'_, Stripe> {
+        self.lock(STRIPES)
+    }
+
     /// Locks all stripes. No write is then between reading its record and replacing it.
     pub(crate) fn lock_all(&self) -> Vec<MutexGuard<'_, Stripe>> {
-        self.0.iter().map(locked).collect()
+        // An ingest takes long, so wait for it before any key is locked.
+        let last = self.lock_for_ingest();
+        self.0[..STRIPES].iter().map(locked).chain([last]).collect()
     }
 }
 

@@ -52,6 +52,7 @@ pub(crate) struct ReplicatedKeyspace {
 }
 
 /// What a key's record contained before a change.
+#[derive(Default)]
 pub(crate) struct PreviousRecord {
     /// The siblings of the previous record.
     pub(crate) prev: Vec<ReplacedDot>,
@@ -118,6 +119,16 @@ impl ReplicatedKeyspace {
         before.separate.retain(|dot| !lost.contains(dot));
         let has_changed = set.join(other, self.definition.mode);
         Ok((has_changed || !lost.is_empty()).then_some((before, set)))
+    }
+
+    /// Like [`read_joined`](Self::read_joined), for a key that is known to have no record.
+    pub(crate) fn joined_with_nothing(
+        &self,
+        storage_key: &[u8],
+        other: &SiblingSet,
+    ) -> Option<(PreviousRecord, SiblingSet)> {
+        let mut set = self.with_store_wide(storage_key, SiblingSet::new());
+        set.join(&without_vote(other), self.definition.mode).then(|| (PreviousRecord::default(), set))
     }
 
     /// Reads a record, and its separate values if `bodies` is set. `None` if that would wait for the device, or fails.

@@ -9,8 +9,17 @@ fn all_of(store: &Store) -> Vec<Record> {
     store.page(CAUSAL, &[], usize::MAX, usize::MAX, true).unwrap().records
 }
 
-fn copy(from: &Store, to: &Store) -> StoreOutcome {
-    to.ingest(CopiedRecords { keyspace: CAUSAL, records: all_of(from), wall_millis: NOW })
+fn copy(from: &Store, to: &Store, as_tables: bool) -> StoreOutcome {
+    let pages = all_of(from).chunks(7).rev().map(<[Record]>::to_vec).collect();
+    let least_table_bytes = if as_tables { 0 } else { usize::MAX };
+    let copied = CopiedRecords { keyspace: CAUSAL, pages, least_table_bytes, wall_millis: NOW };
+    assert!(
+        copied
+            .slots()
+            .into_iter()
+            .eq(all_of(from).iter().map(|record| crate::ring::slot_of_key(&record.key)))
+    );
+    to.ingest(copied, || assert!(as_tables))
 }
 
 fn write_any(store: &Store, random: &mut Random) -> (String, SiblingSet) {
@@ -38,7 +47,7 @@ fn records_values_digests_and_counts_are_those_of_joins() {
         for Record { key, set } in all_of(&source) {
             join(&joining, str::from_utf8(&key).unwrap(), &set);
         }
-        assert!(matches!(copy(&source, &ingesting), StoreOutcome::Done));
+        assert!(matches!(copy(&source, &ingesting, round % 4 > 0), StoreOutcome::Done));
         settle(&ingesting);
         if round % 3 == 0 {
             ingesting.close().unwrap();
@@ -62,7 +71,7 @@ fn a_power_loss_leaves_all_records_or_none() {
         let env = SimEnv::new();
         let store = open(&env, 2);
         env.fail_from(env.calls() + calls, Fault::Stop);
-        let is_done = matches!(copy(&source, &store), StoreOutcome::Done);
+        let is_done = matches!(copy(&source, &store, true), StoreOutcome::Done);
         let found = all_of(&open(&env.power_loss(CrashMode::Subset(calls)), 3));
         assert!(found == all_of(&source) || (found.is_empty() && !is_done), "after {calls} calls");
         if is_done {

@@ -103,7 +103,10 @@ fn progress(member: &Value) -> Option<String> {
     let field = |name| member.get("copying")?.get(name)?.as_u64();
     let seconds_left = field("seconds_left").map(|seconds| seconds as u32);
     let progress = CopyProgress { per_mille: field("per_mille")? as u16, seconds_left };
-    Some(format!("node {} has copied {progress}", shown(member, "id")))
+    let rate = field("bytes_per_second")
+        .map(|rate| format!(", at {:.1} MB/s", rate as f64 / 1e6))
+        .unwrap_or_default();
+    Some(format!("node {} has copied {progress}{rate}", shown(member, "id")))
 }
 
 fn ring(node: &Value, members: usize) -> String {
@@ -167,8 +170,11 @@ mod tests {
         assert_eq!(said[2], "01 *  a:1   -     z1/dc1   alive  ready  33.3 %  0             -4 ms");
         assert_eq!(said[3], "02    a:1   -     z1/dc1   down   ready  33.3 %  17            -4 ms");
         assert!(said[4].ends_with(" minutes is kept until node 02 has compared its data"), "{}", said[4]);
-        let copies = json!({ "id": "02", "copying": { "per_mille": 425, "seconds_left": 12 } });
-        assert_eq!(lines(&json!({ "members": [copies] }))[3], "node 02 has copied 42 %, about 12 s left");
+        let copies = json!({ "id": "02", "copying": { "per_mille": 425, "seconds_left": 12, "bytes_per_second": 52_400_000 } });
+        assert_eq!(
+            lines(&json!({ "members": [copies] }))[3],
+            "node 02 has copied 42 %, about 12 s left, at 52.4 MB/s"
+        );
         let joining = lines(&json!({ "id": "01", "members": [] }));
         assert_eq!(joining, ["node 01: this node asks to join and is of no cluster yet"]);
     }

@@ -1,5 +1,5 @@
 // The cluster, as this node sees it.
-import { count, el, note, number, seconds, sum } from './dom.js';
+import { bytes, count, el, note, number, seconds, sum } from './dom.js';
 
 const order = new Intl.Collator('en', { numeric: true }).compare;
 
@@ -66,9 +66,10 @@ function table(members, { id: me, leader }) {
 }
 
 function change(members, { ring_change, rebuilding }) {
-  const bars = members.filter((member) => member.copying).map(({ peer, copying: { per_mille, seconds_left } }) =>
+  const bars = members.filter((member) => member.copying).map(({ peer, copying: { per_mille, seconds_left, bytes_per_second } }) =>
     el('label.progress', el('progress', { max: 1000, value: per_mille }),
-      `${peer} has copied ${Math.floor(per_mille / 10)}\u00a0%`, seconds_left != null && `, about ${seconds(seconds_left)} left`));
+      `${peer} has copied ${Math.floor(per_mille / 10)}\u00a0%`, seconds_left != null && `, about ${seconds(seconds_left)} left`,
+      bytes_per_second != null && `, at ${bytes(bytes_per_second)}/s`));
   const rebuild = rebuilding != null && `this node has copied ${count(rebuilding, 'record')} from the others`;
   const what = ring_change || rebuild || (bars.length > 0 && 'a node copies data that it lacks');
   return what && note('busy', 'Under way:', what, bars);
