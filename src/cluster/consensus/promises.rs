@@ -1,7 +1,7 @@
 //! [`Promises`]: the ballots that a replica has promised.
 
 use super::Ballot;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 /// The number of groups in `recent` at which that map replaces `older`.
 const GENERATION: usize = 1 << 15;
@@ -13,8 +13,8 @@ const GENERATION: usize = 1 << 15;
 /// durably. After a restart, the ceiling becomes the floor.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
-    recent: BTreeMap<u64, Ballot>,
-    older: BTreeMap<u64, Ballot>,
+    recent: HashMap<u64, Ballot>,
+    older: HashMap<u64, Ballot>,
     floor: Ballot,
     highest: Ballot,
     /// The store must raise this, durably, before it promises a higher ballot.

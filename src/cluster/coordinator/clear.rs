@@ -102,7 +102,7 @@ impl Task for ClearTask {
         Progress::Waiting
     }
 
-    fn times_reads(&self) -> bool {
+    fn is_timed(&self, _: &Reply) -> bool {
         false
     }
 }

@@ -301,8 +301,9 @@ impl Coordinator {
         let Some(asked) = self.shared.questions.remove(&question) else { return };
         // Only key reads measure a replica's response time. A write also waits for the disk, a forwarded request waits for other
         // nodes, and clearing a keyspace reads all records.
-        let times_reads = |scheduled: &ScheduledTask| scheduled.task.times_reads();
-        if matches!(reply, Reply::Read(Ok(_))) && self.tasks.get(&asked.task).is_none_or(times_reads) {
+        let scheduled = self.tasks.get(&asked.task);
+        if scheduled.map_or(matches!(reply, Reply::Read(Ok(_))), |scheduled| scheduled.task.is_timed(&reply))
+        {
             let elapsed = node_env.out.now.monotonic.saturating_sub(asked.at);
             self.shared.latencies.record_answer(asked.node, elapsed);
         }

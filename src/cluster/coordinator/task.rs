@@ -36,9 +36,9 @@ pub(super) trait Task: Debug + Send + Sync {
         Progress::Waiting
     }
 
-    /// Whether a [`Reply::Read`] for this task shows a replica's response time.
-    fn times_reads(&self) -> bool {
-        true
+    /// Whether this reply shows a replica's response time.
+    fn is_timed(&self, reply: &Reply) -> bool {
+        matches!(reply, Reply::Read(Ok(_)))
     }
 }
 

@@ -121,7 +121,7 @@ impl ProposalTask {
             Err(rejection) => return self.give_up(rejection, env),
         };
         self.highest = Ballot::at(env.out.write_millis()).max(self.highest.next());
-        round.prepare(Some(self.highest), keys, env);
+        round.prepare(self.highest, keys, env);
         self.phase = Phase::Preparing(Box::new(round), self.highest);
         self.wait_for_round(env)
     }

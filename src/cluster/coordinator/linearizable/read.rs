@@ -2,10 +2,13 @@
 //!
 //! If a majority has voted for the same values, those values are chosen. No later value was chosen before the read began, because
 //! one of these replicas would have it. Without such a majority, the read becomes a proposal.
+//!
+//! It asks the nearest majority first. It asks the other voters if one of those is late, fails or disagrees.
 
 use super::propose;
 use super::round::{GRACE, Round};
 use crate::causality::Sibling;
+use crate::consensus::Tally;
 use crate::coordinator::Reply;
 use crate::coordinator::proposer::Intent;
 use crate::coordinator::task::{Progress, Task, TaskEnv};
@@ -17,22 +20,50 @@ use std::time::Duration;
 pub(super) struct VoteReadTask {
     intent: Intent,
     round: Round,
+    /// The voters that were not asked yet, and when to ask them.
+    spare: Vec<NodeId>,
+    hedge_at: Duration,
     propose_at: Duration,
 }
 
 impl VoteReadTask {
     pub(super) fn begin(intent: Intent, mut round: Round, env: &mut TaskEnv<'_, '_>) -> VoteReadTask {
-        round.prepare(None, intent.keys_to_read(), env);
-        VoteReadTask { propose_at: env.now() + intent.request.timeout / 2, intent, round }
+        let mut nearest = env.by_preference(round.voters.clone());
+        let needed = (1..nearest.len()).find(|count| round.quota.is_met(&nearest[..*count]));
+        let spare = nearest.split_off(needed.unwrap_or(nearest.len()));
+        round.keys = intent.keys_to_read();
+        round.tally = Tally::new(round.keys.len());
+        round.read(&nearest, env);
+        let (began_at, patience) = (env.now(), intent.request.timeout / 2);
+        let delay =
+            nearest.iter().map(|node| env.shared.latencies.hedge_delay(*node)).max().unwrap_or_default();
+        VoteReadTask {
+            intent,
+            round,
+            spare,
+            hedge_at: began_at + delay.min(patience / 2),
+            propose_at: began_at + patience,
+        }
+    }
+
+    fn propose(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        self.round.close(env);
+        let proposal = propose(self.intent.clone(), env);
+        env.hand_over(proposal)
+    }
+
+    fn ask_spare(&mut self, env: &mut TaskEnv<'_, '_>) {
+        self.round.read(&std::mem::take(&mut self.spare), env);
     }
 }
 
 impl Task for VoteReadTask {
     fn next_timer(&self) -> Duration {
-        self.propose_at
+        if self.spare.is_empty() { self.propose_at } else { self.hedge_at }
     }
 
     fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let has_read = matches!(reply, Reply::Page(Ok(_)));
         self.round.on_reply(node, reply, env);
         let (tally, keys) = (&self.round.tally, self.intent.keys.len());
         let journal = self.intent.group.journal().and_then(|_| tally.newest(keys));
@@ -45,8 +76,11 @@ impl Task for VoteReadTask {
             self.round.close(env);
             return env.finish(response);
         }
+        if !has_read || (!self.round.is_waiting() && !self.round.is_unanimous()) {
+            self.ask_spare(env);
+        }
         if !self.round.is_waiting() {
-            return self.on_timer(env);
+            return self.propose(env);
         }
         if self.round.has_majority() {
             self.propose_at = self.propose_at.min(env.now() + GRACE);
@@ -55,8 +89,16 @@ impl Task for VoteReadTask {
     }
 
     fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        self.round.close(env);
-        let proposal = propose(self.intent.clone(), env);
-        env.hand_over(proposal)
+        if self.spare.is_empty() {
+            return self.propose(env);
+        }
+        self.round.awaited().for_each(|node| env.shared.latencies.record_overdue(node));
+        env.shared.counters.hedges += 1;
+        self.ask_spare(env);
+        Progress::Waiting
+    }
+
+    fn is_timed(&self, reply: &Reply) -> bool {
+        matches!(reply, Reply::Page(Ok(_)))
     }
 }

@@ -67,12 +67,24 @@ impl Round {
         })
     }
 
-    /// Reads `keys` from all voters. If `ballot` is given, each voter promises it first.
-    pub(super) fn prepare(&mut self, ballot: Option<Ballot>, keys: Vec<Slice>, env: &mut TaskEnv<'_, '_>) {
+    /// Reads `keys` from all voters. Each promises `ballot` first.
+    pub(super) fn prepare(&mut self, ballot: Ballot, keys: Vec<Slice>, env: &mut TaskEnv<'_, '_>) {
         for node in self.voters.clone() {
-            self.ask(node, Vote::Prepare { ballot, keys: keys.clone() }, env);
+            self.ask(node, Vote::Prepare { ballot: Some(ballot), keys: keys.clone() }, env);
         }
         (self.tally, self.keys) = (Tally::new(keys.len()), keys);
+    }
+
+    /// Reads the round's keys from these voters.
+    pub(super) fn read(&mut self, voters: &[NodeId], env: &mut TaskEnv<'_, '_>) {
+        for node in voters {
+            self.ask(*node, Vote::Prepare { ballot: None, keys: self.keys.clone() }, env);
+        }
+    }
+
+    /// The replicas that were asked, and have not answered.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.waiting.iter().map(|(node, _)| *node)
     }
 
     /// Prepares with an early promise: counts it as the answer of `from`, and asks only this node's store. Returns `None` if the
@@ -147,8 +159,7 @@ impl Round {
 
     /// Whether a majority that includes this node has granted the request, or still may.
     pub(super) fn may_succeed(&self, me: NodeId) -> bool {
-        let waiting = self.waiting.iter().map(|(node, _)| *node);
-        let possible: Vec<NodeId> = waiting.chain(self.granted.iter().copied()).collect();
+        let possible: Vec<NodeId> = self.awaited().chain(self.granted.iter().copied()).collect();
         possible.contains(&me) && self.quota.is_met(&possible)
     }
 

@@ -89,7 +89,7 @@ fn a_read_takes_one_round_trip_when_nobody_writes() {
         let held = vote_for(sibling_of(Change::Put { value: "v".into(), expires_at: None }, dot));
         let asking = bench.request(Level::Quorum, Operation::Get { key: key.clone(), context: None });
         let (here, others) = (asked_here(&mut bench), asked(&asking));
-        assert_eq!((others.len(), sent(&asking).len()), (2, 2), "{asking:?}");
+        assert_eq!((others.len(), sent(&asking).len()), (1, 1), "{asking:?}");
         for (_, vote) in others.iter().chain([&here]) {
             assert_eq!(*vote, Vote::Prepare { ballot: None, keys: vec![key.clone()] });
         }
@@ -101,6 +101,29 @@ fn a_read_takes_one_round_trip_when_nobody_writes() {
             sent(&effects).is_empty() && bench.sender.local.is_empty(),
             "{effects:?} {:?}",
             bench.sender.local
+        );
+    }
+}
+
+#[test]
+fn a_read_asks_the_third_voter_if_the_second_is_late_or_disagrees() {
+    for is_late in [true, false] {
+        let (mut bench, key) = proposing();
+        let dot = Ballot::at(5).dot(Group::of(&key).hash(), 0, &key);
+        let held = vote_for(sibling_of(Change::Put { value: "v".into(), expires_at: None }, dot));
+        let (second, (first, _)) = (ask_once(&mut bench, &key), asked_here(&mut bench));
+        promise(&mut bench, first, &key, held.clone());
+        let asking = if is_late {
+            bench.now += std::time::Duration::from_millis(10);
+            bench.run(|coordinator, env| coordinator.tick(env))
+        } else {
+            promise(&mut bench, second, &key, SiblingSet::new())
+        };
+        let [(third, Vote::Prepare { ballot: None, .. })] = asked(&asking)[..] else { panic!("{asking:?}") };
+        let effects = promise(&mut bench, third, &key, held);
+        assert!(
+            matches!(response(&effects), Some(Response::Found { versions, .. }) if versions[0].dot == dot),
+            "{effects:?}"
         );
     }
 }

@@ -17,13 +17,13 @@ use crate::store::layout;
 use crate::store::lock::locked;
 use crate::store::operation::{Change, Executed, Page, Record, StoreOutcome, Vote, sibling_of};
 use crate::store::replicated::ReplicatedKeyspace;
-use esker::{Commit, Durability, Slice};
+use esker::{Commit, Durability, Slice, WriteBatch};
 use std::sync::{Arc, Mutex};
 
 const PROMISES_KEY: &str = "promises";
 
 /// How far a new stored ceiling is above the ballot that is being promised: one second. So under load, the store syncs a new
-/// ceiling once a second.
+/// ceiling twice a second, before it is needed.
 const CEILING_LEAD: u64 = 1000 << MILLIS_SHIFT;
 
 /// The limit for the bytes that a request reads plus the bytes that it writes, if it changes several keys atomically through a
@@ -40,6 +40,8 @@ pub(crate) struct Acceptor {
     records: Arc<Records>,
     /// Lock this before the stripes.
     promises: Mutex<Promises>,
+    /// A higher ceiling that may not be durable yet. Lock this after `promises`.
+    next_ceiling: Mutex<Option<(Ballot, Commit)>>,
 }
 
 impl Acceptor {
@@ -48,7 +50,7 @@ impl Acceptor {
         let ceiling =
             load(&engine.node, PROMISES_KEY, |bytes| bytes.try_into().map(u64::from_le_bytes).ok())?;
         let promises = Mutex::new(ceiling.map(Ballot).map(Promises::below).unwrap_or_default());
-        Ok(Acceptor { engine, records, promises })
+        Ok(Acceptor { engine, records, promises, next_ceiling: Mutex::default() })
     }
 
     pub(crate) fn vote(&self, id: KeyspaceId, vote: Vote) -> Executed {
@@ -156,10 +158,27 @@ impl Acceptor {
     /// Raises the stored ceiling (the upper bound of all promises) if it is below `ballot`. The new ceiling is durable when this
     /// returns.
     fn raise_ceiling(&self, promises: &mut Promises, ballot: Ballot) -> Result<()> {
-        if ballot <= promises.ceiling {
-            return Ok(());
+        let mut next = locked(&self.next_ceiling);
+        if let Some((ceiling, commit)) = next.take_if(|(_, commit)| commit.poll().is_some())
+            && matches!(commit.poll(), Some(Ok(())))
+        {
+            promises.ceiling = promises.ceiling.max(ceiling);
         }
         let (ceiling, mut result) = (ballot.0.saturating_add(CEILING_LEAD), Ok(()));
+        if ballot <= promises.ceiling {
+            if next.is_none() && promises.ceiling.0 - ballot.0 < CEILING_LEAD / 2 {
+                let mut batch = WriteBatch::new();
+                self.engine.node.put_to(&mut batch, PROMISES_KEY, ceiling.to_le_bytes());
+                // After a failure, the vote that needs the ceiling writes it.
+                *next = self
+                    .engine
+                    .submit(&batch, no_stall(Durability::Synced))
+                    .ok()
+                    .map(|commit| (Ballot(ceiling), commit));
+            }
+            return Ok(());
+        }
+        *next = None;
         let (Engine { node, config, .. }, options) = (&self.engine, no_stall(Durability::Synced));
         (config.wait)(&mut || result = node.put_with(PROMISES_KEY, ceiling.to_le_bytes(), options));
         result.map_err(failure::of_write)?;
