@@ -84,8 +84,10 @@ pub(crate) fn keys_of(leaves: &Range<u32>) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
 
 /// The leaves that a range of storage keys touches.
 pub(crate) fn leaves_of(keys: &Range<Vec<u8>>) -> Range<u32> {
-    let last = u32::from(leaf_of(&keys.end));
-    leaf_of(&keys.start).into()..last + u32::from(keys.end != first_key(last))
+    // The engine may end an open range with a single byte.
+    let leaf = |key: &[u8]| u32::from(leaf_of(&[key, &[0]].concat()));
+    let last = leaf(&keys.end);
+    leaf(&keys.start)..last + u32::from(keys.end[..] > first_key(last)[..])
 }
 
 /// The token in a storage key.

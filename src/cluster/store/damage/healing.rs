@@ -84,10 +84,7 @@ impl Repair {
 
     /// Replaces the whole record with `other`. The write deletes the separate values of the key that `other` does not have.
     fn replace(replicated: &ReplicatedKeyspace, storage_key: &[u8], other: &SiblingSet) -> Result<Repair> {
-        // `distrust_files` waits for the disk, so skip it if the digests in the tables are already marked as possibly wrong.
-        if !replicated.distrusts_files().unwrap_or(false) {
-            replicated.distrust_files()?;
-        }
+        replicated.keep_distrusting_files()?;
         // The dots of the unreadable record are unknown, so the digest of its leaf may be wrong.
         replicated.digests.count_again(leaf_of(storage_key));
         let entries = replicated.bodies.prefix(storage_key).map_while(Result::ok);

@@ -40,7 +40,7 @@ use crate::store::failure::Result;
 use crate::store::layout::{keys_of, leaf_of, leaves_of};
 use crate::store::lock::locked;
 use crate::store::record::newest;
-use crate::store::watermark::Settlement;
+use crate::store::watermark::{Settlement, Watermark};
 use esker::{Keyspace, View};
 use recount::{ChunkCount, Uncounted};
 use std::ops::{Range, RangeInclusive};
@@ -159,7 +159,7 @@ impl RangeDigests {
         &self,
         engine: &Engine,
         heads: &Keyspace,
-        ends: &Ends,
+        watermark: &Watermark,
         stop_writes: impl FnOnce() -> Guard,
         complete: impl FnOnce() -> Result<()>,
     ) -> Result<bool> {
@@ -172,7 +172,9 @@ impl RangeDigests {
             *count = Some(ChunkCount::begin(chunk, &self.sums, engine.db.snapshot()));
         }
         if let Some(chunk) = &mut *count
-            && chunk.step(&self.sums, heads, ends, || self.has_omitted.store(true, Ordering::Relaxed))
+            && chunk.step(&self.sums, heads, &watermark.ends(), || {
+                self.has_omitted.store(true, Ordering::Relaxed)
+            })
         {
             chunk.correct(&self.sums, || self.doubt_files());
             *count = None;

@@ -245,8 +245,8 @@ impl Records {
             return Ok(false);
         }
         let trust_files = || replicated.trust_files(&self.engine);
-        let (heads, ends) = (&replicated.heads, replicated.watermark.ends());
-        replicated.digests.recount(&self.engine, heads, &ends, || self.stripes.lock_all(), trust_files)
+        let (heads, watermark) = (&replicated.heads, &replicated.watermark);
+        replicated.digests.recount(&self.engine, heads, watermark, || self.stripes.lock_all(), trust_files)
     }
 
     /// Runs one step of building a clock that covers every write that this store has as a replica. Reads up to `records` records,

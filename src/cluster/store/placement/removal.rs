@@ -2,12 +2,12 @@
 //! the smallest ranges of keys that have a digest.
 
 use crate::store::engine::uncached;
-use crate::store::failure::{self, Result};
+use crate::store::failure::Result;
 use crate::store::keys::Records;
-use crate::store::layout::keys_of;
+use crate::store::layout::{keys_of, leaf_of};
 use crate::store::replicated::{MARKS, ReplicatedKeyspace};
 use esker::{Keyspace, WriteBatch, WriteOptions};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 /// The removal of some leaves of a keyspace.
 pub(super) struct Removal<'a> {
@@ -23,19 +23,18 @@ impl Removal<'_> {
             (self.replicated, WriteBatch::new());
         // With all stripes locked, no write is between reading its record and replacing it.
         let _stripes = self.records.stripes.lock_all();
-        for keyspace in [heads, bodies] {
-            for leaves in self.leaves.iter().filter(|leaves| may_have_keys(keyspace, leaves)) {
-                keyspace.delete_range_to(&mut batch, keys_of(leaves));
+        for leaves in &self.leaves {
+            let (mut start, end) = keys_of(leaves);
+            delete(heads, (start.clone(), end.clone()), &mut batch);
+            // The keys of `MARKS` lie among the values, but belong to no leaf.
+            for mark in MARKS.into_iter().filter(|mark| leaves.contains(&leaf_of(mark).into())) {
+                let mark = Bound::Excluded(mark.to_vec());
+                delete(bodies, (start, mark.clone()), &mut batch);
+                start = mark;
             }
+            delete(bodies, (start, end), &mut batch);
         }
         if !batch.is_empty() {
-            // The keys of `MARKS` are in the same engine keyspace as the values, but belong to no leaf. A range delete may cover
-            // them, so write them again after it.
-            for mark in MARKS {
-                if let Some(value) = bodies.get(mark).map_err(failure::of_read)? {
-                    bodies.put_to(&mut batch, mark, value);
-                }
-            }
             self.records.engine.submit(&batch, options)?;
             key_counter.reset();
         }
@@ -44,9 +43,9 @@ impl Removal<'_> {
     }
 }
 
-/// Whether the leaves have any key but those of [`MARKS`], or cannot be read.
-fn may_have_keys(keyspace: &Keyspace, leaves: &Range<u32>) -> bool {
-    !keyspace
-        .range_with(keys_of(leaves), &uncached())
-        .all(|pair| pair.is_ok_and(|(key, _)| MARKS.contains(&&key[..])))
+/// Deletes a range, unless it is known to be empty. Each start removes all leaves that the store has ever given up.
+fn delete(keyspace: &Keyspace, keys: (Bound<Vec<u8>>, Bound<Vec<u8>>), batch: &mut WriteBatch) {
+    if keyspace.range_with(keys.clone(), &uncached()).next().is_some() {
+        keyspace.delete_range_to(batch, keys);
+    }
 }

@@ -25,8 +25,8 @@ pub(crate) const UNTIDY: &[u8] = b"untidy";
 /// removed instead of overwritten: by a clear, by healing, or with a damaged table.
 pub(crate) const DELETED: &[u8] = b"deleted";
 
-/// The keys in `NAME.bodies` that do not belong to a value.
-pub(crate) const MARKS: [&[u8]; 3] = [CLEARED, UNTIDY, DELETED];
+/// The keys in `NAME.bodies` that do not belong to a value, in ascending order.
+pub(crate) const MARKS: [&[u8]; 3] = [CLEARED, DELETED, UNTIDY];
 
 const _: () = assert!(CLEARED.len() < TOKEN_LEN && UNTIDY.len() < TOKEN_LEN && DELETED.len() < TOKEN_LEN);
 

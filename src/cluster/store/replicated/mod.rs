@@ -349,6 +349,15 @@ impl ReplicatedKeyspace {
         Ok(())
     }
 
+    /// Like [`distrust_files`](Self::distrust_files), but does not wait for the disk if the mark exists.
+    pub(crate) fn keep_distrusting_files(&self) -> Result<()> {
+        let one = locked(&self.cleared.marking);
+        // From now on, no recount removes the mark.
+        self.doubt_files();
+        drop(one);
+        if self.distrusts_files().unwrap_or(false) { Ok(()) } else { self.distrust_files() }
+    }
+
     /// Deletes the key [`DELETED`] if recomputing all digests showed that the digests in the tables are correct.
     pub(crate) fn trust_files(&self, engine: &Engine) -> Result<()> {
         let _one = locked(&self.cleared.marking);

@@ -51,6 +51,22 @@ fn only_the_keys_of_the_given_leaves_are_removed() {
 }
 
 #[test]
+fn the_sums_of_the_last_leaves_stay_void_after_a_start() {
+    let env = SimEnv::new();
+    let store = open(&env, 1);
+    for key in (0..20).map(|n| format!("k{n}")).filter(|key| leaf(key) < 0xff00) {
+        create_version(&store, &key, put("v"), None);
+    }
+    let before = digests(&store);
+    remove(&store, &[0..1, 30_000..LEAVES]);
+    let after = digests(&store);
+    assert_ne!(after, before);
+    store.close().unwrap();
+    drop(store);
+    assert_eq!(digests(&open(&env, 2)), after);
+}
+
+#[test]
 fn the_digests_are_right_at_each_start_and_only_refilled_leaves_are_counted() {
     let gone = Vec::from_iter((0..64).map(|part| part * 1024 + 512..(part + 1) * 1024));
     for (stage, refills) in (0..3).flat_map(|stage| [(stage, false), (stage, true)]) {
