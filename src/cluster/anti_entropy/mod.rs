@@ -156,6 +156,8 @@ pub(crate) struct AntiEntropy {
     counters: AntiEntropyCounters,
     /// A copy that the node should begin.
     pub(crate) wanted_copy: Option<WantedCopy>,
+    /// The keyspace of that copy while it runs. Rounds leave it out.
+    pub(crate) being_copied: Option<KeyspaceId>,
     /// The replicas and keyspaces that were copied since their last finished comparison. A second copy would not help either.
     copied: BTreeSet<(NodeId, KeyspaceId)>,
     given_up: GivenUp,
@@ -279,6 +281,10 @@ impl AntiEntropy {
                 self.missed.insert(peer);
                 continue;
             }
+            if self.being_copied == Some(keyspace) {
+                self.failed = true;
+                continue;
+            }
             // A thorough round exchanges each differing key in both directions. Two thorough rounds alternate with two normal
             // ones. A leaf that stays different is examined in every second or third round, so it soon falls into a thorough
             // round.
@@ -377,14 +383,16 @@ impl AntiEntropy {
                 self.examined |= !leaves.is_empty();
                 comparison.examine(leaves, view, out)
             }
-            Progress::Waiting if !self.copied.contains(&subject) => match comparison.wanted_copy() {
-                Some(wanted) => {
-                    self.wanted_copy = Some(wanted);
-                    self.copied.insert(subject);
-                    Progress::Failed
+            Progress::Waiting if self.being_copied.is_none() && !self.copied.contains(&subject) => {
+                match comparison.wanted_copy() {
+                    Some(wanted) => {
+                        self.wanted_copy = Some(wanted);
+                        self.copied.insert(subject);
+                        Progress::Failed
+                    }
+                    None => Progress::Waiting,
                 }
-                None => Progress::Waiting,
-            },
+            }
             Progress::Done => {
                 self.copied.remove(&subject);
                 Progress::Done

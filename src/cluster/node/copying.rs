@@ -76,11 +76,6 @@ impl Copying {
         self.rebuild.is_none()
     }
 
-    /// Whether a copy repairs a large difference. Anti-entropy rests meanwhile.
-    pub(super) fn repairs(&self) -> bool {
-        self.repair.is_some()
-    }
-
     /// Copies the leaves in which anti-entropy has found many keys missing. Any trouble ends the copy, and leaves the rest to
     /// anti-entropy.
     pub(super) fn tick_repair(
@@ -97,15 +92,19 @@ impl Copying {
                 "this node lacks many keys of the member {}, and copies them",
                 wanted.peer
             )));
+            anti_entropy.being_copied = Some(wanted.keyspace);
             self.repair = Some((wanted.peer, wanted.epoch));
             self.rebuild = Some(Rebuild::of_differing(wanted.peer, wanted.keyspace, wanted.leaves));
         }
-        let (Some((peer, epoch)), Some(rebuild)) = (self.repair, &mut self.rebuild) else { return };
+        let (Some((peer, epoch)), Some(rebuild)) = (self.repair, &mut self.rebuild) else {
+            (self.repair, anti_entropy.being_copied) = (None, None);
+            return;
+        };
         let goes_on = may_run
             && epoch == view.epoch
             && view.is_readable(peer)
             && view.is_in_step(peer)
-            && !rebuild.has_failed;
+            && !rebuild.is_in_trouble(out.now.monotonic);
         if goes_on {
             rebuild.tick(self.clients, &cluster.config, view, out);
         }
@@ -117,7 +116,7 @@ impl Copying {
 
     /// Copies the partitions that this node gains.
     pub(super) fn tick_gained(&mut self, cluster: &Cluster, replica: &Replica, out: &mut Outbox<'_>) {
-        if self.repairs() {
+        if self.repair.is_some() {
             return;
         }
         let view = &cluster.view;

@@ -108,7 +108,7 @@ impl Data {
             if self.settling.tick_clocks(&mut cluster.clocks, view, out) {
                 self.settling.tick(cluster.reached_millis(), config, &mut self.anti_entropy, view, out);
             }
-            if self.compares(cluster) && !self.copying.repairs() {
+            if self.compares(cluster) {
                 self.anti_entropy.tick(view, out);
             }
         }

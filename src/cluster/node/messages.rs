@@ -125,12 +125,13 @@ impl Node {
                 data.coordinator.early_promises().on_rebuild();
                 data.replica.answer(message, reply_to, None, out);
             }
-            Message::Compare { .. } | Message::ListKeys { .. } => {
-                if let Message::ListKeys { keyspace, leaves, .. } = &message {
-                    data.anti_entropy.examined_by(from, *keyspace, leaves);
+            Message::Compare { keyspace, .. } | Message::ListKeys { keyspace, .. } => {
+                if let Message::ListKeys { leaves, .. } = &message {
+                    data.anti_entropy.examined_by(from, keyspace, leaves);
                 }
                 // The other replica would send key by key what is being copied.
-                let refusal = data.copying.repairs().then_some(Refusal::Overloaded);
+                let refusal =
+                    (data.anti_entropy.being_copied == Some(keyspace)).then_some(Refusal::Overloaded);
                 data.replica.compare(reply_to, from, message, refusal, &cluster.view, out);
             }
             Message::ReadAnswer { .. }

@@ -320,8 +320,7 @@ impl Node {
             data.journals.as_ref().and_then(|sweep| sweep.next_timer()),
             (!data.replica.identity_verified).then_some(identity.verify_until),
             data.replica.has_steps().then_some(at),
-            (!self.departure.stops && data.compares(cluster) && !data.copying.repairs())
-                .then(|| data.anti_entropy.next_timer()),
+            (!self.departure.stops && data.compares(cluster)).then(|| data.anti_entropy.next_timer()),
         ];
         let wake = timers.into_iter().flatten().fold(latest, Duration::min).max(at);
         // A timer may stay due after it was handled. Pause briefly, to avoid a busy loop.

@@ -132,7 +132,7 @@ pub(crate) struct Rebuild {
     records: u64,
     throttle: Throttle,
     /// Whether any page was refused, lost, or not stored.
-    pub(crate) has_failed: bool,
+    has_failed: bool,
     /// Whether an operator accepted the loss of data that cannot be found.
     accepted: bool,
     /// The members that could send data when the sources of the gained leaves were chosen.

@@ -23,6 +23,9 @@ const TABLE_SHARE: usize = 64;
 /// A restart loses up to two loads. Each has about 1/`RISKED_SHARE` of the whole copy at most, or a page from each source.
 const RISKED_SHARE: f64 = 64.0;
 
+/// A load that takes longer than this is stuck.
+const LONGEST_LOAD: Duration = Duration::from_secs(30);
+
 /// The records that are being stored.
 #[derive(Debug, Default)]
 pub(super) struct Load {
@@ -31,6 +34,7 @@ pub(super) struct Load {
     /// The records, until the driver takes them.
     copied: Option<(Ticket, CopiedRecords)>,
     records: usize,
+    began_at: Option<Duration>,
 }
 
 impl Rebuild {
@@ -121,6 +125,7 @@ impl Rebuild {
         let end = (!slowest.is_at_end).then(|| slowest.from.clone());
         let sources = self.sources.iter_mut().filter(|(node, _)| due.contains(node));
         let pages = Vec::from_iter(sources.flat_map(|(_, source)| source.gathered.take(end.as_deref())));
+        self.load.began_at = Some(out.now.monotonic);
         self.load.records = pages.iter().map(Vec::len).sum();
         if self.buffer_bytes > 0 {
             let (ticket, least_table_bytes) =
@@ -136,6 +141,11 @@ impl Rebuild {
             self.load.tickets.insert(out.store(Component::Rebuild, operation));
         }
         true
+    }
+
+    /// Whether anything has failed, or the store does not get on.
+    pub(crate) fn is_in_trouble(&self, now: Duration) -> bool {
+        self.has_failed || self.load.began_at.is_some_and(|began| now > began + LONGEST_LOAD)
     }
 
     pub(crate) fn has_copied(&self) -> bool {

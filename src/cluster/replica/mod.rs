@@ -260,7 +260,11 @@ impl Replica {
                 .sum::<u64>();
         }
         let is_doubtful = |record: &Record| self.failed_keys.contains(&(keyspace, record.key.clone()));
-        if page.records.iter().any(is_doubtful) { Err(self.doubt()) } else { Ok(page) }
+        if !self.failed_keys.is_empty() && page.records.iter().any(is_doubtful) {
+            Err(self.doubt())
+        } else {
+            Ok(page)
+        }
     }
 
     /// The refusal to show a key whose write failed to become durable.

@@ -295,7 +295,10 @@ impl Driver {
 
     /// Lets the store ingest what the node has copied. Nothing else slows ingests down when compactions are behind.
     fn begin_ingest(&mut self) {
-        let is_due = self.node.has_copied() && self.stopping.is_none() && !self.shared.store.is_stalled();
+        let is_due = self.node.has_copied()
+            && self.stopping.is_none()
+            && self.store_queue.takes_ingest()
+            && !self.shared.store.is_stalled();
         if is_due && let Some((ticket, copied)) = self.node.take_copied() {
             self.store_queue.push_ingest(ticket, copied);
             self.work_off();

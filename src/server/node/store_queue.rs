@@ -51,6 +51,8 @@ pub(super) struct StoreQueue {
     /// The number of unfinished reads of ranges.
     ranges: usize,
     upkeep: Upkeep,
+    /// The last settlement that has waited for upkeep.
+    put_off: Option<Ticket>,
     key_threads: Beside,
     range_threads: Beside,
     copy_threads: Beside,
@@ -68,6 +70,7 @@ impl StoreQueue {
             resumed,
             looks,
             ranges: 0,
+            put_off: None,
             upkeep: Upkeep::new(&shared),
             key_threads: Beside::new(&shared, KEY_THREADS),
             range_threads: Beside::new(&shared, RANGE_THREADS),
@@ -78,6 +81,11 @@ impl StoreQueue {
 
     pub(super) fn push(&mut self, ticket: Ticket, operation: StoreOperation) {
         self.waiting.push_back((ticket, Job::Operation(operation)));
+    }
+
+    /// An ingest must not wait behind a cluster state. That may leave this node alone, and then connections write to the store.
+    pub(super) fn takes_ingest(&self) -> bool {
+        self.waiting.is_empty()
     }
 
     pub(super) fn push_ingest(&mut self, ticket: Ticket, copied: CopiedRecords) {
@@ -133,12 +141,18 @@ impl StoreQueue {
     }
 
     fn begin_upkeep(&mut self) {
-        if self.upkeep.running.is_some() {
+        // A settlement that was put off once goes first.
+        if self.upkeep.running.is_some()
+            || self.waiting.front().is_some_and(|(ticket, _)| Some(*ticket) == self.put_off)
+        {
             return;
         }
         match self.upkeep.waiting.pop_front() {
             Some((ticket, job)) if job.is_upkeep() => self.upkeep.begin(ticket, job),
-            Some(put_off) => self.waiting.push_front(put_off),
+            Some((ticket, settlement)) => {
+                self.put_off = Some(ticket);
+                self.waiting.push_front((ticket, settlement));
+            }
             None => {}
         }
     }
@@ -313,6 +327,48 @@ mod tests {
         })
     }
 
+    fn due(queue: &mut StoreQueue) -> Vec<u64> {
+        std::iter::from_fn(|| queue.next()).map(|(ticket, _)| ticket.0).collect()
+    }
+
+    async fn returned(queue: &mut StoreQueue, expected: u64) -> Option<Next> {
+        let mut items = Vec::new();
+        std::future::poll_fn(|context| queue.shared.inbox.poll_arrival(context)).await;
+        queue.shared.inbox.take(&mut items);
+        let Some(InboxItem::Returned(ticket, Ok(outcome))) = items.pop() else {
+            panic!("nothing has returned")
+        };
+        assert_eq!((ticket.0, items.len()), (expected, 0));
+        queue.on_returned(ticket, outcome)
+    }
+
+    #[tokio::test]
+    async fn reads_pass_upkeep_and_all_that_waits_for_it_keeps_its_order() {
+        let (dir, keyspace) = (tempfile::tempdir().unwrap(), KeyspaceId(0));
+        let mut queue = StoreQueue::new(shared(dir.path()));
+        let read = |key: &str| StoreOperation::Read { keyspace, key: key.into(), bodies: true };
+        let operations = [
+            StoreOperation::Tidy { keyspace, from: Vec::new(), records: 1 },
+            StoreOperation::Vote {
+                keyspace,
+                vote: Vote::Prepare { ballot: Some(Ballot(1)), keys: vec!["c".into()] },
+            },
+            read("c"),
+            StoreOperation::PromiseAll(Ballot::default()),
+            StoreOperation::Settle { settlement: Default::default(), wall_millis: 1 },
+            StoreOperation::Recount { keyspace, leaf: None },
+            read("b"),
+            StoreOperation::KeepLeft,
+        ];
+        (0..).zip(operations).for_each(|(ticket, operation)| queue.push(Ticket(ticket), operation));
+        assert_eq!(due(&mut queue), [6]);
+        assert!(!queue.takes_ingest());
+        returned(&mut queue, 0).await;
+        assert_eq!(due(&mut queue), [1, 2, 3, 4]);
+        returned(&mut queue, 5).await;
+        assert_eq!(due(&mut queue), [7]);
+    }
+
     #[tokio::test]
     async fn only_its_slot_and_changes_for_all_keys_wait_for_a_cold_key() {
         let dir = tempfile::tempdir().unwrap();
@@ -328,18 +384,9 @@ mod tests {
         };
         let operations = [read("{a}cold"), read("{a}1"), read("b"), read("{a}2"), state, read("b"), vote];
         (0..).zip(operations).for_each(|(ticket, operation)| queue.push(Ticket(ticket), operation));
-        let due = |queue: &mut StoreQueue| {
-            Vec::from_iter(std::iter::from_fn(|| queue.next()).map(|(ticket, _)| ticket.0))
-        };
         assert_eq!(due(&mut queue), [2]);
 
-        let mut items = Vec::new();
-        std::future::poll_fn(|context| shared.inbox.poll_arrival(context)).await;
-        shared.inbox.take(&mut items);
-        let Some(InboxItem::Returned(Ticket(0), Ok(outcome))) = items.pop() else {
-            panic!("the read has not returned")
-        };
-        assert!(matches!(queue.on_returned(Ticket(0), outcome), Some(Next::Report(StoreOutcome::Failed(_)))));
+        assert!(matches!(returned(&mut queue, 0).await, Some(Next::Report(StoreOutcome::Failed(_)))));
         assert_eq!(due(&mut queue), [1, 3, 6, 4, 5]);
         assert!(queue.is_empty());
     }

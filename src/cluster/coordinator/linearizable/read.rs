@@ -20,9 +20,10 @@ use std::time::Duration;
 pub(super) struct VoteReadTask {
     intent: Intent,
     round: Round,
-    /// The voters that were not asked yet, and when to ask them.
+    /// The voters that were not asked yet.
     spare: Vec<NodeId>,
-    hedge_at: Duration,
+    /// When the others should have answered.
+    due_at: Duration,
     propose_at: Duration,
 }
 
@@ -35,13 +36,12 @@ impl VoteReadTask {
         round.tally = Tally::new(round.keys.len());
         round.read(&nearest, env);
         let (began_at, patience) = (env.now(), intent.request.timeout / 2);
-        let delay =
-            nearest.iter().map(|node| env.shared.latencies.hedge_delay(*node)).max().unwrap_or_default();
+        let delay = usual_delay(&nearest, env);
         VoteReadTask {
             intent,
             round,
             spare,
-            hedge_at: began_at + delay.min(patience / 2),
+            due_at: began_at + delay.min(patience / 2),
             propose_at: began_at + patience,
         }
     }
@@ -53,13 +53,18 @@ impl VoteReadTask {
     }
 
     fn ask_spare(&mut self, env: &mut TaskEnv<'_, '_>) {
+        self.due_at = self.due_at.max(env.now() + usual_delay(&self.spare, env));
         self.round.read(&std::mem::take(&mut self.spare), env);
     }
 }
 
+fn usual_delay(nodes: &[NodeId], env: &TaskEnv<'_, '_>) -> Duration {
+    nodes.iter().map(|node| env.shared.latencies.hedge_delay(*node)).max().unwrap_or_default()
+}
+
 impl Task for VoteReadTask {
     fn next_timer(&self) -> Duration {
-        if self.spare.is_empty() { self.propose_at } else { self.hedge_at }
+        if self.spare.is_empty() { self.propose_at } else { self.due_at }
     }
 
     fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
@@ -83,7 +88,7 @@ impl Task for VoteReadTask {
             return self.propose(env);
         }
         if self.round.has_majority() {
-            self.propose_at = self.propose_at.min(env.now() + GRACE);
+            self.propose_at = self.propose_at.min(env.now().max(self.due_at) + GRACE);
         }
         Progress::Waiting
     }
