@@ -25,6 +25,16 @@ pub(super) fn own_keys(node: &Process, keys: usize) -> usize {
     (0..keys).filter(has).count()
 }
 
+/// Writes keys that [`own_keys`] counts.
+pub(super) fn write_keys(node: &Process, keys: std::ops::Range<usize>) {
+    let mut connection = node.connect().unwrap();
+    for batch in Vec::from_iter(keys).chunks(100) {
+        let requests = String::from_iter(batch.iter().map(|n| format!("SET missed-{n} value-{n}\r\n")));
+        connection.send(requests.as_bytes()).unwrap();
+        batch.iter().for_each(|_| assert_eq!(connection.answer().unwrap().text(), "OK"));
+    }
+}
+
 #[test]
 fn a_replica_gets_what_it_missed_though_the_hints_are_lost() {
     let mut cluster = Cluster::start(3);
@@ -50,4 +60,25 @@ fn a_replica_gets_what_it_missed_though_the_hints_are_lost() {
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     assert_eq!(own_keys(&cluster.nodes[2], MISSED), MISSED, "{said}");
+}
+
+#[test]
+fn a_replica_that_lacks_most_keys_copies_whole_ranges() {
+    const KEYS: usize = 8000;
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].say("SET begin 1").unwrap();
+    cluster.heal();
+    cluster.nodes[2].kill();
+    write_keys(&cluster.nodes[0], 0..KEYS);
+    // It has the hints.
+    cluster.nodes[0].kill();
+    cluster.restart(2);
+    let returned = &mut cluster.nodes[2];
+    returned.until("copy", |node| {
+        esker_cluster(node.settings.addresses.http, &["repair"]);
+        node.log().contains("lacks many keys")
+    });
+    esker_cluster(returned.settings.addresses.http, &["repair"]);
+    cluster.nodes[1].kill();
+    assert_eq!(own_keys(&cluster.nodes[2], KEYS), KEYS);
 }

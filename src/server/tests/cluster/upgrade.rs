@@ -6,7 +6,7 @@ use super::cluster::{Cluster, esker, esker_cluster, http, info};
 use super::collections::{add, contents, has_patches, scatter};
 use super::growing::{drain, joins, members, own_id, wait_until_grown};
 use super::process::{PATIENCE, Process, Settings};
-use super::repair::{own_keys, repair};
+use super::repair::{own_keys, repair, write_keys};
 use std::path::PathBuf;
 
 /// How many keys the test writes at each step.
@@ -214,6 +214,56 @@ fn upgrade_node_by_node(version: &str) {
     cluster.nodes[0].until("read the new keyspace", |node| in_new_keyspace(node, "GET a", "b"));
     cluster.nodes.iter_mut().for_each(Process::kill);
     assert_eq!(own_keys(&new, all), all - 3, "the new node has every key that was not deleted");
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.0, which tests/upgrade/run builds"]
+fn a_node_joins_during_an_upgrade_of_0_1_0() {
+    join_during_upgrade("0.1.0");
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.1, which tests/upgrade/run builds"]
+fn a_node_joins_during_an_upgrade_of_0_1_1() {
+    join_during_upgrade("0.1.1");
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.2, which tests/upgrade/run builds"]
+fn a_node_joins_during_an_upgrade_of_0_1_2() {
+    join_during_upgrade("0.1.2");
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.3, which tests/upgrade/run builds"]
+fn a_node_joins_during_an_upgrade_of_0_1_3() {
+    join_during_upgrade("0.1.3");
+}
+
+/// The new node becomes a fourth replica of every key. Beside a node of 0.1.0, it waits for the end of the upgrade.
+fn join_during_upgrade(version: &str) {
+    const ALL: usize = 20 * KEYS;
+    let mut cluster = start_old(version, &["--replicas=4"]);
+    write_keys(&cluster.nodes[0], 0..ALL - KEYS);
+    let upgrade = |cluster: &mut Cluster, number: usize| {
+        cluster.nodes[number].signal("TERM");
+        assert_eq!(cluster.nodes[number].ends(), Some(0));
+        cluster.nodes[number].settings.binary = None;
+        cluster.restart(number);
+        cluster.nodes[number].until("be ready", |node| http(node, "/readyz").0 == 200);
+    };
+    upgrade(&mut cluster, 0);
+    cluster.heal();
+    cluster.nodes.push(Process::start(joins(&cluster, "new")));
+    write_keys(&cluster.nodes[1], ALL - KEYS..ALL);
+    if version != "0.1.0" {
+        wait_until_grown(&mut cluster, 4);
+    }
+    (1..3).for_each(|number| upgrade(&mut cluster, number));
+    wait_until_grown(&mut cluster, 4);
+    cluster.nodes[3].until("see the change end", |node| members(node).1);
+    cluster.nodes[..3].iter_mut().for_each(Process::kill);
+    assert_eq!(own_keys(&cluster.nodes[3], ALL), ALL);
 }
 
 /// Returns the id of the leader, according to `node`.
