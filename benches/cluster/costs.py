@@ -103,7 +103,7 @@ class Memory(threading.Thread):
                     self.most = max(self.most, node.number_in("status", "RssAnon") << 10)
                 except (OSError, StopIteration):
                     pass  # It was killed.
-            time.sleep(0.1)
+            time.sleep(0.25)
 
     def peak(self):
         """Since the last call."""
@@ -182,7 +182,9 @@ def trial(options):
     def join_with_kills():
         nodes.append(Node(4, encrypted=options.encrypted))
         for victim, per_mille in ((nodes[1], 250), (nodes[3], 600)):
-            until(lambda: has_copied(nodes[3], per_mille))
+            until(lambda: has_copied(nodes[3], per_mille), pause=1)
+            if nodes[3].is_ready():
+                sys.exit("the join has ended before a kill: use more keys")
             victim.kill()
             time.sleep(1)
             victim.start()
@@ -199,7 +201,7 @@ def trial(options):
     for step in (join_with_kills, lost_disk, drain):
         began = time.monotonic()
         step()
-        until(lambda: time.sleep(1) or is_steady(nodes))
+        until(lambda: is_steady(nodes), pause=1)
         print(f"{step.__name__}: {time.monotonic() - began:.0f} s, {traffic.p99()}, {memory.peak()}, failures so far: {traffic.failures[:5]}")
     traffic.stops = True
     traffic.join()

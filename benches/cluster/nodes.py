@@ -20,12 +20,12 @@ atexit.register(shutil.rmtree, SCRATCH)
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
 
 
-def until(holds, seconds=3600):
+def until(holds, seconds=3600, pause=0.1):
     end = time.monotonic() + seconds
     while not holds():
         if time.monotonic() > end:
             raise TimeoutError(f"nothing happened for {seconds} s")
-        time.sleep(0.1)
+        time.sleep(pause)
 
 
 class Node:

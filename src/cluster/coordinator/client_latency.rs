@@ -10,8 +10,10 @@ const LEAST_REQUESTS: u64 = 200;
 const TOLERANCE: f64 = 1.75;
 /// No request is late before this time. Waiting once for a processor takes as long.
 const NEVER_LATE: Duration = Duration::from_millis(1);
-/// Clients count as delayed if more than one in a hundred requests was late in the last interval of this length.
-const INTERVAL: Duration = Duration::from_millis(500);
+/// Clients count as delayed if more than one in a hundred requests was late in the last interval. Within these bounds, it
+/// lasts until it has [`LEAST_REQUESTS`], so that a single late one does not count.
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(500);
+const LONGEST_INTERVAL: Duration = Duration::from_secs(3);
 /// A bucket of the histogram has latencies with the same highest bits, so many.
 const EXACT_BITS: u32 = 4;
 
@@ -38,12 +40,14 @@ impl ClientLatency {
 
     /// `is_copying` says whether any member copies data.
     pub(crate) fn tick(&mut self, is_copying: bool, now: Duration) {
+        let has_enough_after = |least| now >= self.since + least && self.requests() >= LEAST_REQUESTS;
         if is_copying != self.is_copying {
             (self.is_copying, self.is_raised) = (is_copying, false);
-        } else if is_copying && now >= self.since + INTERVAL {
+        } else if is_copying && (has_enough_after(SHORTEST_INTERVAL) || now >= self.since + LONGEST_INTERVAL)
+        {
             self.is_raised =
                 self.usual.is_some_and(|usual| self.p99() > usual.mul_f64(TOLERANCE).max(NEVER_LATE));
-        } else if now >= self.since + PERIOD && self.requests() >= LEAST_REQUESTS {
+        } else if has_enough_after(PERIOD) {
             self.usual = Some(self.p99());
         } else {
             return;
