@@ -25,6 +25,8 @@
 //!
 //! A store that is already serving requests and gains partitions copies only those partitions. It copies each from one member
 //! that has it. If that member fails, the copy begins again with another one, and skips what the store has by then.
+//!
+//! A store in which anti-entropy finds many keys missing copies the differing leaves in the same way.
 
 mod asking;
 mod damage;

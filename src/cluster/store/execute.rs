@@ -19,7 +19,7 @@ impl Store {
         self.run(operation).unwrap_or_else(|failure| (StoreOutcome::Failed(failure), None))
     }
 
-    /// Does a [`Join`](StoreOperation::Join) for each of the records, but writes them as tables, all or none. Skips the keys whose
+    /// Does a [`Join`](StoreOperation::Join) for each of the records, but writes them together, as tables if they are enough, all or none. Skips the keys whose
     /// own records are damaged. The outcome is [`StoreOutcome::Done`], once they are durable.
     ///
     /// It takes no locks of keys: nothing else may write to their [slots](CopiedRecords::slots) meanwhile. Operations on all keys wait
