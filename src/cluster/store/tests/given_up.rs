@@ -87,7 +87,7 @@ fn the_digests_are_right_at_each_start_and_only_refilled_leaves_are_counted() {
         match stage {
             0 => {}
             1 => heads.flush().unwrap(),
-            _ => heads.compact_all().unwrap(),
+            _ => heads.compact(..).unwrap(),
         }
         store.close().unwrap();
         drop((heads, store));
