@@ -16,6 +16,7 @@ mod tests;
 use super::forward::ForwardTask;
 use super::proposer::Intent;
 use super::task::{Begun, TaskEnv};
+use crate::id::NodeId;
 use crate::request::{Rejection, Request};
 use early::EarlyPromiseTask;
 use proposal::ProposalTask;
@@ -29,12 +30,13 @@ pub(super) fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
     if env.may_forward() && !intent.is_write() {
         Ok(Box::new(VoteReadTask::begin(intent, round, env)))
     } else {
-        propose(intent, env)
+        let candidates = proposers(&intent, env);
+        propose(intent, candidates, env)
     }
 }
 
-/// Begins a proposal, here or at the replica that proposes for the group.
-fn propose(intent: Intent, env: &mut TaskEnv<'_, '_>) -> Begun {
+/// The replicas that may propose for the group, best first.
+fn proposers(intent: &Intent, env: &TaskEnv<'_, '_>) -> Vec<NodeId> {
     let me = env.me();
     let mut candidates = env.view.replicas(intent.keyspace(), intent.group.key()).into_all();
     candidates.retain(|&node| {
@@ -46,7 +48,12 @@ fn propose(intent: Intent, env: &mut TaskEnv<'_, '_>) -> Begun {
     });
     // The sort is stable, so all nodes that avoid the same replica choose the same proposer.
     candidates.sort_by_key(|node| env.shared.slow_nodes.contains(*node));
-    if *candidates.first().ok_or_else(cannot_propose)? == me {
+    candidates
+}
+
+/// Begins a proposal at the first of `candidates`.
+fn propose(intent: Intent, candidates: Vec<NodeId>, env: &mut TaskEnv<'_, '_>) -> Begun {
+    if *candidates.first().ok_or_else(cannot_propose)? == env.me() {
         return Ok(Box::new(ProposalTask::begin(intent, env)));
     }
     match EarlyPromiseTask::begin(&intent, &candidates, env) {

@@ -5,8 +5,8 @@
 //!
 //! It asks the nearest majority first. It asks the other voters if one of those is late, fails or disagrees.
 
-use super::propose;
 use super::round::{GRACE, Round};
+use super::{propose, proposers};
 use crate::causality::Sibling;
 use crate::consensus::Tally;
 use crate::coordinator::Reply;
@@ -14,6 +14,10 @@ use crate::coordinator::proposer::Intent;
 use crate::coordinator::task::{Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use std::time::Duration;
+
+/// A proposer that has not answered the read for this long is passed over. Two proposers interrupt each other, so this is far more than
+/// a round trip.
+const SILENCE: Duration = Duration::from_millis(500);
 
 /// A read that waits for the votes of the replicas.
 #[derive(Debug)]
@@ -47,9 +51,17 @@ impl VoteReadTask {
     }
 
     fn propose(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let mut candidates = proposers(&self.intent, env);
+        if self.round.has_majority() {
+            candidates.sort_by_key(|node| self.awaits(*node));
+        }
         self.round.close(env);
-        let proposal = propose(self.intent.clone(), env);
+        let proposal = propose(self.intent.clone(), candidates, env);
         env.hand_over(proposal)
+    }
+
+    fn awaits(&self, node: NodeId) -> bool {
+        self.round.awaited().any(|awaited| awaited == node)
     }
 
     fn ask_spare(&mut self, env: &mut TaskEnv<'_, '_>) {
@@ -88,7 +100,9 @@ impl Task for VoteReadTask {
             return self.propose(env);
         }
         if self.round.has_majority() {
-            self.propose_at = self.propose_at.min(env.now().max(self.due_at) + GRACE);
+            let awaits_proposer = proposers(&self.intent, env).first().is_some_and(|node| self.awaits(*node));
+            let patience = if awaits_proposer { SILENCE } else { GRACE };
+            self.propose_at = self.propose_at.min(env.now().max(self.due_at) + patience);
         }
         Progress::Waiting
     }

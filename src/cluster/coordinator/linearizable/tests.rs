@@ -128,6 +128,28 @@ fn a_read_asks_the_third_voter_if_the_second_is_late_or_disagrees() {
     }
 }
 
+/// Copied records have no votes, so a read of them may need a proposal.
+#[test]
+fn a_read_is_not_handed_to_a_proposer_that_stays_silent() {
+    let (mut bench, key) = with_key_of(OTHER);
+    let dot = Ballot::at(5).dot(Group::of(&key).hash(), 0, &key);
+    let copied = SiblingSet::from_parts(VectorClock::new(), vec![sibling_of(Change::Delete, dot)]);
+    let wait = |bench: &mut Bench, millis| {
+        bench.now += std::time::Duration::from_millis(millis);
+        bench.run(|coordinator, env| coordinator.tick(env))
+    };
+    ask_once(&mut bench, &key);
+    let (own, third) = (asked_here(&mut bench).0, asked(&wait(&mut bench, 10))[0].0);
+    promise(&mut bench, own, &key, copied.clone());
+    promise(&mut bench, third, &key, copied);
+    assert!(wait(&mut bench, 100).is_empty());
+    let effects = wait(&mut bench, 500);
+    assert!(
+        matches!(sent(&effects)[..], [(3, Message::Forward { .. })] | [(_, Message::Vote { .. }), _]),
+        "{effects:?}"
+    );
+}
+
 #[test]
 fn a_replica_sends_its_promise_before_the_first_write_of_a_series() {
     let (mut bench, key) = with_key_of(OTHER);
