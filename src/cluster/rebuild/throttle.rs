@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// The rate is measured, and the limit changed, at this interval. Gossip brings news about as often.
 const STEP: Duration = Duration::from_millis(500);
+/// A slow copy gets fewer pages than that. So a step without one lasts up to this long.
+const EMPTY_STEP: Duration = Duration::from_secs(5);
 /// The factors by which the limit grows or shrinks in a step.
 const GROWTH: f64 = 1.25;
 const DECLINE: f64 = 0.7;
@@ -43,13 +45,16 @@ pub(super) struct Throttle {
 impl Throttle {
     /// The floor is divided by `pause`. With 0 there is no limit.
     pub(super) fn tick(&mut self, clients: Clients, pause: u32, now: Duration) {
+        if self.served.is_none() {
+            self.step.0 = now;
+        }
         if self.served.replace(clients.served).is_some_and(|before| before != clients.served)
             || clients.are_delayed
         {
             self.in_use_until = now + IN_USE_FOR;
         }
         let ((began, bytes), mut limit) = (self.step, self.limit.unwrap_or(self.rate));
-        if now >= began + STEP {
+        if now >= began + if bytes > 0 { STEP } else { EMPTY_STEP } {
             (self.rate, self.step) = (bytes as f64 / (now - began).as_secs_f64(), (now, 0));
             if clients.are_delayed {
                 limit *= DECLINE;

@@ -13,6 +13,8 @@ use tokio::sync::Semaphore;
 
 /// Only lends threads of low priority. A thread cannot get its priority back, so they serve nothing else.
 static BACKGROUND: LazyLock<Option<Runtime>> = LazyLock::new(|| {
+    // The panic below would be logged as a bug.
+    std::thread::Builder::new().spawn(|| {}).ok()?.join().ok()?;
     let mut builder = Builder::new_current_thread();
     let runtime = builder
         .thread_name("esker-upkeep")
