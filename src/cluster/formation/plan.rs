@@ -11,12 +11,12 @@ use crate::state::{ClusterState, MemberRecord};
 use crate::store::{DataSize, KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for all nodes: 6 to 10 MB a
-/// second for values of 1 KB. `docs/performance.md` has the command.
+/// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for all nodes: 7 to 14 MB a
+/// second. `docs/performance.md` has the command.
 pub const BYTES_PER_SECOND: u64 = 10 << 20;
 
-/// The assumed number of records that nodes copy in a second. In the same measurement, they copied 6,000 to 10,000.
-const RECORDS_PER_SECOND: f64 = 8000.0;
+/// The assumed number of records that nodes copy in a second. In the same measurement, they copied 64,000 short ones.
+const RECORDS_PER_SECOND: f64 = 60_000.0;
 
 /// The assumed time in which the members agree and compare their data.
 const AGREEMENT_SECONDS: u64 = 5;

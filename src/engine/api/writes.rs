@@ -110,11 +110,7 @@ impl Keyspace {
     }
 
     pub(crate) fn check_range_deletes(&self) -> Result<()> {
-        if self.state.refuses_range_deletes() {
-            Err(self.state.refuse_range_delete())
-        } else {
-            Ok(())
-        }
+        if self.state.refuses_range_deletes() { Err(self.state.refuse_range_delete()) } else { Ok(()) }
     }
 
     /// The released form of `put` in a [scope](crate::scope).
