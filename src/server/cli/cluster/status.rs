@@ -170,6 +170,8 @@ mod tests {
         assert_eq!(said[2], "01 *  a:1   -     z1/dc1   alive  ready  33.3 %  0             -4 ms");
         assert_eq!(said[3], "02    a:1   -     z1/dc1   down   ready  33.3 %  17            -4 ms");
         assert!(said[4].ends_with(" minutes is kept until node 02 has compared its data"), "{}", said[4]);
+        let old = json!({ "id": "02", "copying": { "per_mille": 425, "seconds_left": 12 } });
+        assert_eq!(lines(&json!({ "members": [old] }))[3], "node 02 has copied 42 %, about 12 s left");
         let copies = json!({ "id": "02", "copying": { "per_mille": 425, "seconds_left": 12, "bytes_per_second": 52_400_000 } });
         assert_eq!(
             lines(&json!({ "members": [copies] }))[3],
