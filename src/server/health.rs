@@ -289,6 +289,7 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
 pub(crate) async fn watch(server: Arc<Server>) {
     let (mut logged, mut old) = (Vec::new(), Vec::new());
     let mut readers = BTreeSet::new();
+    let mut views = server.node.views();
     for look in 0u32.. {
         let bits = announcement(&server, &own_problems(&server));
         server.node.call(move |node| node.announce(bits)).await;
@@ -323,6 +324,10 @@ pub(crate) async fn watch(server: Arc<Server>) {
             now.iter().filter(|text| !logged.contains(*text)).for_each(|text| tracing::warn!("{text}"));
             logged = now;
         }
-        tokio::time::sleep(EVERY).await;
+        // A new cluster state may have other members, who decide which layouts may be written.
+        tokio::select! {
+            Ok(()) = views.changed() => {}
+            () = tokio::time::sleep(EVERY) => {}
+        }
     }
 }

@@ -134,7 +134,9 @@ fn large_collections_stay_whole_through_export_adoption_and_backup() {
     let first = Server::start(&dirs[0], &BUFFERED);
     fill(&mut first.client(), 1000);
     let all = contents(&mut first.client());
-    assert!(first.stop().0.success() && has_patches(&path(0, "db")));
+    let (status, log) = first.stop();
+    assert!(status.success(), "{status}: {log}");
+    assert!(has_patches(&path(0, "db")));
     let scan = |more: &[&str]| esker(&[&["scan", "--db", &path(0, "db")], more].concat());
     let shown = String::from_utf8(scan(&["--format", "text", "--prefix", "li"])).unwrap();
     assert!(shown.starts_with("DEL list\nRPUSH list member-00000000 member-9e3779b1 "), "{shown}");
