@@ -93,3 +93,9 @@ fn a_rollback_that_nobody_can_see_leaves_one_state() {
 fn a_node_from_a_backup_replaces_its_lost_generation() {
     crate::all_pass_from(1_798_764_793_107, any_plan, 1, |_| true);
 }
+
+/// A drained node joins again at its address, and also asks a member that was cut off during the drain.
+#[test]
+fn a_member_that_missed_a_drain_does_not_revive_the_identity() {
+    crate::all_pass_from(1_798_866_169_118, any_plan, 1, |_| true);
+}

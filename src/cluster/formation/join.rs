@@ -6,6 +6,7 @@ use crate::id::{Address, NodeId};
 use crate::membership::MemberInfo;
 use crate::message::{JoinAnswer, Message};
 use crate::outbox::Outbox;
+use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
 use std::time::Duration;
 
@@ -13,20 +14,31 @@ use std::time::Duration;
 /// its directory, and that cluster needs a moment to say so.
 pub(crate) const LEAST_AGE: Duration = Duration::from_secs(3);
 
+/// How long a node that may have missed a change waits before it gives a member's identity back. That member may have left, and then
+/// the others take the sender for a new one. The wait ends, because the others may be gone.
+const DOUBT: Duration = Duration::from_secs(5);
+
+/// What gossip tells of a member.
+pub(crate) struct Heard {
+    pub(crate) is_alive: bool,
+    /// Both are 0 if they are unknown.
+    pub(crate) generation: u64,
+    pub(crate) epoch: u64,
+}
+
 impl Formation {
     /// Takes no new node before the time `until`, if the cluster has data.
     pub(crate) fn hold_joins(&mut self, until: Duration) {
         self.joins_from = self.joins_from.max(until);
     }
 
-    /// Handles a node's request to join. The answer goes to `reply_to`. `known` says whether a member is alive, and returns
-    /// its last known generation.
+    /// Handles a node's request to join. The answer goes to `reply_to`.
     pub(crate) fn join(
         &mut self,
         info: MemberInfo,
         reply_to: Address,
         from: NodeId,
-        known: &dyn Fn(NodeId) -> (bool, u64),
+        known: &dyn Fn(NodeId) -> Heard,
         out: &mut Outbox<'_>,
     ) {
         let Some(state) = &self.state else {
@@ -35,7 +47,7 @@ impl Formation {
             return;
         };
         let at_address = state.members.iter().find(|member| member.peer_address == info.peer);
-        let is_new = state.joining() == Some(info.id) && known(info.id).1 == 0;
+        let is_new = state.joining() == Some(info.id) && known(info.id).generation == 0;
         if is_new && !self.is_state_decided() {
             // Do not answer until a majority has stored the new member, because a new leader might not know it. The node will ask
             // again.
@@ -47,6 +59,13 @@ impl Formation {
             (state.ring.is_some() || member.id == state.founder) && member.id != out.sender.me && !is_new
         });
         let answer = if let Some(member) = returning {
+            let now = out.now.monotonic;
+            let asked = self.returning.get(&member.id).filter(|(asker, _)| *asker == info.id);
+            let since = asked.map_or(now, |(_, since)| *since);
+            self.returning.insert(member.id, (info.id, since));
+            if now < since + DOUBT && may_be_outdated(state, out.sender.me, known) {
+                return;
+            }
             Some(restore_identity(state, member, &info, known(member.id)))
         } else if let Some(why) = reason_to_refuse(state, &info) {
             Some(Err(why))
@@ -101,13 +120,20 @@ impl Formation {
     }
 }
 
+/// Whether a member has a later state, or those that this node does not hear could have decided one.
+fn may_be_outdated(state: &ClusterState, me: NodeId, known: &dyn Fn(NodeId) -> Heard) -> bool {
+    let others = || state.voters().filter(|node| *node != me).map(known);
+    others().any(|other| other.epoch > state.epoch)
+        || others().filter(|other| !other.is_alive).count() >= majority(state.voters().count())
+}
+
 /// Answers a node that asks to join from a member's address: it gets that member's identity, with a generation above
 /// `last_generation`. Refuses if the member is alive and the node has another id.
 fn restore_identity(
     state: &ClusterState,
     member: &MemberRecord,
     info: &MemberInfo,
-    (is_alive, last_generation): (bool, u64),
+    Heard { is_alive, generation: last_generation, .. }: Heard,
 ) -> Result<JoinAnswer, String> {
     if is_alive && member.id != info.id {
         return Err(format!(

@@ -34,7 +34,7 @@ mod resizing;
 mod shrinking;
 mod state_change;
 
-pub(crate) use join::LEAST_AGE;
+pub(crate) use join::{Heard, LEAST_AGE};
 pub(crate) use kept::StoredState;
 pub use kept::{Decisions, Promise, keep, kept, kept_decisions};
 pub(crate) use leadership::is_successor;
@@ -132,6 +132,8 @@ pub(crate) struct Formation {
     bootstrap: Bootstrap,
     /// The nodes that asked to join while this node led, by peer address, with the time of their last request.
     asking: BTreeMap<String, Duration>,
+    /// For a member: the last node that has asked to join from its address, and when it first did.
+    returning: BTreeMap<NodeId, (NodeId, Duration)>,
     address_changes: AddressChanges,
     address_changes_at: Duration,
     /// The members whose new address can be recorded, with that address.

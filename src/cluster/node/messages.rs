@@ -9,6 +9,7 @@ use super::strangers::send_notice;
 use crate::config::protected;
 use crate::coordinator::Requester;
 use crate::event::{Effect, Moment, Notice};
+use crate::formation::Heard;
 use crate::id::{Address, NodeId};
 use crate::membership::{Change, Entry, Gossip, Note, Status, Target, traits_among};
 use crate::message::{Envelope, Message, Refusal};
@@ -157,7 +158,11 @@ impl Node {
         let out = &mut self.sender.outbox(now, effects);
         match message {
             Message::Join(info) => {
-                let known = |node| (peers.is_alive(node), peers.info(node).map_or(0, |info| info.generation));
+                let known = |node| Heard {
+                    is_alive: peers.is_alive(node),
+                    generation: peers.info(node).map_or(0, |info| info.generation),
+                    epoch: peers.info(node).map_or(0, |info| info.status.ring_epoch),
+                };
                 formation.join(info, reply_to.clone(), from, &known, out);
             }
             Message::Joined(Ok(answer)) => {
