@@ -447,8 +447,10 @@ impl Driver {
     fn apply(&mut self, effect: Effect) {
         match effect {
             Effect::Send { to, envelope } => self.transport.send(&to, &envelope),
-            // Digests are in memory. A copy needs them to ask for its next page during an ingest.
-            Effect::Store { ticket, operation: operation @ StoreOperation::Digests { .. } } => {
+            // Digests are in memory. A copy needs them to ask for its next page during an ingest. A settlement changes them.
+            Effect::Store { ticket, operation: operation @ StoreOperation::Digests { .. } }
+                if !self.store_queue.is_settling =>
+            {
                 self.store(ticket, operation)
             }
             Effect::Store { ticket, operation } => self.store_queue.push(ticket, operation),

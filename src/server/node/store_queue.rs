@@ -5,7 +5,8 @@
 //! | on keys that are in memory | in the driver | |
 //! | on cold keys | reads beside the driver, then writes in it | later operations on their slot |
 //! | reads a range | beside the driver | changes of the watermark and the ring |
-//! | changes the rules for all keys | in the driver, after all earlier ones on keys | all later ones |
+//! | moves the watermark | beside the driver, after all earlier ones | all but reads of keys |
+//! | changes other rules for all keys | in the driver, after all earlier ones on keys | all later ones |
 //! | [upkeep](super::upkeep) | beside the driver | the slots of an ingest; at times all writes; changes of the rules |
 //!
 //! So each key sees its reads, writes and votes in the node's order. Only votes overtake a new cluster state.
@@ -53,6 +54,8 @@ pub(super) struct StoreQueue {
     upkeep: Upkeep,
     /// The last settlement that has waited for upkeep.
     put_off: Option<Ticket>,
+    /// Whether the running upkeep is a settlement.
+    pub(super) is_settling: bool,
     key_threads: Beside,
     range_threads: Beside,
     copy_threads: Beside,
@@ -71,6 +74,7 @@ impl StoreQueue {
             looks,
             ranges: 0,
             put_off: None,
+            is_settling: false,
             upkeep: Upkeep::new(&shared),
             key_threads: Beside::new(&shared, KEY_THREADS),
             range_threads: Beside::new(&shared, RANGE_THREADS),
@@ -171,7 +175,7 @@ impl StoreQueue {
             _ => {
                 !self.upkeep.pauses_writes
                     || operation.slot().is_some()
-                    || reads_range(operation)
+                    || (reads_range(operation) && !self.is_settling)
                     || job.is_upkeep()
             }
         }
@@ -220,6 +224,15 @@ impl StoreQueue {
             self.ranges += 1;
             return None;
         }
+        if matches!(operation, StoreOperation::Settle { settlement, .. } if settlement != self.shared.store.settlement())
+        {
+            // Writes wait for its sync, so it takes no thread of low priority.
+            self.key_threads.run(ticket, |shared| Some(shared.store.execute(operation).0));
+            self.upkeep.running = Some(ticket);
+            self.upkeep.pauses_writes = true;
+            self.is_settling = true;
+            return None;
+        }
         if matches!(operation, StoreOperation::PromiseAll(ballot) if ballot == Ballot::default()) {
             self.looks.push_back(ticket);
             return None;
@@ -265,6 +278,7 @@ impl StoreQueue {
         let Some(operation) = self.cold.remove(&ticket) else {
             if self.upkeep.running == Some(ticket) {
                 self.upkeep.end();
+                self.is_settling = false;
                 self.resumed.extend(self.parked.drain(..).rev());
             } else {
                 self.ranges -= 1;
@@ -298,9 +312,11 @@ mod tests {
     use super::super::clock::Clock;
     use super::super::inbox::{Inbox, InboxItem};
     use super::*;
-    use esker_cluster::causality::ConflictMode;
+    use esker_cluster::causality::{ConflictMode, Period};
     use esker_cluster::ring::Token;
-    use esker_cluster::store::{Continuity, KeyspaceDefinition, KeyspaceId, Store, StoreConfig, Vote};
+    use esker_cluster::store::{
+        Continuity, KeyspaceDefinition, KeyspaceId, Settlement, Store, StoreConfig, Vote,
+    };
 
     /// A store in which the key `{a}cold` cannot be answered from memory, whatever the page cache has: its record is damaged.
     fn shared(dir: &std::path::Path) -> Arc<Shared> {
@@ -327,6 +343,15 @@ mod tests {
         })
     }
 
+    fn read(key: &str) -> StoreOperation {
+        StoreOperation::Read { keyspace: KeyspaceId(0), key: key.into(), bodies: true }
+    }
+
+    fn promise(key: &str) -> StoreOperation {
+        let vote = Vote::Prepare { ballot: Some(Ballot(1)), keys: vec![key.into()] };
+        StoreOperation::Vote { keyspace: KeyspaceId(0), vote }
+    }
+
     fn due(queue: &mut StoreQueue) -> Vec<u64> {
         std::iter::from_fn(|| queue.next()).map(|(ticket, _)| ticket.0).collect()
     }
@@ -346,13 +371,9 @@ mod tests {
     async fn reads_pass_upkeep_and_all_that_waits_for_it_keeps_its_order() {
         let (dir, keyspace) = (tempfile::tempdir().unwrap(), KeyspaceId(0));
         let mut queue = StoreQueue::new(shared(dir.path()));
-        let read = |key: &str| StoreOperation::Read { keyspace, key: key.into(), bodies: true };
         let operations = [
             StoreOperation::Tidy { keyspace, from: Vec::new(), records: 1 },
-            StoreOperation::Vote {
-                keyspace,
-                vote: Vote::Prepare { ballot: Some(Ballot(1)), keys: vec!["c".into()] },
-            },
+            promise("c"),
             read("c"),
             StoreOperation::PromiseAll(Ballot::default()),
             StoreOperation::Settle { settlement: Default::default(), wall_millis: 1 },
@@ -374,8 +395,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let shared = shared(dir.path());
         let mut queue = StoreQueue::new(shared.clone());
-        let read =
-            |key: &str| StoreOperation::Read { keyspace: KeyspaceId(0), key: key.into(), bodies: true };
         let state =
             StoreOperation::KeepClusterState { bytes: Vec::new(), keyspaces: Vec::new(), gained: None };
         let vote = StoreOperation::Vote {
@@ -389,5 +408,27 @@ mod tests {
         assert!(matches!(returned(&mut queue, 0).await, Some(Next::Report(StoreOutcome::Failed(_)))));
         assert_eq!(due(&mut queue), [1, 3, 6, 4, 5]);
         assert!(queue.is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_reads_of_keys_pass_the_sync_of_a_settlement() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut queue = StoreQueue::new(shared(dir.path()));
+        let settlement = Settlement { promised: Period(1), ..Settlement::default() };
+        let page = StoreOperation::Page {
+            keyspace: KeyspaceId(0),
+            from: Vec::new(),
+            records: 1,
+            bytes: 1,
+            bodies: true,
+        };
+        let operations =
+            [StoreOperation::Settle { settlement, wall_millis: 1 }, promise("c"), read("b"), page];
+        (0..).zip(operations).for_each(|(ticket, operation)| queue.push(Ticket(ticket), operation));
+        assert_eq!((due(&mut queue), queue.ranges), (vec![2], 0));
+        returned(&mut queue, 0).await;
+        assert_eq!(queue.shared.store.settlement(), settlement);
+        assert_eq!(due(&mut queue), [1]);
+        returned(&mut queue, 3).await;
     }
 }
