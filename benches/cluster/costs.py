@@ -3,6 +3,7 @@
 
 requests  the processor time of SET and GET on three nodes; needs redis-benchmark
 join      a fourth node joins three, and they remove what they gave up
+restore   three nodes restore the backup of three others
 trial     beside a client: a join in which a sender and the receiver are killed, a lost disk, and a drain; then reads all keys
 
 ESKER names the binary. A byte that is moved is one of a key or a value.
@@ -17,7 +18,7 @@ import sys
 import threading
 import time
 
-from nodes import BUDGET, ESKER, Client, Node, cluster, until
+from nodes import BUDGET, ESKER, SCRATCH, Client, Node, cluster, until
 
 KEY_BYTES = 16
 # The fourth node gets this share of the keys.
@@ -172,6 +173,20 @@ def join(options):
     print(f"with cleanup: {costs()}; a giver has {nodes[0].stored() / stored:.2f} of its bytes")
 
 
+def restore(options):
+    nodes, data, backup = cluster(), Data(options), f"{SCRATCH}/backup"
+    data.fill(nodes)
+    subprocess.run([ESKER, "cluster", "backup", backup, "--at", nodes[0].http], check=True, capture_output=True)
+    for node in nodes:
+        node.kill()
+        shutil.rmtree(node.data)
+    nodes, began = cluster(), time.monotonic()
+    subprocess.run([ESKER, "cluster", "restore", backup, "--at", nodes[0].http], check=True, capture_output=True)
+    (seconds, written), moved = spent(nodes), len(nodes) * data.moved / SHARE
+    rate = moved / (time.monotonic() - began) / 1e6
+    print(f"all copies: {rate:.0f} MB/s, {seconds / moved * 1e9:.1f} s of processor a GB, {written / moved:.2f} bytes written for one")
+
+
 def trial(options):
     nodes, data = cluster(encrypted=options.encrypted), Data(options)
     data.fill(nodes)
@@ -215,7 +230,7 @@ def trial(options):
 
 
 if __name__ == "__main__":
-    runs = {run.__name__: run for run in (requests, join, trial)}
+    runs = {run.__name__: run for run in (requests, join, restore, trial)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("run", choices=runs)
     parser.add_argument("--value-bytes", type=int, default=100)
