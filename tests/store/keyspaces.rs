@@ -3,7 +3,8 @@
 use esker::operator::Counter;
 use esker::testing::{Op, SimEnv};
 use esker::{
-    CompactionFilter, CompactionStrategy, Db, Durability, FilterDecision, KeyspaceOptions, WriteBatch,
+    CompactionFilter, CompactionStrategy, Db, Durability, Error, FilterDecision, Fold, Folded,
+    KeyspaceOptions, Shadow, WriteBatch,
 };
 use esker_tests::collected::Everything;
 use esker_tests::hooks::Carry;
@@ -189,4 +190,24 @@ fn defaults_that_delete_do_not_spread_to_a_keyspace_that_got_its_data_without_th
             );
         }
     }
+}
+
+#[test]
+fn a_fold_gets_no_range_deletes_unless_it_allows_them() {
+    struct Newest;
+    impl Fold for Newest {
+        fn name(&self) -> &str {
+            "newest"
+        }
+
+        fn fold(&self, _: &Shadow<'_>) -> Folded {
+            Folded::Newer
+        }
+    }
+    let db = Db::in_memory().unwrap();
+    let keyspace = db.create_keyspace("k", KeyspaceOptions::new().fold(Arc::new(Newest))).unwrap();
+    keyspace.put("key", "value").unwrap();
+    assert!(matches!(keyspace.delete_range(..), Err(Error::Invalid { .. })));
+    assert!(matches!(keyspace.drop_tables(..), Err(Error::Invalid { .. })));
+    assert_eq!(keyspace.get("key").unwrap().unwrap(), "value");
 }

@@ -94,6 +94,10 @@ impl Fold for Carry {
         "carry"
     }
 
+    fn allows_range_deletes(&self) -> bool {
+        true
+    }
+
     fn fold(&self, shadow: &Shadow<'_>) -> Folded {
         let Some(newer) = shadow.newer else { return Folded::Newer };
         let mut carried = Carried::decode(newer);

@@ -168,7 +168,17 @@ impl World {
                 return wrong!("an entry is in a view twice: {} @ {}", short(&pair[0].key), pair[0].seqno);
             }
         }
-        if tree.fold { sums(&noted, &tree.map, open.had_limit) } else { newest(&noted, &tree.map) }
+        if !tree.fold {
+            return newest(&noted, &tree.map);
+        }
+        // A view does not tell which entries a range delete hides.
+        let deleted = ok("deleted_ranges", view.deleted_ranges())?;
+        let is_clear =
+            |key: &[u8]| !deleted.iter().any(|range| (&range.start[..]..&range.end[..]).contains(&key));
+        let mut map = Map::clone(&tree.map);
+        map.retain(|key, _| is_clear(key));
+        noted.retain(|entry| is_clear(&entry.key));
+        sums(&noted, &map, open.had_limit)
     }
 }
 

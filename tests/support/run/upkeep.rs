@@ -2,7 +2,7 @@
 
 use super::World;
 use super::bounds::table_bytes;
-use super::halt::{Check, ensure, ok, refused, wrong};
+use super::halt::{Check, ensure, ok, wrong};
 use crate::data::{Edit, Span, Write};
 use crate::held::Moment;
 use crate::history::{Entry, Path};
@@ -64,7 +64,8 @@ impl World {
             return Ok(());
         };
         if open.choice.hook == Hook::Fold {
-            return refused!(handle.drop_tables(span.bounds()), Error::Invalid { .. });
+            // The model cannot tell which of the carried values would be left.
+            return Ok(());
         }
         let shrank = std::mem::replace(&mut open.shrinks, true);
         let (before, path) = (self.before_commit()?, Path::DropTables);

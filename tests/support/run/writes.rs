@@ -47,7 +47,6 @@ impl World {
             {
                 return None;
             }
-            (Edit::DeleteRange(_) | Edit::DeletePrefix(_), Hook::Fold) => return None,
             (Edit::PutExpiring(key, value, _), Hook::Fold | Hook::Operator) => Edit::Put(key, value),
             (Edit::Merge(key, value), hook) if hook != Hook::Operator => Edit::Put(key, value),
             (edit, _) => edit,
@@ -217,7 +216,6 @@ impl World {
         let given_up = handle.ingest(|writer| writer.put(key, "").and_then(|()| writer.put(key, "twice")));
         refused!(given_up, Error::Invalid { .. })?;
         if choice.hook == Hook::Fold {
-            refused!(handle.delete_range(..), Error::Invalid { .. })?;
             refused!(handle.ingest(|writer| writer.put(key, "")), Error::Invalid { .. })?;
         } else {
             self.refuse_tables(handle, key)?;
