@@ -213,8 +213,8 @@ impl Export {
                 ));
             }
             bytes += bytes / INDEX_SHARE;
-            losses.extend(self.program.fifo_limit(name).filter(|&limit| bytes > limit).map(|limit| {
-                format!("`{name}` takes about {bytes} bytes uncompressed, so FIFO compaction may delete pairs of any age unless the program raises `max_table_files_size` from {limit}")
+            losses.extend(self.program.fifo_limit(name).filter(|&(_, limit)| bytes > limit).map(|(option, limit)| {
+                format!("`{name}` takes about {bytes} bytes uncompressed, so FIFO compaction may delete pairs of any age unless the program raises `{option}` from {limit}")
             }));
             losses.extend(self.program.other_table_factory(name).map(|option| {
                 format!("an export has block-based tables, so the program cannot read `{name}` until it drops its option `{option}`")

@@ -32,10 +32,10 @@ impl Program {
         self.0.iter().find_map(|(_, options)| options.of_family(family, name))
     }
 
-    /// The size in bytes above which RocksDB deletes tables of a family, if that has FIFO compaction.
-    pub(crate) fn fifo_limit(&self, family: &str) -> Option<u64> {
-        let limit = self.option(family, "max_table_files_size").and_then(size).unwrap_or(FIFO_BYTES);
-        (self.option(family, "compaction_style") == Some(FIFO)).then_some(limit)
+    /// The size in bytes above which RocksDB deletes tables of a family, if that has FIFO compaction. Also the name of that option.
+    pub(crate) fn fifo_limit(&self, family: &str) -> Option<(&'static str, u64)> {
+        let is_fifo = self.option(family, "compaction_style") == Some(FIFO);
+        is_fifo.then(|| fifo_limit(|name| self.option(family, name)))
     }
 
     /// The number of levels that a family may use, if its options limit that.
@@ -88,9 +88,11 @@ pub(crate) fn family_options(theirs: &Options, family: &str) -> String {
         lines += &format!("num_levels={levels}\n");
     }
     if option("compaction_style") == Some("kCompactionStyleFIFO") {
-        let mut group = option("compaction_options_fifo").unwrap_or_default().split(['{', ';', '}']);
-        let limit = group.find_map(|pair| size(pair.trim().strip_prefix("max_table_files_size=")?));
-        lines += &format!("compaction_style={FIFO}\nmax_table_files_size={}\n", limit.unwrap_or(FIFO_BYTES));
+        let group = option("compaction_options_fifo").unwrap_or_default().split(['{', ';', '}']);
+        let (name, limit) = fifo_limit(|name| {
+            group.clone().find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
+        });
+        lines += &format!("compaction_style={FIFO}\n{name}={limit}\n");
     }
     if let Some(factory @ ("PlainTable" | "CuckooTable")) = option("table_factory") {
         lines += &format!("table_factory={factory}\n");
@@ -98,8 +100,17 @@ pub(crate) fn family_options(theirs: &Options, family: &str) -> String {
     lines
 }
 
-/// A size such as `4096` or `64M`.
+/// The name and the value of the option that limits FIFO compaction.
+fn fifo_limit<'a>(option: impl Fn(&str) -> Option<&'a str>) -> (&'static str, u64) {
+    match option("max_data_files_size").and_then(size) {
+        Some(bytes @ 1..) => ("max_data_files_size", bytes),
+        _ => ("max_table_files_size", option("max_table_files_size").and_then(size).unwrap_or(FIFO_BYTES)),
+    }
+}
+
+/// A size such as `4096`, `64M` or `64MB`.
 fn size(text: &str) -> Option<u64> {
+    let text = text.trim_end_matches(['b', 'B', 'i', 'I']);
     let digits = text.trim_end_matches(char::is_alphabetic);
     let power =
         ["", "k", "m", "g", "t"].iter().position(|unit| text[digits.len()..].eq_ignore_ascii_case(unit))?;

@@ -181,7 +181,9 @@ impl Options {
             .no_ttl();
         // RocksDB's own "not set" is a number near the greatest.
         let seconds = |name| self.number(name).filter(|&seconds| seconds < u64::MAX / 2);
-        if let (CompactionStrategy::Fifo { .. }, Some(ttl @ 1..)) = (options.compaction, seconds("ttl")) {
+        if let (CompactionStrategy::Fifo { .. }, Some(ttl @ 1..)) = (options.compaction, seconds("ttl"))
+            && !self.pauses_compaction()
+        {
             options = options.ttl(Duration::from_secs(ttl));
         }
         let own = self.compaction_filter.clone().or(self.compaction_filter_factory.clone());
@@ -199,6 +201,22 @@ impl Options {
         self.flag("disable_auto_compactions") || self.number("compaction_style") == Some(3)
     }
 
+    /// The strategy with the FIFO limit, if only a manual compaction may apply that.
+    pub(crate) fn suspended_fifo(&self) -> Option<CompactionStrategy> {
+        let is_fifo = matches!(self.strategy(), CompactionStrategy::Fifo { .. });
+        (is_fifo && self.pauses_compaction()).then(|| self.fifo())
+    }
+
+    fn fifo(&self) -> CompactionStrategy {
+        let max_bytes = match self.number("max_data_files_size") {
+            Some(bytes @ 1..) => bytes,
+            // RocksDB's other limit counts no blobs, so it may keep any number of bytes.
+            _ if self.flag("enable_blob_files") => u64::MAX,
+            _ => self.number("max_table_files_size").unwrap_or(0),
+        };
+        CompactionStrategy::Fifo { max_bytes }
+    }
+
     fn strategy(&self) -> CompactionStrategy {
         let number = |name| self.number(name).unwrap_or(0);
         let trigger = number("level0_file_num_compaction_trigger").clamp(1, 64) as usize;
@@ -207,7 +225,9 @@ impl Options {
                 runs: trigger.max(2),
                 max_space_amp_percent: number("max_size_amplification_percent"),
             },
-            2 => CompactionStrategy::Fifo { max_bytes: number("max_table_files_size") },
+            // The engine keeps a limit also while compactions are paused, and RocksDB does not.
+            2 if self.pauses_compaction() => CompactionStrategy::Fifo { max_bytes: u64::MAX },
+            2 => self.fifo(),
             _ => CompactionStrategy::Leveled {
                 l0_trigger: trigger,
                 ratio: number("max_bytes_for_level_multiplier").clamp(2, 100),

@@ -44,12 +44,18 @@ const COMPRESSION_PARTS: [(&str, &str); 11] = [
 /// The options that have those parts.
 const COMPRESSION_GROUPS: [&str; 2] = ["compression_opts", "bottommost_compression_opts"];
 
-/// Mapped options that take any text, because programs for Esker 0.1.2 may rely on that. One that makes no sense has no effect.
-const LENIENT: [&str; 3] = ["max_total_wal_size", "rate_limiter_bytes_per_sec", "row_cache"];
+/// Mapped options that take any text, because programs for earlier releases may rely on that. One that makes no sense has no effect.
+const LENIENT: [&str; 5] = [
+    "enable_blob_files",
+    "max_data_files_size",
+    "max_total_wal_size",
+    "rate_limiter_bytes_per_sec",
+    "row_cache",
+];
 
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
-    disallow_memtable_writes error_if_exists esker_accept_loss esker_take_over no_block_cache use_delta_encoding";
+    disallow_memtable_writes enable_blob_files error_if_exists esker_accept_loss esker_take_over no_block_cache use_delta_encoding";
 
 pub(super) fn flag(text: &str) -> Option<bool> {
     match &*text.trim().to_ascii_lowercase() {
@@ -60,14 +66,15 @@ pub(super) fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// A number, perhaps with a fraction, or with `k`, `m`, `g` or `t` for a power of 1024.
+/// A number, perhaps with a fraction, or with `k`, `m`, `g` or `t` for a power of 1024. `b` or `ib` may follow.
 pub(super) fn number(text: &str) -> Option<u64> {
     let text = text.to_ascii_lowercase();
+    let text = text.strip_suffix("ib").or(text.strip_suffix('b')).unwrap_or(&text);
     let unit = ["k", "m", "g", "t"]
         .iter()
         .zip(1..)
         .find_map(|(unit, power)| Some((text.strip_suffix(unit)?, power)));
-    let (digits, power) = unit.unwrap_or((&text, 0));
+    let (digits, power) = unit.unwrap_or((text, 0));
     let whole = digits.parse().ok().or_else(|| digits.parse::<f64>().ok().map(|number| number as u64))?;
     Some(u64::saturating_mul(whole, 1 << (10 * power)))
 }

@@ -32,7 +32,7 @@ impl Store {
         if *lock(&self.manual_pauses) > 0 {
             return Err(Code::Incomplete.with("Manual compaction paused: enable it first"));
         }
-        self.suggest_compaction(family, first, last)
+        self.logged(family.compact(closed(first, last)))
     }
 
     /// Like [`compact`](Store::compact), also while manual compactions are paused. RocksDB would do it later.
@@ -43,13 +43,17 @@ impl Store {
         last: Option<&[u8]>,
     ) -> Result<()> {
         self.check_writable()?;
+        self.logged(family.keyspace.compact(closed(first, last)))
+    }
+
+    fn logged(&self, compacted: esker::Result<()>) -> Result<()> {
         let log = |error: &Error| {
             side_files::logger(&self.path, &self.options)(
                 side_files::ERROR,
                 &format!("a compaction has failed: {error}"),
             )
         };
-        Ok(family.keyspace.compact(closed(first, last)).inspect_err(log)?)
+        Ok(compacted.inspect_err(log)?)
     }
 
     /// Makes later calls of [`compact`](Store::compact) fail, or undoes one such call.

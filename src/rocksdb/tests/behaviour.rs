@@ -480,6 +480,8 @@ fn an_export_that_fifo_compaction_would_cut_is_refused() {
         esker_migrate::export(&db, Engine::RocksDb, root.path().join("new"))
     };
     assert!(export("90k").unwrap_err().to_string().contains("`max_table_files_size` from 92160"));
+    let refusal = export("1G; max_data_files_size=90kB").unwrap_err().to_string();
+    assert!(refusal.contains("`max_data_files_size` from 92160"), "{refusal}");
     export("110000").unwrap();
 }
 

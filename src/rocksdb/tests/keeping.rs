@@ -1,0 +1,67 @@
+//! The options that decide which pairs a store keeps.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+
+use esker_rocksdb::*;
+use std::path::Path;
+
+const PAIRS: u8 = 40;
+/// Room for up to nine pairs.
+const FIFO: &str = "compaction_style=kCompactionStyleFIFO; max_table_files_size=100k";
+
+fn open(dir: &Path, text: &str) -> Store {
+    let text = format!("create_if_missing=true; compression=kNoCompression; {text}");
+    let options = Options::default().with_text(&text).unwrap();
+    Store::open(dir, &options, &[("default", &options)], Access::Write).unwrap().0
+}
+
+fn put(store: &Store, key: &[u8], value: &[u8]) {
+    store.write_one(&WriteOptions::default(), Write::Put, store.default_family(), key, value).unwrap();
+}
+
+fn fill(store: &Store) {
+    (0..PAIRS).for_each(|key| put(store, &[key], &[key; 10 << 10]));
+}
+
+fn kept(store: &Store) -> u8 {
+    store.wait_for_compaction(true, None).unwrap();
+    let has =
+        |key: &u8| store.get(&ReadOptions::default(), store.default_family(), &[*key]).unwrap().is_some();
+    (0..PAIRS).filter(has).count() as u8
+}
+
+#[test]
+fn other_options_replace_the_fifo_limit() {
+    for (text, expected) in [
+        ("", 7..=9),
+        ("max_data_files_size=0", 7..=9),
+        ("max_data_files_size=1GB", PAIRS..=PAIRS),
+        ("enable_blob_files=true", PAIRS..=PAIRS),
+        ("enable_blob_files=true; max_data_files_size=200k", 14..=19),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path(), &format!("{FIFO}; {text}"));
+        fill(&store);
+        assert!(expected.contains(&kept(&store)), "{text}: {}", kept(&store));
+    }
+}
+
+#[test]
+fn a_paused_fifo_family_keeps_all_until_it_is_compacted_or_resumed() {
+    let dir = tempfile::tempdir().unwrap();
+    let paused = || open(dir.path(), &format!("{FIFO}; ttl=3600; disable_auto_compactions=true"));
+    let store = paused();
+    fill(&store);
+    store.suggest_compaction(store.default_family(), None, None).unwrap();
+    assert_eq!(kept(&store), PAIRS);
+    assert_eq!(esker::Db::open_reader(dir.path()).unwrap().options().ttl, None);
+    store.compact(store.default_family(), None, None).unwrap();
+    assert!((7..=9).contains(&kept(&store)));
+    fill(&store);
+    assert_eq!(kept(&store), PAIRS);
+    drop(store);
+
+    let store = paused();
+    assert_eq!(kept(&store), PAIRS);
+    store.set_options(store.default_family(), &[("disable_auto_compactions", "false")]).unwrap();
+    assert!((7..=9).contains(&kept(&store)));
+}
