@@ -104,6 +104,7 @@ pub(crate) struct WaitOptions {
 #[derive(Default)]
 pub(crate) struct IngestOptions {
     pub(crate) moves: bool,
+    pub(crate) refuses_overlap: bool,
     pub(crate) is_behind: bool,
     pub(crate) needs_last_level: bool,
 }

@@ -61,7 +61,7 @@ functions! {
                 (borrowed(part.column_family), borrowed(part.options), Vec::from_iter(files))
             };
             let (family, options) = family.zip(options).ok_or_else(is_null)?;
-            check(options)?;
+            check(db, family, &files, options)?;
             parts.push((&**family, files, options.moves));
         }
         db.ingest_all(&Vec::from_iter(parts.iter().map(|(family, files, moves)| (*family, &files[..], *moves))))

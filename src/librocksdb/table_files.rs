@@ -19,6 +19,7 @@ create_and_destroy! {
 setters! {
     Ingest, options:
     rocksdb_ingestexternalfileoptions_set_move_files(yes: u8) => options.moves = yes != 0;
+    rocksdb_ingestexternalfileoptions_set_allow_global_seqno(yes: u8) => options.refuses_overlap = yes == 0;
     rocksdb_ingestexternalfileoptions_set_ingest_behind(yes: u8) => options.is_behind = yes != 0;
     rocksdb_ingestexternalfileoptions_set_fail_if_not_bottommost_level(yes: u8) => options.needs_last_level = yes != 0;
 }
@@ -26,22 +27,22 @@ setters! {
 ignored! {
     Ingest:
     rocksdb_ingestexternalfileoptions_set_allow_blocking_flush(u8)
-    rocksdb_ingestexternalfileoptions_set_allow_global_seqno(u8)
     rocksdb_ingestexternalfileoptions_set_snapshot_consistency(u8)
 }
 
-pub(crate) fn check(options: &IngestOptions) -> Result<()> {
+pub(crate) fn check(db: &Store, family: &Family, files: &[PathBuf], options: &IngestOptions) -> Result<()> {
     match options {
         IngestOptions { is_behind: true, .. } => Err(Status::refused("the option `ingest_behind`")),
         IngestOptions { needs_last_level: true, .. } => {
             Err(Status::refused("the option `fail_if_not_bottommost_level`"))
         }
+        IngestOptions { refuses_overlap: true, .. } => db.check_no_overlap(family, files),
         _ => Ok(()),
     }
 }
 
 fn ingest(db: &Store, family: &Family, files: &[PathBuf], options: &IngestOptions) -> Result<()> {
-    check(options)?;
+    check(db, family, files, options)?;
     db.ingest(family, files, options.moves)
 }
 

@@ -10,6 +10,7 @@
 
 mod directory;
 mod open;
+mod overlap;
 mod properties;
 mod retention;
 mod side_files;

@@ -65,3 +65,37 @@ fn a_paused_fifo_family_keeps_all_until_it_is_compacted_or_resumed() {
     store.set_options(store.default_family(), &[("disable_auto_compactions", "false")]).unwrap();
     assert!((7..=9).contains(&kept(&store)));
 }
+
+#[test]
+fn a_file_overlaps_all_between_its_first_and_its_last_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&dir.path().join("store"), "");
+    put(&store, b"m", b"");
+    let table = |&(write, first, last): &(Write, &str, &str)| {
+        let (mut file, path) = (TableFile::default(), dir.path().join(first));
+        file.open(&path).unwrap();
+        file.add(write, first.as_bytes(), last.as_bytes()).unwrap();
+        if write == Write::Put {
+            file.add(write, last.as_bytes(), b"").unwrap();
+        }
+        file.finish().unwrap();
+        path
+    };
+    let check = |files: &[_]| {
+        let files = Vec::from_iter(files.iter().map(table));
+        store.check_no_overlap(store.default_family(), &files).map_err(|status| status.code)
+    };
+    assert_eq!(
+        check(&[(Write::Put, "m0", "z"), (Write::DeleteRange, "c", "m"), (Write::Put, "a", "b")]),
+        Ok(())
+    );
+    for file in [
+        (Write::Put, "a", "m"),
+        (Write::Put, "m", "z"),
+        (Write::Put, "a", "z"),
+        (Write::DeleteRange, "a", "n"),
+    ] {
+        assert_eq!(check(&[file]), Err(Code::InvalidArgument), "{file:?}");
+    }
+    assert_eq!(check(&[(Write::Put, "b", "c"), (Write::Put, "a", "b")]), Err(Code::InvalidArgument));
+}
