@@ -9,7 +9,7 @@ use crate::history::{Entry, Path};
 use crate::op::Variant;
 use crate::settings::{Hook, Workers};
 use crate::tally::call;
-use esker::{Db, Durability, Error, Keyspace};
+use esker::{Db, Durability, Keyspace};
 use std::time::Duration;
 
 /// After this many steps, background work must be done.
