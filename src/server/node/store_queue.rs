@@ -56,6 +56,8 @@ pub(super) struct StoreQueue {
     put_off: Option<Ticket>,
     /// Whether the running upkeep is a settlement.
     pub(super) is_settling: bool,
+    /// The reads of ranges and digests that wait for it. They hold up nothing.
+    after_settling: Vec<(Ticket, Job)>,
     key_threads: Beside,
     range_threads: Beside,
     copy_threads: Beside,
@@ -75,6 +77,7 @@ impl StoreQueue {
             ranges: 0,
             put_off: None,
             is_settling: false,
+            after_settling: Vec::new(),
             upkeep: Upkeep::new(&shared),
             key_threads: Beside::new(&shared, KEY_THREADS),
             range_threads: Beside::new(&shared, RANGE_THREADS),
@@ -171,11 +174,12 @@ impl StoreQueue {
             KeepClusterState { .. } => is_alone && self.ranges == 0,
             PromiseAll(ballot) => *ballot == Ballot::default() || is_alone,
             Adopt(_) | KeepLeft | Clear { .. } => is_alone,
+            Digests { .. } => true,
             Known { .. } => self.slots.is_empty(),
             _ => {
                 !self.upkeep.pauses_writes
                     || operation.slot().is_some()
-                    || (reads_range(operation) && !self.is_settling)
+                    || reads_range(operation)
                     || job.is_upkeep()
             }
         }
@@ -217,6 +221,12 @@ impl StoreQueue {
     }
 
     fn begin(&mut self, ticket: Ticket, operation: StoreOperation) -> Option<Next> {
+        if self.is_settling
+            && (reads_range(&operation) || matches!(operation, StoreOperation::Digests { .. }))
+        {
+            self.after_settling.push((ticket, Job::Operation(operation)));
+            return None;
+        }
         if reads_range(&operation) {
             let is_copy = matches!(operation, StoreOperation::PageOf { .. });
             let threads = if is_copy { &self.copy_threads } else { &self.range_threads };
@@ -279,6 +289,7 @@ impl StoreQueue {
             if self.upkeep.running == Some(ticket) {
                 self.upkeep.end();
                 self.is_settling = false;
+                self.after_settling.drain(..).rev().for_each(|read| self.waiting.push_front(read));
                 self.resumed.extend(self.parked.drain(..).rev());
             } else {
                 self.ranges -= 1;
@@ -423,12 +434,12 @@ mod tests {
             bodies: true,
         };
         let operations =
-            [StoreOperation::Settle { settlement, wall_millis: 1 }, promise("c"), read("b"), page];
+            [StoreOperation::Settle { settlement, wall_millis: 1 }, promise("c"), page, read("b")];
         (0..).zip(operations).for_each(|(ticket, operation)| queue.push(Ticket(ticket), operation));
-        assert_eq!((due(&mut queue), queue.ranges), (vec![2], 0));
+        assert_eq!((due(&mut queue), queue.ranges), (vec![3], 0));
         returned(&mut queue, 0).await;
         assert_eq!(queue.shared.store.settlement(), settlement);
         assert_eq!(due(&mut queue), [1]);
-        returned(&mut queue, 3).await;
+        returned(&mut queue, 2).await;
     }
 }
