@@ -179,6 +179,7 @@ by_name! {
 by_name! {
     the_manual_lists_the_options_of_fifo, rocksdb_fifo_compaction_options_t:
     rocksdb_fifo_compaction_options_set_allow_compaction(u8), rocksdb_fifo_compaction_options_get_allow_compaction -> u8 = 0;
+    rocksdb_fifo_compaction_options_set_max_data_files_size(u64), rocksdb_fifo_compaction_options_get_max_data_files_size -> u64 = 0;
     rocksdb_fifo_compaction_options_set_max_table_files_size(u64), rocksdb_fifo_compaction_options_get_max_table_files_size -> u64 = 1 << 30;
 }
 

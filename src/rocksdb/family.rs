@@ -7,7 +7,7 @@ use crate::options::Options;
 use crate::status::{Code, Result};
 use crate::ttl;
 use esker::operator::MergeOperator;
-use esker::{Db, KeyRange, Keyspace, KeyspaceOptions, Slice};
+use esker::{Db, Keyspace, Slice};
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
 
@@ -47,7 +47,7 @@ impl Family {
         self.keyspace.name()
     }
 
-    /// Changes options. The engine would let them outlast the next opening, so each opening calls this too.
+    /// Changes options. Each opening calls this too, because a store in memory stays open in the engine.
     pub(crate) fn change_options(&self, change: impl FnOnce(&mut Options) -> Result<()>) -> Result<()> {
         let mut current = lock(&self.options);
         let mut options = current.clone();
@@ -56,18 +56,6 @@ impl Family {
         self.keyspace.set_compaction_paused(options.pauses_compaction())?;
         *current = options;
         Ok(())
-    }
-
-    /// Compacts a range, and applies a FIFO limit that background work must leave alone.
-    pub(crate) fn compact(&self, range: impl KeyRange) -> esker::Result<()> {
-        let options = lock(&self.options);
-        let Some(fifo) = options.suspended_fifo() else {
-            drop(options);
-            return self.keyspace.compact(range);
-        };
-        self.keyspace.set_options(KeyspaceOptions::new().compaction(fifo))?;
-        let compacted = self.keyspace.compact(range);
-        compacted.and(self.keyspace.set_options(options.keyspace(self.ttl)))
     }
 
     /// Checks a write, and returns its value as it is stored.

@@ -276,6 +276,13 @@ impl Builder {
         self
     }
 
+    /// Whether an option that [`set_options`](crate::Keyspace::set_options) has changed in an earlier run still wins over the same
+    /// [`keyspace_options`](Builder::keyspace_options) as then. Default true. With `false`, those hold from the start, also if they delete more.
+    pub fn keep_changed_options(mut self, yes: bool) -> Self {
+        self.settings.keep_changed_options = yes;
+        self
+    }
+
     /// Opens the keyspace `name` with its compactions [paused](crate::Keyspace::pause_compaction), if it exists.
     pub fn pause_compaction(mut self, name: impl Into<String>) -> Self {
         self.settings.paused.push(name.into());

@@ -170,6 +170,9 @@ pub(super) fn reopen(
         own.collector = own.collector.take().or(collector);
     }
     let mut record = recorded.clone();
+    if !settings.keep_changed_options {
+        record.overruled = Chosen::default();
+    }
     // The keyspace got its data without the defaults that the store had at the time. As long as the program does not change
     // them, it has not asked for this data to be deleted. So the keyspace keeps what it has, as an option of its own.
     if let Given::Defaults(defaults) = &given

@@ -28,6 +28,9 @@ const BUSY_FAMILIES: usize = 4;
 /// How often RocksDB shows a table to the compaction filter at least, by default.
 const FILTER_PERIOD: u64 = 30 * 24 * 3600;
 
+/// The time to live of a paused family, in seconds. With none at all, the engine would forget the ages of its entries.
+const PAUSED_TTL: u64 = 100 * 365 * 24 * 3600;
+
 /// The least rate of compactions that the engine takes, in bytes a second.
 const LEAST_RATE: u64 = 64 << 10;
 
@@ -91,6 +94,7 @@ impl Needs {
             )
             .background_threads(self.threads)
             .recovery(if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail })
+            .keep_changed_options(false)
             .allow_other_files(true);
         let Some(threads) = threads else { return Ok(builder) };
         if let Some(quota) = self.quotas.first()
@@ -181,10 +185,9 @@ impl Options {
             .no_ttl();
         // RocksDB's own "not set" is a number near the greatest.
         let seconds = |name| self.number(name).filter(|&seconds| seconds < u64::MAX / 2);
-        if let (CompactionStrategy::Fifo { .. }, Some(ttl @ 1..)) = (options.compaction, seconds("ttl"))
-            && !self.pauses_compaction()
-        {
-            options = options.ttl(Duration::from_secs(ttl));
+        if let (CompactionStrategy::Fifo { .. }, Some(ttl @ 1..)) = (options.compaction, seconds("ttl")) {
+            options =
+                options.ttl(Duration::from_secs(if self.pauses_compaction() { PAUSED_TTL } else { ttl }));
         }
         let own = self.compaction_filter.clone().or(self.compaction_filter_factory.clone());
         if own.is_none() && ttl.unwrap_or(0) == 0 {
@@ -201,10 +204,12 @@ impl Options {
         self.flag("disable_auto_compactions") || self.number("compaction_style") == Some(3)
     }
 
-    /// The strategy with the FIFO limit, if only a manual compaction may apply that.
-    pub(crate) fn suspended_fifo(&self) -> Option<CompactionStrategy> {
+    /// These options without their pause, if they are those of a paused FIFO family.
+    pub(crate) fn resumed_fifo(&self) -> Option<Options> {
         let is_fifo = matches!(self.strategy(), CompactionStrategy::Fifo { .. });
-        (is_fifo && self.pauses_compaction()).then(|| self.fifo())
+        let mut resumed = (is_fifo && self.pauses_compaction()).then(|| self.clone())?;
+        resumed.set("disable_auto_compactions", false);
+        Some(resumed)
     }
 
     fn fifo(&self) -> CompactionStrategy {

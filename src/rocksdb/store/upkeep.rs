@@ -32,7 +32,15 @@ impl Store {
         if *lock(&self.manual_pauses) > 0 {
             return Err(Code::Incomplete.with("Manual compaction paused: enable it first"));
         }
-        self.logged(family.compact(closed(first, last)))
+        let definitions = lock(&self.definitions);
+        let Some(resumed) = lock(&family.options).resumed_fifo() else {
+            drop(definitions);
+            return self.suggest_compaction(family, first, last);
+        };
+        // The limits of a paused FIFO family hold only for this call.
+        family.keyspace.set_options(resumed.keyspace(family.ttl))?;
+        let compacted = self.suggest_compaction(family, first, last);
+        compacted.and(family.change_options(|_| Ok(())))
     }
 
     /// Like [`compact`](Store::compact), also while manual compactions are paused. RocksDB would do it later.
@@ -43,17 +51,13 @@ impl Store {
         last: Option<&[u8]>,
     ) -> Result<()> {
         self.check_writable()?;
-        self.logged(family.keyspace.compact(closed(first, last)))
-    }
-
-    fn logged(&self, compacted: esker::Result<()>) -> Result<()> {
         let log = |error: &Error| {
             side_files::logger(&self.path, &self.options)(
                 side_files::ERROR,
                 &format!("a compaction has failed: {error}"),
             )
         };
-        Ok(compacted.inspect_err(log)?)
+        Ok(family.keyspace.compact(closed(first, last)).inspect_err(log)?)
     }
 
     /// Makes later calls of [`compact`](Store::compact) fail, or undoes one such call.

@@ -3,6 +3,7 @@
 
 use esker_rocksdb::*;
 use std::path::Path;
+use std::time::Duration;
 
 const PAIRS: u8 = 40;
 /// Room for up to nine pairs.
@@ -48,12 +49,11 @@ fn other_options_replace_the_fifo_limit() {
 #[test]
 fn a_paused_fifo_family_keeps_all_until_it_is_compacted_or_resumed() {
     let dir = tempfile::tempdir().unwrap();
-    let paused = || open(dir.path(), &format!("{FIFO}; ttl=3600; disable_auto_compactions=true"));
+    let paused = || open(dir.path(), &format!("{FIFO}; disable_auto_compactions=true"));
     let store = paused();
     fill(&store);
     store.suggest_compaction(store.default_family(), None, None).unwrap();
     assert_eq!(kept(&store), PAIRS);
-    assert_eq!(esker::Db::open_reader(dir.path()).unwrap().options().ttl, None);
     store.compact(store.default_family(), None, None).unwrap();
     assert!((7..=9).contains(&kept(&store)));
     fill(&store);
@@ -64,6 +64,25 @@ fn a_paused_fifo_family_keeps_all_until_it_is_compacted_or_resumed() {
     assert_eq!(kept(&store), PAIRS);
     store.set_options(store.default_family(), &[("disable_auto_compactions", "false")]).unwrap();
     assert!((7..=9).contains(&kept(&store)));
+}
+
+#[test]
+fn pairs_age_in_a_pause_and_expire_after_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let paused =
+        || open(dir.path(), "compaction_style=kCompactionStyleFIFO; ttl=1; disable_auto_compactions=true");
+    let store = paused();
+    // This must not outlast the run.
+    store
+        .set_options(store.default_family(), &[("disable_auto_compactions", "false"), ("ttl", "5")])
+        .unwrap();
+    put(&store, &[0], b"");
+    drop(store);
+    std::thread::sleep(Duration::from_millis(5100));
+    let store = paused();
+    assert_eq!(kept(&store), 1);
+    store.compact(store.default_family(), None, None).unwrap();
+    assert_eq!(kept(&store), 0);
 }
 
 #[test]

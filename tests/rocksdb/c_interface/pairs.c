@@ -57,6 +57,7 @@ static void env_pairs(void) {
 static void fifo_compaction_options_pairs(void) {
     rocksdb_fifo_compaction_options_t *it = rocksdb_fifo_compaction_options_create();
     PAIR(fifo_compaction_options, allow_compaction, FLAG);
+    PAIR(fifo_compaction_options, max_data_files_size, NUMBER);
     PAIR(fifo_compaction_options, max_table_files_size, NUMBER);
     rocksdb_fifo_compaction_options_destroy(it);
 }
