@@ -63,7 +63,8 @@ impl Formation {
             let asked = self.returning.get(&member.id).filter(|(asker, _)| *asker == info.id);
             let since = asked.map_or(now, |(_, since)| *since);
             self.returning.insert(member.id, (info.id, since));
-            if now < since + DOUBT && may_be_outdated(state, out.sender.me, known) {
+            // Before the seal, only the founder returns, and that cannot have left.
+            if state.ring.is_some() && now < since + DOUBT && may_be_outdated(state, out.sender.me, known) {
                 return;
             }
             Some(restore_identity(state, member, &info, known(member.id)))
