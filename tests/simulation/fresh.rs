@@ -99,3 +99,9 @@ fn a_node_from_a_backup_replaces_its_lost_generation() {
 fn a_member_that_missed_a_drain_does_not_revive_the_identity() {
     crate::all_pass_from(1_798_866_169_118, any_plan, 1, |_| true);
 }
+
+/// The cluster takes a new node, which moves before it learns of that. An operator then lets it replace a member.
+#[test]
+fn a_replacement_ends_its_own_earlier_join() {
+    crate::all_pass_from(1_798_873_923_479, any_plan, 1, |_| true);
+}

@@ -4,7 +4,7 @@ use super::state_change::{StateChange, record_of};
 use super::{Formation, REQUEST_EXPIRY};
 use crate::id::{Address, NodeId};
 use crate::membership::MemberInfo;
-use crate::message::{JoinAnswer, Message};
+use crate::message::{JoinAnswer, Message, WantedChange};
 use crate::outbox::Outbox;
 use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
@@ -110,6 +110,16 @@ impl Formation {
             && !self.acts(out.sender.me)
         {
             out.pass_on(&leader, reply_to, Message::Join(info));
+        }
+    }
+
+    /// Ends the join of a node that knows nothing of it yet, and now asks from another member's address. An operator may have let it
+    /// replace that member. It could never move there, so the join would hold up all changes.
+    pub(crate) fn end_displaced_join(&mut self, info: &MemberInfo, out: &mut Outbox<'_>) {
+        let mut members = self.state.iter().flat_map(|state| &state.members);
+        let is_taken = members.any(|member| member.peer_address == info.peer && member.id != info.id);
+        if is_taken && self.is_joining(info.id) && self.acts(out.sender.me) {
+            self.on_wanted(WantedChange::Forget(info.id), out.sender.me, out);
         }
     }
 

@@ -41,6 +41,9 @@ impl Node {
             && on_moved_member(cluster, info, now.monotonic)
         {
             if theirs == 0 {
+                if cluster.peers.info(info.id).is_none() {
+                    cluster.formation.end_displaced_join(info, out);
+                }
                 // Such a node knows only its `join` addresses, which may lack the leader's.
                 cluster.formation.pass_to_leader(info.clone(), reply_to, out);
             } else if let Some(list) = &mut cluster.peers.list
