@@ -105,3 +105,9 @@ fn a_member_that_missed_a_drain_does_not_revive_the_identity() {
 fn a_replacement_ends_its_own_earlier_join() {
     crate::all_pass_from(1_798_873_923_479, any_plan, 1, |_| true);
 }
+
+/// A wrong clock delays the settling until a damaged table is replaced.
+#[test]
+fn deletes_are_settled_soon_after_a_table_is_replaced() {
+    crate::all_pass_from(1_798_873_925_035, any_plan, 1, |_| true);
+}

@@ -128,6 +128,7 @@ impl Mender {
         let latest = self.records.engine.config.periods.at(wall_millis.saturating_add(LEAD_MILLIS));
         let latest = latest.max(self.progress.settlement().promised);
         let mut mending = locked(&self.mending);
+        let mut replaced_since = None;
         mending.heads.retain(|(keyspace, number), table| {
             let stays = keyspace != name || damaged.iter().any(|damaged| damaged.number == *number);
             if !stays {
@@ -135,13 +136,19 @@ impl Mender {
                 // recompute the digests.
                 replicated.digests.count_range_again(&table.leaves);
                 self.progress.lost_since.fetch_max(latest.0, Ordering::AcqRel);
+                replaced_since = replaced_since.max(Some(table.since));
             }
             // The wall clock may have been far ahead when the table was found.
             table.since = table.since.min(latest);
             stays
         });
         if !mending.heads.values().any(|table| table.is_given_up) {
-            self.progress.lost_since.fetch_min(latest.0, Ordering::AcqRel);
+            // A replaced table has no writes after `since`, so the lead need not pass twice. A node verifies only periods that it
+            // has promised, so the verification of a later one begins after the replacement.
+            let promised = self.progress.settlement().promised;
+            let in_doubt = mending.heads.values().map(|table| table.since).fold(promised, Period::max);
+            let until = replaced_since.map_or(latest, |since| since.min(latest).max(in_doubt));
+            self.progress.lost_since.fetch_min(until.0, Ordering::AcqRel);
         }
         for table in damaged {
             let id = (name.to_owned(), table.number);
