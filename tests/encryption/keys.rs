@@ -358,3 +358,13 @@ fn a_weak_key_file_opens_only_the_stores_that_have_it() {
         check(&db);
     }
 }
+
+#[test]
+fn background_work_on_a_removed_segment_keeps_no_key() {
+    for _ in 0..100 {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::builder().encryption_key(KEY).open(dir.path()).unwrap();
+        db.change_key(OTHER_KEY).unwrap();
+        assert!(db.retire_keys().unwrap().is_done());
+    }
+}

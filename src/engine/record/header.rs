@@ -34,7 +34,15 @@ pub(crate) struct LogKey {
     pub(super) cipher: Cipher,
     /// The log's [tag](super::tag).
     pub(super) tag: u32,
-    _in_use: KeyUse,
+    in_use: Option<KeyUse>,
+}
+
+impl LogKey {
+    /// Lets the log's file alone keep its data key from being retired. Its header must have been written.
+    pub(crate) fn leave_to_file(mut self) -> LogKey {
+        self.in_use = None;
+        self
+    }
 }
 
 /// Encodes the header of a log that uses these features. Also returns the log's key, if the store has `keys`.
@@ -69,7 +77,7 @@ pub(crate) fn begin_log(
         out[SALT].copy_from_slice(&new.salt);
         let cipher = new.derive(&out[..CHECK.start]);
         out[CHECK].copy_from_slice(&cipher.check);
-        LogKey { id: new.id, cipher, tag: super::tag(number), _in_use: new.in_use }
+        LogKey { id: new.id, cipher, tag: super::tag(number), in_use: Some(new.in_use) }
     });
     let crc = crc32c(&out[..CRC.start]);
     out[CRC].copy_from_slice(&crc.to_le_bytes());

@@ -102,7 +102,8 @@ impl Segment {
             number,
             path,
             file,
-            key,
+            // A thread that trims or syncs the segment may hold it for longer than its file exists.
+            key: key.map(LogKey::leave_to_file),
             len,
             synced,
             room_end,
