@@ -188,14 +188,19 @@ impl Comparison {
         self.oldest.iter().filter(move |(_, oldest)| **oldest > watermark).map(|(leaf, _)| *leaf)
     }
 
-    /// The leaves that are left to examine, if this store probably lacks many of their keys.
-    pub(super) fn wanted_copy(&self) -> Option<WantedCopy> {
+    /// Hands over the leaves that are left to examine, if this store probably lacks many of their keys. The comparison still exchanges
+    /// the keys that it has listed. Then it fails, because it has not seen all leaves.
+    pub(super) fn leave_to_copy(&mut self) -> Option<WantedCopy> {
         let has_most_ahead = 2 * self.leaves.len() > self.oldest.len();
-        (self.lacking >= MANY_KEYS && self.lacking * DENSE >= self.listed && has_most_ahead).then(|| {
-            let rows = self.leaves.chunk_by(|a, b| a + 1 == *b);
-            let leaves = rows.map(|row| row[0].into()..u32::from(row[0]) + row.len() as u32).collect();
-            WantedCopy { peer: self.peer, keyspace: self.keyspace, leaves, epoch: self.epoch }
-        })
+        if self.lacking < MANY_KEYS || self.lacking * DENSE < self.listed || !has_most_ahead {
+            return None;
+        }
+        let rows = self.leaves.chunk_by(|a, b| a + 1 == *b);
+        let leaves = rows.map(|row| row[0].into()..u32::from(row[0]) + row.len() as u32).collect();
+        self.leaves.clear();
+        self.equal.clear();
+        self.transfers.has_failed = true;
+        Some(WantedCopy { peer: self.peer, keyspace: self.keyspace, leaves, epoch: self.epoch })
     }
 
     pub(super) fn is_stuck(&self, view: &ClusterView, now: Duration) -> bool {
@@ -295,7 +300,7 @@ impl Comparison {
     }
 
     /// Exchanges the keys that differ, and meanwhile lists the keys of the next leaves.
-    fn next_leaves(&mut self, view: &ClusterView, out: &mut Outbox<'_>) -> Progress {
+    pub(super) fn next_leaves(&mut self, view: &ClusterView, out: &mut Outbox<'_>) -> Progress {
         self.step = Step::Transfers;
         let has_exchanged_all = self.transfers.advance(view, out);
         let (keyspace, from) = (self.keyspace, self.from);

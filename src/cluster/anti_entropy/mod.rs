@@ -384,11 +384,11 @@ impl AntiEntropy {
                 comparison.examine(leaves, view, out)
             }
             Progress::Waiting if self.being_copied.is_none() && !self.copied.contains(&subject) => {
-                match comparison.wanted_copy() {
+                match comparison.leave_to_copy() {
                     Some(wanted) => {
                         self.wanted_copy = Some(wanted);
                         self.copied.insert(subject);
-                        Progress::Failed
+                        comparison.next_leaves(view, out)
                     }
                     None => Progress::Waiting,
                 }

@@ -6,15 +6,16 @@ use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::id::NodeId;
 use crate::message::Message;
+use crate::message::encoding::limits::RANGES_MAX;
 use crate::outbox::Outbox;
 use crate::store::{COPIED_RECORDS, KeyspaceId, PAGE_BYTES, leaf_of};
 use crate::window::Window;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The largest number of ranges of leaves (small ranges of keys) in one request for a page. If there is little data, one page
-/// holds the records of many ranges.
-const RANGES: usize = 256;
+/// The largest number of leaves (small ranges of keys) in one request for a page. If there is little data, one page holds the records
+/// of many leaves.
+const ASKED_LEAVES: usize = 4096;
 /// The number of records in a page that is stored record by record, while there are clients. Their requests wait meanwhile.
 const RECORDS_IN_USE: usize = 64;
 /// A source fills its buffer with at least so many pages.
@@ -121,6 +122,15 @@ impl Rebuild {
     }
 }
 
+/// The first of these ranges of leaves. Scattered leaves form short ranges, so a request takes more of those.
+fn of_one_request(ranges: impl Iterator<Item = Range<u32>>) -> impl Iterator<Item = Range<u32>> {
+    let mut leaves = 0;
+    ranges.take(RANGES_MAX).take_while(move |range| {
+        leaves += range.len();
+        leaves <= ASKED_LEAVES
+    })
+}
+
 /// Whether the rebuild of this whole store may skip the leaves for which `node` has the same digests. Only a member with all its data
 /// answers such a request, and 0.1.0 does not. While a ring changes, the shared leaves are not all that both store.
 fn compares_with(node: NodeId, view: &ClusterView) -> bool {
@@ -165,7 +175,7 @@ impl SourceProgress {
                 let is_due = |leaves: &Range<u32>| (self.keyspace, leaves.end) <= before;
                 self.known = known.or_else(|| {
                     let mut leaves =
-                        next_leaves(wanted, &self.from).take_while(is_due).take(RANGES).peekable();
+                        of_one_request(next_leaves(wanted, &self.from).take_while(is_due)).peekable();
                     leaves.peek().is_some().then(|| Known::ask(keyspace, leaves, view, out))
                 });
                 self.is_held_back = self.known.is_none();
