@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(crate) const LEAST_AGE: Duration = Duration::from_secs(3);
 
 /// How long a node that may have missed a change waits before it gives a member's identity back. That member may have left, and then
-/// the others take the sender for a new one. The wait ends, because the others may be gone.
+/// the others take the sender for a new one. The others may be gone, so the wait ends unless a living one has a later state.
 const DOUBT: Duration = Duration::from_secs(5);
 
 /// What gossip tells of a member.
@@ -60,12 +60,16 @@ impl Formation {
         });
         let answer = if let Some(member) = returning {
             let now = out.now.monotonic;
-            let asked = self.returning.get(&member.id).filter(|(asker, _)| *asker == info.id);
-            let since = asked.map_or(now, |(_, since)| *since);
-            self.returning.insert(member.id, (info.id, since));
+            let asked = self.returning.remove(&member.id).filter(|(asker, _)| *asker == info.id);
             // Before the seal, only the founder returns, and that cannot have left.
-            if state.ring.is_some() && now < since + DOUBT && may_be_outdated(state, out.sender.me, known) {
-                return;
+            if state.ring.is_some() && may_be_outdated(state, out.sender.me, known) {
+                let since = asked.map_or(now, |(_, since)| since);
+                self.returning.insert(member.id, (info.id, since));
+                let will_learn =
+                    state.voters().map(known).any(|other| other.is_alive && other.epoch > state.epoch);
+                if will_learn || now < since + DOUBT {
+                    return;
+                }
             }
             Some(restore_identity(state, member, &info, known(member.id)))
         } else if let Some(why) = reason_to_refuse(state, &info) {
