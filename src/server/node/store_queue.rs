@@ -170,7 +170,10 @@ impl StoreQueue {
         let is_alone = self.slots.is_empty() && self.upkeep.is_idle();
         match operation {
             // A page must not apply a new watermark to the records of an old snapshot.
-            Settle { .. } => self.is_put_off(job) || (self.slots.is_empty() && self.ranges == 0),
+            Settle { settlement, .. } => {
+                let disturbs_page = || self.ranges > 0 && *settlement != self.shared.store.settlement();
+                self.is_put_off(job) || (self.slots.is_empty() && !disturbs_page())
+            }
             KeepClusterState { .. } => is_alone && self.ranges == 0,
             PromiseAll(ballot) => *ballot == Ballot::default() || is_alone,
             Adopt(_) | KeepLeft | Clear { .. } => is_alone,
@@ -440,6 +443,8 @@ mod tests {
         returned(&mut queue, 0).await;
         assert_eq!(queue.shared.store.settlement(), settlement);
         assert_eq!(due(&mut queue), [1]);
+        queue.push(Ticket(4), StoreOperation::Settle { settlement, wall_millis: 1 });
+        assert_eq!(due(&mut queue), [4], "an unchanged settlement waits for no page");
         returned(&mut queue, 2).await;
     }
 }
