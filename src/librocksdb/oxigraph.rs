@@ -53,7 +53,7 @@ fn into_buffer(
 functions! {
     fn oxrocksdb_readoptions_create_copy(options: &Read) -> *mut Read { give(options.clone()) }
     fn oxrocksdb_ingest_external_files(db: &rocksdb_t, list: [rocksdb_ingestexternalfilearg_t; n], n: usize), fails {
-        let mut parts = Vec::new();
+        let (mut parts, mut refuses_overlap) = (Vec::new(), false);
         for part in list {
             // SAFETY: See the head of this file.
             let (family, options, files) = unsafe {
@@ -61,10 +61,12 @@ functions! {
                 (borrowed(part.column_family), borrowed(part.options), Vec::from_iter(files))
             };
             let (family, options) = family.zip(options).ok_or_else(is_null)?;
-            check(db, family, &files, options)?;
+            check(options)?;
+            refuses_overlap |= options.refuses_overlap;
             parts.push((&**family, files, options.moves));
         }
-        db.ingest_all(&Vec::from_iter(parts.iter().map(|(family, files, moves)| (*family, &files[..], *moves))))
+        let parts = Vec::from_iter(parts.iter().map(|(family, files, moves)| (*family, &files[..], *moves)));
+        if refuses_overlap { db.ingest_in_gaps(&parts) } else { db.ingest_all(&parts) }
     }
     fn oxrocksdb_get_into_buffer_cf(
         db: &rocksdb_t, options: &Read, family: &Cf, key: bytes, buffer: [out c_char; room], room: usize, len: out usize, exists: out u8

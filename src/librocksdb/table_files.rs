@@ -30,19 +30,21 @@ ignored! {
     rocksdb_ingestexternalfileoptions_set_snapshot_consistency(u8)
 }
 
-pub(crate) fn check(db: &Store, family: &Family, files: &[PathBuf], options: &IngestOptions) -> Result<()> {
+pub(crate) fn check(options: &IngestOptions) -> Result<()> {
     match options {
         IngestOptions { is_behind: true, .. } => Err(Status::refused("the option `ingest_behind`")),
         IngestOptions { needs_last_level: true, .. } => {
             Err(Status::refused("the option `fail_if_not_bottommost_level`"))
         }
-        IngestOptions { refuses_overlap: true, .. } => db.check_no_overlap(family, files),
         _ => Ok(()),
     }
 }
 
 fn ingest(db: &Store, family: &Family, files: &[PathBuf], options: &IngestOptions) -> Result<()> {
-    check(db, family, files, options)?;
+    check(options)?;
+    if options.refuses_overlap {
+        return db.ingest_in_gaps(&[(family, files, options.moves)]);
+    }
     db.ingest(family, files, options.moves)
 }
 

@@ -266,7 +266,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     ("src/rocksdb/backup", "info < of_rocksdb"),
     ("src/rocksdb/options", "calls treatment < text < mapping"),
-    ("src/rocksdb/store", "overlap properties side_files updates writes < directory retention upkeep < open"),
+    ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < open"),
     ("src/rocksdb/transaction", "locking_store"),
     ("src/migrate/files", "batch_record edit log < batch manifest"),
     (

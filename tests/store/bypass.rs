@@ -172,6 +172,30 @@ fn a_drop_of_tables_leaves_operands_their_values() {
 }
 
 #[test]
+fn an_ingest_in_gaps_replaces_no_pair_that_is_written_meanwhile() {
+    let env = SimEnv::new();
+    builder(&env).open("/from").unwrap().ingest(|writer| writer.put("k", "ingested")).unwrap();
+    let tables = env.files().into_iter().filter(|(path, _)| path.ends_with(".sst"));
+    let tables = Vec::from_iter(tables.map(|(path, _)| path.into()));
+    let db = builder(&env).open("/to").unwrap();
+    db.put("other", "").unwrap();
+    let ingest = || db.ingest_files_in_gaps(&[(&db, &tables)]);
+    std::thread::scope(|scope| {
+        let (held, files) = (env.hold_syncs(), env.files().len());
+        let copying = scope.spawn(ingest);
+        while env.files().len() == files && !copying.is_finished() {
+            std::thread::yield_now();
+        }
+        db.put("k", "written").unwrap();
+        drop(held);
+        assert!(matches!(copying.join().unwrap(), Err(Error::Invalid { .. })));
+    });
+    assert_eq!(db.get("k").unwrap().unwrap(), "written");
+    db.delete("k").unwrap();
+    assert_eq!(ingest().unwrap(), 1);
+}
+
+#[test]
 fn an_ingest_refuses_tables_that_would_lose_their_meaning() {
     let new = KeyspaceOptions::new;
     for (options, len) in [

@@ -64,6 +64,33 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn ingest_files_in(&self, parts: &[(&Keyspace, &[PathBuf])]) -> Result<u64> {
+        self.ingest_parts(parts, || Ok(()))
+    }
+
+    /// Like [`ingest_files_in`](Db::ingest_files_in), but never replaces or deletes a pair, even one that is written meanwhile.
+    ///
+    /// # Errors
+    /// Those of [`ingest_files_in`](Db::ingest_files_in). `Invalid` if two files of a keyspace overlap, or if it has a key within the range
+    /// of a file.
+    pub fn ingest_files_in_gaps(&self, parts: &[(&Keyspace, &[PathBuf])]) -> Result<u64> {
+        let mut surveys = Vec::new();
+        for (keyspace, paths) in parts {
+            let files = TableFiles::survey(keyspace, paths.iter().map(PathBuf::as_path))?;
+            files.check(|_| false)?;
+            surveys.push((keyspace, files));
+        }
+        let check = || surveys.iter().try_for_each(|(keyspace, files)| files.check_gaps(keyspace));
+        // This only saves the work of copying.
+        check()?;
+        self.ingest_parts(parts, check)
+    }
+
+    /// `check` runs while writers are paused.
+    fn ingest_parts(
+        &self,
+        parts: &[(&Keyspace, &[PathBuf])],
+        check: impl FnOnce() -> Result<()>,
+    ) -> Result<u64> {
         let (core, ids) =
             (&**self.core(), BTreeSet::from_iter(parts.iter().map(|(keyspace, _)| keyspace.id())));
         if ids.len() < parts.len()
@@ -90,7 +117,10 @@ impl Db {
             entries += built.entries;
         }
         core.committer.reservations.wait_for_keyspaces(|id| ids.contains(&id))?;
-        all.add_last().map(|()| entries)
+        if !all.runs.is_empty() {
+            all.add(|last| check().map(|()| Some(last)))?;
+        }
+        Ok(entries)
     }
 }
 

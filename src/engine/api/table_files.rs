@@ -12,6 +12,7 @@ use crate::store::Core;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{BlockSource, Fragments, Properties, ReadOptions, Run, TableCursor, TableReader};
 use std::cmp::Reverse;
+use std::ops::Bound::{Excluded, Included};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -266,6 +267,20 @@ impl<'a> TableFiles<'a> {
             Some(group) => Err(overlap(&group[0], &group[1])),
             None => Ok(()),
         }
+    }
+
+    /// Refuses a file within whose range the keyspace has a key.
+    pub(super) fn check_gaps(&self, keyspace: &Keyspace) -> Result<()> {
+        for file in &self.0 {
+            let (last, is_own) = file.end();
+            let end = if is_own { Included(last) } else { Excluded(last) };
+            if keyspace.range((Included(&file.bounds.smallest[..]), end)).next().transpose()?.is_some() {
+                let (path, name) = (file.path.display(), keyspace.name());
+                let what = format!("the keys of {path} and of `{name}` overlap; delete that range first");
+                return Err(Error::invalid("ingest", what));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn tombstones(&self) -> Fragments {

@@ -10,7 +10,6 @@
 
 mod directory;
 mod open;
-mod overlap;
 mod properties;
 mod retention;
 mod side_files;

@@ -4,7 +4,7 @@ use super::{Store, side_files};
 use crate::family::Family;
 use crate::lock;
 use crate::status::{Code, Result, Status};
-use esker::Error;
+use esker::{Db, Error, Keyspace};
 use std::ops::Bound::{self, Included, Unbounded};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,6 +12,10 @@ use std::time::Duration;
 /// Both ends count.
 fn closed<'a>(first: Option<&'a [u8]>, last: Option<&'a [u8]>) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
     (first.map_or(Unbounded, Included), last.map_or(Unbounded, Included))
+}
+
+fn is_overlap(status: &Status) -> bool {
+    status.message.contains(" overlap; ")
 }
 
 impl Store {
@@ -131,7 +135,7 @@ impl Store {
     /// range deletes or operands are they added one by one.
     pub fn ingest(&self, family: &Family, files: &[PathBuf], moves: bool) -> Result<()> {
         match self.ingest_all(&[(family, files, moves)]) {
-            Err(status) if files.len() > 1 && status.message.contains(" overlap; ") => {
+            Err(status) if files.len() > 1 && is_overlap(&status) => {
                 files.chunks(1).try_for_each(|file| self.ingest_all(&[(family, file, moves)]))
             }
             ingested => ingested,
@@ -140,6 +144,27 @@ impl Store {
 
     /// Adds the table files of several families in one atomic step, or none. The flag says whether the files are removed afterwards.
     pub fn ingest_all(&self, parts: &[(&Family, &[PathBuf], bool)]) -> Result<()> {
+        self.ingest_by(parts, Db::ingest_files_in)
+    }
+
+    /// Like [`ingest_all`](Store::ingest_all), without `allow_global_seqno`. `InvalidArgument` if the range of a file has a key of its
+    /// family, or meets that of another file.
+    pub fn ingest_in_gaps(&self, parts: &[(&Family, &[PathBuf], bool)]) -> Result<()> {
+        match self.ingest_by(parts, Db::ingest_files_in_gaps) {
+            // Programs search the error for its first words.
+            Err(status) if is_overlap(&status) => Err(Code::InvalidArgument.with(format!(
+                "Global seqno is required, but disabled: {}, or set `allow_global_seqno`",
+                status.message
+            ))),
+            ingested => ingested,
+        }
+    }
+
+    fn ingest_by(
+        &self,
+        parts: &[(&Family, &[PathBuf], bool)],
+        ingest: impl FnOnce(&Db, &[(&Keyspace, &[PathBuf])]) -> esker::Result<u64>,
+    ) -> Result<()> {
         self.check_writable()?;
         if parts.is_empty() || parts.iter().any(|(_, files, _)| files.is_empty()) {
             return Err(Code::InvalidArgument.with("no table file was given"));
@@ -147,9 +172,7 @@ impl Store {
         if let Some(space) = &self.options.sst_file_manager {
             space.check_space_now()?;
         }
-        self.db.ingest_files_in(&Vec::from_iter(
-            parts.iter().map(|(family, files, _)| (&family.keyspace, *files)),
-        ))?;
+        ingest(&self.db, &Vec::from_iter(parts.iter().map(|(family, files, _)| (&family.keyspace, *files))))?;
         // The entries are in the store, so the call has succeeded even if a file stays.
         for file in parts.iter().filter(|(.., moves)| *moves).flat_map(|(_, files, _)| *files) {
             let _ = std::fs::remove_file(file);

@@ -102,12 +102,8 @@ fn a_file_overlaps_all_between_its_first_and_its_last_key() {
     };
     let check = |files: &[_]| {
         let files = Vec::from_iter(files.iter().map(table));
-        store.check_no_overlap(store.default_family(), &files).map_err(|status| status.code)
+        store.ingest_in_gaps(&[(store.default_family(), &files, false)]).map_err(|status| status.code)
     };
-    assert_eq!(
-        check(&[(Write::Put, "m0", "z"), (Write::DeleteRange, "c", "m"), (Write::Put, "a", "b")]),
-        Ok(())
-    );
     for file in [
         (Write::Put, "a", "m"),
         (Write::Put, "m", "z"),
@@ -117,4 +113,8 @@ fn a_file_overlaps_all_between_its_first_and_its_last_key() {
         assert_eq!(check(&[file]), Err(Code::InvalidArgument), "{file:?}");
     }
     assert_eq!(check(&[(Write::Put, "b", "c"), (Write::Put, "a", "b")]), Err(Code::InvalidArgument));
+    assert_eq!(
+        check(&[(Write::Put, "m0", "z"), (Write::DeleteRange, "c", "m"), (Write::Put, "a", "b")]),
+        Ok(())
+    );
 }

@@ -74,7 +74,13 @@ impl World {
         count("ingests", 1);
         let parts = Vec::from_iter(parts.iter().map(|(handle, paths)| (handle, &paths[..])));
         let added = self.commit(&all, Path::Tables, |world| {
-            ok("ingest", call!(Db::ingest_files_in(world.db()?, &parts))).map(Some)
+            let added = match call!(Db::ingest_files_in_gaps(world.db()?, &parts)) {
+                Err(error) if error.to_string().contains(" overlap; ") => {
+                    call!(Db::ingest_files_in(world.db()?, &parts))
+                }
+                added => added,
+            };
+            ok("ingest", added).map(Some)
         })?;
         let entries = all.iter().filter(|write| write.1.key().is_some()).count() as u64;
         ensure!(added == Some(entries), "an ingest took {added:?} of {entries} entries");
