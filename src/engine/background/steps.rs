@@ -33,10 +33,11 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
     if core.store.health.full_disk.is_paused(core.store.env.monotonic()) {
         return Ok(false);
     }
+    // A busy keyspace may always have a flush pending.
+    core.committer.seal_idle();
     if flush_pending(core)? {
         return Ok(true);
     }
-    core.committer.seal_idle();
     seal_expired(core);
     seal_for_space(core);
     flush_pending(core)
