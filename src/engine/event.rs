@@ -1,10 +1,12 @@
 //! [`EventListener`]: receives events about the engine's background work.
 
 use crate::error::Error;
+use crate::job::Job;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// An event in the engine.
@@ -139,6 +141,9 @@ pub enum Event {
 pub trait EventListener: Send + Sync {
     /// Called for each event.
     fn on_event(&self, event: &Event);
+
+    /// Called with the tables of each flush and compaction. By default it does nothing.
+    fn on_job(&self, _job: &Job) {}
 }
 
 impl<F: Fn(&Event) + Send + Sync> EventListener for F {
@@ -150,17 +155,28 @@ impl<F: Fn(&Event) + Send + Sync> EventListener for F {
 /// All listeners.
 pub(crate) struct Events {
     listeners: Vec<Arc<dyn EventListener>>,
+    jobs: AtomicU64,
 }
 
 impl Events {
     pub(crate) fn new(listeners: Vec<Arc<dyn EventListener>>) -> Events {
-        Events { listeners }
+        Events { listeners, jobs: AtomicU64::new(0) }
     }
 
     pub(crate) fn emit(&self, event: &Event) {
         if let Some(what) = self.tell(event) {
             // A listener that panics at this too is not told again.
             self.tell(&Event::BackgroundError { what });
+        }
+    }
+
+    pub(crate) fn next_job(&self) -> u64 {
+        self.jobs.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(crate) fn emit_job(&self, job: &Job) {
+        if let Some(what) = self.call_all(|listener| listener.on_job(job)) {
+            self.report(&what);
         }
     }
 
@@ -179,11 +195,15 @@ impl Events {
             Event::Stalled { .. } => tracing::warn!(?event),
             _ => tracing::info!(?event),
         }
+        self.call_all(|listener| listener.on_event(event))
+    }
+
+    fn call_all(&self, call: impl Fn(&dyn EventListener)) -> Option<String> {
         let mut failure = None;
         for listener in &self.listeners {
             // Events are emitted in the middle of operations, for example when records have left the log's
             // buffer and are not written yet. A panic must not interrupt such an operation.
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| listener.on_event(event))) {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| call(&**listener))) {
                 failure = Some(Error::panicked("a listener", &*panic).to_string());
             }
         }

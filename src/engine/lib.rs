@@ -45,6 +45,7 @@ mod fs;
 mod hook;
 mod image;
 mod in_memory;
+mod job;
 mod key_file;
 mod keyspaces;
 mod manifest;
@@ -111,12 +112,14 @@ pub mod memory {
     pub use crate::background::Pool;
     pub use crate::compaction::RateLimit;
     pub use crate::in_memory::{Eviction, MemoryUsage};
+    pub use crate::tables::Cache;
 }
 
 /// What a store tells about itself: statistics, events and reports.
 pub mod stats {
     pub use crate::api::{EncryptionStats, KeyspaceStats, LevelStats, Stats, UnreadableTable};
     pub use crate::event::{Event, EventListener};
+    pub use crate::job::{Job, JobKind, JobStage, JobTable};
     pub use crate::scrub::ScrubStats;
     pub use crate::store::{BackupStats, RecoveryReport};
     pub use crate::wal::TornLog;

@@ -8,6 +8,7 @@ use crate::event::EventListener;
 use crate::fs::Env;
 use crate::options::{Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::store::Settings;
+use crate::tables::Cache;
 use esker_table::TableFormat;
 use std::path::Path;
 use std::sync::Arc;
@@ -126,6 +127,13 @@ impl Builder {
     /// At most and by default the [budget](Builder::memory_budget), and at least [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_log_bytes = bytes;
+        self
+    }
+
+    /// Lets the store keep its blocks in this cache, and not in its own or its pool's. The [budget](Builder::memory_budget) then limits only
+    /// memtables, batches and compactions.
+    pub fn cache(mut self, cache: &Cache) -> Self {
+        self.settings.cache = Some(cache.clone());
         self
     }
 

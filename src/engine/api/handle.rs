@@ -48,9 +48,11 @@ impl Handle {
     ) -> Result<Arc<Handle>> {
         pool.iter().try_for_each(Pool::check_origin)?;
         settings.compaction_rate.iter().try_for_each(|limit| limit.check_origin())?;
+        settings.cache.iter().try_for_each(|cache| cache.origin.check())?;
         settings.shared = pool.as_ref().map(|pool| pool.shared().clone());
-        if let Some(shared) = settings.shared_memory() {
+        if let Some(shared) = settings.shared_memory().cloned() {
             settings.memory_budget = shared.budget.min(settings.pool_share);
+            settings.cache.get_or_insert(shared.cache);
         }
         let (core, replayed) = open(settings)?;
         let core = Arc::new(core);

@@ -483,7 +483,21 @@ impl Keyspace {
     ) -> Result<()> {
         self.check_open()?;
         background::flush_keyspace(self.core(), &self.state)?;
-        background::compact_range(self.core(), &self.state, &range.bounds(), &mut progress)
+        background::compact_range(self.core(), &self.state, &range.bounds(), &mut |done, all| {
+            progress(done, all);
+            true
+        })
+    }
+
+    /// Like [`compact`](Keyspace::compact), but asks `goes_on` before each step, and returns once that says no. The steps so far
+    /// stay done. [`pause_compaction`](Keyspace::pause_compaction) ends the running step early.
+    ///
+    /// # Errors
+    /// Those of [`compact`](Keyspace::compact).
+    pub fn compact_while(&self, range: impl KeyRange, mut goes_on: impl FnMut() -> bool) -> Result<()> {
+        self.check_open()?;
+        background::flush_keyspace(self.core(), &self.state)?;
+        background::compact_range(self.core(), &self.state, &range.bounds(), &mut |_, _| goes_on())
     }
 
     /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody writes. This holds until

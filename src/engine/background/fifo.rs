@@ -11,11 +11,13 @@
 
 use super::new_tables::{discard, job_context, replace_tables};
 use super::run::{serve_others, tell_compacted};
+use super::told_job::ToldJob;
 use crate::compaction::picker::by_age;
 use crate::compaction::picker::fifo::{counted_bytes, least_bytes};
 use crate::compaction::{JobContext, Measured, Pick, Reason, Report, Trim};
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::job::JobKind;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{AddedFile, KeyspaceEdit, Version};
 use crate::options::CompactionStrategy;
@@ -240,13 +242,25 @@ impl Trimmer<'_> {
             bytes: table.meta.size,
             reason: Reason::Size.words(),
         });
+        let job = ToldJob::begin(
+            core,
+            self.keyspace,
+            JobKind::Compaction,
+            [(table.level, &*table.meta)],
+            table.level,
+        );
         let tables = trimmed.added.len();
         let bytes_written = trimmed.added.iter().map(|file| file.meta.size).sum();
         let removed = vec![(table.level, table.meta.number)];
-        let edit =
-            KeyspaceEdit { id: self.keyspace.id, removed, added: trimmed.added, ..KeyspaceEdit::default() };
+        let edit = KeyspaceEdit {
+            id: self.keyspace.id,
+            removed,
+            added: trimmed.added.clone(),
+            ..KeyspaceEdit::default()
+        };
         replace_tables(core, self.keyspace, edit)?;
         self.has_changed = true;
+        job.end(&trimmed.added);
         let report = Report { bytes_read: table.meta.size, bytes_written, ..Report::default() };
         tell_compacted(core, self.keyspace, table.level, tables, &report, began);
         Ok(())

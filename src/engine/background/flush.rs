@@ -12,9 +12,11 @@
 //! ```
 
 use super::new_tables::{discard, install, job_context};
+use super::told_job::ToldJob;
 use crate::compaction::{self, Flushed};
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::job::JobKind;
 use crate::keyspaces::{KeyspaceState, Sealed};
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::store::{Core, ttl};
@@ -174,6 +176,9 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
         return Ok(false);
     }
     let (began, taken) = (core.store.env.monotonic(), core.committer.backpressure.taken_bytes());
+    let jobs = Vec::from_iter(
+        flushes.iter().map(|flush| ToldJob::begin(core, flush.keyspace, JobKind::Flush, [], 0)),
+    );
     let written = flushes.chunks_mut(SYNCS_AT_ONCE).try_for_each(|some| write_tables(core, some));
     let ready = written.and_then(|()| sync_names(core, &flushes)).and_then(|()| ready_log(core, &flushes));
     let oldest = ready.inspect_err(|_| discard(core, flushes.iter().flat_map(|flush| &flush.added)))?;
@@ -182,6 +187,7 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
     let memory: usize = flushes.iter().map(KeyspaceFlush::memory).sum();
     core.committer.workers.note_flush(memory as u64, core.committer.backpressure.taken_bytes() - taken);
     tell_flushed(core, &flushes, took);
+    jobs.into_iter().zip(&flushes).for_each(|(job, flush)| job.end(&flush.added));
     Ok(true)
 }
 

@@ -57,12 +57,12 @@ pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &B
     Ok(())
 }
 
-/// Merges the tables of a range down to the last level. Tells `progress` the bytes that are done, and all.
+/// Merges the tables of a range down to the last level. Tells `progress` the bytes that are done, and all. Stops if that returns `false`.
 pub(crate) fn compact_range(
     core: &Core,
     keyspace: &Arc<KeyspaceState>,
     bounds: &Bounds,
-    progress: &mut dyn FnMut(u64, u64),
+    progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> Result<()> {
     // A purge runs on a thread of the pool, and may wait for a merge that sleeps.
     if core.is_limited_in_pool() {
@@ -85,7 +85,9 @@ pub(crate) fn compact_range(
     let all = plan.bytes_left(&keyspace.version());
     let mut done = 0;
     loop {
-        progress(done, all);
+        if !progress(done, all) {
+            return Ok(());
+        }
         let has_worked = interrupts::go_on(step(core, keyspace, &mut plan));
         // Background work may have waited for the claim or for the threads.
         core.committer.workers.wake_for(Duty::Compaction);

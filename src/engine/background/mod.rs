@@ -30,6 +30,7 @@ mod slices;
 mod space;
 mod steps;
 mod threads;
+mod told_job;
 
 pub(crate) use admission::{Effect, admit, make_room};
 pub(crate) use brief_runs::catch_up_before_close;

@@ -10,7 +10,7 @@ use crate::fork::Origin;
 use crate::fs::{Env, LocalEnv};
 use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
-use crate::tables::CachedBlocks;
+use crate::tables::Cache;
 use crate::workers::{Duty, Workers, stand_in};
 use crate::write::commit_state::ENTRY_BYTES;
 use crate::write::limits::WriteLimits;
@@ -57,6 +57,7 @@ struct PoolState {
     origin: Origin,
     shared: Shared,
     limits: WriteLimits,
+    limits_memtables: bool,
     members: Arc<Members>,
     /// The estimated memory of the writes since the sums were checked.
     unchecked: AtomicUsize,
@@ -108,9 +109,21 @@ impl Pool {
         let settings =
             Settings { memory_budget, max_memtable_bytes, background_threads, ..Settings::default() };
         settings.check()?;
-        let block_bytes = settings.keyspace_defaults.block_bytes;
-        let blocks = Arc::new(CachedBlocks::new(memory_budget as u64 / 4, block_bytes, Arc::default()));
-        Pool::start(&settings, Some(SharedMemory { budget: memory_budget, blocks }))
+        let memory = SharedMemory { budget: memory_budget, cache: Cache::new(memory_budget / 4) };
+        Pool::start(&settings, Some(memory), true)
+    }
+
+    /// Starts a pool that shares threads, and a [limit](crate::Builder::max_memtable_bytes) on the memtables of all its stores together.
+    /// Each store also keeps its own [budget](crate::Builder::memory_budget) and cache.
+    ///
+    /// # Errors
+    /// Those of [`new`](Pool::new).
+    pub fn of_memtables(max_memtable_bytes: usize, background_threads: usize) -> Result<Pool> {
+        let memory_budget = max_memtable_bytes.saturating_mul(2).max(crate::MIN_MEMORY_BUDGET);
+        let settings =
+            Settings { memory_budget, background_threads: Some(background_threads), ..Settings::default() };
+        settings.check()?;
+        Pool::start(&settings, None, true)
     }
 
     /// Starts a pool that shares only threads. Each of its stores keeps its own [budget](crate::Builder::memory_budget) and cache.
@@ -120,16 +133,17 @@ impl Pool {
     pub fn of_threads(background_threads: usize) -> Result<Pool> {
         let settings = Settings { background_threads: Some(background_threads), ..Settings::default() };
         settings.check()?;
-        Pool::start(&settings, None)
+        Pool::start(&settings, None, false)
     }
 
-    fn start(settings: &Settings, memory: Option<SharedMemory>) -> Result<Pool> {
+    fn start(settings: &Settings, memory: Option<SharedMemory>, limits_memtables: bool) -> Result<Pool> {
         let workers = Arc::new(Workers::shared(settings.threads().max(2)));
         let (members, unchecked, checking) = Default::default();
         let pool = PoolState {
             origin: Origin::default(),
             shared: Shared { workers, memory },
             limits: settings.limits(),
+            limits_memtables,
             members,
             unchecked,
             checking,
@@ -148,7 +162,7 @@ impl Pool {
         }
         let of =
             |core: &Arc<Core>| core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
-        let cached = self.0.shared.memory.as_ref().map_or(0, |memory| memory.blocks.bytes_used());
+        let cached = self.0.shared.memory.as_ref().map_or(0, |memory| memory.cache.blocks.bytes_used());
         self.0.members.all().iter().map(of).sum::<usize>() as u64 + cached
     }
 
@@ -186,7 +200,7 @@ impl Pool {
     pub(crate) fn admit(&self, core: &Core, ops: &Ops<'_>, no_stall: bool) -> Result<()> {
         let (pool, bytes) = (&*self.0, ops.byte_len() + ops.count() as usize * ENTRY_BYTES);
         let is_due = |unchecked: usize| unchecked >= pool.limits.memtable_bytes / 16;
-        if pool.shared.memory.is_none() || !is_due(pool.unchecked.fetch_add(bytes, Relaxed) + bytes) {
+        if !pool.limits_memtables || !is_due(pool.unchecked.fetch_add(bytes, Relaxed) + bytes) {
             return Ok(());
         }
         let (why, mut stall) = ("the memtables of the pool wait to be flushed", None);

@@ -67,7 +67,7 @@ fn purge(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<u64> {
     let bytes = note_stored_expiries(core, keyspace)?;
     flush_keyspace(core, keyspace)?;
     if bytes <= SMALL_BYTES && !keyspace.is_paused() {
-        compact_range(core, keyspace, &Bounds::all(), &mut |_, _| {})?;
+        compact_range(core, keyspace, &Bounds::all(), &mut |_, _| true)?;
     }
     Ok(bytes)
 }

@@ -5,10 +5,12 @@ use super::flush::flush_pending;
 use super::giving_way::GivingWay;
 use super::interrupts::{self, INTERRUPTED};
 use super::new_tables::{job_context, replace_tables};
+use super::told_job::ToldJob;
 use crate::compaction::{self, Choice, JobContext, Pick, Reason, Region, Report, picker};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::hook::CompactionInfo;
+use crate::job::JobKind;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::Core;
@@ -33,14 +35,7 @@ pub(super) fn run_pick(
         "{pick:?} has no claim"
     );
     let began = core.store.env.monotonic();
-    let name = keyspace.name();
-    core.store.events.emit(&Event::CompactionBegin {
-        keyspace: name.to_owned(),
-        output_level: pick.choice.output_level(),
-        tables: pick.choice.tables().count(),
-        bytes: pick.choice.tables().map(|t| t.size).sum(),
-        reason: pick.reason.words(),
-    });
+    let job = tell_begun(core, keyspace, pick);
     let giving_way = GivingWay::new(core, pick);
     let between = between_entries(core, keyspace, pick, &giving_way);
     let mut context = JobContext {
@@ -86,7 +81,10 @@ pub(super) fn run_pick(
         keyspace.backlog.note_overwrites(share, report.bytes_read, &keyspace.version());
     }
     let heirs = pass_credit_on(core, &pick.choice, &added);
+    let outputs = done.edit.added.clone();
     replace_tables(core, keyspace, done.edit)?;
+    job.end(&outputs);
+    drop(outputs);
     drop(heirs);
     if let Choice::Drop { .. } = pick.choice {
         keyspace.estimates.note_drop();
@@ -115,6 +113,20 @@ pub(super) fn run_pick(
     }
     tell_compacted(core, keyspace, pick.choice.output_level(), tables, &report, began);
     Ok(())
+}
+
+fn tell_begun<'a>(core: &'a Core, keyspace: &KeyspaceState, pick: &Pick) -> ToldJob<'a> {
+    core.store.events.emit(&Event::CompactionBegin {
+        keyspace: keyspace.name().to_owned(),
+        output_level: pick.choice.output_level(),
+        tables: pick.choice.tables().count(),
+        bytes: pick.choice.tables().map(|t| t.size).sum(),
+        reason: pick.reason.words(),
+    });
+    let kind = if pick.reason == Reason::Manual { JobKind::ManualCompaction } else { JobKind::Compaction };
+    let inputs =
+        pick.choice.inputs().iter().flat_map(|run| run.tables.iter().map(|table| (run.level, &**table)));
+    ToldJob::begin(core, keyspace, kind, inputs, pick.choice.output_level())
 }
 
 /// Divides the credit of a merge's oldest run among the `added` tables, which still cost scans a run. Returns their

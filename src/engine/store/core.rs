@@ -146,8 +146,8 @@ impl Core {
     /// Shrinks the block cache by the memory of sealed memtables, and by what is lent. Grows it again only if `is_idle`, because a cache that
     /// shrinks and grows with every flush would lose its history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
-        // The cache of a pool keeps its size.
-        if self.settings.shared_memory().is_some() {
+        // A shared cache keeps its size.
+        if self.settings.cache.is_some() {
             return;
         }
         let mut share = std_lock(&self.caches.block_bytes);

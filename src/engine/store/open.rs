@@ -275,7 +275,7 @@ fn caches(
 ) -> Caches {
     let bytes = cache_bytes(settings.memory_budget, 0);
     let block_bytes = settings.keyspace_defaults.block_bytes;
-    let blocks = Arc::new(match settings.shared_memory() {
+    let blocks = Arc::new(match &settings.cache {
         Some(shared) => shared.blocks.shared_with(id, metrics.clone()),
         None => CachedBlocks::new(bytes, block_bytes, metrics.clone()),
     });

@@ -10,7 +10,7 @@ use crate::fs::{Background, Env, LocalEnv};
 use crate::memtable::Memtable;
 use crate::options::{ByLevel, Chosen, Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::record::MAX_PAYLOAD_LEN;
-use crate::tables::{CachedBlocks, FormatRegistry};
+use crate::tables::{Cache, FormatRegistry};
 use crate::workers::Workers;
 use crate::write::limits::WriteLimits;
 use esker_table::TableFormat;
@@ -46,6 +46,8 @@ pub(crate) struct Settings {
     pub(crate) reserve_space: bool,
     /// `None` if the store has a limit of its own.
     pub(crate) compaction_rate: Option<RateLimit>,
+    /// The block cache, unless the store has its own.
+    pub(crate) cache: Option<Cache>,
     pub(crate) strict_budget: bool,
     pub(crate) is_in_memory: bool,
     pub(crate) shared: Option<Shared>,
@@ -79,7 +81,7 @@ pub(crate) struct Shared {
 #[derive(Clone)]
 pub(crate) struct SharedMemory {
     pub(crate) budget: usize,
-    pub(crate) blocks: Arc<CachedBlocks>,
+    pub(crate) cache: Cache,
 }
 
 /// Returns the options of a keyspace, given its name.
@@ -102,6 +104,7 @@ impl Default for Settings {
             is_reader: false,
             reserve_space: true,
             compaction_rate: None,
+            cache: None,
             strict_budget: false,
             is_in_memory: false,
             shared: None,

@@ -17,6 +17,7 @@ mod read_mode;
 mod registry;
 mod segment;
 mod sharded;
+mod shared_cache;
 mod table;
 mod table_cache;
 mod table_file;
@@ -30,6 +31,7 @@ pub(crate) use registry::FormatRegistry;
 #[cfg(feature = "testing")]
 pub(crate) use segment::SegmentFormat;
 pub(crate) use segment::SegmentIndex;
+pub use shared_cache::Cache;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{LEAST_CREDIT, TableCache, TableSlot};
 pub(crate) use table_file::UnlistedFile;

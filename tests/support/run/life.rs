@@ -6,7 +6,7 @@ use super::{DIR, World};
 use crate::op::Reopen;
 use crate::settings::{Encryption, Hook, KeyspaceChoice, StoreChoice, Workers};
 use crate::tally::{call, count, set};
-use esker::memory::{Pool, RateLimit};
+use esker::memory::{Cache, Pool, RateLimit};
 use esker::testing::SimEnv;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions, Recovery};
 use std::collections::BTreeMap;
@@ -183,6 +183,9 @@ impl World {
                     self.store.memory
                 )
             ),
+            Workers::PoolOfThreads if self.store.switches & 2 == 2 => {
+                set!(Builder, builder, pool(&call!(Pool::of_memtables(self.store.memory / 2, 2))?))
+            }
             Workers::PoolOfThreads => set!(Builder, builder, pool(&call!(Pool::of_threads(2))?)),
             Workers::Pool => set!(Builder, builder, pool(&call!(Pool::new(self.store.memory, 2))?)),
         };
@@ -190,6 +193,7 @@ impl World {
             let limit = call!(RateLimit::new(1 << 30))?;
             call!(RateLimit::set(&limit, call!(RateLimit::get(&limit)).map(|rate| 2 * rate)))?;
             builder = set!(Builder, builder, compaction_rate(&limit));
+            builder = set!(Builder, builder, cache(&call!(Cache::new(self.store.memory / 4))));
         }
         let db = ok("open", call!(Builder::open(builder, DIR)))?;
         count("openings", 1);

@@ -31,6 +31,13 @@ impl World {
     pub(super) fn compact(&mut self, keyspace: usize, span: &Span) -> Check {
         let Some(handle) = self.handle(keyspace) else { return Ok(()) };
         if self.store.switches & 1 == 0 {
+            if self.store.switches & 2 == 2 {
+                let mut is_first = true;
+                ok(
+                    "compact",
+                    call!(Keyspace::compact_while(handle, span.bounds(), || std::mem::take(&mut is_first))),
+                )?;
+            }
             ok("compact", call!(Keyspace::compact(handle, span.bounds())))?;
         } else {
             let mut told = Vec::new();
