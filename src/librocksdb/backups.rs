@@ -1,12 +1,16 @@
 //! The backup engine.
 
 use crate::boundary::give;
+use crate::callbacks::{
+    rocksdb_create_backup_options_exclude_files_cb, rocksdb_create_backup_options_progress_cb,
+};
 use crate::handles::*;
 use esker_rocksdb::{Backups, Result, Status};
-use std::ffi::c_int;
+use std::ffi::{c_char, c_int, c_void};
 use std::path::Path;
 
 type Engine = rocksdb_backup_engine_t;
+type New = rocksdb_create_backup_options_t;
 type Info = rocksdb_backup_engine_info_t;
 
 create_and_destroy! { rocksdb_restore_options_t: rocksdb_restore_options_create, rocksdb_restore_options_destroy; }
@@ -23,6 +27,10 @@ noted! {
     rocksdb_backup_engine_options_set_share_files_with_checksum_naming, rocksdb_backup_engine_options_get_share_files_with_checksum_naming(naming: c_int = c_int::MIN | 2);
     rocksdb_backup_engine_options_set_share_table_files, rocksdb_backup_engine_options_get_share_table_files(yes: u8 = 1);
     rocksdb_backup_engine_options_set_sync, rocksdb_backup_engine_options_get_sync(yes: u8 = 1);
+    rocksdb_backup_engine_options_set_current_temperatures_override_manifest, rocksdb_backup_engine_options_get_current_temperatures_override_manifest(yes: u8 = 0);
+    rocksdb_backup_engine_options_set_io_buffer_size, rocksdb_backup_engine_options_get_io_buffer_size(value: u64 = 0);
+    rocksdb_backup_engine_options_set_schema_version, rocksdb_backup_engine_options_get_schema_version(value: c_int = 1);
+    rocksdb_backup_engine_options_set_share_files_with_checksum, rocksdb_backup_engine_options_get_share_files_with_checksum(yes: u8 = 1);
 }
 
 fn open(options: &BackupOptions) -> Result<Backups> {
@@ -64,8 +72,22 @@ functions! {
     fn rocksdb_backup_engine_options_set_env(options: &mut rocksdb_backup_engine_options_t, env: ?&rocksdb_env_t) {
         options.is_in_memory = env.is_some_and(|env| env.is_some())
     }
+    fn rocksdb_backup_engine_options_get_backup_dir(options: &rocksdb_backup_engine_options_t, len: out usize) -> *const c_char {
+        len.lend(options.dir.as_os_str().as_encoded_bytes())
+    }
     fn rocksdb_restore_options_set_keep_log_files(options: &mut rocksdb_restore_options_t, yes: c_int) {
         options.keeps_logs = yes != 0
+    }
+    fn rocksdb_restore_options_get_keep_log_files(options: &rocksdb_restore_options_t) -> u8 { options.keeps_logs.into() }
+    fn rocksdb_create_backup_options_set_exclude_files_callback(
+        how: &mut New, _state: *mut c_void, excludes: rocksdb_create_backup_options_exclude_files_cb
+    ) {
+        how.refuse_if(excludes.is_some(), "exclude_files_callback")
+    }
+    fn rocksdb_create_backup_options_set_progress_callback(
+        how: &mut New, _state: *mut c_void, reports: rocksdb_create_backup_options_progress_cb
+    ) {
+        how.refuse_if(reports.is_some(), "progress_callback")
     }
 
     fn rocksdb_backup_engine_open(_options: ?&rocksdb_options_t, dir: path) -> *mut Engine, fails {
@@ -80,6 +102,9 @@ functions! {
     fn rocksdb_backup_engine_create_new_backup(backups: &Engine, db: &rocksdb_t), fails { backups.add(db, false) }
     fn rocksdb_backup_engine_create_new_backup_flush(backups: &Engine, db: &rocksdb_t, flush: u8), fails {
         backups.add(db, flush != 0)
+    }
+    fn rocksdb_backup_engine_create_new_backup_with_options(backups: &Engine, db: &rocksdb_t, how: &New, id: out u32), fails {
+        backups.add_numbered(db, how.check()?.flushes).map(|new| id.set(new))
     }
     fn rocksdb_backup_engine_purge_old_backups(backups: &Engine, count: u32), fails { backups.purge(count as usize) }
     fn rocksdb_backup_engine_verify_backup(backups: &Engine, id: u32), fails { backups.verify(id) }
@@ -101,4 +126,32 @@ functions! {
     fn rocksdb_backup_engine_info_timestamp(all: &Info, index: c_int) -> i64 { all[index as usize].seconds as i64 }
     fn rocksdb_backup_engine_info_size(all: &Info, index: c_int) -> u64 { all[index as usize].bytes }
     fn rocksdb_backup_engine_info_number_files(all: &Info, index: c_int) -> u32 { all[index as usize].files }
+}
+
+create_and_destroy! {
+    rocksdb_create_backup_options_t: rocksdb_create_backup_options_create, rocksdb_create_backup_options_destroy;
+}
+
+noted! {
+    CreateBackupSlots, rocksdb_create_backup_options_t, options:
+    rocksdb_create_backup_options_set_atomic_flush, rocksdb_create_backup_options_get_atomic_flush(yes: u8 = 0) => options.refuse_if(yes != 0, "atomic_flush");
+    rocksdb_create_backup_options_set_background_thread_cpu_priority, rocksdb_create_backup_options_get_background_thread_cpu_priority(value: c_int = 2);
+    rocksdb_create_backup_options_set_decrease_background_thread_cpu_priority, rocksdb_create_backup_options_get_decrease_background_thread_cpu_priority(yes: u8 = 0);
+    rocksdb_create_backup_options_set_flush_before_backup, rocksdb_create_backup_options_get_flush_before_backup(yes: u8 = 0) => options.served.flushes = yes != 0;
+}
+
+noted! {
+    RestoreSlots, rocksdb_restore_options_t, options:
+    rocksdb_restore_options_set_mode, rocksdb_restore_options_get_mode(value: c_int = 65_535);
+}
+
+unrecorded! {
+    rocksdb_backup_engine_info_t:
+    rocksdb_backup_engine_info_app_metadata(c_int) -> text;
+}
+
+ignored! {
+    rocksdb_backup_engine_options_t:
+    rocksdb_backup_engine_options_set_backup_rate_limiter(*mut rocksdb_ratelimiter_t)
+    rocksdb_backup_engine_options_set_restore_rate_limiter(*mut rocksdb_ratelimiter_t)
 }

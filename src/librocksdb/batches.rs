@@ -52,6 +52,30 @@ functions! {
     fn rocksdb_writebatch_delete_range_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, start: bytes, end: bytes) {
         batch.add(DeleteRange, family.id(), start, end)
     }
+    fn rocksdb_writebatch_putv(batch: &mut rocksdb_writebatch_t, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        batch.add(Put, 0, &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_putv_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        batch.add(Put, family.id(), &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_mergev(batch: &mut rocksdb_writebatch_t, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        batch.add(Merge, 0, &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_mergev_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        batch.add(Merge, family.id(), &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_deletev(batch: &mut rocksdb_writebatch_t, n: c_int, key: [bytes; n]) {
+        batch.add(Delete, 0, &key.concat(), &[])
+    }
+    fn rocksdb_writebatch_deletev_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, n: c_int, key: [bytes; n]) {
+        batch.add(Delete, family.id(), &key.concat(), &[])
+    }
+    fn rocksdb_writebatch_delete_rangev(batch: &mut rocksdb_writebatch_t, n: c_int, start: [bytes; n], end: [bytes; n]) {
+        batch.add(DeleteRange, 0, &start.concat(), &end.concat())
+    }
+    fn rocksdb_writebatch_delete_rangev_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, n: c_int, start: [bytes; n], end: [bytes; n]) {
+        batch.add(DeleteRange, family.id(), &start.concat(), &end.concat())
+    }
     fn rocksdb_writebatch_put_log_data(batch: &mut rocksdb_writebatch_t, data: bytes) { batch.add(LogData, 0, data, &[]) }
     fn rocksdb_writebatch_put_cf_with_ts(
         batch: &mut rocksdb_writebatch_t, _family: &Cf, _key: bytes, _time: bytes, _value: bytes

@@ -3,7 +3,7 @@
 //! This file has `unsafe` code. It is sound for these reasons:
 //! - Every C function is `unsafe`, and its caller promises what the crate's documentation says. Each conversion here needs only that.
 //! - The references live no longer than the call, and the bodies are safe code.
-//! - A pointer to a [`Handle`] type always points to that type's `Rust` value, because only [`give`] and [`give_plain`] make one. The one
+//! - A pointer to a [`Handle`] type always points to that type's `Rust` value, because only [`give`], [`show`] and [`give_plain`] make one. The one
 //!   cast that programs make is provided for: see `Locking`.
 //! - What the caller will `free` comes from `malloc`, and owns nothing.
 //! - A [`Lent`] points into an `Arc`, and never into a handle that a later call may borrow mutably. Safe code cannot follow it.
@@ -264,6 +264,12 @@ pub(crate) unsafe fn strings<'a>(
     }
 }
 
+/// The address of bytes. An empty slice may have the address 1, for which Go's runtime ends a program.
+#[inline]
+pub(crate) fn address(bytes: &[u8]) -> *const c_char {
+    if bytes.is_empty() { c"".as_ptr() } else { bytes.as_ptr().cast() }
+}
+
 /// Bytes that somebody else owns.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
@@ -275,7 +281,7 @@ pub struct rocksdb_slice_t {
 impl From<&[u8]> for rocksdb_slice_t {
     #[inline]
     fn from(bytes: &[u8]) -> rocksdb_slice_t {
-        rocksdb_slice_t { data: bytes.as_ptr().cast(), size: bytes.len() }
+        rocksdb_slice_t { data: address(bytes), size: bytes.len() }
     }
 }
 
@@ -345,7 +351,13 @@ impl Out<'_, usize> {
     #[inline]
     pub(crate) fn lend(self, bytes: &[u8]) -> *const c_char {
         self.set(bytes.len());
-        bytes.as_ptr().cast()
+        address(bytes)
+    }
+
+    #[inline]
+    pub(crate) fn lend_or_null(self, bytes: Option<&[u8]>) -> *const c_char {
+        let start = self.lend(bytes.unwrap_or_default());
+        bytes.map_or(std::ptr::null(), |_| start)
     }
 
     /// Stores the length of a value, and returns a [copy](copy_of), or null.
@@ -359,6 +371,11 @@ impl Out<'_, usize> {
 #[inline]
 pub(crate) fn give<H: Handle>(value: H::Rust) -> *mut H {
     Box::into_raw(Box::new(value)).cast()
+}
+
+/// Shows a value to the caller, who only reads it, and only while it lives.
+pub(crate) fn show<H: Handle>(value: &H::Rust) -> *const H {
+    std::ptr::from_ref(value).cast()
 }
 
 /// Hands a value to the caller, who will `free` it.

@@ -9,7 +9,7 @@
 //! - A result is copied before it is freed, or before the next call could change it.
 //! - The destructor runs once, when the last user of the state is gone.
 
-use crate::boundary::{array, give, taken, text};
+use crate::boundary::{address, array, give, taken, text};
 use crate::handles::*;
 use crate::lock;
 use esker::hooks::{CompactionFilter, CompactionInfo, FilterDecision};
@@ -24,7 +24,7 @@ handles! {
     rocksdb_compactionfilter_t => Arc<Filter>,
 }
 
-type State = *mut c_void;
+pub(crate) type State = *mut c_void;
 type Bytes = *const c_char;
 pub(crate) type Destroy = Option<unsafe extern "C" fn(State)>;
 pub(crate) type Name = Option<unsafe extern "C" fn(State) -> Bytes>;
@@ -79,9 +79,11 @@ type MakeFilter = Option<
 type Log = Option<unsafe extern "C" fn(State, c_uint, *mut c_char, usize)>;
 pub(crate) type Transform = Option<unsafe extern "C" fn(State, Bytes, usize, *mut usize) -> *mut c_char>;
 pub(crate) type Test = Option<unsafe extern "C" fn(State, Bytes, usize) -> u8>;
+pub type rocksdb_create_backup_options_progress_cb = Destroy;
+pub type rocksdb_create_backup_options_exclude_files_cb = Test;
 
 /// The state of some callbacks.
-pub(crate) struct Owned(State, Destroy);
+pub(crate) struct Owned(pub(crate) State, pub(crate) Destroy);
 
 // SAFETY: See the head of this file.
 unsafe impl Send for Owned {}
@@ -89,7 +91,7 @@ unsafe impl Send for Owned {}
 unsafe impl Sync for Owned {}
 
 impl Owned {
-    fn get(&self) -> State {
+    pub(crate) fn get(&self) -> State {
         self.0
     }
 }
@@ -99,10 +101,6 @@ impl Drop for Owned {
         // SAFETY: See the head of this file. So for all blocks below.
         self.1.iter().for_each(|destroy| unsafe { destroy(self.0) });
     }
-}
-
-fn start(bytes: &[u8]) -> Bytes {
-    bytes.as_ptr().cast()
 }
 
 struct Operator {
@@ -120,7 +118,7 @@ impl Operator {
         merge: impl FnOnce(*const Bytes, *const usize, c_int, *mut u8, *mut usize) -> *mut c_char,
     ) -> Option<Vec<u8>> {
         let (starts, lens): (Vec<_>, Vec<_>) =
-            operands.iter().map(|operand| (start(operand), operand.len())).unzip();
+            operands.iter().map(|operand| (address(operand), operand.len())).unzip();
         let (mut has_succeeded, mut len) = (0, 0);
         let merged = merge(
             starts.as_ptr(),
@@ -149,11 +147,11 @@ impl MergeOperator for Operator {
         value: Option<&[u8]>,
         operands: &[&[u8]],
     ) -> std::result::Result<Vec<u8>, String> {
-        let (value, len) = value.map_or((null(), 0), |value| (start(value), value.len()));
+        let (value, len) = value.map_or((null(), 0), |value| (address(value), value.len()));
         let merged = self.full.and_then(|full| {
             // SAFETY: As above.
             self.call(operands, |starts, lens, count, success, out| unsafe {
-                full(self.state.0, start(key), key.len(), value, len, starts, lens, count, success, out)
+                full(self.state.0, address(key), key.len(), value, len, starts, lens, count, success, out)
             })
         });
         merged.ok_or_else(|| "the program's operator has refused them".to_owned())
@@ -163,7 +161,7 @@ impl MergeOperator for Operator {
         let partial = self.partial?;
         // SAFETY: As above.
         self.call(operands, |starts, lens, count, success, out| unsafe {
-            partial(self.state.0, start(key), key.len(), starts, lens, count, success, out)
+            partial(self.state.0, address(key), key.len(), starts, lens, count, success, out)
         })
     }
 }
@@ -184,9 +182,9 @@ impl CompactionFilter for Filter {
             match decide(
                 state.get(),
                 level as c_int,
-                start(key),
+                address(key),
                 key.len(),
-                start(value),
+                address(value),
                 value.len(),
                 &raw mut new,
                 &raw mut len,
@@ -243,11 +241,11 @@ pub(crate) fn prefix(
     // SAFETY: As above.
     give(Prefix::Custom(Arc::new(move |key| unsafe {
         let transform = transform?;
-        if has_prefix.is_some_and(|has| has(state.get(), start(key), key.len()) == 0) {
+        if has_prefix.is_some_and(|has| has(state.get(), address(key), key.len()) == 0) {
             return None;
         }
         let mut len = 0;
-        let prefix = transform(state.get(), start(key), key.len(), &raw mut len);
+        let prefix = transform(state.get(), address(key), key.len(), &raw mut len);
         Some(array(prefix.cast::<u8>(), len).to_vec())
     })))
 }
@@ -265,12 +263,45 @@ fn logger(least: c_int, log: Log, state: Owned) -> Logger {
 }
 
 /// Passes the operations of a batch to `each` for as long as that takes them. The C interface has no way to say that it has stopped.
-fn walk(batch: &Batch, each: impl Fn(Write, u32, (Bytes, usize), (Bytes, usize)) -> Option<()>) {
+fn walk(
+    batch: &Batch,
+    (state, log): (State, OnKey),
+    each: impl Fn(Write, u32, (Bytes, usize), (Bytes, usize)) -> Option<()>,
+) {
     let _: Result<()> = batch.each(|op| match op.write {
-        Write::LogData | Write::SingleDelete if op.family == 0 => Ok(()),
-        write => each(write, op.family, (start(op.key), op.key.len()), (start(op.value), op.value.len()))
+        Write::LogData => {
+            // SAFETY: As above.
+            log.iter().for_each(|log| unsafe { log(state, address(op.key), op.key.len()) });
+            Ok(())
+        }
+        Write::SingleDelete if op.family == 0 => Ok(()),
+        write => each(write, op.family, (address(op.key), op.key.len()), (address(op.value), op.value.len()))
             .ok_or_else(|| Code::Aborted.with("")),
     });
+}
+
+fn walk_default_family(batch: &Batch, state: State, put: OnPair, delete: OnKey, log: OnKey) {
+    // SAFETY: As above.
+    walk(batch, (state, log), |write, family, key, value| unsafe {
+        match (write, family) {
+            (Write::Put, 0) => put.map(|put| put(state, key.0, key.1, value.0, value.1)),
+            (Write::Delete, 0) => delete.map(|delete| delete(state, key.0, key.1)),
+            (Write::Merge, 0) => Some(()),
+            _ => None,
+        }
+    })
+}
+
+fn walk_families(batch: &Batch, state: State, [put, merge]: [OnPairIn; 2], delete: OnKeyIn, log: OnKey) {
+    // SAFETY: As above.
+    walk(batch, (state, log), |write, family, key, value| unsafe {
+        match write {
+            Write::Put => put.map(|put| put(state, family, key.0, key.1, value.0, value.1)),
+            Write::Merge => merge.map(|merge| merge(state, family, key.0, key.1, value.0, value.1)),
+            Write::Delete => delete.map(|delete| delete(state, family, key.0, key.1)),
+            _ => None,
+        }
+    })
 }
 
 functions! {
@@ -326,28 +357,25 @@ functions! {
     }
 
     fn rocksdb_writebatch_iterate(batch: &rocksdb_writebatch_t, state: State, put: OnPair, delete: OnKey) {
-        // SAFETY: As above.
-        walk(batch, |write, family, key, value| unsafe {
-            match (write, family) {
-                (Write::Put, 0) => put.map(|put| put(state, key.0, key.1, value.0, value.1)),
-                (Write::Delete, 0) => delete.map(|delete| delete(state, key.0, key.1)),
-                (Write::Merge, 0) => Some(()),
-                _ => None,
-            }
-        })
+        walk_default_family(batch, state, put, delete, None)
+    }
+    fn rocksdb_writebatch_iterate_ld(batch: &rocksdb_writebatch_t, state: State, put: OnPair, delete: OnKey, log: OnKey) {
+        walk_default_family(batch, state, put, delete, log)
+    }
+    fn rocksdb_writebatch_wi_iterate(batch: &Lent<rocksdb_writebatch_wi_t>, state: State, put: OnPair, delete: OnKey) {
+        // A callback may read the batch.
+        let copy = lock(&batch).batch().clone();
+        walk_default_family(&copy, state, put, delete, None)
     }
     fn rocksdb_writebatch_iterate_cf(
         batch: &rocksdb_writebatch_t, state: State, put: OnPairIn, delete: OnKeyIn, merge: OnPairIn
     ) {
-        // SAFETY: As above.
-        walk(batch, |write, family, key, value| unsafe {
-            match write {
-                Write::Put => put.map(|put| put(state, family, key.0, key.1, value.0, value.1)),
-                Write::Merge => merge.map(|merge| merge(state, family, key.0, key.1, value.0, value.1)),
-                Write::Delete => delete.map(|delete| delete(state, family, key.0, key.1)),
-                _ => None,
-            }
-        })
+        walk_families(batch, state, [put, merge], delete, None)
+    }
+    fn rocksdb_writebatch_iterate_cf_ld(
+        batch: &rocksdb_writebatch_t, state: State, put: OnPairIn, delete: OnKeyIn, merge: OnPairIn, log: OnKey
+    ) {
+        walk_families(batch, state, [put, merge], delete, log)
     }
 }
 

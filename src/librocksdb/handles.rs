@@ -1,4 +1,4 @@
-//! The types and constants of the C interface, each type with what it is here. Two more types are in `callbacks`.
+//! The types of the C interface, each with what it is here. Those of callbacks, of listeners and of refused calls are with their functions.
 
 use crate::boundary::Lent;
 use crate::noted::Noted;
@@ -6,7 +6,7 @@ use esker::hooks::CompactionInfo;
 use esker::operator::MergeOperator;
 use esker::{Slice, Snapshot};
 use esker_rocksdb::*;
-use std::ffi::{CString, c_int, c_uint};
+use std::ffi::{CString, c_int};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -20,6 +20,7 @@ handles! {
     rocksdb_iterator_t => Iter,
     rocksdb_pinnableslice_t => Slice,
     rocksdb_pinnable_handle_t => Slice,
+    rocksdb_pinnable_multi_get_t => Vec<std::result::Result<Option<Slice>, CString>>,
     rocksdb_writebatch_t => Batch,
     rocksdb_writebatch_wi_t => Lent<Mutex<IndexedBatch>>,
     rocksdb_transaction_t => (Transaction, LentSnapshot),
@@ -33,31 +34,41 @@ handles! {
     rocksdb_block_based_table_options_t => Options,
     rocksdb_fifo_compaction_options_t => Options,
     rocksdb_universal_compaction_options_t => Options,
-    rocksdb_cuckoo_table_options_t => (),
+    rocksdb_cuckoo_table_options_t => Noted<()>,
     rocksdb_readoptions_t => Noted<ReadOptions>,
     rocksdb_writeoptions_t => Noted<WriteOptions>,
-    rocksdb_transaction_options_t => TransactionOptions,
-    rocksdb_optimistictransaction_options_t => TransactionOptions,
-    rocksdb_transactiondb_options_t => LockOptions,
-    rocksdb_flushoptions_t => Noted<()>,
+    rocksdb_transaction_options_t => Noted<Checked<TransactionOptions>>,
+    rocksdb_optimistictransaction_options_t => Noted<TransactionOptions>,
+    rocksdb_transactiondb_options_t => Noted<Checked<LockOptions>>,
+    rocksdb_flushoptions_t => Noted<Checked<FlushOptions>>,
     rocksdb_compactoptions_t => Noted<()>,
-    rocksdb_envoptions_t => (),
-    rocksdb_wal_readoptions_t => (),
+    rocksdb_envoptions_t => Noted<()>,
+    rocksdb_wal_readoptions_t => Noted<()>,
     rocksdb_wait_for_compact_options_t => Noted<WaitOptions>,
-    rocksdb_ingestexternalfileoptions_t => IngestOptions,
+    rocksdb_ingestexternalfileoptions_t => Noted<IngestOptions>,
     rocksdb_backup_engine_options_t => Noted<BackupOptions>,
-    rocksdb_restore_options_t => RestoreOptions,
+    rocksdb_restore_options_t => Noted<RestoreOptions>,
     rocksdb_lru_cache_options_t => usize,
     rocksdb_hyper_clock_cache_options_t => usize,
-    rocksdb_import_column_family_options_t => (),
+    rocksdb_import_column_family_options_t => Noted<()>,
+    rocksdb_flushwaloptions_t => Noted<bool>,
+    rocksdb_create_backup_options_t => Noted<Checked<NewBackupOptions>>,
+    rocksdb_optimistictransactiondb_options_t => Noted<()>,
+    rocksdb_size_approximation_options_t => Noted<SizeOptions>,
+    rocksdb_column_family_metadata_options_t => Noted<TableChoice>,
 
     rocksdb_cache_t => Quota,
     rocksdb_write_buffer_manager_t => WriteBuffers,
     rocksdb_sst_file_manager_t => FileManager,
+    rocksdb_file_checksum_gen_factory_t => (),
+    rocksdb_sst_partitioner_factory_t => (),
+    rocksdb_optimistictransactiondb_lock_buckets_t => (),
+    rocksdb_table_properties_collector_factory_t => (),
+    rocksdb_eventlistener_t => Listener,
     rocksdb_memory_allocator_t => (),
     rocksdb_env_t => Noted<Option<MemoryEnv>>,
     rocksdb_logger_t => Option<Logger>,
-    rocksdb_ratelimiter_t => i64,
+    rocksdb_ratelimiter_t => Quota,
     rocksdb_dbpath_t => PathBuf,
     rocksdb_filterpolicy_t => f64,
     rocksdb_mergeoperator_t => Arc<dyn MergeOperator>,
@@ -86,13 +97,61 @@ pub(crate) struct Locking {
 
 impl Locking {
     pub(crate) fn new(store: Store, options: LockOptions) -> Locking {
-        let store = Arc::new(store);
+        let store = store.shared();
         Locking { locking: Arc::new(LockingStore::new(store.clone(), options)), store }
     }
 }
 
 /// The snapshot that a transaction has lent out. It stays at its address for as long as the transaction lives.
 pub(crate) type LentSnapshot = OnceLock<Arc<Snapshot>>;
+
+/// Options, and the names of those among them that are set and refused.
+#[derive(Default)]
+pub(crate) struct Checked<T> {
+    pub(crate) served: T,
+    refused: Vec<&'static str>,
+}
+
+impl<T> Checked<T> {
+    pub(crate) fn refuse_if(&mut self, is_set: bool, name: &'static str) {
+        self.refused.retain(|other| *other != name);
+        if is_set {
+            self.refused.push(name);
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<&T> {
+        match self.refused.first() {
+            Some(name) => Err(Status::refused(&format!("the option `{name}`"))),
+            None => Ok(&self.served),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct FlushOptions {
+    pub(crate) returns_at_once: bool,
+    pub(crate) waits_for_listeners: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct NewBackupOptions {
+    pub(crate) flushes: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct SizeOptions {
+    pub(crate) counts_memtables: bool,
+    pub(crate) skips_tables: bool,
+}
+
+/// The tables of a level that overlap a range. Both of its ends count.
+#[derive(Default)]
+pub(crate) struct TableChoice {
+    pub(crate) level: Option<c_int>,
+    pub(crate) first: Option<Vec<u8>>,
+    pub(crate) last: Option<Vec<u8>>,
+}
 
 #[derive(Default)]
 pub(crate) struct WaitOptions {
@@ -105,6 +164,8 @@ pub(crate) struct WaitOptions {
 pub(crate) struct IngestOptions {
     pub(crate) moves: bool,
     pub(crate) refuses_overlap: bool,
+    /// RocksDB takes the tables of another store only where they overlap nothing.
+    pub(crate) is_of_store: bool,
     pub(crate) is_behind: bool,
     pub(crate) needs_last_level: bool,
 }
@@ -119,6 +180,8 @@ pub(crate) struct BackupOptions {
 pub(crate) struct WriteBuffers {
     pub(crate) quota: Quota,
     pub(crate) has_cache: bool,
+    /// It is ignored: the largest memtable is flushed first.
+    pub(crate) policy: std::sync::atomic::AtomicI32,
 }
 
 /// Only the quota has an effect.
@@ -154,22 +217,4 @@ pub(crate) struct MemoryUsage {
     pub(crate) memtables: u64,
     pub(crate) tables: u64,
     pub(crate) caches: u64,
-}
-
-macro_rules! constants {
-    ($($name:ident = $value:literal)*) => {$(pub const $name: c_uint = $value;)*};
-}
-
-constants! {
-    rocksdb_no_compression = 0 rocksdb_snappy_compression = 1 rocksdb_zlib_compression = 2 rocksdb_bz2_compression = 3
-    rocksdb_lz4_compression = 4 rocksdb_lz4hc_compression = 5 rocksdb_xpress_compression = 6 rocksdb_zstd_compression = 7
-    rocksdb_level_compaction = 0 rocksdb_universal_compaction = 1 rocksdb_fifo_compaction = 2
-    rocksdb_k_by_compensated_size_compaction_pri = 0 rocksdb_k_oldest_largest_seq_first_compaction_pri = 1
-    rocksdb_k_oldest_smallest_seq_first_compaction_pri = 2 rocksdb_k_min_overlapping_ratio_compaction_pri = 3
-    rocksdb_k_round_robin_compaction_pri = 4
-    rocksdb_similar_size_compaction_stop_style = 0 rocksdb_total_size_compaction_stop_style = 1
-    rocksdb_tolerate_corrupted_tail_records_recovery = 0 rocksdb_absolute_consistency_recovery = 1
-    rocksdb_point_in_time_recovery = 2 rocksdb_skip_any_corrupted_records_recovery = 3
-    rocksdb_block_based_k_fallback_pinning_tier = 0 rocksdb_block_based_k_none_pinning_tier = 1
-    rocksdb_block_based_k_flush_and_similar_pinning_tier = 2 rocksdb_block_based_k_all_pinning_tier = 3
 }

@@ -79,6 +79,30 @@ functions! {
     fn rocksdb_writebatch_wi_delete_range_cf(batch: &Lent<Wi>, family: &Cf, start: bytes, end: bytes) {
         lock(&batch).add(DeleteRange, family.id(), start, end)
     }
+    fn rocksdb_writebatch_wi_putv(batch: &Lent<Wi>, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        lock(&batch).add(Put, 0, &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_wi_putv_cf(batch: &Lent<Wi>, family: &Cf, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        lock(&batch).add(Put, family.id(), &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_wi_mergev(batch: &Lent<Wi>, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        lock(&batch).add(Merge, 0, &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_wi_mergev_cf(batch: &Lent<Wi>, family: &Cf, n: c_int, key: [bytes; n], m: c_int, value: [bytes; m]) {
+        lock(&batch).add(Merge, family.id(), &key.concat(), &value.concat())
+    }
+    fn rocksdb_writebatch_wi_deletev(batch: &Lent<Wi>, n: c_int, key: [bytes; n]) {
+        lock(&batch).add(Delete, 0, &key.concat(), &[])
+    }
+    fn rocksdb_writebatch_wi_deletev_cf(batch: &Lent<Wi>, family: &Cf, n: c_int, key: [bytes; n]) {
+        lock(&batch).add(Delete, family.id(), &key.concat(), &[])
+    }
+    fn rocksdb_writebatch_wi_delete_rangev(batch: &Lent<Wi>, n: c_int, start: [bytes; n], end: [bytes; n]) {
+        lock(&batch).add(DeleteRange, 0, &start.concat(), &end.concat())
+    }
+    fn rocksdb_writebatch_wi_delete_rangev_cf(batch: &Lent<Wi>, family: &Cf, n: c_int, start: [bytes; n], end: [bytes; n]) {
+        lock(&batch).add(DeleteRange, family.id(), &start.concat(), &end.concat())
+    }
     fn rocksdb_writebatch_wi_put_log_data(batch: &Lent<Wi>, data: bytes) { lock(&batch).add(LogData, 0, data, &[]) }
 
     fn rocksdb_writebatch_wi_get_from_batch(

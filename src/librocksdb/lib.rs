@@ -1,8 +1,8 @@
 //! RocksDB's C interface on Esker. The names and signatures are those of RocksDB 11, and the behaviour is that of [`esker_rocksdb`].
 //! `docs/library/from-rocksdb.md` in Esker's repository says how to use it.
 //!
-//! It has the functions that the crate `rocksdb` 0.21 to 0.25 calls, those of Oxigraph and of Go's binding grocksdb, and the plain forms
-//! that C programs use in their place.
+//! It has every function of RocksDB 7.8 to 11.12. Those that it does not serve fail with their names. The public modules are the
+//! interfaces of older versions and of forks.
 //!
 //! # Safety
 //! Every function has the contract that RocksDB's header gives it: each pointer is to a living object of its type, or to as many
@@ -17,13 +17,20 @@
 mod boundary;
 #[macro_use]
 mod noted;
+#[macro_use]
+mod unserved;
 mod backups;
 mod batches;
 mod call_options;
 mod callbacks;
+#[cfg(not(feature = "symbols"))]
+pub mod ckb;
+mod constants;
 mod handles;
 mod indexed_batches;
 mod iterators;
+mod job_reports;
+mod listeners;
 mod live_files;
 mod named_options;
 #[cfg(not(feature = "symbols"))]
@@ -33,8 +40,13 @@ mod options;
 #[cfg(not(feature = "symbols"))]
 pub mod oxigraph;
 mod reads;
+mod refused;
 mod reports;
 mod resources;
+#[cfg(not(feature = "symbols"))]
+pub mod rust_rocksdb;
+#[cfg(not(feature = "symbols"))]
+pub mod surrealdb;
 mod table_files;
 mod transactions;
 mod upkeep;
@@ -42,9 +54,9 @@ mod writes;
 
 pub use boundary::{rocksdb_free, rocksdb_list_column_families_destroy, rocksdb_slice_t};
 pub use {
-    backups::*, batches::*, call_options::*, callbacks::*, handles::*, indexed_batches::*, iterators::*,
-    live_files::*, named_options::*, opening::*, options::*, reads::*, reports::*, resources::*,
-    table_files::*, transactions::*, upkeep::*, writes::*,
+    backups::*, batches::*, call_options::*, callbacks::*, constants::*, handles::*, indexed_batches::*,
+    iterators::*, job_reports::*, listeners::*, live_files::*, named_options::*, opening::*, options::*,
+    reads::*, refused::*, reports::*, resources::*, table_files::*, transactions::*, upkeep::*, writes::*,
 };
 
 /// Locks a mutex. No panic leaves the data behind these half changed.

@@ -2,6 +2,7 @@
 
 use crate::boundary::{copy_of, give};
 use crate::handles::*;
+use crate::noted::Noted;
 use esker_rocksdb::{Family, LiveFile, Result, Status, Store};
 use std::ffi::{CString, c_char, c_int};
 use std::ptr::{null, null_mut};
@@ -10,6 +11,7 @@ type Cf = rocksdb_column_family_handle_t;
 type File = rocksdb_livefile_t;
 type Files = rocksdb_livefiles_t;
 type OfFamily = rocksdb_column_family_metadata_t;
+type Choice = rocksdb_column_family_metadata_options_t;
 type OfLevel = rocksdb_level_metadata_t;
 type OfTable = rocksdb_sst_file_metadata_t;
 type Export = rocksdb_export_import_files_metadata_t;
@@ -39,8 +41,16 @@ fn files(db: &Store, only: Option<&Family>) -> Result<Vec<FileInfo>> {
     Ok(db.live_files(only)?.into_iter().map(info).collect())
 }
 
-fn metadata(db: &Store, family: &Family) -> *mut OfFamily {
-    give((family.name().to_owned(), files(db, Some(family)).unwrap_or_default()))
+fn metadata(db: &Store, family: &Family, choice: Option<&Noted<TableChoice>>) -> *mut OfFamily {
+    let mut files = files(db, Some(family)).unwrap_or_default();
+    if let Some(choice) = choice {
+        files.retain(|file| {
+            choice.level.is_none_or(|level| level == file.level)
+                && choice.first.as_ref().is_none_or(|first| *first <= file.largest)
+                && choice.last.as_ref().is_none_or(|last| *last >= file.smallest)
+        });
+    }
+    give((family.name().to_owned(), files))
 }
 
 fn size(files: &[FileInfo]) -> u64 {
@@ -68,6 +78,7 @@ of_listed! {
 }
 
 create_and_destroy! {
+    rocksdb_column_family_metadata_options_t: rocksdb_column_family_metadata_options_create, rocksdb_column_family_metadata_options_destroy;
     File: rocksdb_livefile_create, rocksdb_livefile_destroy;
     Files: rocksdb_livefiles_create, rocksdb_livefiles_destroy;
     Export: rocksdb_export_import_files_metadata_create, rocksdb_export_import_files_metadata_destroy;
@@ -83,9 +94,6 @@ setters! {
     rocksdb_livefile_set_smallest_seqno(seqno: u64) => file.min_seqno = seqno;
     rocksdb_livefile_set_largest_seqno(seqno: u64) => file.max_seqno = seqno;
 }
-
-// The import itself is refused.
-ignored! { Import: rocksdb_import_column_family_options_set_move_files(u8) }
 
 functions! {
     fn rocksdb_livefiles(db: &rocksdb_t) -> *const Files { files(db, None).map_or(null_mut(), give::<Files>).cast_const() }
@@ -103,8 +111,22 @@ functions! {
     fn rocksdb_livefile_set_smallest_key(file: &mut File, key: copied bytes) { file.smallest = key }
     fn rocksdb_livefile_set_largest_key(file: &mut File, key: copied bytes) { file.largest = key }
 
-    fn rocksdb_get_column_family_metadata(db: &rocksdb_t) -> *mut OfFamily { metadata(db, db.default_family()) }
-    fn rocksdb_get_column_family_metadata_cf(db: &rocksdb_t, family: &Cf) -> *mut OfFamily { metadata(db, family) }
+    fn rocksdb_get_column_family_metadata(db: &rocksdb_t) -> *mut OfFamily { metadata(db, db.default_family(), None) }
+    fn rocksdb_get_column_family_metadata_cf(db: &rocksdb_t, family: &Cf) -> *mut OfFamily { metadata(db, family, None) }
+    fn rocksdb_get_column_family_metadata_with_options(db: &rocksdb_t, choice: ?&Choice) -> *mut OfFamily {
+        metadata(db, db.default_family(), choice)
+    }
+    fn rocksdb_get_column_family_metadata_cf_with_options(db: &rocksdb_t, family: &Cf, choice: ?&Choice) -> *mut OfFamily {
+        metadata(db, family, choice)
+    }
+    fn rocksdb_column_family_metadata_options_set_start_key(choice: &mut Choice, key: ?bytes) { choice.first = key.map(Into::into) }
+    fn rocksdb_column_family_metadata_options_set_end_key(choice: &mut Choice, key: ?bytes) { choice.last = key.map(Into::into) }
+    fn rocksdb_column_family_metadata_options_get_start_key(choice: &Choice, len: out usize) -> *const c_char {
+        len.lend_or_null(choice.first.as_deref())
+    }
+    fn rocksdb_column_family_metadata_options_get_end_key(choice: &Choice, len: out usize) -> *const c_char {
+        len.lend_or_null(choice.last.as_deref())
+    }
     fn rocksdb_column_family_metadata_destroy(_family: Box<OfFamily>) {}
     fn rocksdb_column_family_metadata_get_name(family: &OfFamily) -> *mut c_char { copy_of(family.0.as_bytes()) }
     fn rocksdb_column_family_metadata_get_file_count(family: &OfFamily) -> usize { family.1.len() }
@@ -144,4 +166,14 @@ functions! {
     ) -> *mut Cf, fails {
         Err(Status::refused("`create_column_family_with_import`"))
     }
+}
+
+noted! {
+    ColumnFamilyMetadataSlots, rocksdb_column_family_metadata_options_t, options:
+    rocksdb_column_family_metadata_options_set_level, rocksdb_column_family_metadata_options_get_level(level: c_int = -1) => options.level = (level >= 0).then_some(level);
+}
+
+noted! {
+    ImportColumnFamilySlots, rocksdb_import_column_family_options_t, options:
+    rocksdb_import_column_family_options_set_move_files, rocksdb_import_column_family_options_get_move_files(yes: u8 = 0);
 }

@@ -3,18 +3,35 @@
 use std::ops::{Deref, DerefMut};
 
 /// The most options of one [`Noted`].
-pub(crate) const NOTES: usize = 14;
+pub(crate) const NOTES: usize = 24;
 
 /// Options, and what each of their setters has got.
 #[derive(Clone, Default)]
 pub(crate) struct Noted<T> {
     options: T,
-    pub(crate) notes: [Option<u64>; NOTES],
+    notes: [u64; NOTES],
+    /// A bit for each note that was made.
+    made: u32,
+}
+
+impl<T> Noted<T> {
+    pub(crate) fn note(&mut self, slot: usize, value: impl Word) {
+        self.notes[slot] = value.word();
+        self.made |= 1 << slot;
+    }
+
+    pub(crate) fn forget(&mut self, slot: usize) {
+        self.made &= !(1 << slot);
+    }
+
+    pub(crate) fn noted<W: Word>(&self, slot: usize) -> Option<W> {
+        (self.made & (1 << slot) != 0).then(|| W::of_word(self.notes[slot]))
+    }
 }
 
 impl<T> From<T> for Noted<T> {
     fn from(options: T) -> Noted<T> {
-        Noted { options, notes: Default::default() }
+        Noted { options, notes: Default::default(), made: 0 }
     }
 }
 
@@ -32,9 +49,10 @@ impl<T> DerefMut for Noted<T> {
     }
 }
 
-/// A whole number of C, which a `u64` can stand for.
+/// A number of C, which a `u64` can stand for.
 pub(crate) trait Word {
     fn of_word(word: u64) -> Self;
+    fn word(self) -> u64;
 }
 
 macro_rules! words {
@@ -42,6 +60,10 @@ macro_rules! words {
         impl Word for $kind {
             fn of_word(word: u64) -> $kind {
                 word as $kind
+            }
+
+            fn word(self) -> u64 {
+                self as u64
             }
         }
     )*};
@@ -53,6 +75,20 @@ words!(i32 u32 i64 u64 usize);
 impl Word for u8 {
     fn of_word(word: u64) -> u8 {
         (word != 0).into()
+    }
+
+    fn word(self) -> u64 {
+        self.into()
+    }
+}
+
+impl Word for f64 {
+    fn of_word(word: u64) -> f64 {
+        f64::from_bits(word)
+    }
+
+    fn word(self) -> u64 {
+        self.to_bits()
     }
 }
 
@@ -66,11 +102,11 @@ macro_rules! noted {
 
         functions! {$(
             fn $set($this: &mut $handle, $value: $kind) {
-                $this.notes[$slots::$get as usize] = Some($value as u64);
+                $this.note($slots::$get as usize, $value);
                 $($effect)?
             }
             fn $get($this: &$handle) -> $kind {
-                $this.notes[$slots::$get as usize].map_or($default, $crate::noted::Word::of_word)
+                $this.noted($slots::$get as usize).unwrap_or($default)
             }
         )*}
     };

@@ -45,64 +45,78 @@ destroys_options!(rocksdb_load_latest_options_destroy(rocksdb_options_t));
 
 functions! {
     fn rocksdb_open(options: &rocksdb_options_t, dir: path) -> *mut rocksdb_t, fails {
-        Ok(give(open(&dir, options, Access::Write)?.into()))
+        Ok(give(open(&dir, options, Access::Write)?.shared()))
     }
     fn rocksdb_open_with_ttl(options: &rocksdb_options_t, dir: path, ttl: c_int) -> *mut rocksdb_t, fails {
-        Ok(give(open(&dir, options, Access::WriteWithTtl(&[seconds(ttl)]))?.into()))
+        Ok(give(open(&dir, options, Access::WriteWithTtl(&[seconds(ttl)]))?.shared()))
     }
     fn rocksdb_open_for_read_only(options: &rocksdb_options_t, dir: path, needs_no_log: u8) -> *mut rocksdb_t, fails {
-        Ok(give(open(&dir, options, reading(needs_no_log))?.into()))
+        Ok(give(open(&dir, options, reading(needs_no_log))?.shared()))
     }
     fn rocksdb_open_as_secondary(options: &rocksdb_options_t, dir: path, _own_dir: path) -> *mut rocksdb_t, fails {
-        Ok(give(open(&dir, options, Access::Read)?.into()))
+        Ok(give(open(&dir, options, Access::Read)?.shared()))
     }
     fn rocksdb_optimistictransactiondb_open(
         options: &rocksdb_options_t, dir: path
     ) -> *mut rocksdb_optimistictransactiondb_t, fails {
-        Ok(give(open(&dir, options, Access::Write)?.into()))
+        Ok(give(open(&dir, options, Access::Write)?.shared()))
     }
     fn rocksdb_transactiondb_open(
         options: &rocksdb_options_t, locks: &rocksdb_transactiondb_options_t, dir: path
     ) -> *mut rocksdb_transactiondb_t, fails {
-        Ok(give(Locking::new(open(&dir, options, Access::Write)?, *locks)))
+        let locks = *locks.check()?;
+        Ok(give(Locking::new(open(&dir, options, Access::Write)?, locks)))
     }
 
     fn rocksdb_open_column_families(
         options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
         handles: [out *mut Cf; n]
     ) -> *mut rocksdb_t, fails {
-        Ok(give(open_families(&dir, options, (names, all, handles), Access::Write)?.into()))
+        Ok(give(open_families(&dir, options, (names, all, handles), Access::Write)?.shared()))
     }
     fn rocksdb_open_column_families_with_ttl(
         options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
         handles: [out *mut Cf; n], ttls: [c_int; n]
     ) -> *mut rocksdb_t, fails {
         let ttls = Vec::from_iter(ttls.iter().copied().map(seconds));
-        Ok(give(open_families(&dir, options, (names, all, handles), Access::WriteWithTtl(&ttls))?.into()))
+        Ok(give(open_families(&dir, options, (names, all, handles), Access::WriteWithTtl(&ttls))?.shared()))
     }
     fn rocksdb_open_for_read_only_column_families(
         options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
         handles: [out *mut Cf; n], needs_no_log: u8
     ) -> *mut rocksdb_t, fails {
-        Ok(give(open_families(&dir, options, (names, all, handles), reading(needs_no_log))?.into()))
+        Ok(give(open_families(&dir, options, (names, all, handles), reading(needs_no_log))?.shared()))
     }
     fn rocksdb_open_as_secondary_column_families(
         options: &rocksdb_options_t, dir: path, _own_dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
         handles: [out *mut Cf; n]
     ) -> *mut rocksdb_t, fails {
-        Ok(give(open_families(&dir, options, (names, all, handles), Access::Read)?.into()))
+        Ok(give(open_families(&dir, options, (names, all, handles), Access::Read)?.shared()))
     }
     fn rocksdb_optimistictransactiondb_open_column_families(
         options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
         handles: [out *mut Cf; n]
     ) -> *mut rocksdb_optimistictransactiondb_t, fails {
-        Ok(give(open_families(&dir, options, (names, all, handles), Access::Write)?.into()))
+        Ok(give(open_families(&dir, options, (names, all, handles), Access::Write)?.shared()))
     }
     fn rocksdb_transactiondb_open_column_families(
         options: &rocksdb_options_t, locks: &rocksdb_transactiondb_options_t, dir: path, n: c_int, names: [text; n],
         all: [&rocksdb_options_t; n], handles: [out *mut Cf; n]
     ) -> *mut rocksdb_transactiondb_t, fails {
-        Ok(give(Locking::new(open_families(&dir, options, (names, all, handles), Access::Write)?, *locks)))
+        let locks = *locks.check()?;
+        Ok(give(Locking::new(open_families(&dir, options, (names, all, handles), Access::Write)?, locks)))
+    }
+
+    fn rocksdb_optimistictransactiondb_open_with_otxn_db_options(
+        options: &rocksdb_options_t, _how: ?&rocksdb_optimistictransactiondb_options_t, dir: path
+    ) -> *mut rocksdb_optimistictransactiondb_t, fails {
+        Ok(give(open(&dir, options, Access::Write)?.shared()))
+    }
+    fn rocksdb_optimistictransactiondb_open_column_families_with_otxn_db_options(
+        options: &rocksdb_options_t, _how: ?&rocksdb_optimistictransactiondb_options_t, dir: path, n: c_int, names: [text; n],
+        all: [&rocksdb_options_t; n], handles: [out *mut Cf; n]
+    ) -> *mut rocksdb_optimistictransactiondb_t, fails {
+        Ok(give(open_families(&dir, options, (names, all, handles), Access::Write)?.shared()))
     }
 
     fn rocksdb_open_and_trim_history(

@@ -2,6 +2,7 @@
 
 use crate::boundary::give;
 use crate::callbacks::{rocksdb_compactionfilter_t, rocksdb_comparator_t};
+use crate::constants::*;
 use crate::handles::*;
 use crate::noted::Word;
 use esker_rocksdb::Options;
@@ -19,14 +20,7 @@ create_and_destroy! {
 // A filter never sees the values that a snapshot needs.
 ignored! { rocksdb_compactionfilter_t: rocksdb_compactionfilter_set_ignore_snapshots(u8) }
 
-ignored! {
-    rocksdb_cuckoo_table_options_t:
-    rocksdb_cuckoo_options_set_cuckoo_block_size(u32)
-    rocksdb_cuckoo_options_set_hash_ratio(f64)
-    rocksdb_cuckoo_options_set_identity_as_first_hash(u8)
-    rocksdb_cuckoo_options_set_max_search_depth(u32)
-    rocksdb_cuckoo_options_set_use_module_hash(u8)
-}
+ignored! { rocksdb_cuckoo_table_options_t: rocksdb_cuckoo_options_set_hash_ratio(f64) }
 
 /// RocksDB's default level of statistics.
 const USUAL_STATISTICS: i128 = 3;
@@ -49,6 +43,62 @@ compression_parts! {
     rocksdb_options_set_compression_options_parallel_threads, rocksdb_options_get_compression_options_parallel_threads(parallel_threads: c_int);
     rocksdb_options_set_compression_options_use_zstd_dict_trainer, rocksdb_options_get_compression_options_use_zstd_dict_trainer(use_zstd_dict_trainer: u8);
     rocksdb_options_set_compression_options_zstd_max_train_bytes, rocksdb_options_get_compression_options_zstd_max_train_bytes(zstd_max_train_bytes: c_int);
+}
+
+/// Declares the setter and the getter of an option that is a text.
+macro_rules! texts {
+    ($($set:ident, $get:ident($name:ident = $default:literal);)*) => {functions! {$(
+        fn $set(options: &mut rocksdb_options_t, value: text) { options.set(stringify!($name), value) }
+        fn $get(options: &rocksdb_options_t, len: out usize) -> *const c_char {
+            len.lend(options.text(stringify!($name)).unwrap_or($default).as_bytes())
+        }
+    )*}};
+}
+
+texts! {
+    rocksdb_options_set_daily_offpeak_time_utc, rocksdb_options_get_daily_offpeak_time_utc(daily_offpeak_time_utc = "");
+    rocksdb_options_set_db_host_id, rocksdb_options_get_db_host_id(db_host_id = "__hostname__");
+    rocksdb_options_set_db_log_dir, rocksdb_options_get_db_log_dir(db_log_dir = "");
+    rocksdb_options_set_wal_dir, rocksdb_options_get_wal_dir(wal_dir = "");
+}
+
+/// Declares the functions of an option that is a set of small numbers. Its value has a bit for each.
+macro_rules! number_set {
+    ($name:ident = $default:literal: $add:ident $remove:ident $clear:ident $contains:ident $count:ident) => {
+        fn $name(options: &Options) -> u64 {
+            options.number(stringify!($name)).unwrap_or($default)
+        }
+
+        functions! {
+            fn $add(options: &mut rocksdb_options_t, one: c_int) { options.set(stringify!($name), $name(options) | bit(one)) }
+            fn $remove(options: &mut rocksdb_options_t, one: c_int) { options.set(stringify!($name), $name(options) & !bit(one)) }
+            fn $clear(options: &mut rocksdb_options_t) { options.set(stringify!($name), 0) }
+            fn $contains(options: &rocksdb_options_t, one: c_int) -> u8 { ($name(options) & bit(one) != 0).into() }
+            fn $count(options: &rocksdb_options_t) -> usize { $name(options).count_ones() as usize }
+        }
+    };
+}
+
+fn bit(number: c_int) -> u64 {
+    1u64.unbounded_shl(number as u32)
+}
+
+number_set! {
+    checksum_handoff_file_types = 0:
+    rocksdb_options_checksum_handoff_file_types_add
+    rocksdb_options_checksum_handoff_file_types_remove
+    rocksdb_options_checksum_handoff_file_types_clear
+    rocksdb_options_checksum_handoff_file_types_contains
+    rocksdb_options_checksum_handoff_file_types_count
+}
+
+number_set! {
+    calculate_sst_write_lifetime_hint_set = 1:
+    rocksdb_options_calculate_sst_write_lifetime_hint_set_add
+    rocksdb_options_calculate_sst_write_lifetime_hint_set_remove
+    rocksdb_options_calculate_sst_write_lifetime_hint_set_clear
+    rocksdb_options_calculate_sst_write_lifetime_hint_set_contains
+    rocksdb_options_calculate_sst_write_lifetime_hint_set_count
 }
 
 fn set_compression(options: &mut Options, name: &str, values: [c_int; 4]) {
@@ -145,16 +195,19 @@ functions! {
         options: &mut rocksdb_options_t, group: &rocksdb_block_based_table_options_t
     ) {
         options.reset_table_factory();
+        options.reset(&["filter_policy", "no_block_cache", "use_delta_encoding"]);
         options.include(group)
     }
     fn rocksdb_options_set_fifo_compaction_options(
         options: &mut rocksdb_options_t, group: &rocksdb_fifo_compaction_options_t
     ) {
+        options.reset(&["allow_compaction", "max_data_files_size", "max_table_files_size"]);
         options.include(group)
     }
     fn rocksdb_options_set_universal_compaction_options(
         options: &mut rocksdb_options_t, group: &rocksdb_universal_compaction_options_t
     ) {
+        options.reset(&["max_size_amplification_percent"]);
         options.include(group)
     }
     fn rocksdb_block_based_options_set_block_cache(
@@ -210,15 +263,14 @@ functions! {
         options.row_cache = Some(cache.clone())
     }
     fn rocksdb_options_set_ratelimiter(options: &mut rocksdb_options_t, rate: &rocksdb_ratelimiter_t) {
-        options.set("rate_limiter_bytes_per_sec", rate)
+        options.set("rate_limiter_bytes_per_sec", rate.bytes());
+        options.rate_limiter = Some(rate.clone())
     }
     fn rocksdb_options_set_sst_file_manager(options: &mut rocksdb_options_t, files: &rocksdb_sst_file_manager_t) {
         options.sst_file_manager = Some(files.quota.clone())
     }
-    fn rocksdb_options_set_wal_dir(options: &mut rocksdb_options_t, dir: text) { options.set("wal_dir", dir) }
 
     // The rest is ignored. It is recorded only for `LOG` and for exports.
-    fn rocksdb_options_set_db_log_dir(options: &mut rocksdb_options_t, dir: text) { options.set("db_log_dir", dir) }
     fn rocksdb_options_set_db_paths(options: &mut rocksdb_options_t, all: [&rocksdb_dbpath_t; count], count: usize) {
         options.set("db_paths", paths(&all))
     }
@@ -264,4 +316,31 @@ functions! {
     ) {
         options.set("table_factory", "PlainTable")
     }
+}
+
+noted! {
+    CuckooTableSlots, rocksdb_cuckoo_table_options_t, options:
+    rocksdb_cuckoo_options_set_cuckoo_block_size, rocksdb_cuckoo_options_get_cuckoo_block_size(value: u32 = 5);
+    rocksdb_cuckoo_options_set_hash_table_ratio, rocksdb_cuckoo_options_get_hash_table_ratio(value: f64 = 0.9);
+    rocksdb_cuckoo_options_set_identity_as_first_hash, rocksdb_cuckoo_options_get_identity_as_first_hash(yes: u8 = 0);
+    rocksdb_cuckoo_options_set_max_search_depth, rocksdb_cuckoo_options_get_max_search_depth(value: u32 = 100);
+    rocksdb_cuckoo_options_set_use_module_hash, rocksdb_cuckoo_options_get_use_module_hash(yes: u8 = 1);
+}
+
+unrecorded! {
+    rocksdb_block_based_table_options_t:
+    rocksdb_block_based_options_get_user_defined_index_factory_name() -> text;
+}
+
+ignored! {
+    rocksdb_block_based_table_options_t:
+    rocksdb_block_based_options_clear_user_defined_index_factory()
+    rocksdb_block_based_options_set_block_cache_compressed(*mut rocksdb_cache_t)
+}
+
+ignored! {
+    rocksdb_options_t:
+    rocksdb_options_add_table_properties_collector_factory(*mut rocksdb_table_properties_collector_factory_t)
+    rocksdb_options_set_file_checksum_gen_factory(*mut rocksdb_file_checksum_gen_factory_t)
+    rocksdb_options_set_sst_partitioner_factory(*mut rocksdb_sst_partitioner_factory_t)
 }

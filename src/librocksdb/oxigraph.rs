@@ -3,22 +3,22 @@
 //! This file has `unsafe` code, with the contract of the crate's documentation: each pointer in an ingest's list is to a living object, or to
 //! as many C strings as its length says.
 
-use crate::boundary::{Out, array, borrowed, give, is_null, path};
-use crate::handles::*;
+use crate::boundary::{array, borrowed, give, is_null, path};
 use crate::indexed_batches::get;
-use crate::reads::{Found, pinned};
+use crate::reads::{into_buffer, pinned};
 use crate::table_files::check;
-use esker_rocksdb::Result;
 use std::ffi::c_char;
 
 pub use crate::boundary::rocksdb_slice_t as oxrocksdb_slice_t;
 pub use crate::handles::rocksdb_pinnable_handle_t as oxrocksdb_pinnable_handle_t;
 pub use crate::iterators::rocksdb_iter_key_slice as oxrocksdb_iter_key_slice;
 pub use crate::reads::{
+    rocksdb_get_into_buffer_cf as oxrocksdb_get_into_buffer_cf,
     rocksdb_get_pinned_cf_v2 as oxrocksdb_get_pinned_cf_v2,
     rocksdb_pinnable_handle_destroy as oxrocksdb_pinnable_handle_destroy,
     rocksdb_pinnable_handle_get_value as oxrocksdb_pinnable_handle_get_value,
 };
+pub use crate::*;
 
 type Cf = rocksdb_column_family_handle_t;
 type Wi = rocksdb_writebatch_wi_t;
@@ -32,22 +32,6 @@ pub struct rocksdb_ingestexternalfilearg_t {
     pub external_files: *const *const c_char,
     pub external_files_len: usize,
     pub options: *mut rocksdb_ingestexternalfileoptions_t,
-}
-
-/// Copies a value if it fits into the `room` bytes of `buffer`, and returns whether it has.
-fn into_buffer(
-    found: Found,
-    (buffer, room): (Out<'_, c_char>, usize),
-    len: Out<'_, usize>,
-    exists: Out<'_, u8>,
-) -> Result<u8> {
-    let value = found.as_ref().ok().and_then(Option::as_deref);
-    len.set(value.map_or(0, <[u8]>::len));
-    exists.set(value.is_some().into());
-    let fitting = value.filter(|value| value.len() <= room);
-    buffer.fill(fitting.unwrap_or_default().iter().map(|byte| *byte as c_char));
-    let is_copied = fitting.is_some();
-    found.map(|_| is_copied.into())
 }
 
 functions! {
@@ -67,11 +51,6 @@ functions! {
         }
         let parts = Vec::from_iter(parts.iter().map(|(family, files, moves)| (*family, &files[..], *moves)));
         if refuses_overlap { db.ingest_in_gaps(&parts) } else { db.ingest_all(&parts) }
-    }
-    fn oxrocksdb_get_into_buffer_cf(
-        db: &rocksdb_t, options: &Read, family: &Cf, key: bytes, buffer: [out c_char; room], room: usize, len: out usize, exists: out u8
-    ) -> u8, fails {
-        into_buffer(db.get(options, family, key), (buffer, room), len, exists)
     }
     fn oxrocksdb_writebatch_wi_get_into_buffer_cf(
         batch: &Lent<Wi>, db: &rocksdb_t, options: &Read, family: &Cf, key: bytes, buffer: [out c_char; room], room: usize,

@@ -1,10 +1,11 @@
 //! Lookups and snapshots.
 
 use crate::boundary::{Handle, Lent, Out, contain, copy_of, give, give_plain};
+use crate::constants::*;
 use crate::handles::*;
 use esker::Slice;
 use esker_rocksdb::{Family, ReadOptions, Result, Status, Store};
-use std::ffi::c_char;
+use std::ffi::{CString, c_char, c_int, c_uint};
 use std::ptr::null_mut;
 use std::sync::Arc;
 
@@ -36,27 +37,79 @@ pub(crate) fn copy_all(all: &[Found], (values, lens, errors): Places<'_>) {
 }
 
 /// Looks up each key in its family, or all in the only one.
-fn get_all(db: &Store, options: &ReadOptions, families: &[&Arc<Family>], keys: Vec<&[u8]>) -> Vec<Found> {
+pub(crate) fn get_all(
+    db: &Store,
+    options: &ReadOptions,
+    families: &[&Arc<Family>],
+    keys: Vec<&[u8]>,
+) -> Vec<Found> {
     let keys = Vec::from_iter(families.iter().cycle().map(|family| &***family).zip(keys));
     contain(|| Ok(db.multi_get(options, &keys))).unwrap_or_else(|panic| vec![Err(panic); keys.len()])
 }
 
-fn pin_all(all: Vec<Found>, values: Out<'_, *mut rocksdb_pinnableslice_t>, errors: Out<'_, *mut c_char>) {
+pub(crate) fn pin_all(
+    all: Vec<Found>,
+    values: Out<'_, *mut rocksdb_pinnableslice_t>,
+    errors: Out<'_, *mut c_char>,
+) {
     errors.fill(all.iter().map(error_of));
     values.fill(all.into_iter().map(|found| pinned(found).unwrap_or_default()));
 }
 
 /// Fails each of `count` lookups with timestamps.
 fn refuse_all(count: usize, places: Places<'_>, times: Out<'_, *mut c_char>, time_lens: Out<'_, usize>) {
-    copy_all(&vec![Err(Status::refused("user timestamps")); count], places);
+    copy_all(&vec![Err(Status::refused("`multi_get` with user timestamps or metadata")); count], places);
     times.fill(std::iter::repeat(null_mut()));
     time_lens.fill(std::iter::repeat(0));
 }
 
-/// The answer is exact, unless the lookup fails.
+/// Copies a value if it fits into the `room` bytes of `buffer`, and returns whether it has.
+pub(crate) fn into_buffer(
+    found: Found,
+    (buffer, room): (Out<'_, c_char>, usize),
+    len: Out<'_, usize>,
+    exists: Out<'_, u8>,
+) -> Result<u8> {
+    let value = found.as_ref().ok().and_then(Option::as_deref);
+    len.set(value.map_or(0, <[u8]>::len));
+    exists.set(value.is_some().into());
+    let fitting = value.filter(|value| value.len() <= room);
+    buffer.fill(fitting.unwrap_or_default().iter().map(|byte| *byte as c_char));
+    let is_copied = fitting.is_some();
+    found.map(|_| is_copied.into())
+}
+
+/// The results of lookups, as one object.
+pub(crate) fn pin_together(all: Vec<Found>) -> *mut rocksdb_pinnable_multi_get_t {
+    let text = |status: Status| CString::new(status.to_string().replace('\0', " ")).unwrap_or_default();
+    give(Vec::from_iter(all.into_iter().map(|found| found.map_err(text))))
+}
+
+/// The places for the start and the length of bytes that are lent.
+pub(crate) type Loan<'a> = (Out<'a, *const c_char>, Out<'a, usize>);
+
+/// Lends the value or the error of one of them, and returns which it is.
+pub(crate) fn lend_result(
+    result: Option<&std::result::Result<Option<Slice>, CString>>,
+    value: Loan<'_>,
+    error: Loan<'_>,
+) -> c_uint {
+    let (state, lent) = match result {
+        Some(Ok(None)) => (rocksdb_pinnable_multi_get_not_found, [None, None]),
+        Some(Ok(Some(value))) => (rocksdb_pinnable_multi_get_found, [Some(&**value), None]),
+        Some(Err(error)) => (rocksdb_pinnable_multi_get_error, [None, Some(error.as_bytes())]),
+        None => (rocksdb_pinnable_multi_get_out_of_bounds, [None, None]),
+    };
+    for ((start, len), bytes) in [value, error].into_iter().zip(lent) {
+        start.set(len.lend_or_null(bytes));
+    }
+    state
+}
+
+/// The answer is exact, unless the lookup fails. As in RocksDB, an absent key gives an empty value. Go's binding relies on that.
 fn may_exist(found: Found, value: Out<'_, *mut c_char>, len: Out<'_, usize>, is_given: Out<'_, u8>) -> u8 {
     let given = match &found {
-        Ok(Some(bytes)) if is_given.is_wanted() && value.is_wanted() => Some(&**bytes),
+        Ok(bytes) if is_given.is_wanted() && value.is_wanted() => Some(bytes.as_deref().unwrap_or_default()),
         _ => None,
     };
     is_given.set(given.is_some().into());
@@ -106,8 +159,7 @@ functions! {
         pinned(db.store.get(options, family, key))
     }
     fn rocksdb_pinnableslice_value(value: ?&rocksdb_pinnableslice_t, len: out usize) -> *const c_char {
-        let start = len.lend(value.map_or(&[], |value| value));
-        value.map_or(std::ptr::null(), |_| start)
+        len.lend_or_null(value.map(|value| &**value))
     }
     fn rocksdb_pinnableslice_destroy(_value: Box<rocksdb_pinnableslice_t>) {}
 
@@ -120,8 +172,7 @@ functions! {
         pinned(db.get(options, family, key))
     }
     fn rocksdb_pinnable_handle_get_value(value: ?&rocksdb_pinnable_handle_t, len: out usize) -> *const c_char {
-        let start = len.lend(value.map_or(&[], |value| value));
-        value.map_or(std::ptr::null(), |_| start)
+        len.lend_or_null(value.map(|value| &**value))
     }
     fn rocksdb_pinnable_handle_destroy(_value: Box<rocksdb_pinnable_handle_t>) {}
 
@@ -162,6 +213,33 @@ functions! {
         pin_all(get_all(db, options, &[family], keys), values, errors)
     }
 
+    fn rocksdb_batched_multi_get_pinned_cf(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: ?&Cf, n: usize, keys: [slice; n], _is_sorted: u8
+    ) -> *mut rocksdb_pinnable_multi_get_t {
+        pin_together(get_all(db, options, &[family.unwrap_or(db.default_family())], keys))
+    }
+    fn rocksdb_pinnable_multi_get_count(all: &rocksdb_pinnable_multi_get_t) -> usize { all.len() }
+    fn rocksdb_pinnable_multi_get_result(
+        all: &rocksdb_pinnable_multi_get_t, index: usize, value: out *const c_char, len: out usize, error: out *const c_char,
+        error_len: out usize
+    ) -> c_int {
+        lend_result(all.get(index), (value, len), (error, error_len)) as c_int
+    }
+    fn rocksdb_pinnable_multi_get_destroy(_all: Box<rocksdb_pinnable_multi_get_t>) {}
+
+    fn rocksdb_get_into_buffer(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes, buffer: [out c_char; room], room: usize, len: out usize,
+        exists: out u8
+    ) -> u8, fails {
+        into_buffer(db.get(options, db.default_family(), key), (buffer, room), len, exists)
+    }
+    fn rocksdb_get_into_buffer_cf(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, buffer: [out c_char; room], room: usize,
+        len: out usize, exists: out u8
+    ) -> u8, fails {
+        into_buffer(db.get(options, family, key), (buffer, room), len, exists)
+    }
+
     fn rocksdb_key_may_exist(
         db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes, value: out *mut c_char, len: out usize, _time: bytes,
         is_given: out u8
@@ -196,6 +274,19 @@ functions! {
         _db: &rocksdb_t, _options: &rocksdb_readoptions_t, _families: [&Cf; n], n: usize, _keys: [bytes; n],
         values: [out *mut c_char; n], lens: [out usize; n], times: [out *mut c_char; n], time_lens: [out usize; n],
         errors: [out *mut c_char; n]
+    ) {
+        refuse_all(n, (values, lens, errors), times, time_lens)
+    }
+    fn rocksdb_multi_get_with_metadata(
+        _db: &rocksdb_t, _options: &rocksdb_readoptions_t, n: usize, _keys: [bytes; n], values: [out *mut c_char; n],
+        lens: [out usize; n], times: [out *mut c_char; n], time_lens: [out usize; n], _has_newer: *mut u8, errors: [out *mut c_char; n]
+    ) {
+        refuse_all(n, (values, lens, errors), times, time_lens)
+    }
+    fn rocksdb_multi_get_cf_with_metadata(
+        _db: &rocksdb_t, _options: &rocksdb_readoptions_t, _families: [&Cf; n], n: usize, _keys: [bytes; n],
+        values: [out *mut c_char; n], lens: [out usize; n], times: [out *mut c_char; n], time_lens: [out usize; n],
+        _has_newer: *mut u8, errors: [out *mut c_char; n]
     ) {
         refuse_all(n, (values, lens, errors), times, time_lens)
     }

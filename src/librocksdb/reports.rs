@@ -1,8 +1,9 @@
 //! What a store tells about itself: properties, sizes, statistics and memory.
 
 use crate::boundary::{Out, copy_of, give};
+use crate::constants::*;
 use crate::handles::*;
-use esker_rocksdb::{Family, Options, Quota, Result, Store, Ticker, Timed};
+use esker_rocksdb::{Family, Options, Quota, Result, Status, Store, Ticker, Timed};
 use std::ffi::{c_char, c_int};
 use std::ptr::null_mut;
 use std::sync::{Arc, Weak};
@@ -30,6 +31,23 @@ fn number(text: Option<String>, value: Out<'_, u64>) -> c_int {
 fn sizes(db: &Store, family: &Family, starts: &[&[u8]], ends: &[&[u8]], sizes: Out<'_, u64>) -> Result<()> {
     let all = starts.iter().zip(ends).map(|(start, end)| db.approximate_size(family, start, end));
     all.collect::<Result<Vec<_>>>().map(|all| sizes.fill(all))
+}
+
+pub(crate) const KEYS_WRITTEN_8: u32 = 37;
+pub(crate) const KEYS_WRITTEN_10: u32 = 57;
+const KEYS_WRITTEN: u32 = if cfg!(feature = "symbols-8") {
+    KEYS_WRITTEN_8
+} else if cfg!(feature = "symbols-10") {
+    KEYS_WRITTEN_10
+} else {
+    58
+};
+
+fn check_sizes(how: &SizeOptions) -> Result<()> {
+    if how.counts_memtables || how.skips_tables {
+        return Err(Status::refused("`approximate_sizes` with memtables, or without tables"));
+    }
+    Ok(())
 }
 
 /// `keys_written` is the number of that ticker, which differs between versions. The others that Esker has are at the start, or follow it.
@@ -65,6 +83,12 @@ functions! {
     fn rocksdb_transactiondb_property_int(db: &rocksdb_transactiondb_t, name: text, value: out u64) -> c_int {
         number(db.store.property(db.store.default_family(), &name), value)
     }
+    fn rocksdb_optimistictransactiondb_property_value(db: &rocksdb_optimistictransactiondb_t, name: text) -> *mut c_char {
+        text_or_null(db.property(db.default_family(), &name))
+    }
+    fn rocksdb_optimistictransactiondb_property_int(db: &rocksdb_optimistictransactiondb_t, name: text, value: out u64) -> c_int {
+        number(db.property(db.default_family(), &name), value)
+    }
     fn rocksdb_get_db_identity(db: &rocksdb_t, len: out usize) -> *mut c_char { len.copy(Some(db.identity().as_bytes())) }
 
     fn rocksdb_approximate_sizes(
@@ -77,12 +101,35 @@ functions! {
     ), fails {
         sizes(db, family, &starts, &ends, found)
     }
+    fn rocksdb_approximate_sizes_with_options(
+        db: &rocksdb_t, how: &rocksdb_size_approximation_options_t, n: c_int, starts: [bytes; n], ends: [bytes; n], found: [out u64; n]
+    ), fails {
+        check_sizes(how)?;
+        sizes(db, db.default_family(), &starts, &ends, found)
+    }
+    fn rocksdb_approximate_sizes_cf_with_options(
+        db: &rocksdb_t, family: &Cf, how: &rocksdb_size_approximation_options_t, n: c_int, starts: [bytes; n], ends: [bytes; n],
+        found: [out u64; n]
+    ), fails {
+        check_sizes(how)?;
+        sizes(db, family, &starts, &ends, found)
+    }
+    fn rocksdb_approximate_sizes_cf_with_flags(
+        db: &rocksdb_t, family: &Cf, n: c_int, starts: [bytes; n], ends: [bytes; n], flags: u8, found: [out u64; n]
+    ), fails {
+        let has = |flag: u32| u32::from(flags) & flag != 0;
+        check_sizes(&SizeOptions {
+            counts_memtables: has(rocksdb_size_approximation_flags_include_memtable),
+            skips_tables: !has(rocksdb_size_approximation_flags_include_files),
+        })?;
+        sizes(db, family, &starts, &ends, found)
+    }
 
     fn rocksdb_options_statistics_get_string(options: &rocksdb_options_t) -> *mut c_char {
         text_or_null(options.statistics.as_ref().map(ToString::to_string))
     }
     fn rocksdb_options_statistics_get_ticker_count(options: &rocksdb_options_t, number: u32) -> u64 {
-        ticker_count(options, number, 58)
+        ticker_count(options, number, KEYS_WRITTEN)
     }
     fn rocksdb_options_statistics_get_histogram_data(options: &rocksdb_options_t, number: u32, times: &mut Times) {
         let timed = [Timed::Get, Timed::Write].get(number as usize).zip(options.statistics.as_ref());

@@ -2,19 +2,21 @@
 
 use crate::boundary::give;
 use crate::handles::*;
-use crate::noted::Word;
-use esker_rocksdb::{Logger, MemoryEnv, Quota, Status};
+use esker_rocksdb::{Code, Logger, MemoryEnv, Quota, Status};
 use std::ffi::c_int;
 use std::io::Write;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 type HyperClock = rocksdb_hyper_clock_cache_options_t;
 type Buffers = rocksdb_write_buffer_manager_t;
+type LockBuckets = rocksdb_optimistictransactiondb_lock_buckets_t;
 type Files = rocksdb_sst_file_manager_t;
 
 create_and_destroy! {
     rocksdb_lru_cache_options_t: rocksdb_lru_cache_options_create, rocksdb_lru_cache_options_destroy;
     rocksdb_env_t: rocksdb_create_default_env, rocksdb_env_destroy;
+    rocksdb_file_checksum_gen_factory_t: rocksdb_file_checksum_gen_crc32c_factory_create, rocksdb_file_checksum_gen_factory_destroy;
 }
 
 ignored! {
@@ -58,13 +60,29 @@ const READS_ONLY: c_int = 0;
 /// Those of a low priority have a second name.
 const LOW: usize = Threads::rocksdb_env_get_low_priority_background_threads as usize;
 
+fn limiter(rate: i64) -> *mut rocksdb_ratelimiter_t {
+    give(Quota::new(rate.max(0).try_into().unwrap_or(usize::MAX)))
+}
+
+fn buffers(size: usize, has_cache: bool, policy: c_int) -> *mut Buffers {
+    give(WriteBuffers { quota: Quota::new(size), has_cache, policy: policy.into() })
+}
+
 functions! {
+    fn rocksdb_create_dir_if_missing(env: &rocksdb_env_t, dir: path), fails {
+        if env.is_some() || dir.is_dir() {
+            return Ok(());
+        }
+        std::fs::create_dir(&dir).map_err(|error| Code::Io.with(format!("cannot create {}: {error}", dir.display())))
+    }
     fn rocksdb_create_mem_env() -> *mut rocksdb_env_t { give(Some(MemoryEnv::default()).into()) }
-    fn rocksdb_env_set_background_threads(env: &mut rocksdb_env_t, count: c_int) { env.notes[LOW] = Some(count as u64) }
-    fn rocksdb_env_get_background_threads(env: &rocksdb_env_t) -> c_int { env.notes[LOW].map_or(0, Word::of_word) }
+    fn rocksdb_env_set_background_threads(env: &mut rocksdb_env_t, count: c_int) { env.note(LOW, count) }
+    fn rocksdb_env_get_background_threads(env: &rocksdb_env_t) -> c_int { env.noted(LOW).unwrap_or(0) }
 
     fn rocksdb_lru_cache_options_set_capacity(options: &mut rocksdb_lru_cache_options_t, size: usize) { *options = size }
     fn rocksdb_cache_create_lru(size: usize) -> *mut rocksdb_cache_t { give(Quota::new(size)) }
+    /// No cache exceeds its size.
+    fn rocksdb_cache_create_lru_with_strict_capacity_limit(size: usize) -> *mut rocksdb_cache_t { give(Quota::new(size)) }
     fn rocksdb_cache_create_lru_opts(size: &rocksdb_lru_cache_options_t) -> *mut rocksdb_cache_t { give(Quota::new(*size)) }
     fn rocksdb_cache_create_hyper_clock(size: usize, _entry: usize) -> *mut rocksdb_cache_t { give(Quota::new(size)) }
     fn rocksdb_hyper_clock_cache_options_create(size: usize, _entry: usize) -> *mut HyperClock { give(size) }
@@ -86,11 +104,21 @@ functions! {
     fn rocksdb_memory_allocator_destroy(_allocator: Box<rocksdb_memory_allocator_t>) {}
 
     fn rocksdb_write_buffer_manager_create(size: usize, _stalls: bool) -> *mut Buffers {
-        give(WriteBuffers { quota: Quota::new(size), has_cache: false })
+        buffers(size, false, 0)
     }
     fn rocksdb_write_buffer_manager_create_with_cache(size: usize, cache: ?&rocksdb_cache_t, _stalls: bool) -> *mut Buffers {
-        give(WriteBuffers { quota: Quota::new(size), has_cache: cache.is_some() })
+        buffers(size, cache.is_some(), 0)
     }
+    fn rocksdb_write_buffer_manager_create_with_policy(size: usize, _stalls: bool, policy: c_int) -> *mut Buffers {
+        buffers(size, false, policy)
+    }
+    fn rocksdb_write_buffer_manager_create_with_cache_and_policy(
+        size: usize, cache: ?&rocksdb_cache_t, _stalls: bool, policy: c_int
+    ) -> *mut Buffers {
+        buffers(size, cache.is_some(), policy)
+    }
+    fn rocksdb_write_buffer_manager_flush_policy(buffers: &Buffers) -> c_int { buffers.policy.load(Relaxed) }
+    fn rocksdb_write_buffer_manager_set_flush_policy(buffers: &Buffers, policy: c_int) { buffers.policy.store(policy, Relaxed) }
     fn rocksdb_write_buffer_manager_destroy(_buffers: Box<Buffers>) {}
     fn rocksdb_write_buffer_manager_enabled(buffers: &Buffers) -> bool { buffers.quota.bytes() > 0 }
     fn rocksdb_write_buffer_manager_cost_to_cache(buffers: &Buffers) -> bool { buffers.has_cache }
@@ -129,17 +157,25 @@ functions! {
     fn rocksdb_filterpolicy_create_ribbon_hybrid(bits: f64, _level: c_int) -> *mut rocksdb_filterpolicy_t { give(bits) }
     fn rocksdb_filterpolicy_destroy(_policy: Box<rocksdb_filterpolicy_t>) {}
 
-    fn rocksdb_ratelimiter_create(rate: i64, _period: i64, _fairness: i32) -> *mut rocksdb_ratelimiter_t { give(rate) }
+    fn rocksdb_ratelimiter_create(rate: i64, _period: i64, _fairness: i32) -> *mut rocksdb_ratelimiter_t { limiter(rate) }
     fn rocksdb_ratelimiter_create_auto_tuned(rate: i64, _period: i64, _fairness: i32) -> *mut rocksdb_ratelimiter_t {
-        give(rate)
+        limiter(rate)
     }
     /// Esker limits no reads, so the mode for reads alone gives no limit.
     fn rocksdb_ratelimiter_create_with_mode(
         rate: i64, _period: i64, _fairness: i32, mode: c_int, _is_tuned: bool
     ) -> *mut rocksdb_ratelimiter_t {
-        give(if mode == READS_ONLY { 0 } else { rate })
+        limiter(if mode == READS_ONLY { 0 } else { rate })
     }
     fn rocksdb_ratelimiter_destroy(_limiter: Box<rocksdb_ratelimiter_t>) {}
+
+    fn rocksdb_sst_partitioner_fixed_prefix_factory_create(_len: usize) -> *mut rocksdb_sst_partitioner_factory_t { give(()) }
+    fn rocksdb_sst_partitioner_factory_destroy(_factory: Box<rocksdb_sst_partitioner_factory_t>) {}
+
+    // Optimistic commits take no such locks.
+    fn rocksdb_optimistictransactiondb_lock_buckets_create(_count: usize, _aligns: u8) -> *mut LockBuckets { give(()) }
+    fn rocksdb_optimistictransactiondb_lock_buckets_destroy(_buckets: Box<LockBuckets>) {}
+    fn rocksdb_optimistictransactiondb_lock_buckets_approximate_memory_usage(_buckets: &LockBuckets) -> usize { 0 }
 
     fn rocksdb_dbpath_create(dir: path, _size: u64) -> *mut rocksdb_dbpath_t { give(dir) }
     fn rocksdb_dbpath_destroy(_dir: Box<rocksdb_dbpath_t>) {}

@@ -2,9 +2,9 @@
 
 use crate::boundary::{Lent, contain, give, give_plain};
 use crate::handles::*;
-use crate::reads::{copied, copy_all, pinned};
+use crate::reads::{Found, copied, copy_all, pinned};
 use esker_rocksdb::Write::{Delete, Merge, Put};
-use esker_rocksdb::{Family, Status, Transaction};
+use esker_rocksdb::{Family, ReadOptions, Status, Transaction};
 use std::ffi::c_char;
 use std::ptr::null_mut;
 use std::sync::Arc;
@@ -25,6 +25,21 @@ fn default_family(transaction: &Transaction) -> Arc<Family> {
     transaction.store().default_family().clone()
 }
 
+/// Reads each key for an update, in its family or in the only one. If one fails, all do.
+fn lock_all(
+    txn: &mut Transaction,
+    options: &ReadOptions,
+    families: &[&Arc<Family>],
+    keys: &[&[u8]],
+) -> Vec<Found> {
+    let all = families
+        .iter()
+        .cycle()
+        .zip(keys)
+        .map(|(family, key)| txn.get_for_update(options, family, key, true).map(Ok));
+    contain(|| all.collect()).unwrap_or_else(|status| vec![Err(status); keys.len()])
+}
+
 /// Makes the commit fail.
 fn refuse_timestamps(transaction: &Transaction) {
     crate::lock(transaction.writes()).refuse(Status::refused("user timestamps"));
@@ -34,13 +49,17 @@ functions! {
     fn rocksdb_transaction_begin(
         db: &rocksdb_transactiondb_t, how: &rocksdb_writeoptions_t, options: &rocksdb_transaction_options_t, old: Box<Txn>
     ) -> *mut Txn {
-        handle(Transaction::locking(&db.locking, **how, *options), old)
+        let txn = Transaction::locking(&db.locking, **how, options.served);
+        if let Err(refusal) = options.check() {
+            crate::lock(txn.writes()).refuse(refusal);
+        }
+        handle(txn, old)
     }
     fn rocksdb_optimistictransaction_begin(
         db: &rocksdb_optimistictransactiondb_t, how: &rocksdb_writeoptions_t,
         options: &rocksdb_optimistictransaction_options_t, old: Box<Txn>
     ) -> *mut Txn {
-        handle(Transaction::optimistic(db, **how, *options), old)
+        handle(Transaction::optimistic(db, **how, **options), old)
     }
     fn rocksdb_transaction_destroy(_txn: Box<Txn>) {}
     fn rocksdb_transaction_commit(txn: &mut Txn), fails { txn.0.commit() }
@@ -136,6 +155,22 @@ functions! {
     ) {
         let found = families.iter().zip(keys).map(|(family, key)| contain(|| txn.0.get(options, family, key)));
         copy_all(&Vec::from_iter(found), (values, lens, errors))
+    }
+    fn rocksdb_transaction_multi_get_for_update(
+        txn: &mut Txn, options: &Read, n: usize, keys: [bytes; n], values: [out *mut c_char; n], lens: [out usize; n],
+        errors: [out *mut c_char; n]
+    ) {
+        let family = default_family(&txn.0);
+        copy_all(&lock_all(&mut txn.0, options, &[&family], &keys), (values, lens, errors))
+    }
+    fn rocksdb_transaction_multi_get_for_update_cf(
+        txn: &mut Txn, options: &Read, families: [&Cf; n], n: usize, keys: [bytes; n], values: [out *mut c_char; n],
+        lens: [out usize; n], errors: [out *mut c_char; n]
+    ) {
+        copy_all(&lock_all(&mut txn.0, options, &families, &keys), (values, lens, errors))
+    }
+    fn rocksdb_transaction_put_log_data(txn: &Txn, _data: bytes) {
+        crate::lock(txn.0.writes()).refuse(Status::refused("`put_log_data`"))
     }
     fn rocksdb_transaction_create_iterator(txn: &Txn, options: &Read) -> *mut rocksdb_iterator_t {
         give(txn.0.iter(options, txn.0.store().default_family()))

@@ -9,6 +9,7 @@ use crate::ttl;
 use esker::operator::MergeOperator;
 use esker::{Db, Keyspace, Slice};
 use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// A column family of an open store.
@@ -21,6 +22,20 @@ pub struct Family {
     pub(crate) prefix: Option<Prefix>,
     /// In seconds, if values have [stamps](ttl). 0 means for ever.
     pub(crate) ttl: Option<u64>,
+    pub(crate) wanted: Arc<Wanted>,
+}
+
+/// The first and the last key. `None` is no bound.
+pub(crate) type Keys = (Option<Vec<u8>>, Option<Vec<u8>>);
+
+/// The work that nobody waits for, and that has yet to begin.
+#[derive(Default)]
+pub(crate) struct Wanted {
+    pub(crate) flush: AtomicBool,
+    /// One range that covers all suggestions.
+    pub(crate) compaction: Mutex<Option<Keys>>,
+    /// Whether the options pause compactions.
+    pub(crate) pause: AtomicBool,
 }
 
 impl Family {
@@ -33,6 +48,7 @@ impl Family {
             operator,
             prefix,
             ttl,
+            wanted: Arc::default(),
         })
     }
 
@@ -54,6 +70,7 @@ impl Family {
         change(&mut options).and_then(|()| options.check())?;
         self.keyspace.set_options(options.keyspace(self.ttl))?;
         self.keyspace.set_compaction_paused(options.pauses_compaction())?;
+        self.wanted.pause.store(options.pauses_compaction(), Ordering::SeqCst);
         *current = options;
         Ok(())
     }

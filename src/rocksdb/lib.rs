@@ -18,10 +18,12 @@
 
 mod backup;
 mod batch;
+mod errands;
 mod family;
 mod hooks;
 mod indexed_batch;
 mod iterator;
+mod listeners;
 mod options;
 mod quota;
 mod statistics;
@@ -38,6 +40,7 @@ pub use family::Family;
 pub use hooks::{Logger, Prefix};
 pub use indexed_batch::IndexedBatch;
 pub use iterator::Iter;
+pub use listeners::{Listener, Notice};
 pub use options::{MemoryEnv, Options, ReadOptions, Treatment, WriteOptions};
 pub use quota::Quota;
 pub use statistics::{Histogram, Statistics, Ticker, Timed};

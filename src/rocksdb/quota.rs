@@ -1,20 +1,28 @@
-//! [`Quota`]: what is left of a cache, a write buffer manager or a manager of table files. It is a size. That of the first two goes into
-//! the memory budget of its stores.
+//! [`Quota`]: a cache, a write buffer manager, a rate limiter or a manager of table files. It is a size, and knows what its stores share.
 
 use crate::lock;
 use crate::status::{Code, Result};
 use esker::Db;
-use esker::memory::Pool;
+use esker::locks::Origin;
 use esker::stats::Stats;
+use std::any::Any;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 /// The tables are added up again whenever this many bytes were written.
 const CHECK_SPACE_EVERY: usize = 256 << 10;
 
-/// An amount of memory or space that stores may share. Clones are the same quota.
-///
-/// The first store has a budget of its own. All that are opened beside it share one [`Pool`], so a thousand stores take no more than two.
+/// An object of the engine that lives while a store holds it.
+pub(crate) type Share = Arc<dyn Any + Send + Sync>;
+
+#[derive(Debug)]
+struct Made {
+    origin: Origin,
+    key: Vec<usize>,
+    object: Weak<dyn Any + Send + Sync>,
+}
+
+/// An amount of memory, of space or of bytes a second that stores may share. Clones are the same quota.
 #[derive(Clone, Debug, Default)]
 pub struct Quota(Arc<State>);
 
@@ -22,7 +30,7 @@ pub struct Quota(Arc<State>);
 struct State {
     bytes: AtomicUsize,
     stores: Mutex<Vec<Weak<Db>>>,
-    pool: Mutex<Option<Pool>>,
+    made: Mutex<Vec<Made>>,
     /// The bytes that were written since the tables were last found within the size.
     unchecked: AtomicUsize,
 }
@@ -50,7 +58,7 @@ impl Quota {
 
     /// The bytes of the blocks in the largest cache among its stores. Blocks that are read through memory maps need none.
     pub fn cached_bytes(&self) -> u64 {
-        // The stores of a pool report the same cache.
+        // Its stores report the same cache.
         self.stats().iter().map(|stats| stats.cache_bytes).max().unwrap_or(0)
     }
 
@@ -102,17 +110,30 @@ impl Quota {
         lock(&self.0.stores).iter().filter_map(Weak::upgrade).map(|db| db.stats()).collect()
     }
 
-    pub(crate) fn is(&self, other: &Quota) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+    /// Tells it from all other quotas that exist.
+    pub(crate) fn id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
     }
 
-    /// The pool for a further store. `None` while no store is open.
-    pub(crate) fn pool(&self, budget: usize, threads: usize, memtables: usize) -> Result<Option<Pool>> {
-        let mut pool = lock(&self.0.pool);
-        if pool.is_none() && lock(&self.0.stores).iter().any(|db| db.strong_count() > 0) {
-            *pool = Some(Pool::with_max_memtable_bytes(budget, threads, memtables)?);
+    pub(crate) fn has_stores(&self) -> bool {
+        lock(&self.0.stores).iter().any(|db| db.strong_count() > 0)
+    }
+
+    /// The object of this type and key that its stores hold, or else a new one. A forked child shares nothing with its parent.
+    pub(crate) fn share<T: Any + Send + Sync>(
+        &self,
+        key: &[usize],
+        make: impl FnOnce() -> esker::Result<T>,
+    ) -> Result<Arc<T>> {
+        let mut made = lock(&self.0.made);
+        made.retain(|one| !one.origin.is_inherited() && one.object.strong_count() > 0);
+        let mut fitting = made.iter().filter(|one| one.key == key);
+        if let Some(held) = fitting.find_map(|one| one.object.upgrade()?.downcast().ok()) {
+            return Ok(held);
         }
-        Ok(pool.clone())
+        let new = Arc::new(make()?);
+        made.push(Made { origin: Origin::default(), key: key.to_vec(), object: Arc::<T>::downgrade(&new) });
+        Ok(new)
     }
 
     pub(crate) fn add(&self, db: &Arc<Db>) {

@@ -42,12 +42,16 @@ impl Threads {
         if self.is_first {
             return Ok(None);
         }
-        // One thread only flushes, and a long compaction of one store should leave a thread to the others.
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let count = count.max(1 + cores.clamp(2, MOST_MERGING));
+        let count = for_many_stores(count);
         Ok(Some(match lock(&self.shared).entry(count) {
             Entry::Occupied(pool) => pool.get().clone(),
             Entry::Vacant(place) => place.insert(Pool::of_threads(count)?).clone(),
         }))
     }
+}
+
+/// The threads of a pool whose store asks for `count`. One only flushes, and a long compaction of one store should leave a thread to the others.
+pub(crate) fn for_many_stores(count: usize) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    count.max(1 + cores.clamp(2, MOST_MERGING))
 }

@@ -42,7 +42,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine",
-        "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < encryption < record \
+        "entry fork hook job metrics sync < error expiry operator pin < event fs memtable options < encryption < record \
          workers < key_file manifest wal < batch < context image scrub tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
          changes tools transaction < scope < typed",
@@ -54,7 +54,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/background",
-        "giving_way interrupts keepers prefix_filters simulation < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
+        "giving_way interrupts keepers prefix_filters simulation told_job < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
          replace_damaged slices < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
@@ -119,7 +119,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/tables",
-        "admission new_files prefix_filter read_mode segment sharded table < pair_cache registry < block_cache table_file < table_cache < level_view",
+        "admission new_files prefix_filter read_mode segment sharded table < pair_cache registry < block_cache table_file < shared_cache table_cache < level_view",
     ),
     ("src/engine/tables/segment", "index < salvage values < cursor < reader"),
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
@@ -257,16 +257,16 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/rocksdb",
-        "statistics status < batch quota threads ttl < hooks < options < family table_file < indexed_batch < iterator < store < backup transaction",
+        "statistics status < batch errands quota threads ttl < hooks listeners < options < family table_file < indexed_batch < iterator < store < backup transaction",
     ),
     (
         "src/librocksdb",
-        "boundary noted < handles < callbacks < backups batches call_options iterators live_files named_options opening \
-         options reads reports resources upkeep writes < indexed_batches older table_files transactions < oxigraph < library sys",
+        "boundary constants noted unserved < handles < callbacks < backups batches call_options iterators job_reports live_files named_options opening \
+         options reads reports resources upkeep writes < indexed_batches listeners refused table_files transactions < ckb older oxigraph rust_rocksdb surrealdb < library sys",
     ),
     ("src/rocksdb/backup", "info < of_rocksdb"),
-    ("src/rocksdb/options", "calls treatment < text < mapping"),
-    ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < open"),
+    ("src/rocksdb/options", "calls treatment < text < file mapping needs"),
+    ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < ingests open"),
     ("src/rocksdb/transaction", "locking_store"),
     ("src/migrate/files", "batch_record edit log < batch manifest"),
     (

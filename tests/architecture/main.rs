@@ -70,7 +70,9 @@ const UNSAFE_FILES: &[&str] = &[
     "src/engine/write/loom_tests/pages.rs",
     "src/librocksdb/boundary.rs",
     "src/librocksdb/callbacks.rs",
+    "src/librocksdb/listeners.rs",
     "src/librocksdb/oxigraph.rs",
+    "src/librocksdb/unserved.rs",
 ];
 
 /// Tests and benchmarks with `unsafe` code. Each has its own reason.

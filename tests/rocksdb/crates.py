@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import tomllib
 from pathlib import Path
 
@@ -30,11 +31,16 @@ def append(folder, text):
         manifest.write(f"\n{text}\n")
 
 
+def source(name, version):
+    """The folder of a published crate in Cargo's cache."""
+    # Within a workspace, Cargo would look there first.
+    cargo(tempfile.gettempdir(), "info", "--quiet", "--registry=crates-io", f"{name}@{version}", stdout=subprocess.DEVNULL)
+    return next(Path(os.environ.get("CARGO_HOME") or Path.home() / ".cargo").glob(f"registry/src/*/{name}-{version}"))
+
+
 def published(name, version, folder):
     """The copy keeps the times of its files, so it is not built again. It leaves out a pinned compiler, which is too old for Esker."""
-    cargo(fresh(folder), "info", "--quiet", "--registry=crates-io", f"{name}@{version}", stdout=subprocess.DEVNULL)
-    source = next(Path(os.environ.get("CARGO_HOME") or Path.home() / ".cargo").glob(f"registry/src/*/{name}-{version}"))
-    shutil.copytree(source, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("rust-toolchain*"))
+    shutil.copytree(source(name, version), fresh(folder), dirs_exist_ok=True, ignore=shutil.ignore_patterns("rust-toolchain*"))
     append(folder, "[workspace]")  # The work folder may lie within another one.
     return folder
 

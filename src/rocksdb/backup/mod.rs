@@ -67,10 +67,15 @@ impl Backups {
 
     /// Adds a backup. It has all writes, also those without a log. With `flush`, they are all in tables.
     pub fn add(&self, store: &Store, flush: bool) -> Result<()> {
+        self.add_numbered(store, flush).map(drop)
+    }
+
+    /// Like [`add`](Backups::add), and returns the id of the backup.
+    pub fn add_numbered(&self, store: &Store, flush: bool) -> Result<u32> {
         if flush && store.stats().read_only.is_none() {
             store.db().flush()?;
         }
-        Ok(store.db().backup(self.folder()).map(drop)?)
+        Ok(self.base + store.db().backup(self.folder())?.generation.number as u32)
     }
 
     /// The backups whose descriptions can be read, oldest first.

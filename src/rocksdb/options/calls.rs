@@ -29,6 +29,12 @@ pub struct ReadOptions {
     pub reads_one_tier: bool,
     /// Whether a get fails with `Incomplete` if it [would wait](esker::Keyspace::fetch). Iterators ignore this.
     pub reads_only_memory: bool,
+    /// Whether the program wants to leave out tables. Reads then fail.
+    pub has_table_filter: bool,
+    /// Once the values of a `multi_get` exceed this many bytes, its later keys fail with `Aborted`.
+    pub value_size_soft_limit: Option<u64>,
+    /// The program's name for the read. It has no effect.
+    pub request_id: Option<Box<[u8]>>,
 }
 
 impl ReadOptions {
@@ -54,10 +60,27 @@ impl ReadOptions {
         (self.engine, self.skips_cache) = (std::mem::take(&mut self.engine).fill_cache(yes), !yes);
     }
 
+    pub(crate) fn within_limit(&self, mut values: Vec<Result<Option<Slice>>>) -> Vec<Result<Option<Slice>>> {
+        let Some(limit) = self.value_size_soft_limit else { return values };
+        let mut bytes = 0;
+        for value in &mut values {
+            if bytes > limit {
+                *value =
+                    Err(Code::Aborted.with("the values exceed `value_size_soft_limit`; read this key again"));
+            } else if let Ok(Some(value)) = value {
+                bytes += value.len() as u64;
+            }
+        }
+        values
+    }
+
     #[inline]
     pub(crate) fn checked(&self) -> Result<Cow<'_, esker::ReadOptions>> {
         if self.has_timestamp {
             return Err(Status::refused("user timestamps"));
+        }
+        if self.has_table_filter {
+            return Err(Status::refused("the option `table_filter`"));
         }
         if self.reads_one_tier {
             return Err(Status::refused("the option `read_tier` for tables or memtables alone"));

@@ -2,12 +2,10 @@
 
 use super::{Options, Treatment, text};
 use crate::hooks::{Filter, Operator};
-use crate::quota::Quota;
 use crate::status::{Code, Result, Status};
-use crate::threads::Threads;
+use esker::KeyspaceOptions;
 use esker::operator::MergeOperator;
-use esker::options::{ByLevel, CompactionStrategy, Compression, Recovery};
-use esker::{Builder, KeyspaceOptions};
+use esker::options::{ByLevel, CompactionStrategy, Compression};
 use esker_migrate::SourceOptions;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,97 +18,11 @@ const LZ4: u64 = 4;
 const LZ4HC: u64 = 5;
 const ZSTD: u64 = 7;
 
-const DEFAULT_CACHE: u64 = 32 << 20;
-
-/// RocksDB gives each family its own memtables, but few fill theirs at once. So only this many count for the budget.
-const BUSY_FAMILIES: usize = 4;
-
 /// How often RocksDB shows a table to the compaction filter at least, by default.
 const FILTER_PERIOD: u64 = 30 * 24 * 3600;
 
 /// The time to live of a paused family, in seconds. With none at all, the engine would forget the ages of its entries.
 const PAUSED_TTL: u64 = 100 * 365 * 24 * 3600;
-
-/// The least rate of compactions that the engine takes, in bytes a second.
-const LEAST_RATE: u64 = 64 << 10;
-
-/// What a store needs, by its options and those of its families.
-pub(crate) struct Needs {
-    /// The bytes of the memory budget, and of its part for memtables.
-    budget: usize,
-    memtables: usize,
-    threads: usize,
-    /// The caches and the write buffer manager that it draws on.
-    pub(crate) quotas: Vec<Quota>,
-}
-
-impl Needs {
-    pub(crate) fn of(options: &Options, families: &[(&str, &Options)]) -> Needs {
-        let mut quotas: Vec<Quota> = Vec::new();
-        for cache in families.iter().filter_map(|(_, family)| family.block_cache.as_ref()) {
-            if !quotas.iter().any(|other| other.is(cache)) {
-                quotas.push(cache.clone());
-            }
-        }
-        let has_cache = families.iter().any(|(_, family)| !family.flag("no_block_cache"));
-        let caches = quotas.iter().map(|cache| cache.bytes() as u64).reduce(u64::saturating_add);
-        let caches = caches.unwrap_or(if has_cache { DEFAULT_CACHE } else { 0 });
-        let caches =
-            caches.saturating_add(options.row_cache.as_ref().map_or(0, |cache| cache.bytes() as u64));
-
-        let number = |options: &Options, name| options.number(name).unwrap_or(0);
-        let of_family = |family| {
-            number(family, "write_buffer_size")
-                .saturating_mul(number(family, "max_write_buffer_number").max(2))
-        };
-        let mut memtables = Vec::from_iter(families.iter().map(|(_, family)| of_family(family)));
-        memtables.sort_unstable();
-        let memtables = memtables.into_iter().rev().take(BUSY_FAMILIES).fold(0, u64::saturating_add);
-        let managed = options.write_buffer_manager.as_ref().map(|manager| manager.bytes() as u64);
-        let limit =
-            managed.or(options.number("db_write_buffer_size")).filter(|&limit| limit > 0).unwrap_or(u64::MAX);
-        let memtables = memtables.min(limit);
-        let within = |bytes: u64| bytes.clamp(8 << 20, (usize::MAX as u64 / 8).min(64 << 30)) as usize;
-
-        let threads =
-            number(options, "max_background_flushes") + number(options, "max_background_compactions");
-        quotas.splice(..0, options.write_buffer_manager.clone());
-        Needs {
-            budget: within(caches.saturating_add(memtables)),
-            memtables: within(memtables),
-            threads: threads.max(number(options, "max_background_jobs")).clamp(2, 16) as usize,
-            quotas,
-        }
-    }
-
-    /// The builder for the store. One that writes has a part in the `threads` of the process.
-    pub(crate) fn builder(&self, options: &Options, threads: Option<&Threads>) -> Result<Builder> {
-        let is_absolute = options.number("wal_recovery_mode") == Some(1);
-        let builder = Builder::new()
-            .memory_budget(self.budget)
-            .max_memtable_bytes(self.memtables)
-            .max_log_bytes(
-                options.number("max_total_wal_size").filter(|&bytes| bytes > 0).unwrap_or(u64::MAX),
-            )
-            .background_threads(self.threads)
-            .recovery(if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail })
-            .keep_changed_options(false)
-            .allow_other_files(true);
-        let Some(threads) = threads else { return Ok(builder) };
-        if let Some(quota) = self.quotas.first()
-            && let Some(pool) = quota.pool(self.budget, self.threads, self.memtables)?
-        {
-            return Ok(builder.pool(&pool));
-        }
-        // A compaction with a limit sleeps on its thread, which would hold up other stores.
-        if options.compaction_rate().is_none()
-            && let Some(pool) = threads.pool(self.threads)?
-        {
-            return Ok(builder.pool(&pool));
-        }
-        Ok(builder)
-    }
-}
 
 impl Options {
     /// Fails with the names of all refused options.
@@ -127,11 +39,6 @@ impl Options {
             Treatment::of(name) == Some(Treatment::Refused) && !is_default(value)
         });
         refused.map(|(name, value)| Status::refused(&format!("the option `{name}={value}`")))
-    }
-
-    /// The limit on what compactions write, in bytes a second.
-    pub(crate) fn compaction_rate(&self) -> Option<u64> {
-        self.number("rate_limiter_bytes_per_sec").filter(|&rate| rate > 0).map(|rate| rate.max(LEAST_RATE))
     }
 
     /// Whether an iterator with `pin_data` would have to keep all its keys.
@@ -190,7 +97,10 @@ impl Options {
                 options.ttl(Duration::from_secs(if self.pauses_compaction() { PAUSED_TTL } else { ttl }));
         }
         let own = self.compaction_filter.clone().or(self.compaction_filter_factory.clone());
-        if own.is_none() && ttl.unwrap_or(0) == 0 {
+        // RocksDB then never rewrites a table, so no filter removes anything.
+        let only_drops =
+            matches!(options.compaction, CompactionStrategy::Fifo { .. }) && !self.flag("allow_compaction");
+        if only_drops || (own.is_none() && ttl.unwrap_or(0) == 0) {
             return options;
         }
         let periods =
@@ -219,7 +129,9 @@ impl Options {
             _ if self.flag("enable_blob_files") => u64::MAX,
             _ => self.number("max_table_files_size").unwrap_or(0),
         };
-        CompactionStrategy::Fifo { max_bytes }
+        // The engine may keep only three quarters of its limit, and its tables may be larger: LZ4 loses up to a third against Snappy.
+        let margin = if self.codec_at(0).0 == Some(NO_CODEC) { max_bytes / 2 } else { max_bytes };
+        CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_add(margin) }
     }
 
     fn strategy(&self) -> CompactionStrategy {

@@ -3,21 +3,25 @@
 //! | part | what it is |
 //! |---|---|
 //! | [`treatment`] | whether an option is mapped, ignored or refused |
-//! | [`text`] | options as strings, and in a file |
+//! | [`text`], [`file`](mod@file) | options as strings, and in a file |
 //! | [`mapping`] | the engine's options that follow from them |
+//! | [`needs`] | the memory, threads and rate that follow from them |
 //! | [`calls`] | the options of single reads and writes |
 
 mod calls;
+mod file;
 mod mapping;
+mod needs;
 mod text;
 mod treatment;
 
 pub use calls::{ReadOptions, WriteOptions};
-pub(crate) use mapping::Needs;
-pub(crate) use text::OptionsFile;
+pub(crate) use file::OptionsFile;
+pub(crate) use needs::Needs;
 pub use treatment::Treatment;
 
 use crate::hooks::{Logger, Prefix};
+use crate::listeners::Listener;
 use crate::quota::Quota;
 use crate::statistics::Statistics;
 use esker::hooks::CompactionFilter;
@@ -50,6 +54,10 @@ pub struct Options {
     pub row_cache: Option<Quota>,
     /// Limits the bytes of the tables, unless its size is 0.
     pub sst_file_manager: Option<Quota>,
+    /// Limits the bytes a second that the compactions of its stores write, unless its size is 0.
+    pub rate_limiter: Option<Quota>,
+    /// They are told of flushes, compactions, ingests and failures.
+    pub listeners: Vec<Listener>,
     /// Keeps the store in memory.
     pub env: Option<MemoryEnv>,
     /// Counts and times calls.
@@ -90,6 +98,11 @@ impl Options {
             _ => drop(self.values.remove("prefix_extractor")),
         }
         self.prefix_extractor = prefix;
+    }
+
+    /// Gives these options their defaults again.
+    pub fn reset(&mut self, names: &[&str]) {
+        self.values.retain(|name, _| !names.contains(&&**name));
     }
 
     /// Adds the options that are set in a group, such as those of tables.

@@ -1,10 +1,9 @@
-//! Options as text: `name=value; group={name=value}` in a string, and the same pairs under headings in an [`OptionsFile`].
+//! Options as text: `name=value; group={name=value}`.
 
 use super::{Options, Treatment};
 use crate::hooks::Prefix;
 use crate::quota::Quota;
 use crate::status::{Code, Result};
-use std::fmt::Write;
 
 /// Options whose value is more options.
 const GROUPS: [&str; 3] =
@@ -45,7 +44,8 @@ const COMPRESSION_PARTS: [(&str, &str); 11] = [
 const COMPRESSION_GROUPS: [&str; 2] = ["compression_opts", "bottommost_compression_opts"];
 
 /// Mapped options that take any text, because programs for earlier releases may rely on that. One that makes no sense has no effect.
-const LENIENT: [&str; 5] = [
+const LENIENT: [&str; 6] = [
+    "allow_compaction",
     "enable_blob_files",
     "max_data_files_size",
     "max_total_wal_size",
@@ -54,7 +54,7 @@ const LENIENT: [&str; 5] = [
 ];
 
 /// The mapped and refused options that are true or false.
-const FLAGS: &str = "allow_2pc atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
+const FLAGS: &str = "allow_2pc allow_compaction atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
     disallow_memtable_writes enable_blob_files error_if_exists esker_accept_loss esker_take_over no_block_cache use_delta_encoding";
 
 pub(super) fn flag(text: &str) -> Option<bool> {
@@ -90,11 +90,25 @@ pub(super) fn integer(text: &str) -> Option<i128> {
         .or_else(|| flag(text).map(i128::from))
 }
 
-/// Cuts a string into its pairs. Braces around all of them do not count. Semicolons within other braces belong to the value.
-fn pairs(mut text: &str) -> Result<Vec<(&str, &str)>> {
+/// A text without the braces around all of it.
+fn unbraced(mut text: &str) -> &str {
     while let Some(inner) = text.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
         text = inner;
     }
+    text.trim()
+}
+
+/// The name of an object that is given as `{id=NAME}`, or else the text itself.
+fn object(text: &str) -> &str {
+    match pairs(text).as_deref() {
+        Ok([("id", name)]) => name,
+        _ => text,
+    }
+}
+
+/// Cuts a string into its pairs. Braces around all of them do not count. Semicolons within other braces belong to the value.
+fn pairs(text: &str) -> Result<Vec<(&str, &str)>> {
+    let text = unbraced(text);
     let mut depth = 0i64;
     let is_end = |letter: char| {
         depth += i64::from(letter == '{') - i64::from(letter == '}');
@@ -146,6 +160,9 @@ impl Options {
         if name.ends_with("table_factory") {
             self.reset_table_factory();
         }
+        if name == "compaction_options_fifo" && number(value).is_some() {
+            return self.set_checked("max_table_files_size", value);
+        }
         if GROUPS.contains(&name) {
             let each =
                 |(name, value)| if GROUPS.contains(&name) { Ok(()) } else { self.set_checked(name, value) };
@@ -156,13 +173,16 @@ impl Options {
             return Ok(());
         }
         let name = match name.split_once('.') {
+            Some((group, name)) if GROUPS.contains(&group) || group == "table_factory" => name,
+            _ => name,
+        };
+        match name.split_once('.') {
             Some((group, part)) if COMPRESSION_GROUPS.contains(&group) => {
                 return self.set_checked_part(group, part, value);
             }
             Some((group, _)) if IGNORED_GROUPS.contains(&group) => return Ok(()),
-            Some((group, name)) if GROUPS.contains(&group) || group == "table_factory" => name,
-            _ => name,
-        };
+            _ => {}
+        }
         let unknown = || {
             Code::InvalidArgument.with(format!(
                 "there is no option `{name}`; docs/library/rocksdb-options.md of Esker lists all"
@@ -223,11 +243,12 @@ impl Options {
 
     /// Returns the value in the form that the C interface gives it, and sets the object that it names.
     fn understand(&mut self, name: &str, value: &str) -> Option<String> {
+        let value = object(value);
         let given = Some(value).filter(|value| !["", "nullptr"].contains(value));
         match name {
             "compression" | "bottommost_compression" => return choice(COMPRESSIONS, value),
             "compression_per_level" => {
-                let levels = value
+                let levels = unbraced(value)
                     .split(':')
                     .filter(|level| !level.is_empty())
                     .map(|level| choice(COMPRESSIONS, level));
@@ -243,6 +264,9 @@ impl Options {
             "prefix_extractor" => {
                 self.prefix_extractor = given.map_or(Some(None), |name| prefix(name).map(Some))?
             }
+            "rate_limiter_bytes_per_sec" => {
+                self.rate_limiter = Some(Quota::new(number(value)?.try_into().unwrap_or(usize::MAX)))
+            }
             "block_cache" => self.block_cache = Some(cache(value)?),
             "row_cache" => self.row_cache = given.map_or(Some(None), |value| cache(value).map(Some))?,
             "compaction_filter"
@@ -252,70 +276,12 @@ impl Options {
             | "info_log"
             | "sst_file_manager"
             | "write_buffer_manager" => given.is_none().then_some(())?,
-            "comparator" | "filter_policy" | "wal_dir" | "wal_filter" => {}
+            "compaction_service" | "comparator" | "filter_policy" | "wal_dir" | "wal_filter" => {}
             _ if FLAGS.split(' ').any(|flag| flag == name) => {
                 return flag(value).map(|flag| flag.to_string());
             }
             _ => drop(number(value)?),
         }
         Some(value.to_owned())
-    }
-}
-
-/// The options that a store was last opened with. RocksDB's files `OPTIONS-N` have this form too.
-#[derive(Debug, Default)]
-pub(crate) struct OptionsFile {
-    pub(crate) identity: String,
-    /// Whether the store is as a take-over has left it. The first opening replaces this by `taken_over_at`.
-    pub(crate) is_just_taken_over: bool,
-    /// The sequence number at the end of the take-over, which may use some numbers itself.
-    pub(crate) taken_over_at: Option<u64>,
-    /// The sequence number of RocksDB's last write.
-    pub(crate) last_of_rocksdb: Option<u64>,
-    pub(crate) store: Options,
-    pub(crate) families: Vec<(String, Options)>,
-}
-
-impl OptionsFile {
-    /// Skips what it does not understand, such as the names of the program's own objects.
-    pub(crate) fn parse(text: &str) -> OptionsFile {
-        let mut file = OptionsFile::default();
-        for line in text.lines().map(str::trim) {
-            if let Some(name) = line.strip_prefix("[CFOptions \"").and_then(|rest| rest.strip_suffix("\"]")) {
-                let name = Vec::from_iter(name.split("\\\\").map(|part| part.replace('\\', ""))).join("\\");
-                file.families.push((name, Options::default()));
-            } else if let Some(identity) = line.strip_prefix("identity=") {
-                identity.clone_into(&mut file.identity);
-            } else if line == "taken_over" {
-                file.is_just_taken_over = true;
-            } else if let Some(seqno) = line.strip_prefix("taken_over_at=") {
-                file.taken_over_at = seqno.parse().ok();
-            } else if let Some(seqno) = line.strip_prefix("last_of_rocksdb=") {
-                file.last_of_rocksdb = seqno.parse().ok();
-            } else if let Some((name, value)) = line.split_once('=') {
-                let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
-                let _ = options.set_checked(name, value);
-            }
-        }
-        file
-    }
-
-    pub(crate) fn text(&self) -> String {
-        let mut text = format!("identity={}\n", self.identity);
-        text.extend(self.taken_over_at.map(|seqno| format!("taken_over_at={seqno}\n")));
-        text.extend(self.last_of_rocksdb.map(|seqno| format!("last_of_rocksdb={seqno}\n")));
-        let families = self
-            .families
-            .iter()
-            .map(|(name, options)| (format!("CFOptions \"{}\"", name.replace('\\', "\\\\")), options));
-        for (heading, options) in [("DBOptions".to_owned(), &self.store)].into_iter().chain(families) {
-            let _ = writeln!(text, "[{heading}]");
-            for (name, value) in
-                options.values().filter(|(name, value)| !name.starts_with("esker_") && !value.contains('\n'))
-            {
-                let _ = writeln!(text, "{name}={value}");
-            }
-        }
-        text
     }
 }

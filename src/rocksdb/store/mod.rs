@@ -4,11 +4,12 @@
 //! |---|---|
 //! | this file | its families, and reads |
 //! | [`open`], [`directory`] | opening, with the take-over; what is done to a store that is not open |
-//! | [`writes`], [`upkeep`], [`properties`] | its other calls |
+//! | [`writes`], [`upkeep`], [`ingests`], [`properties`] | its other calls |
 //! | [`updates`], [`retention`] | reading the log, and keeping it for that |
 //! | [`side_files`] | `LOG` and `OPTIONS` |
 
 mod directory;
+mod ingests;
 mod open;
 mod properties;
 mod retention;
@@ -21,10 +22,13 @@ pub use open::Access;
 pub use properties::LiveFile;
 pub use updates::Updates;
 
+use crate::errands::Errands;
 use crate::family::Family;
 use crate::iterator::Iter;
+use crate::listeners::Listeners;
 use crate::lock;
 use crate::options::{Options, ReadOptions};
+use crate::quota::Share;
 use crate::statistics::Timed;
 use crate::status::{Code, Result};
 use crate::threads::Threads;
@@ -60,16 +64,30 @@ pub struct Store {
     manual_pauses: Mutex<u32>,
     /// `None` unless it writes.
     threads: Mutex<Option<Threads>>,
+    shares: Mutex<Vec<Share>>,
+    listeners: Arc<Listeners>,
+    /// The flushes and the compactions that nobody waits for.
+    flushes: Errands,
+    suggestions: Errands,
     /// Whether the options ask to keep the log for its readers.
     keeps_log: bool,
     retention: Mutex<Option<retention::Retention>>,
     has_unlogged: AtomicBool,
+    /// Whether background work was cancelled, or the store is closing.
+    is_stopping: Arc<AtomicBool>,
     is_closed: AtomicBool,
     /// Held while a family is created, dropped or changed.
     definitions: Mutex<()>,
 }
 
 impl Store {
+    /// Lets threads share the store. Its [listeners](Options::listeners) are called from then on.
+    pub fn shared(self) -> Arc<Store> {
+        let store = Arc::new(self);
+        store.listeners.begin(Arc::<Store>::downgrade(&store));
+        store
+    }
+
     /// The family `default`.
     #[inline]
     pub fn default_family(&self) -> &Arc<Family> {
@@ -161,14 +179,16 @@ impl Store {
             Err(status) => return vec![Err(status); keys.len()],
         };
         if options.reads_only_memory {
-            return keys.iter().map(|(family, key)| family.get_from_memory(key, &engine)).collect();
+            return options.within_limit(
+                keys.iter().map(|(family, key)| family.get_from_memory(key, &engine)).collect(),
+            );
         }
         let mut values = Vec::with_capacity(keys.len());
         for keys in keys.chunk_by(is_same) {
             let found = keys[0].0.keyspace.multi_get_with(keys.iter().map(|(_, key)| key), &engine);
             values.extend(found.into_iter().map(|stored| keys[0].0.shown(stored)));
         }
-        values
+        options.within_limit(values)
     }
 
     /// An iterator over a family as it is now, or in the snapshot of the options.
@@ -226,6 +246,12 @@ impl Store {
         if self.is_closed.swap(true, Ordering::AcqRel) {
             return;
         }
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.flushes.wait();
+        if !self.options.listeners.is_empty() {
+            // Listeners may read the store. The close repeats a flush that fails here.
+            let _ = self.stop_background_work(true);
+        }
         lock(&self.retention).take();
         lock(&self.kept_files).clear();
         lock(&self.threads).take();
@@ -239,6 +265,10 @@ impl Store {
                 &format!("closing has failed: {error}"),
             );
         }
+        // The program may free its filters and listeners next.
+        self.suggestions.wait();
+        self.listeners.errands.wait();
+        lock(&self.shares).clear();
     }
 }
 

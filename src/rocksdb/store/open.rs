@@ -3,6 +3,7 @@
 use super::retention::Retention;
 use super::{Store, side_files};
 use crate::family::Family;
+use crate::listeners::Listeners;
 use crate::lock;
 use crate::options::{MemoryEnv, Needs, Options};
 use crate::status::{Code, Result, Status};
@@ -70,7 +71,8 @@ impl Store {
         opening.check()?;
 
         let (needs, threads) = (Needs::of(options, families), writes.then(Threads::join));
-        let mut builder = needs.builder(options, threads.as_ref())?;
+        let (mut builder, shares) = needs.builder(threads.as_ref())?;
+        let listeners = Arc::new(Listeners::new(&options.listeners));
         for (index, (name, options)) in families.iter().enumerate() {
             builder = builder.keyspace_options(*name, keyspace_options(options, ttl(index), writes));
             builder = if options.pauses_compaction() { builder.pause_compaction(*name) } else { builder };
@@ -78,16 +80,13 @@ impl Store {
         let mut notes = Vec::new();
         let db = Arc::new(match &options.env {
             Some(env) => opening.in_memory(env, builder)?,
-            None => opening.on_disk(builder, &mut notes)?,
+            None => opening.on_disk(builder, &listeners, &mut notes)?,
         });
         if access == Access::ReadWithoutLog && db.recovery().replayed_records > 0 {
             return Err(Code::Corruption
                 .with(format!("{} has writes that are only in its log; flush it first", path.display())));
         }
         Status::join(opening.wrong_families(&db.keyspaces()))?;
-        if writes {
-            db.set_compaction_rate(options.compaction_rate())?;
-        }
         let open_family = |(index, (name, options)): (usize, &(&str, &Options))| {
             let keyspace = match db.keyspace(name) {
                 Err(Error::NoSuchKeyspace { .. }) => {
@@ -121,6 +120,7 @@ impl Store {
             },
             last_of_rocksdb: recorded.last_of_rocksdb,
             has_unlogged: Default::default(),
+            is_stopping: Default::default(),
             is_closed: Default::default(),
             definitions: Default::default(),
             keeps_log: retention.is_some(),
@@ -134,9 +134,13 @@ impl Store {
             kept_files: Default::default(),
             manual_pauses: Default::default(),
             threads: threads.into(),
+            shares: shares.into(),
+            listeners,
+            flushes: Default::default(),
+            suggestions: Default::default(),
             db,
         };
-        needs.quotas.iter().chain(&options.sst_file_manager).for_each(|quota| quota.add(&store.db));
+        needs.quotas().for_each(|quota| quota.add(&store.db));
         options.statistics.iter().for_each(|statistics| statistics.add(&store.db));
         if writes {
             options.env.iter().for_each(|env| {
@@ -162,6 +166,9 @@ impl Opening<'_> {
             errors.push(no_default());
         }
         let (path, options) = (self.path, self.options);
+        if options.env.is_some() && !options.listeners.is_empty() {
+            errors.push(Status::refused("listeners in a memory environment"));
+        }
         let is_of_rocksdb = options.env.is_none() && Source::recognizes(path);
         if is_of_rocksdb && self.writes {
             errors.extend(self.check_existence(true).err());
@@ -187,7 +194,7 @@ impl Opening<'_> {
     }
 
     /// `notes` gets those of a take-over.
-    fn on_disk(&self, builder: Builder, notes: &mut Vec<String>) -> Result<Db> {
+    fn on_disk(&self, builder: Builder, listeners: &Arc<Listeners>, notes: &mut Vec<String>) -> Result<Db> {
         let (path, options) = (self.path, self.options);
         if !self.writes {
             if Source::recognizes(path) {
@@ -212,7 +219,7 @@ impl Opening<'_> {
             Event::Writable => log(side_files::INFO, "the store accepts writes again"),
             _ => {}
         };
-        Ok(builder.listener(Arc::new(listener)).open(path)?)
+        Ok(builder.listener(Arc::new(listener)).listener(listeners.clone()).open(path)?)
     }
 
     fn in_memory(&self, env: &MemoryEnv, builder: Builder) -> Result<Db> {

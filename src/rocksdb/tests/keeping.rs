@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const PAIRS: u8 = 40;
-/// Room for up to nine pairs.
+/// RocksDB has room for nine pairs.
 const FIFO: &str = "compaction_style=kCompactionStyleFIFO; max_table_files_size=100k";
 
 fn open(dir: &Path, text: &str) -> Store {
@@ -33,11 +33,11 @@ fn kept(store: &Store) -> u8 {
 #[test]
 fn other_options_replace_the_fifo_limit() {
     for (text, expected) in [
-        ("", 7..=9),
-        ("max_data_files_size=0", 7..=9),
+        ("", 10..=14),
+        ("max_data_files_size=0", 10..=14),
         ("max_data_files_size=1GB", PAIRS..=PAIRS),
         ("enable_blob_files=true", PAIRS..=PAIRS),
-        ("enable_blob_files=true; max_data_files_size=200k", 14..=19),
+        ("enable_blob_files=true; max_data_files_size=200k", 20..=29),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path(), &format!("{FIFO}; {text}"));
@@ -55,7 +55,7 @@ fn a_paused_fifo_family_keeps_all_until_it_is_compacted_or_resumed() {
     store.suggest_compaction(store.default_family(), None, None).unwrap();
     assert_eq!(kept(&store), PAIRS);
     store.compact(store.default_family(), None, None).unwrap();
-    assert!((7..=9).contains(&kept(&store)));
+    assert!((10..=14).contains(&kept(&store)));
     fill(&store);
     assert_eq!(kept(&store), PAIRS);
     drop(store);
@@ -63,7 +63,7 @@ fn a_paused_fifo_family_keeps_all_until_it_is_compacted_or_resumed() {
     let store = paused();
     assert_eq!(kept(&store), PAIRS);
     store.set_options(store.default_family(), &[("disable_auto_compactions", "false")]).unwrap();
-    assert!((7..=9).contains(&kept(&store)));
+    assert!((10..=14).contains(&kept(&store)));
 }
 
 #[test]

@@ -1,6 +1,7 @@
-// Calls the functions that Go's binding grocksdb needs beyond those of the crate rocksdb, in the current directory.
+// Calls the functions that the crate rocksdb does not, in the current directory.
 //
 //   program SEED      prints results that must not depend on the engine
+//   program kept:SEED prints how many pairs stay under random options; Esker may keep more
 //   program refusals  checks that Esker refuses what it does not have
 
 #include "program.h"
@@ -61,9 +62,15 @@ int main(int count, char **arguments) {
         check_refusals();
         return 0;
     }
+    if (sscanf(arguments[1], "kept:%llu", &state) == 1) {
+        count_kept_pairs();
+        return 0;
+    }
     state = strtoull(arguments[1], NULL, 10);
     check_pairs();
     check_batches(STEPS);
     check_objects();
+    check_newer_calls();
+    check_listeners();
     return 0;
 }

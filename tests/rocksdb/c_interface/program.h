@@ -39,4 +39,7 @@ rocksdb_t *open_store(const char *dir, const rocksdb_options_t *options);
 void check_pairs(void);
 void check_batches(int steps);
 void check_objects(void);
+void check_newer_calls(void);
+void check_listeners(void);
+void count_kept_pairs(void);
 void check_refusals(void);

@@ -89,6 +89,18 @@ static void insides(void) {
     rocksdb_compactionfilter_set_ignore_snapshots(rocksdb_compactionfilter_create("filter", NULL, NULL, name_of_filter), 1);
 }
 
+static void newer_calls(void) {
+    REFUSED("rocksdb_start_trace", rocksdb_start_trace(db, NULL, NULL, rocksdb_trace_options_create(), "trace", &error));
+    REFUSED("rocksdb_get_sorted_wal_files", expect(!rocksdb_get_sorted_wal_files(db, &error), "a list"));
+    REFUSED("max_total_wal_size", rocksdb_set_db_options(db, 1, (const char *[]){"max_total_wal_size"}, (const char *[]){"1"}, &error));
+    rocksdb_transactiondb_options_t *locks = rocksdb_transactiondb_options_create();
+    rocksdb_transactiondb_options_set_write_policy(locks, rocksdb_txndb_write_policy_write_prepared);
+    REFUSED("write_policy", rocksdb_transactiondb_open(options, locks, "prepared", &error));
+    rocksdb_options_t *filtered = usual_options();
+    rocksdb_options_set_wal_filter(filtered, rocksdb_walfilter_create(NULL, NULL, NULL, NULL, NULL));
+    REFUSED("wal_filter", rocksdb_open(filtered, "filtered", &error));
+}
+
 void check_refusals(void) {
     options = usual_options();
     reading = rocksdb_readoptions_create();
@@ -96,6 +108,7 @@ void check_refusals(void) {
     db = open_store("store", options);
     family = rocksdb_get_default_column_family_handle(db);
     timestamps();
+    newer_calls();
     indexed_batches();
     moves_of_families();
     insides();

@@ -1,3 +1,3 @@
-//! Esker in RocksDB's place, with the signatures of RocksDB 11.
+//! Esker in RocksDB's place.
 
 pub use esker_librocksdb::*;

@@ -1,4 +1,3 @@
-//! Esker in RocksDB's place, for Oxigraph.
+//! Esker in RocksDB's place.
 
 pub use esker_librocksdb::oxigraph::*;
-pub use esker_librocksdb::*;

@@ -1,0 +1,3 @@
+//! Esker in RocksDB's place.
+
+pub use esker_librocksdb::ckb::*;

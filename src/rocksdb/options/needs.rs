@@ -1,0 +1,140 @@
+//! [`Needs`]: the memory, the threads and the rate of a store, and which of them it shares with others.
+
+use super::Options;
+use crate::quota::{Quota, Share};
+use crate::status::Result;
+use crate::threads::{Threads, for_many_stores};
+use esker::Builder;
+use esker::memory::{Cache, Pool, RateLimit};
+use esker::options::Recovery;
+use std::sync::Arc;
+
+const DEFAULT_CACHE: u64 = 32 << 20;
+const LEAST_BUDGET: usize = 8 << 20;
+
+/// RocksDB gives each family its own memtables, but few fill theirs at once. So only this many count for the budget.
+const BUSY_FAMILIES: usize = 4;
+
+/// The least rate of compactions that the engine takes, in bytes a second.
+const LEAST_RATE: u64 = 64 << 10;
+
+/// The log keeps growing during the flush that frees it, and ends with a segment in use. So a flush begins at this part of its limit.
+const LOG_PARTS: u64 = 3;
+
+/// What a store needs, by its options and those of its families.
+pub(crate) struct Needs<'a> {
+    options: &'a Options,
+    /// The bytes of the memory budget, and of its parts for memtables and for the cache.
+    budget: usize,
+    memtables: usize,
+    cached: usize,
+    threads: usize,
+    /// The block caches of the families, by their ids.
+    caches: Vec<Quota>,
+}
+
+fn number(options: &Options, name: &str) -> u64 {
+    options.number(name).unwrap_or(0)
+}
+
+/// Programs give huge sizes for no limit.
+fn possible(bytes: u64) -> usize {
+    bytes.min(usize::MAX as u64 / 8).min(64 << 30) as usize
+}
+
+fn memtable_bytes(options: &Options, families: &[(&str, &Options)]) -> u64 {
+    let of_family = |family| {
+        number(family, "write_buffer_size").saturating_mul(number(family, "max_write_buffer_number").max(2))
+    };
+    let mut all = Vec::from_iter(families.iter().map(|(_, family)| of_family(family)));
+    all.sort_unstable();
+    let managed = options.write_buffer_manager.as_ref().map(|manager| manager.bytes() as u64);
+    let limit =
+        managed.or(options.number("db_write_buffer_size")).filter(|&limit| limit > 0).unwrap_or(u64::MAX);
+    all.into_iter().rev().take(BUSY_FAMILIES).fold(0, u64::saturating_add).min(limit)
+}
+
+impl<'a> Needs<'a> {
+    pub(crate) fn of(options: &'a Options, families: &[(&str, &Options)]) -> Needs<'a> {
+        let mut caches = Vec::from_iter(families.iter().filter_map(|(_, family)| family.block_cache.clone()));
+        caches.sort_by_key(Quota::id);
+        caches.dedup_by_key(|cache| cache.id());
+        let has_cache = families.iter().any(|(_, family)| !family.flag("no_block_cache"));
+        let blocks = caches.iter().map(|cache| cache.bytes() as u64).reduce(u64::saturating_add);
+        let blocks = blocks.unwrap_or(if has_cache { DEFAULT_CACHE } else { 0 });
+        let cached =
+            blocks.saturating_add(options.row_cache.as_ref().map_or(0, |cache| cache.bytes() as u64));
+        let memtables = memtable_bytes(options, families);
+        let threads = number(options, "max_background_flushes")
+            .saturating_add(number(options, "max_background_compactions"));
+        Needs {
+            options,
+            budget: possible(cached.saturating_add(memtables)).max(LEAST_BUDGET),
+            memtables: possible(memtables).max(LEAST_BUDGET),
+            cached: possible(cached),
+            threads: threads.max(number(options, "max_background_jobs")).clamp(2, 16) as usize,
+            caches,
+        }
+    }
+
+    /// Those that report on the store.
+    pub(crate) fn quotas(&self) -> impl Iterator<Item = &Quota> {
+        self.caches.iter().chain(&self.options.write_buffer_manager).chain(&self.options.sst_file_manager)
+    }
+
+    /// The builder for the store, and what it must hold while it is open. One that writes has a part in the `threads` of the process.
+    pub(crate) fn builder(&self, threads: Option<&Threads>) -> Result<(Builder, Vec<Share>)> {
+        let is_absolute = number(self.options, "wal_recovery_mode") == 1;
+        let log_bytes = self.options.number("max_total_wal_size").filter(|&bytes| bytes > 0);
+        let mut builder = Builder::new()
+            .memory_budget(self.budget)
+            .max_memtable_bytes(self.memtables)
+            .max_log_bytes(log_bytes.map_or(u64::MAX, |bytes| bytes / LOG_PARTS))
+            .background_threads(self.threads)
+            .recovery(if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail })
+            .keep_changed_options(false)
+            .allow_other_files(true);
+        let mut shares: Vec<Share> = Vec::new();
+        if let Some(first) = self.caches.first() {
+            let all = Vec::from_iter(self.caches.iter().chain(&self.options.row_cache).map(Quota::id));
+            let cache = first.share(&all, || Ok(Cache::new(self.cached)))?;
+            builder = builder.cache(&cache);
+            shares.push(cache);
+        }
+        let Some(threads) = threads else { return Ok((builder, shares)) };
+        if let Some(limit) = self.rate_limit()? {
+            builder = builder.compaction_rate(&limit);
+            shares.push(limit);
+        }
+        if let Some(pool) = self.pool(threads)? {
+            builder = builder.pool(&pool);
+            shares.push(pool);
+        }
+        Ok((builder, shares))
+    }
+
+    fn rate_limit(&self) -> Result<Option<Arc<RateLimit>>> {
+        let by_name = || Quota::new(possible(number(self.options, "rate_limiter_bytes_per_sec")));
+        let limiter = self.options.rate_limiter.clone().unwrap_or_else(by_name);
+        match limiter.bytes() as u64 {
+            0 => Ok(None),
+            rate => limiter.share(&[], || RateLimit::new(rate.max(LEAST_RATE))).map(Some),
+        }
+    }
+
+    fn pool(&self, threads: &Threads) -> Result<Option<Arc<Pool>>> {
+        let count = for_many_stores(self.threads);
+        if let Some(manager) =
+            self.options.write_buffer_manager.as_ref().filter(|manager| manager.bytes() > 0)
+        {
+            let bytes = possible(manager.bytes() as u64);
+            return manager.share(&[], || Pool::of_memtables(bytes, count)).map(Some);
+        }
+        // A program with one cache may have thousands of stores. Those with equal needs share their memtables.
+        if let Some(cache) = self.caches.iter().find(|cache| cache.has_stores()) {
+            let bytes = self.memtables.min(self.budget / 2);
+            return cache.share(&[bytes, count], || Pool::of_memtables(bytes, count)).map(Some);
+        }
+        Ok(threads.pool(self.threads)?.map(Arc::new))
+    }
+}

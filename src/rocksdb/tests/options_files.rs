@@ -1,0 +1,42 @@
+//! Options in a file that a person has written.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+
+use esker_rocksdb::{Options, Result};
+
+const FILE: &str = "[Version]
+  rocksdb_version=9.10.0
+# max_background_jobs=9
+
+[DBOptions]
+  max_background_jobs = 6 # six
+[CFOptions \"default\"]
+  write_buffer_size=8M
+[TableOptions/BlockBasedTable \"default\"]
+  no_block_cache=true
+";
+
+fn load(text: &str, skips_unknown: bool) -> Result<(Options, Vec<(String, Options)>)> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, text).unwrap();
+    Options::load(file.path(), skips_unknown)
+}
+
+#[test]
+fn a_file_reads_the_same_from_any_editor() {
+    for text in [FILE.to_owned(), format!("\u{feff}{}", FILE.replace('\n', " \r\n"))] {
+        let (store, families) = load(&text, false).unwrap();
+        let [(name, family)] = &families[..] else { panic!("{families:?}") };
+        assert_eq!(store.number("max_background_jobs"), Some(6));
+        assert_eq!((&**name, family.number("write_buffer_size")), ("default", Some(8 << 20)));
+        assert!(family.flag("no_block_cache"));
+    }
+}
+
+#[test]
+fn an_error_names_its_line() {
+    for (line, is_unknown) in [("tll=1", true), ("ttl=long", false), ("[CFOptions other]", false)] {
+        let text = format!("{FILE}{line}");
+        assert!(load(&text, false).unwrap_err().message.contains("line 11: "), "{line}");
+        assert_eq!(load(&text, true).is_ok(), is_unknown, "{line}");
+    }
+}

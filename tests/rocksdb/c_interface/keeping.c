@@ -1,0 +1,75 @@
+// Draws the options that decide which pairs a family keeps, and the shape of the pairs.
+
+#include "program.h"
+
+enum { STORES = 8, FLUSHES = 32, FLUSH_BYTES = 64 << 10, LONGEST = 4000 };
+
+#define DRAW(...) (const char *[]){__VA_ARGS__}[dice(sizeof((const char *[]){__VA_ARGS__}) / sizeof(char *))]
+
+static unsigned char remove_all(void *state, int level, const char *key, size_t key_len, const char *value, size_t len,
+                                char **new_value, size_t *new_len, unsigned char *is_changed) {
+    return 1;
+}
+
+static const char *name(void *state) { return "all"; }
+
+static void draw_options(char *text) {
+    strcpy(text, "compaction_style=kCompactionStyleFIFO;compaction_options_fifo={");
+    strcat(text, DRAW("max_table_files_size=200k", "max_table_files_size=500k"));
+    strcat(text, DRAW("};", "};", ";max_data_files_size=800k};"));
+    strcat(text, DRAW("", "compression=kNoCompression;", "compression=kSnappyCompression;", "compression=kZSTD;", "compression=kZlibCompression;"));
+    strcat(text, DRAW("", "", "", "", "enable_blob_files=true;", "disable_auto_compactions=true;"));
+    strcat(text, DRAW("", "ttl=1000;"));
+    strcat(text, DRAW("", "", "block_based_table_factory={filter_policy=bloomfilter:10};", "block_based_table_factory={block_size=64k};"));
+}
+
+// The values have so many different letters, and repeat with a period.
+static void fill(rocksdb_t *db, int len, int letters, int period) {
+    rocksdb_writeoptions_t *writing = rocksdb_writeoptions_create();
+    rocksdb_wait_for_compact_options_t *waiting = rocksdb_wait_for_compact_options_create();
+    rocksdb_wait_for_compact_options_set_flush(waiting, 1);
+    char key[17], value[LONGEST];
+    for (int flush = 0, number = 0; flush < FLUSHES; flush++) {
+        for (int bytes = 0; bytes < FLUSH_BYTES; bytes += sizeof key + len) {
+            for (int at = 0; at < len; at++) {
+                value[at] = at < period ? dice(letters) : value[at - period];
+            }
+            MUST(rocksdb_put(db, writing, key, sprintf(key, "%016d", number++), value, len, &error));
+        }
+        MUST(rocksdb_wait_for_compact(db, waiting, &error));
+    }
+}
+
+static int count(rocksdb_t *db) {
+    int pairs = 0;
+    rocksdb_iterator_t *all = rocksdb_create_iterator(db, rocksdb_readoptions_create());
+    for (rocksdb_iter_seek_to_first(all); rocksdb_iter_valid(all); rocksdb_iter_next(all)) {
+        pairs++;
+    }
+    MUST(rocksdb_iter_get_error(all, &error));
+    rocksdb_iter_destroy(all);
+    return pairs;
+}
+
+void count_kept_pairs(void) {
+    for (char dir[] = "a"; dir[0] < 'a' + STORES; dir[0]++) {
+        char text[400];
+        draw_options(text);
+        rocksdb_options_t *options = rocksdb_options_create();
+        MUST(rocksdb_get_options_from_string(usual_options(), text, options, &error));
+        if (dice(3) == 0) {
+            rocksdb_options_set_compaction_filter(options, rocksdb_compactionfilter_create(NULL, free, remove_all, name));
+            strcat(text, " and a filter");
+        }
+        int len = (int[]){0, 8, 100, LONGEST}[dice(4)];
+        int letters = (int[]){2, 16, 256}[dice(3)];
+        int period = dice(2) ? len : len / 4;
+        rocksdb_t *db = open_store(dir, options);
+        fill(db, len, letters, period);
+        rocksdb_compact_range(db, NULL, 0, NULL, 0);
+        rocksdb_close(db);
+        db = open_store(dir, options);
+        printf("%d values of %d bytes, %d letters, period %d: %s\n", count(db), len, letters, period, text);
+        rocksdb_close(db);
+    }
+}
