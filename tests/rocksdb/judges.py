@@ -19,7 +19,7 @@ JUDGES = {
     "rocksdb-0.22": Judge("rocksdb", "0.22.0", "0.16"),
     "rocksdb-0.21": Judge("rocksdb", "0.21.0", "0.11"),
     "rust-rocksdb": Judge("rust-rocksdb", "0.36.0", "rust-0.32", like="rocksdb-0.23"),
-    "rocksdb-0.20": Judge("rocksdb", "0.20.1", "0.10"),
+    "rocksdb-0.20": Judge("rocksdb", "0.20.1", "0.10", like="rocksdb-0.21"),
     "rust-rocksdb-0.54": Judge("rust-rocksdb", "0.54.0", "rust-0.49"),
     "ckb-rocksdb": Judge("ckb-rocksdb", "0.22.2", "ckb"),
     "surrealdb-rocksdb": Judge("surrealdb-rocksdb", "0.24.0-surreal.5", "surrealdb", like="rocksdb-0.25"),
