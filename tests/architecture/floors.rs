@@ -261,8 +261,8 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/librocksdb",
-        "boundary constants noted unserved < handles < callbacks < backups batches call_options iterators job_reports live_files named_options opening \
-         options reads reports resources upkeep writes < indexed_batches listeners refused table_files transactions < ckb older oxigraph rust_rocksdb surrealdb < library sys",
+        "boundary constants noted < handles unserved < callbacks < backups batches call_options iterators job_reports live_files named_options opening \
+         options reads reports resources upkeep writes < indexed_batches listeners older refused table_files transactions < ckb oxigraph rust_rocksdb surrealdb < library sys",
     ),
     ("src/rocksdb/backup", "info < of_rocksdb"),
     ("src/rocksdb/options", "calls treatment < text < file mapping needs"),
