@@ -69,17 +69,18 @@ impl FileWatch {
     fn take(&self, found: &Result<Contents, String>) -> bool {
         let Tls { files, host, .. } = &*self.tls;
         let made = found.as_ref().map_err(String::clone).and_then(|new| Credentials::new(files, new, host));
-        match &made {
-            Ok(_) => {
+        let refusal = made.as_ref().err().cloned();
+        // A script may connect as soon as it sees the line in the log.
+        self.tls.replace(made);
+        match &refusal {
+            None => {
                 tracing::info!("new connections use the new certificate in {}", files.certificate.display())
             }
-            Err(why) => tracing::error!(
+            Some(why) => tracing::error!(
                 "the files of the certificate have changed, and the old ones stay in use: {why}"
             ),
         }
-        let is_used = made.is_ok();
-        self.tls.replace(made);
-        is_used
+        refusal.is_none()
     }
 
     fn remind(&mut self) {
