@@ -106,6 +106,8 @@ impl Store {
             return work();
         };
         family.keyspace.set_options(resumed.keyspace(family.ttl))?;
+        // A shorter time to live counts from the next millisecond.
+        std::thread::sleep(Duration::from_millis(1));
         work().and(family.change_options(|_| Ok(())))
     }
 
