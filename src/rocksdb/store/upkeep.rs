@@ -83,7 +83,7 @@ impl Store {
     /// Compacts the keys from `first` to `last` into the last level. An error is also logged, because the C interface drops it.
     pub fn compact(&self, family: &Family, first: Option<&[u8]>, last: Option<&[u8]>) -> Result<()> {
         self.check_writable()?;
-        let goes_on = || *lock(&self.manual_pauses) == 0 && !self.is_stopping.load(SeqCst);
+        let goes_on = || *lock(&self.manual_pauses) == 0;
         if goes_on() {
             self.without_fifo_pause(family, || {
                 let compacted = family.keyspace.compact_while(closed(first, last), goes_on);
