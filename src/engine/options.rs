@@ -101,7 +101,7 @@ pub enum CompactionStrategy {
         /// Applies only if there are at least `runs` runs. Default 200.
         max_space_amp_percent: u64,
     },
-    /// Tables are not merged, unless 32 tiny ones follow each other.
+    /// Tables are not merged, unless 32 tiny ones follow each other, or [`FifoTables`] asks for it.
     /// The oldest are dropped when the total size is too large, or when all entries of
     /// a table are older than the keyspace's [time to live](KeyspaceOptions::ttl). A table of which much has
     /// [expired](crate::Keyspace::put_expiring) is rewritten by itself first. For caches and time series.
@@ -144,6 +144,24 @@ impl fmt::Display for CompactionStrategy {
             CompactionStrategy::Fifo { max_bytes } => write!(f, "fifo max_bytes={max_bytes}"),
         }
     }
+}
+
+/// Further rules for the tables of a keyspace with [`CompactionStrategy::Fifo`], as RocksDB has them. The default has none.
+///
+/// ```
+/// use esker::{KeyspaceOptions, options::{CompactionStrategy, FifoTables}};
+/// let a_day = FifoTables { max_age: Some(std::time::Duration::from_secs(86_400)), ..FifoTables::default() };
+/// let events = KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 1 << 30 }).fifo_tables(a_day);
+/// ```
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FifoTables {
+    /// A table that was written longer ago is dropped, at the latest after the next flush or manual compaction. Unlike with a
+    /// [time to live](KeyspaceOptions::ttl), its entries can be read until then.
+    pub max_age: Option<Duration>,
+    /// This many small runs in a row are compacted, so that overwritten values take no part of the limit. Less than 3 counts as 3.
+    pub small_runs: usize,
+    /// A run is small if it has fewer bytes than this.
+    pub small_bytes: u64,
 }
 
 /// An option with one value for each LSM level. The last value applies to all deeper levels.
@@ -287,6 +305,7 @@ pub struct KeyspaceOptions {
     /// Meant for keyspaces whose data has copies elsewhere. Default false: the store becomes read-only. Not recorded. It can be
     /// switched on while the store is open, but not off.
     pub keep_unreadable: bool,
+    pub(crate) fifo_tables: Option<FifoTables>,
     /// Records which setters were called, even if they set the default value.
     given: SetOptions,
     /// Of the options in force: what the builder of this opening gives the keyspace by name.
@@ -311,6 +330,7 @@ impl Default for KeyspaceOptions {
             merge_operator: None,
             kind: String::new(),
             keep_unreadable: false,
+            fifo_tables: None,
             given: SetOptions::default(),
             by_name: Chosen::default(),
             may_separate: true,
@@ -423,6 +443,13 @@ impl KeyspaceOptions {
         self
     }
 
+    /// Sets further rules for the FIFO strategy. They are not recorded, so give them at each opening.
+    #[must_use]
+    pub fn fifo_tables(mut self, rules: FifoTables) -> Self {
+        self.fifo_tables = Some(rules);
+        self
+    }
+
     /// Sets the label of the keyspace.
     #[must_use]
     pub fn kind(mut self, kind: impl Into<String>) -> Self {
@@ -439,7 +466,7 @@ impl KeyspaceOptions {
     pub(crate) fn has_same_unrecorded(&self, other: &KeyspaceOptions) -> bool {
         let unrecorded = |options: &KeyspaceOptions| {
             let filter = options.filter.as_ref().map(|filter| Arc::as_ptr(filter).cast::<()>());
-            (filter, options.merge_operator.is_some(), options.keep_unreadable)
+            (filter, options.merge_operator.is_some(), options.keep_unreadable, options.fifo_tables)
         };
         unrecorded(self) == unrecorded(other)
     }
@@ -499,7 +526,7 @@ impl KeyspaceOptions {
 }
 
 /// Prints the options that were set, in one line, such as `format plain, ttl 3600s`. Empty if none were. Leaves out hooks, `log`,
-/// `kind` and `keep_unreadable`.
+/// `kind`, `fifo_tables` and `keep_unreadable`.
 ///
 /// ```
 /// use esker::{KeyspaceOptions, options::CompactionStrategy};

@@ -8,6 +8,7 @@ use crate::hooks::{Carry, Verdict};
 use crate::tally::{call, set};
 use esker::encryption::{KeyWrapper, MasterKey};
 use esker::operator::Append;
+use esker::options::FifoTables;
 use esker::testing::SimEnv;
 use esker::{
     Background, Builder, ByLevel, CompactionStrategy, Durability, KeyspaceOptions, MIN_MEMORY_BUDGET,
@@ -303,6 +304,11 @@ impl KeyspaceChoice {
     pub fn hooks(&self) -> KeyspaceOptions {
         let mut options =
             set!(KeyspaceOptions, KeyspaceOptions::new(), keep_unreadable(self.keep_unreadable));
+        // Half of the keyspaces. The model does not know when tables were written, so they get no age.
+        if self.filter == 10 {
+            let rules = FifoTables { max_age: None, small_runs: 3, small_bytes: 16 * self.block as u64 };
+            options = set!(KeyspaceOptions, options, fifo_tables(rules));
+        }
         if self.collector {
             options = set!(KeyspaceOptions, options, collector(Arc::new(Everything)));
         }

@@ -128,6 +128,7 @@ pub(crate) fn create(
     hooks.fold = options.fold.clone().or(hooks.fold.take());
     hooks.collector = options.collector.clone().or(hooks.collector.take());
     hooks.merge_operator = options.merge_operator.clone().or(hooks.merge_operator.take());
+    hooks.fifo_tables = options.fifo_tables.or(hooks.fifo_tables);
     hooks.keep_unreadable |= options.keep_unreadable;
     if let Given::Own(by_name) = &given {
         let by_name = Chosen::of(by_name);
@@ -291,6 +292,7 @@ pub(crate) fn change(
         together.filter.clone_from(&given.filter);
     }
     together.merge_operator = together.merge_operator.or_else(|| given.merge_operator.clone());
+    together.fifo_tables = given.fifo_tables.or(together.fifo_tables);
     together.keep_unreadable |= given.keep_unreadable;
     let options = in_force(registry, &record, &together);
     check_writable(registry, &record.name, &options)?;
@@ -319,6 +321,7 @@ fn in_force(registry: &FormatRegistry, record: &KeyspaceRecord, given: &Keyspace
     options.collector.clone_from(&given.collector);
     let built_in = || operator::by_name(record.merge_operator.as_deref()?);
     options.merge_operator = given.merge_operator.clone().or_else(built_in);
+    options.fifo_tables = given.fifo_tables;
     options.keep_unreadable = given.keep_unreadable;
     options.by_name.clone_from(&given.by_name);
     options.may_separate = given.may_separate;

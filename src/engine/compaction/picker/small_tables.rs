@@ -13,6 +13,9 @@ pub(super) const AT_REST: usize = 8;
 /// The same while the keyspace is written to.
 const WHILE_WRITTEN: usize = 32;
 
+/// Of two tables, one nearly always has most of the bytes.
+const MIN_JOINED: usize = 3;
+
 /// The most tables that one merge joins.
 const MOST: usize = 1024;
 
@@ -60,15 +63,26 @@ pub(super) fn join(
     Some(Choice::Merge(Merge::new(vec![InputRun::part(level, run, row.iter())?], (level, run.id), u64::MAX)))
 }
 
-/// Under FIFO each flush leaves a run. Joins the tiny ones that follow each other in time.
+/// Under FIFO each flush leaves a run. Joins the tiny ones that follow each other in time, and those that the options call small.
 pub(super) fn pick_fifo(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
     let runs = &version.levels[0].runs;
-    if runs.len() < WHILE_WRITTEN || context.is_disk_full {
+    if context.is_disk_full {
         return None;
     }
-    let full = joined_bytes(version, context).min(max_bytes / DROPPED_SHARE);
-    let row = first_row(runs, |run| run.tables.totals().bytes_with_values(), full, WHILE_WRITTEN)?;
+    let size = |run: &SortedRun| run.tables.totals().bytes_with_values();
+    let rules = context.options.fifo_tables.unwrap_or_default();
+    let count = rules.small_runs.clamp(MIN_JOINED, MOST);
+    let row = match first_row(runs, size, rules.small_bytes.saturating_mul(count as u64), count) {
+        Some(row) => row,
+        None if runs.len() < WHILE_WRITTEN => return None,
+        None => first_row(
+            runs,
+            size,
+            joined_bytes(version, context).min(max_bytes / DROPPED_SHARE),
+            WHILE_WRITTEN,
+        )?,
+    };
     let inputs = row.iter().map(|run| InputRun::whole(0, run)).collect();
     let choice = Choice::Merge(Merge::new(inputs, (0, row[0].id), u64::MAX));
     Some(Pick { choice, reason: Reason::SmallTables, score: SCORE }).filter(|pick| context.can_start(pick))

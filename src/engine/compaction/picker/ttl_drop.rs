@@ -7,12 +7,20 @@
 
 use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age};
 use crate::manifest::{FileMeta, Version};
+use crate::options::CompactionStrategy;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Picks all expired tables that can be dropped now. Every expired table that remains overlaps an older table that must stay.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    if context.expired.horizon() == 0 || !version.tables().any(|t| context.is_expired(t)) {
+    let kept_since = kept_since(context);
+    if context.expired.horizon() == 0 && kept_since == 0 {
+        return None;
+    }
+    let is_due = |table: &FileMeta| {
+        table.created_millis < kept_since || (context.expired.horizon() > 0 && context.is_expired(table))
+    };
+    if !version.tables().any(|table| is_due(table)) {
         return None;
     }
     let mut inputs: Vec<InputRun> = Vec::new();
@@ -22,7 +30,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         let older: Vec<_> = older.map(|(_, run)| run).collect();
         let may_go = |table: &Arc<FileMeta>| {
             let span = TableSpan::of_table(table);
-            context.is_expired(table)
+            is_due(table)
                 && context.is_table_free(level, run.id, table)
                 && older.iter().all(|run| span.tables_in(run).iter().all(|t| going.contains(&t.number)))
         };
@@ -34,13 +42,22 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     Pick::dropping(inputs, Reason::Expired, f64::from(u16::MAX))
 }
 
+/// The tables from before this millisecond are [too old](crate::options::FifoTables::max_age).
+fn kept_since(context: &PickContext<'_>) -> u64 {
+    let max_age = context.options.fifo_tables.and_then(|rules| rules.max_age);
+    let (CompactionStrategy::Fifo { .. }, Some(max_age)) = (context.options.compaction, max_age) else {
+        return 0;
+    };
+    context.expired.now_millis().saturating_sub(max_age.as_millis().try_into().unwrap_or(u64::MAX))
+}
+
 #[cfg(test)]
 #[cfg(not(loom))]
 mod tests {
     use super::super::Choice;
     use super::super::sketch::{Sketch, table};
     use super::*;
-    use crate::options::{CompactionStrategy, KeyspaceOptions};
+    use crate::options::KeyspaceOptions;
 
     /// Picks with all entries up to `horizon` expired. Returns the picked tables, and whether the pick is a drop.
     fn picked(sketch: &mut Sketch, horizon: u64) -> (Vec<u64>, bool) {
