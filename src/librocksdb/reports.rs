@@ -164,8 +164,12 @@ functions! {
     fn rocksdb_approximate_memory_usage_get_cache_total(usage: &rocksdb_memory_usage_t) -> u64 { usage.caches }
 
     fn rocksdb_set_perf_level(_level: c_int) {}
-    fn rocksdb_perfcontext_metric(_context: &rocksdb_perfcontext_t, _metric: c_int) -> u64 { 0 }
     fn rocksdb_perfcontext_report(_context: &rocksdb_perfcontext_t, _skips_zeros: u8) -> *mut c_char {
         copy_of(b"Esker has no perf context")
     }
+}
+
+unrecorded! {
+    rocksdb_perfcontext_t:
+    rocksdb_perfcontext_metric(c_int) -> u64;
 }

@@ -32,7 +32,7 @@ impl Prefix {
     }
 }
 
-/// Gets the lines of the file `LOG` in its place, each with its level: 1 for information, 3 for an error.
+/// Gets the lines of the file `LOG` in its place, each with its level: 1 for information, 2 for a warning, 3 for an error.
 pub type Logger = Arc<dyn Fn(u32, &str) + Send + Sync>;
 
 /// The program's merge operator. It does not see [stamps](ttl).
@@ -70,6 +70,19 @@ impl MergeOperator for Operator {
             return self.own.combine(key, operands);
         }
         Some(ttl::stamped(&self.own.combine(key, &all_unstamped(operands).ok()?)?))
+    }
+}
+
+/// The one filter that RocksDB knows by its name.
+pub(crate) struct RemoveEmpty;
+
+impl CompactionFilter for RemoveEmpty {
+    fn name(&self) -> &str {
+        "RemoveEmptyValueCompactionFilter"
+    }
+
+    fn filter(&self, _key: &[u8], value: &[u8]) -> FilterDecision {
+        if value.is_empty() { FilterDecision::Remove } else { FilterDecision::Keep }
     }
 }
 

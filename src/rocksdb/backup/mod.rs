@@ -8,9 +8,9 @@ pub use info::BackupInfo;
 
 use crate::options::Options;
 use crate::status::{Code, Result, Status};
-use crate::store::Store;
+use crate::store::{Store, replace_file};
 use esker::tools;
-use of_rocksdb::{OldBackup, names_in};
+use of_rocksdb::{OldBackup, io, names_in};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -44,6 +44,11 @@ impl Backups {
         self.dir.join(format!("{FOLDER}{}", self.base))
     }
 
+    /// The copy of `OPTIONS` for a generation. The engine does not know that file.
+    fn options_of(&self, id: u32) -> PathBuf {
+        self.dir.join(format!("esker-options-{id}"))
+    }
+
     fn generations(&self) -> Result<tools::Backups> {
         Ok(tools::Backups::open(self.folder())?)
     }
@@ -75,7 +80,9 @@ impl Backups {
         if flush && store.stats().read_only.is_none() {
             store.db().flush()?;
         }
-        Ok(self.base + store.db().backup(self.folder())?.generation.number as u32)
+        let id = self.base + store.db().backup(self.folder())?.generation.number as u32;
+        copy_options(&store.path().join("OPTIONS"), &self.options_of(id))?;
+        Ok(id)
     }
 
     /// The backups whose descriptions can be read, oldest first.
@@ -106,13 +113,24 @@ impl Backups {
             .map_or(Ok(()), |problem| Err(problem.into()))
     }
 
-    /// Removes all but the newest `count` backups.
+    /// Removes the backups that are older than the newest `count` of the [list](Backups::list).
     pub fn purge(&self, count: usize) -> Result<()> {
-        let ids = self.ids()?;
-        ids[..ids.len().saturating_sub(count)].iter().try_for_each(|&id| match self.number(id)? {
-            Some(number) => Ok(self.generations()?.remove(number)?),
-            None => Ok(OldBackup::remove(&self.dir, id)?),
-        })
+        let listed = Vec::from_iter(self.list().iter().map(|info| info.id));
+        let first_kept = match count.checked_sub(1) {
+            Some(newer) => listed.iter().nth_back(newer).copied().unwrap_or(0),
+            None => u32::MAX,
+        };
+        let mut going = Vec::from_iter(self.ids()?.into_iter().filter(|&id| id < first_kept));
+        // Damaged ones go first, because nobody can tell which shared files they need.
+        going.sort_by_key(|&id| listed.contains(&id));
+        for id in going {
+            match self.number(id)? {
+                Some(number) => self.generations()?.remove(number)?,
+                None => OldBackup::remove(&self.dir, id)?,
+            }
+            let _ = fs::remove_file(self.options_of(id));
+        }
+        Ok(())
     }
 
     /// Restores a backup, or the newest one, in `to`. A store that is there is replaced once the backup has been read whole. A backup of
@@ -138,9 +156,21 @@ impl Backups {
         match self.number(id)? {
             Some(number) => {
                 let generations = self.generations()?;
-                Ok(esker_migrate::replace(to, |new| generations.restore(Some(number), new).map(drop))?)
+                Ok(esker_migrate::replace(to, |new| {
+                    generations.restore(Some(number), new)?;
+                    copy_options(&self.options_of(id), &new.join("OPTIONS"))
+                })?)
             }
             None => Ok(esker_migrate::replace(to, |new| OldBackup::read(&self.dir, id)?.copy(Some(new)))?),
         }
+    }
+}
+
+/// Not every store or backup has recorded options.
+fn copy_options(from: &Path, to: &Path) -> esker::Result<()> {
+    match fs::read(from) {
+        Ok(text) => replace_file(to, &String::from_utf8_lossy(&text)).map_err(io(to, "write")),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(io(from, "read")(error)),
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct OldBackup {
     files: Vec<(PathBuf, Option<u32>)>,
 }
 
-fn io(path: &Path, action: &'static str) -> impl Fn(io::Error) -> Error {
+pub(super) fn io(path: &Path, action: &'static str) -> impl Fn(io::Error) -> Error {
     move |source| Error::Io { path: path.to_owned(), action, source: Arc::new(source) }
 }
 

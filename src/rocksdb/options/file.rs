@@ -96,6 +96,8 @@ impl OptionsFile {
                 file.taken_over_at = seqno.parse().ok();
             } else if let Some(seqno) = line.strip_prefix("last_of_rocksdb=") {
                 file.last_of_rocksdb = seqno.parse().ok();
+            } else if line == "allow_2pc=true" {
+                // RocksDB writes this for every store with pessimistic transactions. `prepare` is refused by itself.
             } else if let Some((name, value)) = line.split_once('=') {
                 let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
                 if let Err(status) = options.set_checked(name.trim(), value.trim()) {

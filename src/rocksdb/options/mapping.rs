@@ -5,7 +5,7 @@ use crate::hooks::{Filter, Operator};
 use crate::status::{Code, Result, Status};
 use esker::KeyspaceOptions;
 use esker::operator::MergeOperator;
-use esker::options::{ByLevel, CompactionStrategy, Compression};
+use esker::options::{ByLevel, CompactionStrategy, Compression, FifoTables};
 use esker_migrate::SourceOptions;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,12 @@ const LZ4: u64 = 4;
 const LZ4HC: u64 = 5;
 const ZSTD: u64 = 7;
 
+/// The sizes of blocks in a FIFO family: RocksDB's default, and the engine's limit.
+const MIN_BLOCK: u64 = 4 << 10;
+const MAX_BLOCK: u64 = 1 << 20;
+
 /// How often RocksDB shows a table to the compaction filter at least, by default.
 const FILTER_PERIOD: u64 = 30 * 24 * 3600;
-
-/// The time to live of a paused family, in seconds. With none at all, the engine would forget the ages of its entries.
-const PAUSED_TTL: u64 = 100 * 365 * 24 * 3600;
 
 impl Options {
     /// Fails with the names of all refused options.
@@ -89,22 +90,23 @@ impl Options {
             .compression(ByLevel::levels((0..7).map(|level| self.compression_at(level))))
             .filter_bits(ByLevel::all(self.filter_bits().unwrap_or(10)))
             .compaction(self.strategy())
+            .fifo_tables(self.fifo_tables())
             .no_ttl();
-        // RocksDB's own "not set" is a number near the greatest.
-        let seconds = |name| self.number(name).filter(|&seconds| seconds < u64::MAX / 2);
-        if let (CompactionStrategy::Fifo { .. }, Some(ttl @ 1..)) = (options.compaction, seconds("ttl")) {
-            options =
-                options.ttl(Duration::from_secs(if self.pauses_compaction() { PAUSED_TTL } else { ttl }));
+        // The limit of FIFO counts compressed bytes. Equal blocks find the same repetitions as RocksDB's.
+        if self.is_fifo() && self.compresses_flushes() {
+            let block_bytes = self.number("block_size").unwrap_or(0).clamp(MIN_BLOCK, MAX_BLOCK);
+            options = options.format(ByLevel::all("block".to_owned())).block_bytes(block_bytes as usize);
         }
         let own = self.compaction_filter.clone().or(self.compaction_filter_factory.clone());
         // RocksDB then never rewrites a table, so no filter removes anything.
-        let only_drops =
-            matches!(options.compaction, CompactionStrategy::Fifo { .. }) && !self.flag("allow_compaction");
+        let only_drops = self.is_fifo() && !self.flag("allow_compaction");
         if only_drops || (own.is_none() && ttl.unwrap_or(0) == 0) {
             return options;
         }
-        let periods =
-            [seconds("periodic_compaction_seconds").unwrap_or(FILTER_PERIOD), seconds("ttl").unwrap_or(0)];
+        // With leveled compaction, `ttl` only moves data down, and leaves the last level alone.
+        let is_universal = matches!(options.compaction, CompactionStrategy::Tiered { .. });
+        let by_ttl = if is_universal { self.seconds("ttl").unwrap_or(0) } else { 0 };
+        let periods = [self.seconds("periodic_compaction_seconds").unwrap_or(FILTER_PERIOD), by_ttl];
         let max_table_age = periods.into_iter().filter(|&seconds| seconds > 0).min().map(Duration::from_secs);
         options.filter(Arc::new(Filter { own, ttl, max_table_age }))
     }
@@ -116,21 +118,81 @@ impl Options {
 
     /// These options without their pause, if they are those of a paused FIFO family.
     pub(crate) fn resumed_fifo(&self) -> Option<Options> {
-        let is_fifo = matches!(self.strategy(), CompactionStrategy::Fifo { .. });
-        let mut resumed = (is_fifo && self.pauses_compaction()).then(|| self.clone())?;
+        let mut resumed = (self.is_fifo() && self.pauses_compaction()).then(|| self.clone())?;
         resumed.set("disable_auto_compactions", false);
         Some(resumed)
     }
 
+    /// RocksDB's own "not set" is a number near the greatest.
+    fn seconds(&self, name: &str) -> Option<u64> {
+        self.number(name).filter(|&seconds| seconds < u64::MAX / 2)
+    }
+
+    fn fifo_tables(&self) -> FifoTables {
+        if self.pauses_compaction() {
+            return FifoTables::default();
+        }
+        // RocksDB compacts tables of up to about 1.5 write buffers.
+        let buffers = if self.flag("allow_compaction") { 2 } else { 0 };
+        FifoTables {
+            max_age: self.seconds("ttl").filter(|&seconds| seconds > 0).map(Duration::from_secs),
+            small_runs: self.number("level0_file_num_compaction_trigger").unwrap_or(0) as usize,
+            small_bytes: self.number("write_buffer_size").unwrap_or(0).saturating_mul(buffers),
+        }
+    }
+
+    fn is_fifo(&self) -> bool {
+        self.number("compaction_style") == Some(2)
+    }
+
+    fn compresses_flushes(&self) -> bool {
+        self.codec_at(0).0 != Some(NO_CODEC)
+    }
+
+    /// Why a FIFO family gets no size limit: with this, RocksDB may fit many times as many pairs into it.
+    pub(crate) fn lifts_fifo_limit(&self) -> Option<&'static str> {
+        if !self.is_fifo() {
+            return None;
+        }
+        if self.flag("enable_blob_files") {
+            if self.number("max_data_files_size").unwrap_or(0) == 0 {
+                return Some("`enable_blob_files` without `max_data_files_size`");
+            }
+            if self
+                .number("blob_compression_type")
+                .is_some_and(|codec| codec != NO_CODEC && Some(codec) != self.codec_at(0).0)
+            {
+                return Some("a `blob_compression_type` other than `compression`");
+            }
+        }
+        if self.flag("allow_compaction") && self.number("compression") != self.codec_at(0).0 {
+            Some("`allow_compaction` and a `compression_per_level` other than `compression`")
+        } else if !self.compresses_flushes() {
+            None
+        } else if self.compression_part("compression_opts", "max_dict_bytes") > 0 {
+            Some("`max_dict_bytes`")
+        } else if self.number("block_size") > Some(MAX_BLOCK) {
+            Some("a `block_size` above 1 MiB")
+        } else if matches!(self.codec_at(0).0, Some(ZLIB | BZIP2 | ZSTD))
+            && self.compression_at(0) == Compression::Lz4
+        {
+            Some("its `compression` in a build without the feature `zstd`")
+        } else {
+            None
+        }
+    }
+
     fn fifo(&self) -> CompactionStrategy {
+        // The engine keeps a limit also while compactions are paused, and RocksDB does not.
+        if self.pauses_compaction() || self.lifts_fifo_limit().is_some() {
+            return CompactionStrategy::Fifo { max_bytes: u64::MAX };
+        }
         let max_bytes = match self.number("max_data_files_size") {
             Some(bytes @ 1..) => bytes,
-            // RocksDB's other limit counts no blobs, so it may keep any number of bytes.
-            _ if self.flag("enable_blob_files") => u64::MAX,
             _ => self.number("max_table_files_size").unwrap_or(0),
         };
         // The engine may keep only three quarters of its limit, and its tables may be larger: LZ4 loses up to a third against Snappy.
-        let margin = if self.codec_at(0).0 == Some(NO_CODEC) { max_bytes / 2 } else { max_bytes };
+        let margin = if self.compresses_flushes() { max_bytes } else { max_bytes / 2 };
         CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_add(margin) }
     }
 
@@ -142,8 +204,6 @@ impl Options {
                 runs: trigger.max(2),
                 max_space_amp_percent: number("max_size_amplification_percent"),
             },
-            // The engine keeps a limit also while compactions are paused, and RocksDB does not.
-            2 if self.pauses_compaction() => CompactionStrategy::Fifo { max_bytes: u64::MAX },
             2 => self.fifo(),
             _ => CompactionStrategy::Leveled {
                 l0_trigger: trigger,

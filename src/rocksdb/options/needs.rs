@@ -62,8 +62,9 @@ impl<'a> Needs<'a> {
         let has_cache = families.iter().any(|(_, family)| !family.flag("no_block_cache"));
         let blocks = caches.iter().map(|cache| cache.bytes() as u64).reduce(u64::saturating_add);
         let blocks = blocks.unwrap_or(if has_cache { DEFAULT_CACHE } else { 0 });
-        let cached =
-            blocks.saturating_add(options.row_cache.as_ref().map_or(0, |cache| cache.bytes() as u64));
+        let rows =
+            options.row_cache.as_ref().filter(|rows| caches.iter().all(|cache| cache.id() != rows.id()));
+        let cached = blocks.saturating_add(rows.map_or(0, |rows| rows.bytes() as u64));
         let memtables = memtable_bytes(options, families);
         let threads = number(options, "max_background_flushes")
             .saturating_add(number(options, "max_background_compactions"));

@@ -1,9 +1,11 @@
 //! Options as text: `name=value; group={name=value}`.
 
 use super::{Options, Treatment};
-use crate::hooks::Prefix;
+use crate::hooks::{Prefix, RemoveEmpty};
 use crate::quota::Quota;
 use crate::status::{Code, Result};
+use esker::hooks::CompactionFilter;
+use std::sync::Arc;
 
 /// Options whose value is more options.
 const GROUPS: [&str; 3] =
@@ -44,14 +46,20 @@ const COMPRESSION_PARTS: [(&str, &str); 11] = [
 const COMPRESSION_GROUPS: [&str; 2] = ["compression_opts", "bottommost_compression_opts"];
 
 /// Mapped options that take any text, because programs for earlier releases may rely on that. One that makes no sense has no effect.
-const LENIENT: [&str; 6] = [
+const LENIENT: [&str; 8] = [
     "allow_compaction",
+    "blob_compression_type",
+    "block_size",
     "enable_blob_files",
     "max_data_files_size",
     "max_total_wal_size",
     "rate_limiter_bytes_per_sec",
     "row_cache",
 ];
+
+/// In RocksDB, -1 gives these the greatest number.
+const UNSIGNED_LIMITS: [&str; 4] =
+    ["WAL_size_limit_MB", "WAL_ttl_seconds", "max_data_files_size", "max_table_files_size"];
 
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc allow_compaction atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
@@ -219,7 +227,7 @@ impl Options {
         Ok(())
     }
 
-    /// Sets a part of `compression_opts` or `bottommost_compression_opts`, such as `level`. Only that one has an effect.
+    /// Sets a part of `compression_opts` or `bottommost_compression_opts`, such as `level`.
     pub fn set_compression_part(&mut self, name: &str, part: &str, value: impl ToString) {
         let value = value.to_string();
         let parts = COMPRESSION_PARTS
@@ -246,7 +254,9 @@ impl Options {
         let value = object(value);
         let given = Some(value).filter(|value| !["", "nullptr"].contains(value));
         match name {
-            "compression" | "bottommost_compression" => return choice(COMPRESSIONS, value),
+            "compression" | "bottommost_compression" | "blob_compression_type" => {
+                return choice(COMPRESSIONS, value);
+            }
             "compression_per_level" => {
                 let levels = unbraced(value)
                     .split(':')
@@ -269,6 +279,9 @@ impl Options {
             }
             "block_cache" => self.block_cache = Some(cache(value)?),
             "row_cache" => self.row_cache = given.map_or(Some(None), |value| cache(value).map(Some))?,
+            "compaction_filter" if value == RemoveEmpty.name() => {
+                self.compaction_filter = Some(Arc::new(RemoveEmpty))
+            }
             "compaction_filter"
             | "compaction_filter_factory"
             | "env"
@@ -280,6 +293,7 @@ impl Options {
             _ if FLAGS.split(' ').any(|flag| flag == name) => {
                 return flag(value).map(|flag| flag.to_string());
             }
+            _ if UNSIGNED_LIMITS.contains(&name) && integer(value)? < 0 => return Some(u64::MAX.to_string()),
             _ => drop(number(value)?),
         }
         Some(value.to_owned())

@@ -38,7 +38,8 @@ const TABLE: &[(Treatment, &[&str])] = &[
 
 #[rustfmt::skip]
 const MAPPED: &[&str] = &[
-    "WAL_size_limit_MB", "WAL_ttl_seconds", "allow_compaction", "atomic_flush", "block_cache", "bottommost_compression",
+    "WAL_size_limit_MB", "WAL_ttl_seconds", "allow_compaction", "atomic_flush", "blob_compression_type",
+    "block_cache", "block_size", "bottommost_compression",
     "bottommost_compression_opts", "compaction_filter", "compaction_filter_factory", "compaction_style",
     "compression", "compression_opts", "compression_per_level", "create_if_missing",
     "create_missing_column_families", "db_write_buffer_size", "disable_auto_compactions",
@@ -92,7 +93,7 @@ const IGNORED_OF_STORES: &[&str] = &[
 #[rustfmt::skip]
 const IGNORED_OF_FAMILIES: &[&str] = &[
     "arena_block_size", "blob_cache", "blob_compaction_readahead_size", "blob_compression_opts",
-    "blob_compression_type", "blob_direct_write_partition_strategy", "blob_direct_write_partitions",
+    "blob_direct_write_partition_strategy", "blob_direct_write_partitions",
     "blob_file_size", "blob_file_starting_level", "blob_file_writable_file_max_buffer_size",
     "blob_garbage_collection_age_cutoff", "blob_garbage_collection_force_threshold",
     "block_protection_bytes_per_key", "bloom_locality", "bottommost_file_compaction_delay",
@@ -128,7 +129,7 @@ const IGNORED_OF_COMPACTIONS: &[&str] = &[
 
 #[rustfmt::skip]
 const IGNORED_OF_TABLES: &[&str] = &[
-    "block_align", "block_restart_interval", "block_size", "block_size_deviation",
+    "block_align", "block_restart_interval", "block_size_deviation",
     "cache_index_and_filter_blocks", "cache_index_and_filter_blocks_with_high_priority", "checksum",
     "data_block_hash_table_util_ratio", "data_block_index_type", "decouple_partitioned_filters",
     "detect_filter_construct_corruption", "enable_index_compression", "fail_if_no_udi_on_open",

@@ -20,6 +20,7 @@ mod writes;
 
 pub use open::Access;
 pub use properties::LiveFile;
+pub(crate) use side_files::replace as replace_file;
 pub use updates::Updates;
 
 use crate::errands::Errands;
@@ -104,6 +105,7 @@ impl Store {
         family.change_options(|_| Ok(()))?;
         self.families.write().unwrap_or_else(PoisonError::into_inner).insert(family.id(), family.clone());
         self.record_options();
+        self.warn_of_lifted_limit(&family);
         Ok(family)
     }
 

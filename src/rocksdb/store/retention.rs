@@ -21,12 +21,31 @@ const MARKS: usize = 256;
 #[derive(Debug)]
 pub(super) struct Retention(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
+#[derive(Clone, Copy)]
+struct Mark {
+    second: u64,
+    seqno: u64,
+    /// The bytes of the kept log before it, or more.
+    bytes: u64,
+}
+
+impl Mark {
+    fn parse(line: &str) -> Option<Mark> {
+        let mut numbers = line.split(' ').map_while(|word| word.parse().ok());
+        Some(Mark {
+            second: numbers.next()?,
+            seqno: numbers.next()?,
+            bytes: numbers.next().unwrap_or(u64::MAX),
+        })
+    }
+}
+
 struct Trimming {
     db: Db,
     file: Option<PathBuf>,
     seconds: u64,
     bytes: u64,
-    marks: Vec<(u64, u64)>,
+    marks: Vec<Mark>,
     /// When no mark was in the future for the last time.
     was_in_order: Instant,
 }
@@ -51,10 +70,8 @@ impl Retention {
             _ => None,
         };
         let text = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
-        let mark = |line: &str| {
-            line.split_once(' ').and_then(|(second, seqno)| second.parse().ok().zip(seqno.parse().ok()))
-        };
-        let marks = text.lines().filter_map(mark).filter(|(_, seqno)| *seqno <= db.seqno() + 1).collect();
+        let marks =
+            text.lines().filter_map(Mark::parse).filter(|mark| mark.seqno <= db.seqno() + 1).collect();
         let (seconds, bytes) =
             (seconds.unwrap_or(u64::MAX), megabytes.unwrap_or(u64::MAX).saturating_mul(1 << 20));
         let mut trimming =
@@ -85,36 +102,46 @@ impl Drop for Retention {
 }
 
 impl Trimming {
-    fn trim(&mut self) -> Result<()> {
-        let (next, now) = (self.db.seqno() + 1, crate::now_seconds());
-        if self.marks.iter().all(|(second, _)| *second <= now) {
+    fn kept_bytes(&self) -> Result<u64> {
+        Ok(self.db.subscriptions()?.iter().find(|one| one.name == SUBSCRIPTION).map_or(0, |one| one.bytes))
+    }
+
+    fn add_mark(&mut self, new: Mark) {
+        if self.marks.iter().all(|mark| mark.second <= new.second) {
             self.was_in_order = Instant::now();
         } else if self.was_in_order.elapsed().as_secs() >= self.seconds {
             // By now the marks from before the clock went back are due, whichever time was right.
-            self.marks.iter_mut().for_each(|(second, _)| *second = now.min(*second));
+            self.marks.iter_mut().for_each(|mark| mark.second = mark.second.min(new.second));
         }
-        if self.marks.last().is_none_or(|(_, seqno)| *seqno < next) {
-            self.marks.push((now, next));
+        self.marks.iter_mut().for_each(|mark| mark.bytes = mark.bytes.min(new.bytes));
+        if self.marks.last().is_none_or(|mark| mark.seqno < new.seqno) {
+            self.marks.push(new);
         }
         if self.marks.len() > MARKS {
             // The mark whose neighbours are closest goes, so that all stay evenly spaced.
-            let gap = |at: &usize| self.marks[at + 1].0.saturating_sub(self.marks[at - 1].0);
+            let gap = |at: &usize| self.marks[at + 1].second.saturating_sub(self.marks[at - 1].second);
             self.marks.remove((1..MARKS).min_by_key(gap).unwrap_or(1));
         }
-        while let Some(&(second, seqno)) = self.marks.first() {
-            let kept = self.db.subscriptions()?.into_iter().find(|one| one.name == SUBSCRIPTION);
-            // The newest mark stays until it is old: the log that the store itself needs may be above the limit.
-            let is_large = self.marks.len() > 1
-                && kept.is_some_and(|kept| {
-                    kept.bytes > self.bytes.saturating_add(self.db.stats().memtable_bytes)
-                });
-            if second.saturating_add(self.seconds) >= now && !is_large {
+    }
+
+    fn trim(&mut self) -> Result<()> {
+        let (seqno, now) = (self.db.seqno() + 1, crate::now_seconds());
+        self.add_mark(Mark { second: now, seqno, bytes: self.kept_bytes()? });
+        while let Some(&oldest) = self.marks.first() {
+            let kept = self.kept_bytes()?;
+            // RocksDB's limit does not count the log that the store itself needs.
+            let limit = self.bytes.saturating_add(self.db.stats().memtable_bytes);
+            let enough_stays = kept.saturating_sub(oldest.bytes) >= limit;
+            if oldest.second.saturating_add(self.seconds) >= now && !enough_stays {
                 break;
             }
-            self.db.confirm_changes(SUBSCRIPTION, seqno)?;
+            self.db.confirm_changes(SUBSCRIPTION, oldest.seqno)?;
             self.marks.remove(0);
+            let freed = kept.saturating_sub(self.kept_bytes()?);
+            self.marks.iter_mut().for_each(|mark| mark.bytes = mark.bytes.saturating_sub(freed));
         }
-        let text = String::from_iter(self.marks.iter().map(|(second, seqno)| format!("{second} {seqno}\n")));
+        let line = |Mark { second, seqno, bytes }: &Mark| format!("{second} {seqno} {bytes}\n");
+        let text = String::from_iter(self.marks.iter().map(line));
         self.file
             .iter()
             .try_for_each(|file| side_files::replace(file, &text).map_err(Status::io(file, "write")))

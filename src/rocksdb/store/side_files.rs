@@ -1,6 +1,7 @@
 //! The files `LOG` and `OPTIONS`. A store works without them, so a failure to write them fails no call.
 
 use super::Store;
+use crate::family::Family;
 use crate::hooks::Logger;
 use crate::lock;
 use crate::options::{Options, OptionsFile, Treatment};
@@ -12,6 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(super) const INFO: u32 = 1;
+const WARNING: u32 = 2;
 pub(super) const ERROR: u32 = 3;
 
 /// The size of `LOG` at which it becomes `LOG.old`.
@@ -67,7 +69,7 @@ pub(super) fn identity(dir: &Path, recorded: String) -> String {
 }
 
 /// Replaces a small file, unless it has this text already.
-pub(super) fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+pub(crate) fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     if fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }
@@ -138,11 +140,22 @@ impl Store {
             }
         }
         log(INFO, &text);
+        self.families().values().for_each(|family| self.warn_of_lifted_limit(family));
         notes.iter().for_each(|note| log(INFO, &format!("take-over: {note}")));
         self.db
             .recovery()
             .torn
             .iter()
             .for_each(|torn| log(ERROR, &format!("recovery has dropped the torn end of a log: {torn:?}")));
+    }
+
+    /// Such a family may fill the disk.
+    pub(super) fn warn_of_lifted_limit(&self, family: &Family) {
+        let Some(cause) = crate::lock(&family.options).lifts_fifo_limit() else { return };
+        let text = format!(
+            "the FIFO family `{}` has no size limit, because Esker cannot tell how much RocksDB keeps with {cause}; change that, or set `ttl`",
+            family.name()
+        );
+        logger(&self.path, &self.options)(WARNING, &text);
     }
 }

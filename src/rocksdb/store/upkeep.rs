@@ -106,8 +106,6 @@ impl Store {
             return work();
         };
         family.keyspace.set_options(resumed.keyspace(family.ttl))?;
-        // A shorter time to live counts from the next millisecond.
-        std::thread::sleep(Duration::from_millis(1));
         work().and(family.change_options(|_| Ok(())))
     }
 
@@ -216,6 +214,7 @@ impl Store {
             changes.iter().try_for_each(|(name, value)| options.set_checked(name.trim(), value.trim()))
         })?;
         self.record_options();
+        self.warn_of_lifted_limit(family);
         Ok(())
     }
 

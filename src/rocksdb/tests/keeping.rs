@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 use esker_rocksdb::*;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 use std::time::Duration;
 
@@ -34,15 +35,38 @@ fn kept(store: &Store) -> u8 {
 fn other_options_replace_the_fifo_limit() {
     for (text, expected) in [
         ("", 10..=14),
+        ("max_table_files_size=-1", PAIRS..=PAIRS),
         ("max_data_files_size=0", 10..=14),
         ("max_data_files_size=1GB", PAIRS..=PAIRS),
         ("enable_blob_files=true", PAIRS..=PAIRS),
         ("enable_blob_files=true; max_data_files_size=200k", 20..=29),
+        ("enable_blob_files=true; max_data_files_size=200k; blob_compression_type=kZSTD", PAIRS..=PAIRS),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path(), &format!("{FIFO}; {text}"));
         fill(&store);
         assert!(expected.contains(&kept(&store)), "{text}: {}", kept(&store));
+    }
+}
+
+#[test]
+fn fifo_keeps_what_rocksdb_compresses_into_its_limit() {
+    // No value has repetitions, but all are equal.
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let value = Vec::from_iter((0..10 << 10).map(|at| hasher.hash_one(at) as u8));
+    for (text, expected, warns) in [
+        ("", 14..=20, false),
+        ("block_size=64k", PAIRS..=PAIRS, false),
+        ("compression_opts={max_dict_bytes=16384}", PAIRS..=PAIRS, true),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path(), &format!("{FIFO}; compression=kZSTD; {text}"));
+        (0..PAIRS).for_each(|key| put(&store, &[key], &value));
+        assert!(expected.contains(&kept(&store)), "{text}: {}", kept(&store));
+        assert_eq!(
+            std::fs::read_to_string(dir.path().join("LOG")).unwrap().contains("has no size limit"),
+            warns
+        );
     }
 }
 
@@ -77,12 +101,86 @@ fn pairs_age_in_a_pause_and_expire_after_it() {
         .set_options(store.default_family(), &[("disable_auto_compactions", "false"), ("ttl", "5")])
         .unwrap();
     put(&store, &[0], b"");
+    store.flush(store.default_family()).unwrap();
     drop(store);
     std::thread::sleep(Duration::from_millis(5100));
     let store = paused();
     assert_eq!(kept(&store), 1);
     store.compact(store.default_family(), None, None).unwrap();
     assert_eq!(kept(&store), 0);
+}
+
+#[test]
+fn the_ttl_of_fifo_drops_only_whole_tables() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "compaction_style=kCompactionStyleFIFO; ttl=5");
+    put(&store, &[0], b"flushed");
+    store.flush(store.default_family()).unwrap();
+    put(&store, &[1], b"");
+    put(&store, &[2], b"");
+    std::thread::sleep(Duration::from_millis(5100));
+    assert_eq!(kept(&store), 2);
+}
+
+#[test]
+fn with_allow_compaction_overwritten_values_push_out_nothing() {
+    for (text, expected) in [("", 10..=14), ("allow_compaction=true", PAIRS..=PAIRS)] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path(), &format!("{FIFO}; {text}"));
+        for key in 0..PAIRS {
+            put(&store, &[key], b"");
+            put(&store, b"hot", &[key; 10 << 10]);
+            store.wait_for_compaction(true, None).unwrap();
+        }
+        assert!(expected.contains(&kept(&store)), "{text}: {}", kept(&store));
+    }
+}
+
+#[test]
+fn a_filter_can_be_given_by_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "compaction_filter={id=RemoveEmptyValueCompactionFilter;}");
+    fill(&store);
+    put(&store, &[0], b"");
+    store.compact(store.default_family(), None, None).unwrap();
+    assert_eq!(kept(&store), PAIRS - 1);
+}
+
+#[test]
+fn the_size_limit_of_the_log_leaves_at_least_that_size() {
+    let dir = tempfile::tempdir().unwrap();
+    let limited = || open(dir.path(), "WAL_size_limit_MB=8; write_buffer_size=1M");
+    let first_update_after = |megabytes| {
+        let store = limited();
+        (0..megabytes * 100).for_each(|_| put(&store, b"key", &[0; 10 << 10]));
+        store.flush(store.default_family()).unwrap();
+        drop(store);
+        // Each opening notes a mark, and trims the log before it closes.
+        drop(limited());
+        limited().updates_since(0).unwrap().current().unwrap().0
+    };
+    assert!(first_update_after(20) <= 1200);
+    assert!(first_update_after(1) <= 1300);
+    assert!((2000..=4300).contains(&first_update_after(30)));
+}
+
+#[test]
+fn a_damaged_backup_does_not_count_and_a_restored_one_has_its_options() {
+    let root = tempfile::tempdir().unwrap();
+    let [dir, folder, copy] = ["store", "backups", "copy"].map(|name| root.path().join(name));
+    // Of these two backups of RocksDB, the newer is damaged.
+    std::fs::create_dir_all(folder.join("meta")).unwrap();
+    std::fs::write(folder.join("meta/1"), "1\n1\n0\n").unwrap();
+    std::fs::write(folder.join("meta/2"), "").unwrap();
+    let backups = Backups::open(&folder).unwrap();
+    backups.add(&open(&dir, FIFO), false).unwrap();
+    backups.purge(2).unwrap();
+    assert_eq!(Vec::from_iter(backups.list().iter().map(|info| info.id)), [1, 3]);
+    backups.restore(None, &copy, &copy).unwrap();
+    let (_, families) = Store::latest_options(&copy).unwrap();
+    assert_eq!(families[0].1.number("max_table_files_size"), Some(100 << 10));
+    backups.purge(1).unwrap();
+    assert_eq!(backups.list().len(), 1);
 }
 
 #[test]

@@ -9,8 +9,10 @@ const FILE: &str = "[Version]
 
 [DBOptions]
   max_background_jobs = 6 # six
+  allow_2pc=true
 [CFOptions \"default\"]
   write_buffer_size=8M
+  blob_compression_type=kZSTD
 [TableOptions/BlockBasedTable \"default\"]
   no_block_cache=true
 ";
@@ -28,6 +30,8 @@ fn a_file_reads_the_same_from_any_editor() {
         let [(name, family)] = &families[..] else { panic!("{families:?}") };
         assert_eq!(store.number("max_background_jobs"), Some(6));
         assert_eq!((&**name, family.number("write_buffer_size")), ("default", Some(8 << 20)));
+        assert_eq!(family.number("blob_compression_type"), Some(7));
+        assert!(!store.flag("allow_2pc"));
         assert!(family.flag("no_block_cache"));
     }
 }
@@ -36,7 +40,7 @@ fn a_file_reads_the_same_from_any_editor() {
 fn an_error_names_its_line() {
     for (line, is_unknown) in [("tll=1", true), ("ttl=long", false), ("[CFOptions other]", false)] {
         let text = format!("{FILE}{line}");
-        assert!(load(&text, false).unwrap_err().message.contains("line 11: "), "{line}");
+        assert!(load(&text, false).unwrap_err().message.contains("line 13: "), "{line}");
         assert_eq!(load(&text, true).is_ok(), is_unknown, "{line}");
     }
 }

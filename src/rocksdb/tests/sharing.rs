@@ -103,3 +103,14 @@ fn a_suggested_compaction_runs_beside_its_caller_until_it_is_cancelled() {
     store.stop_background_work(true).unwrap();
     assert_eq!(Vec::from_iter(stages.try_iter()), [JobStage::Failed]);
 }
+
+#[test]
+fn a_manual_compaction_works_after_background_work_is_cancelled() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), &options(""));
+    store.stop_background_work(true).unwrap();
+    fill_two_tables(&store, 10);
+    assert_eq!(store.live_files(None).unwrap().len(), 2);
+    store.compact(store.default_family(), None, None).unwrap();
+    assert_eq!(store.live_files(None).unwrap().len(), 1);
+}

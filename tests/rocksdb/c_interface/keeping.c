@@ -16,25 +16,30 @@ static const char *name(void *state) { return "all"; }
 static void draw_options(char *text) {
     strcpy(text, "compaction_style=kCompactionStyleFIFO;compaction_options_fifo={");
     strcat(text, DRAW("max_table_files_size=200k", "max_table_files_size=500k"));
+    strcat(text, DRAW("", "", ";allow_compaction=true"));
     strcat(text, DRAW("};", "};", ";max_data_files_size=800k};"));
-    strcat(text, DRAW("", "compression=kNoCompression;", "compression=kSnappyCompression;", "compression=kZSTD;", "compression=kZlibCompression;"));
+    strcat(text, DRAW("", "compression=kNoCompression;", "compression=kSnappyCompression;", "compression=kZSTD;", "compression=kZlibCompression;",
+                      "compression=kLZ4HCCompression;", "compression=kZSTD;compression_opts={max_dict_bytes=16384};"));
     strcat(text, DRAW("", "", "", "", "enable_blob_files=true;", "disable_auto_compactions=true;"));
     strcat(text, DRAW("", "ttl=1000;"));
     strcat(text, DRAW("", "", "block_based_table_factory={filter_policy=bloomfilter:10};", "block_based_table_factory={block_size=64k};"));
 }
 
-// The values have so many different letters, and repeat with a period.
-static void fill(rocksdb_t *db, int len, int letters, int period) {
+// The values have so many different letters, and repeat with a period. So many neighbours have the same value.
+static void fill(rocksdb_t *db, int len, int letters, int period, int neighbours) {
     rocksdb_writeoptions_t *writing = rocksdb_writeoptions_create();
     rocksdb_wait_for_compact_options_t *waiting = rocksdb_wait_for_compact_options_create();
     rocksdb_wait_for_compact_options_set_flush(waiting, 1);
     char key[17], value[LONGEST];
+    // Each flush overwrites the keys of this many bytes.
+    int hot = dice(2) * FLUSH_BYTES * 3 / 4;
     for (int flush = 0, number = 0; flush < FLUSHES; flush++) {
         for (int bytes = 0; bytes < FLUSH_BYTES; bytes += sizeof key + len) {
-            for (int at = 0; at < len; at++) {
+            for (int at = 0; at < len && number % neighbours == 0; at++) {
                 value[at] = at < period ? dice(letters) : value[at - period];
             }
-            MUST(rocksdb_put(db, writing, key, sprintf(key, "%016d", number++), value, len, &error));
+            MUST(rocksdb_put(db, writing, key, sprintf(key, "%016d", bytes < hot ? -bytes : number), value, len, &error));
+            number++;
         }
         MUST(rocksdb_wait_for_compact(db, waiting, &error));
     }
@@ -57,19 +62,20 @@ void count_kept_pairs(void) {
         draw_options(text);
         rocksdb_options_t *options = rocksdb_options_create();
         MUST(rocksdb_get_options_from_string(usual_options(), text, options, &error));
-        if (dice(3) == 0) {
+        if (dice(3) == 0 && !strstr(text, "allow_compaction")) {
             rocksdb_options_set_compaction_filter(options, rocksdb_compactionfilter_create(NULL, free, remove_all, name));
             strcat(text, " and a filter");
         }
-        int len = (int[]){0, 8, 100, LONGEST}[dice(4)];
+        int len = (int[]){0, 8, 100, 1000, LONGEST}[dice(5)];
         int letters = (int[]){2, 16, 256}[dice(3)];
         int period = dice(2) ? len : len / 4;
+        int neighbours = (int[]){1, 4, 16}[dice(3)];
         rocksdb_t *db = open_store(dir, options);
-        fill(db, len, letters, period);
+        fill(db, len, letters, period, neighbours);
         rocksdb_compact_range(db, NULL, 0, NULL, 0);
         rocksdb_close(db);
         db = open_store(dir, options);
-        printf("%d values of %d bytes, %d letters, period %d: %s\n", count(db), len, letters, period, text);
+        printf("%d values of %d bytes, %d letters, period %d, %d alike: %s\n", count(db), len, letters, period, neighbours, text);
         rocksdb_close(db);
     }
 }

@@ -33,6 +33,21 @@ static void on_compaction(void *state, rocksdb_t *db, const rocksdb_compactionjo
     }
 }
 
+static void on_ingest(void *state, rocksdb_t *db, const rocksdb_externalfileingestioninfo_t *ingest) {
+    size_t len;
+    const char *family = rocksdb_externalfileingestioninfo_cf_name(ingest, &len);
+    printf("%.*s has ingested a file\n", (int)len, family);
+}
+
+static void ingest(rocksdb_t *db) {
+    const char *path = "heard.sst";
+    rocksdb_sstfilewriter_t *file = rocksdb_sstfilewriter_create(rocksdb_envoptions_create(), usual_options());
+    MUST(rocksdb_sstfilewriter_open(file, path, &error));
+    MUST(rocksdb_sstfilewriter_put(file, "b", 1, "", 0, &error));
+    MUST(rocksdb_sstfilewriter_finish(file, &error));
+    MUST(rocksdb_ingest_external_file(db, &path, 1, rocksdb_ingestexternalfileoptions_create(), &error));
+}
+
 static void on_part(void *state, const rocksdb_subcompactionjobinfo_t *job) {}
 static void on_stall(void *state, const rocksdb_writestallinfo_t *stall) {}
 static void on_seal(void *state, const rocksdb_memtableinfo_t *memtable) {}
@@ -42,7 +57,7 @@ void check_listeners(void) {
     rocksdb_options_t *options = usual_options();
     rocksdb_options_set_disable_auto_compactions(options, 1);
     rocksdb_options_add_eventlistener(options, rocksdb_eventlistener_create(rocksdb_readoptions_create(), destroy, on_flush_begin,
-        on_flush_end, on_compaction, on_compaction, on_part, on_part, NULL, NULL, on_stall, on_seal));
+        on_flush_end, on_compaction, on_compaction, on_part, on_part, on_ingest, NULL, on_stall, on_seal));
     rocksdb_t *db = open_store("listened", options);
     rocksdb_options_destroy(options);
     rocksdb_writeoptions_t *writing = rocksdb_writeoptions_create();
@@ -58,6 +73,7 @@ void check_listeners(void) {
         }
     }
     rocksdb_compact_range(db, NULL, 0, NULL, 0);
+    ingest(db);
     rocksdb_close(db);
     alarm(0);
 }
