@@ -11,6 +11,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 WORK = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve() / "rocksdb"
+# Only for programs on the real RocksDB.
+PRELOAD = os.environ.pop("LD_PRELOAD", "")
 
 
 def fresh(path):

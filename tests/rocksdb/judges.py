@@ -58,6 +58,8 @@ def prepare(name):
     for crate, source in judge.lacks.items():
         append(folder, f"[dev-dependencies.{crate}]\n{source}")
     patch(folder, judge.series)
+    # With the same versions below it, judges can share a build of Esker.
+    cargo(folder, "update", "--quiet", "--recursive", "esker-librocksdb")
     return folder
 
 
@@ -95,7 +97,7 @@ def expected(name):
 
 def run(name, timeout):
     listed, folder, log = expected(name), prepare(name), WORK / "judges" / f"{name}.log"
-    hot = {package["name"] for package in locked(folder) if re.fullmatch("esker.*|crc32c|lz4_flex", package["name"])}
+    hot = {package["name"] for package in locked(folder) if re.fullmatch("esker-table|esker-format-block|crc32c|lz4_flex", package["name"])}
     settings = [f"profile.dev.package.{crate}.opt-level=1" for crate in hot]
     settings.append(f"target.'cfg(all())'.runner=['timeout', '--foreground', '--verbose', '{timeout}']")
     arguments = ["--locked", "--no-fail-fast", f"--features={JUDGES[name].features}", *(f"--config={line}" for line in settings)]

@@ -17,11 +17,10 @@ import subprocess
 import sys
 import time
 
-from crates import WORK, cargo, fresh, patch, published, real_environment
+from crates import PRELOAD, WORK, cargo, fresh, patch, published, real_environment
 
 VERSION = "0.5.13"
 FOLDER = WORK / "oxigraph"
-PRELOAD = os.environ.pop("LD_PRELOAD", "")
 
 # A shop: products, people, and their reviews. Each triple of `shop` is about one of them.
 TRIPLES_FOR_A_PRODUCT = 50
