@@ -159,6 +159,7 @@ pub struct FifoTables {
     /// [time to live](KeyspaceOptions::ttl), its entries can be read until then.
     pub max_age: Option<Duration>,
     /// This many small runs in a row are compacted, so that overwritten values take no part of the limit. Less than 3 counts as 3.
+    /// The limit waits for that, unless the keyspace is above twice the limit, and above it by more than so many small runs.
     pub small_runs: usize,
     /// A run is small if it has fewer bytes than this.
     pub small_bytes: u64,

@@ -511,8 +511,8 @@ fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick>
             .or_else(|| cost_model::pick(&leveled))
             .or_else(|| idle::pick_leveled(&leveled))
     } else if let CompactionStrategy::Fifo { .. } = context.options.compaction {
-        return fifo::pick(version, context)
-            .filter(can_start)
+        return small_tables::pick_by_rules(version, context)
+            .or_else(|| fifo::pick(version, context).filter(can_start))
             .or_else(|| small_tables::pick_fifo(version, context));
     } else {
         (tiered::pick(version, context).filter(can_start).or_else(expired_entries))

@@ -63,26 +63,33 @@ pub(super) fn join(
     Some(Choice::Merge(Merge::new(vec![InputRun::part(level, run, row.iter())?], (level, run.id), u64::MAX)))
 }
 
-/// Under FIFO each flush leaves a run. Joins the tiny ones that follow each other in time, and those that the options call small.
+/// Under FIFO each flush leaves a run. Joins the tiny ones that follow each other in time.
 pub(super) fn pick_fifo(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
     let runs = &version.levels[0].runs;
-    if context.is_disk_full {
+    if runs.len() < WHILE_WRITTEN || context.is_disk_full {
         return None;
     }
-    let size = |run: &SortedRun| run.tables.totals().bytes_with_values();
-    let rules = context.options.fifo_tables.unwrap_or_default();
+    let full = joined_bytes(version, context).min(max_bytes / DROPPED_SHARE);
+    join_runs(runs, context, full, WHILE_WRITTEN)
+}
+
+/// Joins the runs that the [options](crate::options::FifoTables) call small. That may free enough, so it comes before a drop.
+pub(super) fn pick_by_rules(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
+    let rules = context.options.fifo_tables?;
     let count = rules.small_runs.clamp(MIN_JOINED, MOST);
-    let row = match first_row(runs, size, rules.small_bytes.saturating_mul(count as u64), count) {
-        Some(row) => row,
-        None if runs.len() < WHILE_WRITTEN => return None,
-        None => first_row(
-            runs,
-            size,
-            joined_bytes(version, context).min(max_bytes / DROPPED_SHARE),
-            WHILE_WRITTEN,
-        )?,
-    };
+    let full = rules.small_bytes.saturating_mul(count as u64);
+    // Joins that are slower than flushes must not put off the limit for ever.
+    let is_behind = version.totals().bytes_with_values().saturating_sub(max_bytes) > max_bytes.max(full);
+    if is_behind || context.is_disk_full {
+        return None;
+    }
+    join_runs(&version.levels[0].runs, context, full, count)
+}
+
+fn join_runs(runs: &[SortedRun], context: &PickContext<'_>, full: u64, count: usize) -> Option<Pick> {
+    let row = first_row(runs, |run| run.tables.totals().bytes_with_values(), full, count)?;
     let inputs = row.iter().map(|run| InputRun::whole(0, run)).collect();
     let choice = Choice::Merge(Merge::new(inputs, (0, row[0].id), u64::MAX));
     Some(Pick { choice, reason: Reason::SmallTables, score: SCORE }).filter(|pick| context.can_start(pick))
