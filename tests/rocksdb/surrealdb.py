@@ -167,9 +167,9 @@ def check_take_over(records):
 
 def compare(options):
     phases = workload(options.records)
-    seconds, storage, answers = defaultdict(lambda: defaultdict(list)), {}, defaultdict(set)
-    # Sampling slows the program, so it has a round of its own.
-    for number, is_sampled in enumerate([False] * options.rounds + [True]):
+    seconds, storage, answers = defaultdict(lambda: defaultdict(list)), defaultdict(list), defaultdict(set)
+    # Sampling slows the program, so it has rounds of its own.
+    for number, is_sampled in enumerate([False] * options.rounds + [True] * options.rounds):
         for engine in ENGINES[:: -1 if number % 2 else 1]:
             store = fresh(FOLDER / f"store-{engine}")
             # The first shutdown flushes, so that the later phases read tables.
@@ -180,14 +180,14 @@ def compare(options):
                     works = {name: partial(program.run, phases[name]) for name in names} | {f"shut down after {names[-1]}": program.close}
                     for name, work in works.items():
                         if is_sampled:
-                            storage[name, engine] = program.profile(work)
+                            storage[name, engine].append(program.profile(work))
                         else:
                             took, digest = work()
                             seconds[name][engine].append(took)
                             answers[name].add(digest)
             with Embedded(engine, store, options.sync) as program:
                 answers["what is left"].add(program.run(["SELECT * FROM item"])[1])
-    figures = {name: [statistics.median(seconds[name][e]) for e in ENGINES] + [storage[name, e] for e in ENGINES] for name in seconds}
+    figures = {name: [statistics.median(seconds[name][e]) for e in ENGINES] + [statistics.median(storage[name, e]) for e in ENGINES] for name in seconds}
     figures["all"] = list(map(sum, zip(*figures.values())))
     cells = lambda theirs, ours: [f"{theirs:.2f}", f"{ours:.2f}", f"{theirs / ours:.2f}"]
     head = ["", "seconds: RocksDB", "Esker", "ratio", "processor seconds in storage: RocksDB", "Esker", "ratio"]

@@ -80,8 +80,14 @@ impl Backups {
         if flush && store.stats().read_only.is_none() {
             store.db().flush()?;
         }
+        // The options come first, so that a crash leaves no backup without them.
+        let expected = self.ids()?.pop().unwrap_or(0).max(self.base) + 1;
+        let options = store.path().join("OPTIONS");
+        copy_options(&options, &self.options_of(expected))?;
         let id = self.base + store.db().backup(self.folder())?.generation.number as u32;
-        copy_options(&store.path().join("OPTIONS"), &self.options_of(id))?;
+        if id != expected {
+            copy_options(&options, &self.options_of(id))?;
+        }
         Ok(id)
     }
 

@@ -47,7 +47,8 @@ impl OldBackup {
 
     pub(super) fn read(dir: &Path, id: u32) -> Result<OldBackup> {
         let path = dir.join("meta").join(id.to_string());
-        let text = fs::read_to_string(&path).map_err(io(&path, "read"))?;
+        let bytes = fs::read(&path).map_err(io(&path, "read"))?;
+        let text = String::from_utf8_lossy(&bytes);
         let parse = || {
             // The lines that are numbers give the time, the sequence number and the count of files.
             let mut lines = text.lines();
@@ -101,12 +102,13 @@ impl OldBackup {
         to.map_or(Ok(()), |to| LocalEnv.sync_dir(to).map_err(io(to, "sync")))
     }
 
-    /// Removes a backup, and the files that no other one needs.
+    /// Removes a backup, and the files that no other one needs. One with a damaged list cannot be restored, and needs none.
     pub(super) fn remove(dir: &Path, id: u32) -> Result<()> {
         let others = OldBackup::ids(dir)?
             .into_iter()
             .filter(|other| *other != id)
-            .map(|other| OldBackup::read(dir, other));
+            .map(|other| OldBackup::read(dir, other))
+            .filter(|other| !matches!(other, Err(Error::Corruption { .. })));
         let others = others.collect::<Result<Vec<_>>>()?;
         let needed: HashSet<_> = others.iter().flat_map(|other| &other.files).map(|(path, _)| path).collect();
         let (files, meta) =

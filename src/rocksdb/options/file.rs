@@ -44,6 +44,18 @@ impl Options {
 
 const MOST_ERRORS: usize = 10;
 
+/// The option whose value has escapes, as the names of families do. Its delimiter may be any text.
+const ESCAPED: &str = "merge_operator";
+
+fn escape(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('\n', "\\n")
+}
+
+fn unescape(text: &str) -> String {
+    let part = |part: &str| part.replace("\\n", "\n").replace("\\r", "\r").replace('\\', "");
+    Vec::from_iter(text.split("\\\\").map(part)).join("\\")
+}
+
 fn without_comment(line: &str) -> &str {
     let start = line.match_indices('#').map(|(at, _)| at).find(|&at| !line[..at].ends_with('\\'));
     line[..start.unwrap_or(line.len())].trim()
@@ -86,8 +98,7 @@ impl OptionsFile {
         let mut file = OptionsFile::default();
         for (line, number) in lines.map(str::trim).zip(1..) {
             if let Some(name) = line.strip_prefix("[CFOptions \"").and_then(|rest| rest.strip_suffix("\"]")) {
-                let name = Vec::from_iter(name.split("\\\\").map(|part| part.replace('\\', ""))).join("\\");
-                file.families.push((name, Options::default()));
+                file.families.push((unescape(name), Options::default()));
             } else if let Some(identity) = line.strip_prefix("identity=") {
                 identity.clone_into(&mut file.identity);
             } else if line == "taken_over" {
@@ -100,6 +111,7 @@ impl OptionsFile {
                 // RocksDB writes this for every store with pessimistic transactions. `prepare` is refused by itself.
             } else if let Some((name, value)) = line.split_once('=') {
                 let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
+                let value = if name.trim() == ESCAPED { &unescape(value) } else { value };
                 if let Err(status) = options.set_checked(name.trim(), value.trim()) {
                     wrong(number, name.trim(), status);
                 }
@@ -112,16 +124,15 @@ impl OptionsFile {
         let mut text = format!("identity={}\n", self.identity);
         text.extend(self.taken_over_at.map(|seqno| format!("taken_over_at={seqno}\n")));
         text.extend(self.last_of_rocksdb.map(|seqno| format!("last_of_rocksdb={seqno}\n")));
-        let families = self
-            .families
-            .iter()
-            .map(|(name, options)| (format!("CFOptions \"{}\"", name.replace('\\', "\\\\")), options));
+        let families =
+            self.families.iter().map(|(name, options)| (format!("CFOptions \"{}\"", escape(name)), options));
         for (heading, options) in [("DBOptions".to_owned(), &self.store)].into_iter().chain(families) {
             let _ = writeln!(text, "[{heading}]");
-            for (name, value) in
-                options.values().filter(|(name, value)| !name.starts_with("esker_") && !value.contains('\n'))
-            {
-                let _ = writeln!(text, "{name}={value}");
+            for (name, value) in options.values() {
+                let value = if name == ESCAPED { &escape(value) } else { value };
+                if !name.starts_with("esker_") && !value.contains('\n') {
+                    let _ = writeln!(text, "{name}={value}");
+                }
             }
         }
         text

@@ -18,12 +18,17 @@ const LZ4: u64 = 4;
 const LZ4HC: u64 = 5;
 const ZSTD: u64 = 7;
 
-/// The sizes of blocks in a FIFO family: RocksDB's default, and the engine's limit.
+/// The sizes of blocks: the default of both engines, and the engine's limit.
 const MIN_BLOCK: u64 = 4 << 10;
 const MAX_BLOCK: u64 = 1 << 20;
 
 /// How often RocksDB shows a table to the compaction filter at least, by default.
 const FILTER_PERIOD: u64 = 30 * 24 * 3600;
+
+/// Whether LZ4 cannot stand in for a codec.
+fn is_strong(codec: Option<u64>) -> bool {
+    matches!(codec, Some(ZLIB | BZIP2 | ZSTD))
+}
 
 impl Options {
     /// Fails with the names of all refused options.
@@ -86,17 +91,19 @@ impl Options {
 
     /// The options of a family's keyspace, without the merge operator. `ttl` is that of [`Filter`].
     pub(crate) fn keyspace(&self, ttl: Option<u64>) -> KeyspaceOptions {
-        let mut options = KeyspaceOptions::new()
+        let options = KeyspaceOptions::new()
             .compression(ByLevel::levels((0..7).map(|level| self.compression_at(level))))
             .filter_bits(ByLevel::all(self.filter_bits().unwrap_or(10)))
             .compaction(self.strategy())
             .fifo_tables(self.fifo_tables())
             .no_ttl();
         // The limit of FIFO counts compressed bytes. Equal blocks find the same repetitions as RocksDB's.
-        if self.is_fifo() && self.compresses_flushes() {
-            let block_bytes = self.number("block_size").unwrap_or(0).clamp(MIN_BLOCK, MAX_BLOCK);
-            options = options.format(ByLevel::all("block".to_owned())).block_bytes(block_bytes as usize);
-        }
+        let (format, block_bytes) = if self.is_compressed_fifo() {
+            ("block", self.block_size().min(MAX_BLOCK))
+        } else {
+            ("dict", MIN_BLOCK)
+        };
+        let options = options.format(ByLevel::all(format.to_owned())).block_bytes(block_bytes as usize);
         let own = self.compaction_filter.clone().or(self.compaction_filter_factory.clone());
         // RocksDB then never rewrites a table, so no filter removes anything.
         let only_drops = self.is_fifo() && !self.flag("allow_compaction");
@@ -145,38 +152,37 @@ impl Options {
         self.number("compaction_style") == Some(2)
     }
 
-    fn compresses_flushes(&self) -> bool {
-        self.codec_at(0).0 != Some(NO_CODEC)
+    fn block_size(&self) -> u64 {
+        self.number("block_size").unwrap_or(0).max(MIN_BLOCK)
     }
 
-    /// Why a FIFO family gets no size limit: with this, RocksDB may fit many times as many pairs into it.
-    pub(crate) fn lifts_fifo_limit(&self) -> Option<&'static str> {
-        if !self.is_fifo() {
-            return None;
+    fn is_compressed_fifo(&self) -> bool {
+        self.is_fifo() && self.fifo_codec() != Some(NO_CODEC)
+    }
+
+    /// The strongest of the codecs with which RocksDB writes the flushes, compactions and blobs of a FIFO family.
+    fn fifo_codec(&self) -> Option<u64> {
+        let mut codecs = vec![self.codec_at(0).0];
+        if self.flag("allow_compaction") {
+            codecs.push(self.number("compression"));
         }
         if self.flag("enable_blob_files") {
-            if self.number("max_data_files_size").unwrap_or(0) == 0 {
-                return Some("`enable_blob_files` without `max_data_files_size`");
-            }
-            if self
-                .number("blob_compression_type")
-                .is_some_and(|codec| codec != NO_CODEC && Some(codec) != self.codec_at(0).0)
-            {
-                return Some("a `blob_compression_type` other than `compression`");
-            }
+            codecs.push(self.number("blob_compression_type").or(Some(NO_CODEC)));
         }
-        if self.flag("allow_compaction") && self.number("compression") != self.codec_at(0).0 {
-            Some("`allow_compaction` and a `compression_per_level` other than `compression`")
-        } else if !self.compresses_flushes() {
+        codecs.into_iter().max_by_key(|&codec| (is_strong(codec), codec != Some(NO_CODEC))).flatten()
+    }
+
+    /// Why a FIFO family gets no size limit: with this, RocksDB may fit any multiple of Esker's pairs into it.
+    pub(crate) fn lifts_fifo_limit(&self) -> Option<&'static str> {
+        if !self.is_fifo() || self.allows("esker_strict_fifo") {
             None
-        } else if self.compression_part("compression_opts", "max_dict_bytes") > 0 {
-            Some("`max_dict_bytes`")
-        } else if self.number("block_size") > Some(MAX_BLOCK) {
-            Some("a `block_size` above 1 MiB")
-        } else if matches!(self.codec_at(0).0, Some(ZLIB | BZIP2 | ZSTD))
-            && self.compression_at(0) == Compression::Lz4
+        } else if self.flag("enable_blob_files") && self.number("max_data_files_size").unwrap_or(0) == 0 {
+            Some("`enable_blob_files` without `max_data_files_size`")
+        } else if self.is_compressed_fifo() && self.compression_part("compression_opts", "max_dict_bytes") > 0
         {
-            Some("its `compression` in a build without the feature `zstd`")
+            Some("`max_dict_bytes`")
+        } else if is_strong(self.fifo_codec()) && self.compression_at(0) == Compression::Lz4 {
+            Some("its compression in a build without the feature `zstd`")
         } else {
             None
         }
@@ -191,9 +197,13 @@ impl Options {
             Some(bytes @ 1..) => bytes,
             _ => self.number("max_table_files_size").unwrap_or(0),
         };
-        // The engine may keep only three quarters of its limit, and its tables may be larger: LZ4 loses up to a third against Snappy.
-        let margin = if self.compresses_flushes() { max_bytes } else { max_bytes / 2 };
-        CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_add(margin) }
+        // The engine may keep only three quarters of its limit.
+        if !self.is_compressed_fifo() {
+            return CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_add(max_bytes / 2) };
+        }
+        // Also, LZ4 loses up to a third against Snappy, and each piece of a larger block may take as much as the whole.
+        let pieces = self.block_size().div_ceil(MAX_BLOCK);
+        CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_mul(2 * pieces) }
     }
 
     fn strategy(&self) -> CompactionStrategy {
@@ -232,12 +242,14 @@ impl Options {
     }
 
     fn compression_at(&self, level: usize) -> Compression {
-        match self.codec_at(level) {
-            (Some(NO_CODEC), _) => Compression::None,
-            (Some(ZLIB | BZIP2 | ZSTD), effort) if Compression::Zstd(effort).is_available() => {
-                Compression::Zstd(effort)
-            }
-            _ => Compression::Lz4,
+        let (codec, effort) = self.codec_at(level);
+        let codec = if self.is_fifo() && level == 0 { self.fifo_codec() } else { codec };
+        if codec == Some(NO_CODEC) {
+            Compression::None
+        } else if is_strong(codec) && Compression::Zstd(effort).is_available() {
+            Compression::Zstd(effort)
+        } else {
+            Compression::Lz4
         }
     }
 
@@ -247,6 +259,20 @@ impl Options {
             (Some(LZ4 | LZ4HC), _) => Compression::Lz4,
             (Some(ZSTD), effort) if Compression::Zstd(effort).is_available() => Compression::Zstd(effort),
             _ => Compression::None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ttl_brings_tables_to_the_filter_only_with_universal_compaction() {
+        for (style, seconds) in [("Level", FILTER_PERIOD), ("Universal", 5)] {
+            let text = format!("compaction_style=kCompactionStyle{style}; ttl=5");
+            let filter = Options::default().with_text(&text).unwrap().keyspace(Some(1)).filter.unwrap();
+            assert_eq!(filter.max_table_age(), Some(Duration::from_secs(seconds)));
         }
     }
 }

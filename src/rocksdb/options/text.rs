@@ -63,7 +63,8 @@ const UNSIGNED_LIMITS: [&str; 4] =
 
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc allow_compaction atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
-    disallow_memtable_writes enable_blob_files error_if_exists esker_accept_loss esker_take_over no_block_cache use_delta_encoding";
+    disallow_memtable_writes enable_blob_files error_if_exists esker_accept_loss esker_strict_fifo \
+    esker_take_over no_block_cache use_delta_encoding";
 
 pub(super) fn flag(text: &str) -> Option<bool> {
     match &*text.trim().to_ascii_lowercase() {
@@ -268,8 +269,9 @@ impl Options {
             "wal_recovery_mode" => return choice(RECOVERIES, value),
             "info_log_level" => return choice(LOG_LEVELS, value),
             "merge_operator" => {
-                self.merge_operator =
-                    given.map_or(Some(None), |name| esker_migrate::built_in_operator(name).map(Some))?
+                // That function takes the form of a file, in which a backslash escapes.
+                let built_in = |name: &str| esker_migrate::built_in_operator(&name.replace('\\', "\\\\"));
+                self.merge_operator = given.map_or(Some(None), |name| built_in(name).map(Some))?
             }
             "prefix_extractor" => {
                 self.prefix_extractor = given.map_or(Some(None), |name| prefix(name).map(Some))?

@@ -153,7 +153,8 @@ impl Store {
     pub(super) fn warn_of_lifted_limit(&self, family: &Family) {
         let Some(cause) = crate::lock(&family.options).lifts_fifo_limit() else { return };
         let text = format!(
-            "the FIFO family `{}` has no size limit, because Esker cannot tell how much RocksDB keeps with {cause}; change that, or set `ttl`",
+            "the FIFO family `{}` has no size limit, because Esker cannot tell how much RocksDB keeps with {cause}; \
+             change that, set `ttl`, or apply the limit all the same with ESKER_STRICT_FIFO=1",
             family.name()
         );
         logger(&self.path, &self.options)(WARNING, &text);

@@ -39,6 +39,7 @@ fn other_options_replace_the_fifo_limit() {
         ("max_data_files_size=0", 10..=14),
         ("max_data_files_size=1GB", PAIRS..=PAIRS),
         ("enable_blob_files=true", PAIRS..=PAIRS),
+        ("enable_blob_files=true; esker_strict_fifo=true", 10..=14),
         ("enable_blob_files=true; max_data_files_size=200k", 20..=29),
         ("enable_blob_files=true; max_data_files_size=200k; blob_compression_type=kZSTD", PAIRS..=PAIRS),
     ] {
@@ -58,6 +59,15 @@ fn fifo_keeps_what_rocksdb_compresses_into_its_limit() {
         ("", 14..=20, false),
         ("block_size=64k", PAIRS..=PAIRS, false),
         ("compression_opts={max_dict_bytes=16384}", PAIRS..=PAIRS, true),
+        ("compression_opts={max_dict_bytes=16384}; esker_strict_fifo=true", 14..=20, false),
+        ("block_size=4M", PAIRS..=PAIRS, false),
+        ("compression_per_level=kNoCompression; block_size=64k", 10..=14, false),
+        ("compression_per_level=kNoCompression; block_size=64k; allow_compaction=true", PAIRS..=PAIRS, false),
+        (
+            "enable_blob_files=true; max_data_files_size=100k; blob_compression_type=kLZ4Compression",
+            14..=20,
+            false,
+        ),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path(), &format!("{FIFO}; compression=kZSTD; {text}"));
@@ -67,6 +77,16 @@ fn fifo_keeps_what_rocksdb_compresses_into_its_limit() {
             std::fs::read_to_string(dir.path().join("LOG")).unwrap().contains("has no size limit"),
             warns
         );
+    }
+}
+
+#[test]
+fn a_family_that_leaves_fifo_gets_the_usual_format_back() {
+    let dir = tempfile::tempdir().unwrap();
+    for (style, expected) in [(FIFO, ("block", 64 << 10)), ("", ("dict", 4 << 10))] {
+        drop(open(dir.path(), &format!("compression=kZSTD; block_size=64k; {style}")));
+        let options = esker::Db::open(dir.path()).unwrap().options().clone();
+        assert_eq!((options.format.at(0).as_str(), options.block_bytes), expected);
     }
 }
 
@@ -181,6 +201,28 @@ fn a_damaged_backup_does_not_count_and_a_restored_one_has_its_options() {
     assert_eq!(families[0].1.number("max_table_files_size"), Some(100 << 10));
     backups.purge(1).unwrap();
     assert_eq!(backups.list().len(), 1);
+}
+
+#[test]
+fn a_newer_damaged_backup_stops_no_purge() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("meta")).unwrap();
+    for (name, bytes) in [("meta/1", &b"1\n1\n0\n"[..]), ("meta/2", b"2\n2\n0\n"), ("meta/3", b"\xff")] {
+        std::fs::write(dir.path().join(name), bytes).unwrap();
+    }
+    let backups = Backups::open(dir.path()).unwrap();
+    backups.purge(1).unwrap();
+    assert_eq!(Vec::from_iter(backups.list().iter().map(|info| info.id)), [2]);
+}
+
+#[test]
+fn no_backup_is_made_if_its_options_cannot_be_written() {
+    let root = tempfile::tempdir().unwrap();
+    let store = open(&root.path().join("store"), FIFO);
+    let backups = Backups::open(&root.path().join("backups")).unwrap();
+    std::fs::create_dir(root.path().join("backups/esker-options-1")).unwrap();
+    assert!(backups.add(&store, false).is_err());
+    assert!(backups.list().is_empty());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Options in a file that a person has written.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-use esker_rocksdb::{Options, Result};
+use esker_rocksdb::{Access, Options, Result, Store};
 
 const FILE: &str = "[Version]
   rocksdb_version=9.10.0
@@ -42,5 +42,30 @@ fn an_error_names_its_line() {
         let text = format!("{FILE}{line}");
         assert!(load(&text, false).unwrap_err().message.contains("line 13: "), "{line}");
         assert_eq!(load(&text, true).is_ok(), is_unknown, "{line}");
+    }
+}
+
+#[test]
+fn a_delimiter_is_literal_in_a_string_and_escaped_in_a_file() {
+    let joined =
+        |options: &Options| options.merge_operator.as_ref().unwrap().merge(b"", None, &[b"a", b"b"]).unwrap();
+    for (delimiter, in_file) in [(r"\", r"\\"), (r"\n", r"\\n"), (":", r"\:"), ("#", r"\#")] {
+        let dir = tempfile::tempdir().unwrap();
+        let expected = format!("a{delimiter}b").into_bytes();
+        let text =
+            format!("create_if_missing=true; merge_operator={{id=stringappend;delimiter={delimiter}}}");
+        let options = Options::default().with_text(&text).unwrap();
+        assert_eq!(joined(&options), expected);
+
+        drop(Store::open(dir.path(), &options, &[("default", &options)], Access::Write).unwrap());
+        assert_eq!(joined(&Store::latest_options(dir.path()).unwrap().1[0].1), expected);
+
+        let path = dir.path().join("file");
+        std::fs::write(
+            &path,
+            format!("[DBOptions]\nmerge_operator={{id=stringappend;delimiter={in_file};}}"),
+        )
+        .unwrap();
+        assert_eq!(joined(&Options::load(&path, false).unwrap().0), expected);
     }
 }

@@ -114,3 +114,12 @@ fn a_manual_compaction_works_after_background_work_is_cancelled() {
     store.compact(store.default_family(), None, None).unwrap();
     assert_eq!(store.live_files(None).unwrap().len(), 1);
 }
+
+#[test]
+fn a_cache_for_both_blocks_and_rows_counts_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = options("block_cache=2M; row_cache=1M");
+    assert_eq!(open(dir.path(), &options).stats().cache_capacity, 3 << 20);
+    options.row_cache = options.block_cache.clone();
+    assert_eq!(open(dir.path(), &options).stats().cache_capacity, 2 << 20);
+}

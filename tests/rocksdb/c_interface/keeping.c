@@ -21,8 +21,10 @@ static void draw_options(char *text) {
     strcat(text, DRAW("", "compression=kNoCompression;", "compression=kSnappyCompression;", "compression=kZSTD;", "compression=kZlibCompression;",
                       "compression=kLZ4HCCompression;", "compression=kZSTD;compression_opts={max_dict_bytes=16384};"));
     strcat(text, DRAW("", "", "", "", "enable_blob_files=true;", "disable_auto_compactions=true;"));
+    strcat(text, DRAW("", "", "", "blob_compression_type=kZSTD;", "compression_per_level=kNoCompression;"));
     strcat(text, DRAW("", "ttl=1000;"));
-    strcat(text, DRAW("", "", "block_based_table_factory={filter_policy=bloomfilter:10};", "block_based_table_factory={block_size=64k};"));
+    strcat(text, DRAW("", "", "block_based_table_factory={filter_policy=bloomfilter:10};", "block_based_table_factory={block_size=64k};",
+                      "block_based_table_factory={block_size=2M};"));
 }
 
 // The values have so many different letters, and repeat with a period. So many neighbours have the same value.
@@ -58,7 +60,7 @@ static int count(rocksdb_t *db) {
 
 void count_kept_pairs(void) {
     for (char dir[] = "a"; dir[0] < 'a' + STORES; dir[0]++) {
-        char text[400];
+        char text[600];
         draw_options(text);
         rocksdb_options_t *options = rocksdb_options_create();
         MUST(rocksdb_get_options_from_string(usual_options(), text, options, &error));
