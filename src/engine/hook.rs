@@ -21,13 +21,13 @@ pub enum FilterDecision {
 pub struct CompactionInfo {
     /// Whether the program has asked for it, by [`Keyspace::compact`](crate::Keyspace::compact).
     pub is_manual: bool,
-    /// Whether it merges all tables of the keyspace.
+    /// Whether it compacts all tables of the keyspace.
     pub is_full: bool,
 }
 
 /// A hook that can drop or change values during compaction, for example to expire or redact data.
 ///
-/// A compaction calls the filter for the newest version of each key in the tables that it merges, unless a snapshot needs
+/// A compaction calls the filter for the newest version of each key in the tables that it compacts, unless a snapshot needs
 /// that version. It calls the filter at most once for an entry. A filter must depend only on its arguments and on time.
 /// Several threads may call it at once, for different keys.
 ///
@@ -270,7 +270,7 @@ pub trait CollectorFactory: Send + Sync {
     /// `collected` is what the collector stored in the table. The default returns `None`, which means that no entry ever becomes
     /// droppable.
     ///
-    /// If nobody writes to the keyspace, background work merges tables from which the fold would drop at least one entry
+    /// If nobody writes to the keyspace, background work compacts tables from which the fold would drop at least one entry
     /// in ten. It calls this method once for each table, and the returned function every few seconds.
     fn droppable(&self, collected: &[u8]) -> Option<EntryCount> {
         let _ = collected;

@@ -71,7 +71,7 @@ impl Limit {
         Limit { max_bytes, eviction, turn: Mutex::default(), ledger: Mutex::new(Ledger::new(key_owner)) }
     }
 
-    /// Configures small tables, unless `options` has a non-default compaction strategy. A merge keeps its inputs and outputs in
+    /// Configures small tables, unless `options` has a non-default compaction strategy. A compaction keeps its inputs and outputs in
     /// memory together, so large tables would double the memory use.
     pub(crate) fn fit(&self, options: KeyspaceOptions) -> KeyspaceOptions {
         if options.compaction != CompactionStrategy::default() {

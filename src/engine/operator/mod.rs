@@ -64,7 +64,7 @@ pub trait MergeOperator: Any + Send + Sync {
     fn merge(&self, key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String>;
 
     /// Returns one operand with the same effect as `operands`, which come oldest first. Flushes and compactions call this if
-    /// the value is in a table that they do not merge. The default, `None`, keeps the operands until there are enough of them to
+    /// the value is in a table that is not among their inputs. The default, `None`, keeps the operands until there are enough of them to
     /// look up the value.
     fn combine(&self, key: &[u8], operands: &[&[u8]]) -> Option<Vec<u8>> {
         let _ = (key, operands);

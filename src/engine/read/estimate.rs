@@ -54,7 +54,8 @@ impl Part<'_> {
         match self {
             Part::Memtable(mem) => {
                 // Before all writes, a cursor shows the oldest entry of each key.
-                let (mut cursor, mut last) = (mem.cursor_at(0), mem.cursor());
+                let mut cursor = mem.cursor_at(0);
+                let mut last = mem.cursor();
                 if cursor.first() && last.last() {
                     let key = key_at(share, cursor.key(), last.key(), |key| mem.entries_between(&[], key));
                     cursor.seek(&key, Trailer::FIRST);
@@ -66,7 +67,9 @@ impl Part<'_> {
                 entries.retain(|(_, trailer)| is_delete(*trailer));
             }
             Part::Table(slot) => {
-                let (table, meta, mut run) = (slot.table()?, slot.meta(), Run::default());
+                let table = slot.table()?;
+                let meta = slot.meta();
+                let mut run = Run::default();
                 let key = key_at(share, &meta.smallest, &meta.largest, |key| table.estimated_offset(key));
                 // A table knows only the offsets of its blocks, so the sample is spread over the block there.
                 let in_block = (meta.entries * BLOCK_BYTES / meta.size.max(BLOCK_BYTES)) as usize;
@@ -87,30 +90,62 @@ impl Part<'_> {
     }
 }
 
-/// Finds a key whose `rank` is about `share` of that of `last`. Bisects the 16 bytes after those that `first` and `last` have in common.
-fn key_at(share: f64, first: &[u8], last: &[u8], rank: impl Fn(&[u8]) -> u64) -> Vec<u8> {
-    let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-    let number =
-        |key: &[u8]| u128::from_be_bytes(std::array::from_fn(|i| *key.get(common + i).unwrap_or(&0)));
-    let key = |number: u128| [&first[..common], &number.to_be_bytes()].concat();
-    let total = rank(&[last, &[0]].concat());
-    let first_with = |wanted: u64| {
-        let (mut low, mut high) = (number(first), number(last));
-        while low < high {
-            let middle = low.midpoint(high);
-            if rank(&key(middle)) < wanted {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
+/// Maps the keys of a range to numbers in the same order, so that a binary search can compute a key between two others.
+///
+/// A key's number is its first 16 bytes after the common prefix, padded with zeros.
+struct KeyScale<'a> {
+    prefix: &'a [u8],
+}
+
+impl<'a> KeyScale<'a> {
+    fn between(first: &'a [u8], last: &[u8]) -> KeyScale<'a> {
+        let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+        KeyScale { prefix: &first[..common] }
+    }
+
+    fn number(&self, key: &[u8]) -> u128 {
+        let suffix = &key[self.prefix.len()..];
+        u128::from_be_bytes(std::array::from_fn(|i| suffix.get(i).copied().unwrap_or(0)))
+    }
+
+    fn key(&self, number: u128) -> Vec<u8> {
+        [self.prefix, &number.to_be_bytes()].concat()
+    }
+}
+
+/// The first number from `low` on that `is_reached`, or `high` if no smaller one is.
+fn bisect(mut low: u128, mut high: u128, is_reached: impl Fn(u128) -> bool) -> u128 {
+    while low < high {
+        let middle = low.midpoint(high);
+        if is_reached(middle) {
+            high = middle;
+        } else {
+            low = middle + 1;
         }
-        low
-    };
-    // All keys of a block have one rank. Go back to the beginning of the block in which the share ends.
-    let beyond = first_with((total as f64 * share) as u64 + 1);
-    let found = first_with(rank(&key(beyond.saturating_sub(1))));
-    // The zeros that fill up a short key would put the result after it.
-    if found == number(first) { first.to_vec() } else { key(found).min(last.to_vec()) }
+    }
+    low
+}
+
+/// Finds a key from `first` to `last` that has about `share` of the data before it. The key need not exist.
+///
+/// `rank` estimates the entries or bytes before a key. Memtables and tables cannot seek to a rank, so this searches for it.
+fn key_at(share: f64, first: &[u8], last: &[u8], rank: impl Fn(&[u8]) -> u64) -> Vec<u8> {
+    let scale = KeyScale::between(first, last);
+    let low = scale.number(first);
+    let high = scale.number(last);
+    let first_with_rank = |wanted: u64| bisect(low, high, |number| rank(&scale.key(number)) >= wanted);
+
+    let after_last = [last, &[0]].concat();
+    let target = (rank(&after_last) as f64 * share) as u64;
+
+    // All keys of a block have one rank. With blocks at 0, 4096 and 8192 and a target of 5000, the first search finds
+    // the block at 8192. The key just before it has the rank 4096, and the second search finds where that block starts.
+    let next_block = first_with_rank(target + 1);
+    let block_rank = rank(&scale.key(next_block.saturating_sub(1)));
+    let block_start = first_with_rank(block_rank);
+
+    // The zeros that pad a short key would put the result after it.
+    if block_start == low { first.to_vec() } else { scale.key(block_start).min(last.to_vec()) }
 }
 
 impl ReadState {
@@ -129,17 +164,22 @@ impl ReadState {
 
     /// Estimates how many of the `deletes` in `parts` end a key. Each part gets places in proportion to its deletes.
     fn ended_keys(&self, parts: &[Part<'_>], deletes: u64) -> Result<u64> {
-        let (mut passed, mut ended, mut judged) = (0, 0.0, 0);
+        // The deletes of the parts so far.
+        let mut passed = 0;
+        // The deletes of the parts that gave a sample, and how many of them are estimated to end a key.
+        let mut judged = 0;
+        let mut ended = 0.0;
         for part in parts {
             let before = passed;
             passed = deletes.min(passed + part.deletes());
             let places = passed * PLACES / deletes - before * PLACES / deletes;
-            let (mut sampled, mut hits) = (0u32, 0u32);
+            let mut sampled = 0u32;
+            let mut hits = 0u32;
             for place in 0..places {
                 for (key, trailer) in &part.deletes_at(place, places)? {
                     sampled += 1;
-                    hits +=
-                        u32::from(self.is_written(&LookupKey::new(key, trailer.seqno().saturating_sub(1)))?);
+                    let before_delete = LookupKey::new(key, trailer.seqno().saturating_sub(1));
+                    hits += u32::from(self.is_written(&before_delete)?);
                 }
             }
             if sampled > 0 {

@@ -3,7 +3,7 @@
 //! It uses a loser tree over the [heads](KeyHead) of keys. Each inner node stores the source that
 //! lost there, so a step compares along one path only. Most comparisons need only the heads, which are machine words. One source
 //! needs no comparison, and two sources need one. Usually one run has most of the entries. While it leads, it is compared only with
-//! the nearest other source, the *rival*, and the tree stays as it is.
+//! the nearest other source, the *runner-up*, and the tree stays as it is.
 //!
 //! ```text
 //!              top: 2                      Going forwards, each source stands on its first entry at or after the top entry.
@@ -50,8 +50,8 @@ pub(crate) struct MergeCursor {
     /// `losers[n]` belongs to the inner node `n`, from 1 on. The leaf of source `i` is node `len + i`.
     losers: Vec<usize>,
     top: usize,
-    /// With more than two sources: the rival, if `top` has led for two entries in a row.
-    rival: Option<usize>,
+    /// With more than two sources: the runner-up, if `top` has led for two entries in a row.
+    runner_up: Option<usize>,
     forward: bool,
     placed: bool,
     error: Option<Error>,
@@ -66,7 +66,7 @@ impl MergeCursor {
             heads: vec![SourceHead::NONE; n],
             losers: vec![0; n],
             top: 0,
-            rival: None,
+            runner_up: None,
             forward: true,
             placed: false,
             error: None,
@@ -227,13 +227,13 @@ impl MergeCursor {
         }
     }
 
-    /// The source of the current entry if it is a sorted run among others, and the key of its rival. Before that key, the run can step
+    /// The source of the current entry if it is a sorted run among others, and the key of its runner-up. Before that key, the run can step
     /// as if it were alone. `None` if it is unlikely to.
     #[inline]
     fn leading_run(&mut self) -> Option<(&mut LevelCursor, Option<&[u8]>)> {
-        let rival = if self.sources.len() == 2 { 1 - self.top } else { self.rival? };
-        match self.sources.get_disjoint_mut([self.top, rival]) {
-            Ok([Source::Level(run), other]) => Some((run, self.heads[rival].live.then(|| other.key()))),
+        let runner_up = if self.sources.len() == 2 { 1 - self.top } else { self.runner_up? };
+        match self.sources.get_disjoint_mut([self.top, runner_up]) {
+            Ok([Source::Level(run), other]) => Some((run, self.heads[runner_up].live.then(|| other.key()))),
             _ => None,
         }
     }
@@ -248,8 +248,8 @@ impl MergeCursor {
     }
 
     /// The same for a run among other sources. Returns whether it has moved. It is a method of its own, so that the loop of a scan of one run stays short.
-    pub(crate) fn next_before_rival(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
-        self.leading_run().is_some_and(|(run, rival)| run.next_value(snapshot, [rival, upper]))
+    pub(crate) fn next_before_runner_up(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
+        self.leading_run().is_some_and(|(run, runner_up)| run.next_value(snapshot, [runner_up, upper]))
     }
 
     /// Tries the fast path [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise returns `false` without
@@ -263,10 +263,10 @@ impl MergeCursor {
     }
 
     /// The same for a run among other sources.
-    pub(crate) fn prev_after_rival(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
-        self.leading_run().is_some_and(|(run, rival)| {
+    pub(crate) fn prev_after_runner_up(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
+        self.leading_run().is_some_and(|(run, runner_up)| {
             run.prev_value(snapshot, |key| {
-                rival.is_none_or(|rival| compare_bytes(key, rival).is_gt())
+                runner_up.is_none_or(|runner_up| compare_bytes(key, runner_up).is_gt())
                     && lower.is_none_or(|lower| compare_bytes(key, lower).is_ge())
             })
         })
@@ -336,7 +336,7 @@ impl MergeCursor {
     /// Moves every source with `how` and rebuilds the tree.
     fn place(&mut self, forward: bool, mut how: impl FnMut(&mut Source) -> Result<()>) -> Result<()> {
         self.error = None;
-        (self.placed, self.rival) = (true, None);
+        (self.placed, self.runner_up) = (true, None);
         self.forward = forward;
         for i in 0..self.sources.len() {
             if let Err(error) = how(&mut self.sources[i]) {
@@ -440,12 +440,12 @@ impl MergeCursor {
                 select_unpredictable(self.before(other, winner), (other, winner), (winner, other));
             node /= 2;
         }
-        self.rival = (self.top == winner).then(|| self.rival.unwrap_or_else(|| self.find_rival()));
+        self.runner_up = (self.top == winner).then(|| self.runner_up.unwrap_or_else(|| self.find_runner_up()));
         self.top = winner;
     }
 
     /// The best of the sources that have lost to `top`.
-    fn find_rival(&self) -> usize {
+    fn find_runner_up(&self) -> usize {
         let path = std::iter::successors(Some((self.sources.len() + self.top) / 2), |&node| {
             (node > 1).then_some(node / 2)
         });

@@ -2,7 +2,7 @@
 //!
 //! A snapshot reads its sequence number and the clock, and enters the list, in one step under the lock of its thread's stripe.
 //! Compaction reads the list under all those locks. A snapshot that is not in the list yet is therefore newer and sees
-//! everything that the compaction is about to merge.
+//! everything that the compaction is about to rewrite.
 //!
 //! A single read takes no snapshot. It pins its [`super::ReadState`] first and then reads the visible sequence number. This order
 //! is safe: any entry that compaction dropped from that state is hidden by a newer entry that the read can see.

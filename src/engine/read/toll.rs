@@ -16,7 +16,7 @@ const BYTES_FOR_A_SEEK: u64 = 1 << 10;
 /// A seek costs as much as merging this many entries into a scan.
 const ENTRIES_FOR_A_SEEK: u64 = 16;
 
-/// What a seek pays if the tables are on the device. It has no discount, because a merge spares the device too.
+/// What a seek pays if the tables are on the device. It has no discount, because a compaction spares the device too.
 const BYTES_ON_DEVICE: u64 = 8 << 10;
 
 /// Writes soon put new runs on top, and need the disk themselves. So each write for a seek adds

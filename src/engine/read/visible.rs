@@ -42,7 +42,7 @@ use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use std::sync::Arc;
 
 /// After this many steps over versions of one key, a seek is cheaper.
-const PATIENCE: usize = 8;
+const STEPS_BEFORE_SEEK: usize = 8;
 
 /// The position of the cursor.
 #[derive(Debug)]
@@ -91,6 +91,45 @@ enum EntryStatus {
     Deleted,
     /// Covered by a range tombstone. The merge has already moved on.
     Covered,
+}
+
+/// The direction of a move.
+#[derive(Clone, Copy)]
+enum Direction {
+    Backward,
+    Forward,
+}
+
+impl Direction {
+    #[inline(always)]
+    fn is_forward(self) -> bool {
+        matches!(self, Direction::Forward)
+    }
+}
+
+/// The keys at which a move may stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Accept {
+    AnyKey,
+    /// Any but the saved key. The cursor is leaving that key, and may still meet more of its versions.
+    OtherKey,
+}
+
+/// How a move over covered entries treats gaps. A gap is a key range that is known to hold only deleted entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Gaps {
+    /// The move neither skips nor records a gap. The key that is being read may be live, and no gap may include it.
+    Ignore,
+    /// The move skips a known gap, and counts the entries towards a new one.
+    Use,
+}
+
+/// When a move searches the known gaps for the current key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum GapSearch {
+    /// Only at some entries of a series of deletes, because a step is cheap.
+    Sometimes,
+    Always,
 }
 
 impl VisibleCursor {
@@ -214,7 +253,7 @@ impl VisibleCursor {
             return self.seek_forward(None);
         }
         self.merge.first().map_err(|e| self.fail(e))?;
-        self.find_forward(false)
+        self.find_forward(Accept::AnyKey)
     }
 
     /// Moves to the first key at or after `key`, which is within the bounds. `None` means the lower bound.
@@ -229,7 +268,7 @@ impl VisibleCursor {
         if !is_in_gap && self.merge.valid() && is_delete(self.merge.trailer()) {
             self.skipped.begin_at(key);
         }
-        self.find_forward(false)
+        self.find_forward(Accept::AnyKey)
     }
 
     pub(crate) fn seek_last(&mut self) -> Result<bool> {
@@ -244,7 +283,7 @@ impl VisibleCursor {
             None => self.merge.last(),
         };
         placed.map_err(|e| self.fail(e))?;
-        self.find_backward(false)
+        self.find_backward(Accept::AnyKey)
     }
 
     /// Moves to the first key at or after `key`.
@@ -270,7 +309,7 @@ impl VisibleCursor {
         }
         let placed = self.merge.begin_at((key, Trailer::LAST), false, self.skipped.state(), &self.bounds);
         placed.map_err(|e| self.fail(e))?;
-        self.find_backward(false)
+        self.find_backward(Accept::AnyKey)
     }
 
     #[inline(always)]
@@ -279,7 +318,7 @@ impl VisibleCursor {
             && self.is_plain
             && let Some(is_coded) = self.merge.next_in_run(self.point.seqno, self.bounds.upper())
         {
-            return if is_coded { self.arrive_coded() } else { Ok(true) };
+            return if is_coded { self.stop_at_coded() } else { Ok(true) };
         }
         self.next_in_merge()
     }
@@ -288,9 +327,9 @@ impl VisibleCursor {
         self.origin.check().map_err(|e| self.fail(e))?;
         match &self.position {
             Position::Forward
-                if self.is_plain && self.merge.next_before_rival(self.point.seqno, self.bounds.upper()) =>
+                if self.is_plain && self.merge.next_before_runner_up(self.point.seqno, self.bounds.upper()) =>
             {
-                return self.arrive();
+                return self.stop_here();
             }
             Position::Forward | Position::Resolved => return self.next_forward(),
             Position::Backward => put(&mut self.key, self.merge.key()),
@@ -299,8 +338,8 @@ impl VisibleCursor {
             Position::AfterLast => return Ok(false),
             Position::Failed(error) => return Err(error.clone()),
         }
-        self.turn(true)?;
-        self.find_forward(true)
+        self.change_direction(Direction::Forward)?;
+        self.find_forward(Accept::OtherKey)
     }
 
     /// Moves from the merge's current entry to the next key. Usually the source still has the old key in
@@ -308,36 +347,36 @@ impl VisibleCursor {
     #[inline]
     fn next_forward(&mut self) -> Result<bool> {
         if let Some(head) = self.merge.whole_head() {
-            return self.pass_key(head);
+            return self.next_by_head(head);
         }
         let rank = self.merge.rank();
         let is_at_hand = self.merge.will_have_key();
         if !is_at_hand {
             put(&mut self.key, self.merge.key());
         }
-        self.step(true)?;
+        self.step(Direction::Forward)?;
         if !is_at_hand || !self.merge.valid() {
-            return self.find_forward(true);
+            return self.find_forward(Accept::OtherKey);
         }
         let key = self.merge.key();
         if self.merge.key_before(rank).is_some_and(|before| !is_same_key(before, key)) {
-            return self.find_forward(false);
+            return self.find_forward(Accept::AnyKey);
         }
         put(&mut self.key, key);
-        self.find_forward(true)
+        self.find_forward(Accept::OtherKey)
     }
 
-    /// The same among several sources, for a key that its head tells from all others.
+    /// The same among several sources, if the key fits into its head. Then it is enough to compare heads.
     #[inline]
-    fn pass_key(&mut self, head: KeyHead) -> Result<bool> {
-        for _ in 0..PATIENCE {
-            self.step(true)?;
+    fn next_by_head(&mut self, head: KeyHead) -> Result<bool> {
+        for _ in 0..STEPS_BEFORE_SEEK {
+            self.step(Direction::Forward)?;
             if !self.merge.is_at(head) {
-                return self.find_forward(false);
+                return self.find_forward(Accept::AnyKey);
             }
         }
         put(&mut self.key, self.merge.key());
-        self.find_forward(true)
+        self.find_forward(Accept::OtherKey)
     }
 
     #[inline]
@@ -346,7 +385,7 @@ impl VisibleCursor {
             && self.is_plain
             && self.merge.prev_in_run(self.point.seqno, self.bounds.lower())
         {
-            return self.arrive();
+            return self.stop_here();
         }
         self.prev_in_merge()
     }
@@ -356,38 +395,38 @@ impl VisibleCursor {
         match &self.position {
             Position::Forward | Position::Resolved => {
                 put(&mut self.key, self.merge.key());
-                self.turn(false)?;
+                self.change_direction(Direction::Backward)?;
             }
             Position::Backward
-                if self.is_plain && self.merge.prev_after_rival(self.point.seqno, self.bounds.lower()) =>
+                if self.is_plain && self.merge.prev_after_runner_up(self.point.seqno, self.bounds.lower()) =>
             {
-                return self.arrive();
+                return self.stop_here();
             }
             Position::Backward => {
-                self.step(false)?;
-                return self.find_backward(false);
+                self.step(Direction::Backward)?;
+                return self.find_backward(Accept::AnyKey);
             }
             Position::Copied => {}
             Position::Unplaced | Position::AfterLast => return self.seek_last(),
             Position::BeforeFirst => return Ok(false),
             Position::Failed(error) => return Err(error.clone()),
         }
-        self.find_backward(true)
+        self.find_backward(Accept::OtherKey)
     }
 
-    /// Ends a move at the merge's entry.
+    /// Ends a move at the merge's entry, and decodes its value if the caller reads values.
     #[inline(always)]
-    fn arrive(&mut self) -> Result<bool> {
+    fn stop_here(&mut self) -> Result<bool> {
         if self.has_values {
             self.decode()?;
         }
         Ok(true)
     }
 
-    /// Not inlined, so that the loop of a scan stays short.
+    /// The same for a value that is known to be coded. Not inlined, so that the loop of a scan stays short.
     #[inline(never)]
-    fn arrive_coded(&mut self) -> Result<bool> {
-        self.arrive()
+    fn stop_at_coded(&mut self) -> Result<bool> {
+        self.stop_here()
     }
 
     #[inline(always)]
@@ -427,18 +466,18 @@ impl VisibleCursor {
     }
 
     #[inline]
-    fn step(&mut self, forward: bool) -> Result<()> {
-        let stepped = if forward { self.merge.next() } else { self.merge.prev() };
+    fn step(&mut self, direction: Direction) -> Result<()> {
+        let stepped = if direction.is_forward() { self.merge.next() } else { self.merge.prev() };
         stepped.map_err(|e| self.fail(e))
     }
 
     /// Changes direction at `self.key`. If there are range tombstones, some sources may stand far beyond that
     /// key, so every source seeks it again.
-    fn turn(&mut self, forward: bool) -> Result<()> {
+    fn change_direction(&mut self, direction: Direction) -> Result<()> {
         if self.tombstones.is_empty() {
-            return self.step(forward);
+            return self.step(direction);
         }
-        let turned = if forward {
+        let turned = if direction.is_forward() {
             self.merge.seek(&self.key, Trailer::LAST)
         } else {
             self.merge.seek_before(&self.key, Trailer::FIRST)
@@ -447,15 +486,16 @@ impl VisibleCursor {
     }
 
     /// Moves from a deleted entry to the next one that is not known to be deleted.
-    fn pass(&mut self, forward: bool) -> Result<()> {
-        if self.leave_gap(forward, false).map_err(|e| self.fail(e))? { Ok(()) } else { self.step(forward) }
+    fn skip_deleted(&mut self, direction: Direction) -> Result<()> {
+        if self.leave_gap(direction, GapSearch::Sometimes).map_err(|e| self.fail(e))? { Ok(()) } else { self.step(direction) }
     }
 
     /// Notes the merge's entry as deleted. If it lies in a known gap, moves past the gap and returns `true`.
-    fn leave_gap(&mut self, forward: bool, must_look: bool) -> Result<bool> {
-        let Some(to) = self.skipped.step(self.merge.key(), forward, must_look) else { return Ok(false) };
-        let to = self.bounds.clamp(to, forward);
-        if forward {
+    fn leave_gap(&mut self, direction: Direction, search: GapSearch) -> Result<bool> {
+        let must_look = search == GapSearch::Always;
+        let Some(to) = self.skipped.step(self.merge.key(), direction.is_forward(), must_look) else { return Ok(false) };
+        let to = self.bounds.clamp(to, direction.is_forward());
+        if direction.is_forward() {
             self.merge.seek(to, Trailer::FIRST)
         } else {
             self.merge.seek_before(to, Trailer::FIRST)
@@ -463,34 +503,37 @@ impl VisibleCursor {
         Ok(true)
     }
 
-    /// Moves the source of the merge's entry past the range tombstones that cover it. With `may_pass`, they count as a series of
+    /// Moves the source of the merge's entry past the range tombstones that cover it. With [`Gaps::Use`], they count as a series of
     /// deletes, because many adjacent ones take as long to walk.
-    fn jump(&mut self, forward: bool, may_pass: bool) -> Result<()> {
-        if may_pass && self.leave_gap(forward, true)? {
+    fn skip_covered(&mut self, direction: Direction, gaps: Gaps) -> Result<()> {
+        if gaps == Gaps::Use && self.leave_gap(direction, GapSearch::Always)? {
             return Ok(());
         }
-        let (to, pieces) = self.tombstones.reach(self.merge.key(), forward)?;
+        let (to, pieces) = self.tombstones.reach(self.merge.key(), direction.is_forward())?;
         (0..pieces).for_each(|_| crate::metrics::step());
-        let to = self.bounds.clamp(to, forward);
-        if may_pass {
+        let to = self.bounds.clamp(to, direction.is_forward());
+        if gaps == Gaps::Use {
             self.skipped.jumped(to, pieces);
         }
-        if forward {
+        if direction.is_forward() {
             self.merge.skip_to(to, Trailer::FIRST)
         } else {
             self.merge.skip_before(to, Trailer::FIRST)
         }
     }
 
-    /// Moves from the merge's entry to the first key that the snapshot sees. With `skip`, versions of
-    /// `self.key` are skipped.
-    fn find_forward(&mut self, mut skip: bool) -> Result<bool> {
-        let (mut hidden, mut older) = (0, 0);
+    /// Moves from the merge's entry to the first key that the snapshot sees.
+    fn find_forward(&mut self, accept: Accept) -> Result<bool> {
+        let mut skip = accept == Accept::OtherKey;
+        // Steps over entries that are newer than the snapshot.
+        let mut hidden = 0;
+        // Steps over older versions of `self.key`.
+        let mut older = 0;
         while self.merge.valid() && !self.is_above() {
             if self.merge.trailer().seqno() > self.point.seqno {
                 hidden += 1;
-                if hidden < PATIENCE {
-                    self.step(true)?;
+                if hidden < STEPS_BEFORE_SEEK {
+                    self.step(Direction::Forward)?;
                 } else {
                     hidden = 0;
                     self.skip_versions(Trailer::lookup(self.point.seqno))?;
@@ -499,29 +542,31 @@ impl VisibleCursor {
             }
             if skip && is_same_key(self.merge.key(), &self.key) {
                 older += 1;
-                if older < PATIENCE {
-                    self.step(true)?;
+                if older < STEPS_BEFORE_SEEK {
+                    self.step(Direction::Forward)?;
                 } else {
                     older = 0;
                     self.skip_versions(Trailer::LAST)?;
                 }
                 continue;
             }
-            match self.look(true, true)? {
+            match self.classify(Direction::Forward, Gaps::Use)? {
                 EntryStatus::Value => {
                     self.skipped.end(|| Some(self.merge.key()), true);
                     self.position = Position::Forward;
-                    return self.arrive();
+                    return self.stop_here();
                 }
                 EntryStatus::Unresolved if self.stop_unresolved()? => return Ok(true),
                 EntryStatus::Unresolved => {
-                    (skip, older) = (true, 0);
-                    self.step(true)?;
+                    skip = true;
+                    older = 0;
+                    self.step(Direction::Forward)?;
                 }
                 EntryStatus::Deleted => {
                     put(&mut self.key, self.merge.key());
-                    (skip, older) = (true, 0);
-                    self.pass(true)?;
+                    skip = true;
+                    older = 0;
+                    self.skip_deleted(Direction::Forward)?;
                 }
                 EntryStatus::Covered => {}
             }
@@ -557,8 +602,9 @@ impl VisibleCursor {
     }
 
     /// Moves backwards from the merge's entry to the nearest key that the snapshot sees. Saves the key and value unless the merge
-    /// can stay on the entry. With `skip`, versions of `self.key` are skipped.
-    fn find_backward(&mut self, mut skip: bool) -> Result<bool> {
+    /// can stay on the entry.
+    fn find_backward(&mut self, accept: Accept) -> Result<bool> {
+        let mut skip = accept == Accept::OtherKey;
         // How many versions of `self.key` were seen. 0 if no key is being read.
         let mut versions = 0;
         // Whether the newest version seen so far is a value. If so, that value has been saved.
@@ -567,8 +613,8 @@ impl VisibleCursor {
         while self.merge.valid() && !self.is_below() {
             if self.merge.trailer().seqno() > self.point.seqno {
                 hidden += 1;
-                if hidden < PATIENCE {
-                    self.step(false)?;
+                if hidden < STEPS_BEFORE_SEEK {
+                    self.step(Direction::Backward)?;
                 } else {
                     // Going backwards, older versions come first. So this source's other entries of the key are invisible too.
                     hidden = 0;
@@ -579,38 +625,40 @@ impl VisibleCursor {
             }
             // Covered entries can be ignored: older versions of the key are covered too. A series of deleted
             // entries ends at a live key, even if covered entries follow.
-            let seen = self.look(false, !live)?;
-            if matches!(seen, EntryStatus::Covered) {
+            let gaps = if live { Gaps::Ignore } else { Gaps::Use };
+            let status = self.classify(Direction::Backward, gaps)?;
+            if matches!(status, EntryStatus::Covered) {
                 continue;
             }
             let same = (versions > 0 || skip) && is_same_key(self.merge.key(), &self.key);
             if same && skip {
-                self.step(false)?;
+                self.step(Direction::Backward)?;
                 continue;
             }
             if !same && live {
                 break;
             }
-            if matches!(seen, EntryStatus::Value) && self.merge.is_first_of_key() {
+            if matches!(status, EntryStatus::Value) && self.merge.is_first_of_key() {
                 self.skipped.end(|| Some(self.merge.key()), false);
                 self.position = Position::Backward;
-                return self.arrive();
+                return self.stop_here();
             }
             if !same {
                 put(&mut self.key, self.merge.key());
-                (skip, versions) = (false, 0);
+                skip = false;
+                versions = 0;
             }
             versions += 1;
-            if versions == PATIENCE {
+            if versions == STEPS_BEFORE_SEEK {
                 live = self.newest_of_key()?;
                 continue;
             }
-            live = matches!(seen, EntryStatus::Value | EntryStatus::Unresolved);
+            live = matches!(status, EntryStatus::Value | EntryStatus::Unresolved);
             if live {
                 self.save()?;
-                self.step(false)?;
+                self.step(Direction::Backward)?;
             } else {
-                self.pass(false)?;
+                self.skip_deleted(Direction::Backward)?;
             }
         }
         if !live {
@@ -627,12 +675,12 @@ impl VisibleCursor {
         let at = Trailer::lookup(self.point.seqno);
         self.merge.seek(&self.key, at).map_err(|e| self.fail(e))?;
         while self.merge.valid() && self.merge.trailer().seqno() > self.point.seqno {
-            self.step(true)?;
+            self.step(Direction::Forward)?;
         }
         let mut live = false;
         if self.merge.valid()
             && self.merge.key() == self.key
-            && matches!(self.look(true, false)?, EntryStatus::Value | EntryStatus::Unresolved)
+            && matches!(self.classify(Direction::Forward, Gaps::Ignore)?, EntryStatus::Value | EntryStatus::Unresolved)
         {
             self.save()?;
             live = true;
@@ -643,9 +691,9 @@ impl VisibleCursor {
     }
 
     /// Classifies the merge's current entry, which the snapshot sees. If the entry is covered, the merge moves on in the
-    /// given direction. With `may_pass` it may jump over a gap, a key range that is known to hold only deleted entries.
+    /// given direction.
     #[inline]
-    fn look(&mut self, forward: bool, may_pass: bool) -> Result<EntryStatus> {
+    fn classify(&mut self, direction: Direction, gaps: Gaps) -> Result<EntryStatus> {
         let trailer = self.merge.trailer();
         let cover = if self.tombstones.is_empty() {
             None
@@ -659,23 +707,23 @@ impl VisibleCursor {
             // A tombstone in a newer source covers everything that an older source holds in its range. A
             // tombstone in the same source does so only if that memtable or table holds nothing newer.
             if cover.rank < self.merge.rank() || cover.seqno >= self.merge.max_seqno() {
-                self.jump(forward, may_pass).map_err(|e| self.fail(e))?;
-            } else if may_pass {
-                self.pass(forward)?;
+                self.skip_covered(direction, gaps).map_err(|e| self.fail(e))?;
+            } else if gaps == Gaps::Use {
+                self.skip_deleted(direction)?;
             } else {
-                self.step(forward)?;
+                self.step(direction)?;
             }
             return Ok(EntryStatus::Covered);
         }
         if is_lasting(trailer) && trailer.seqno() > self.point.horizon {
             return Ok(EntryStatus::Value);
         }
-        if is_delete(trailer) { Ok(EntryStatus::Deleted) } else { self.look_closer(trailer) }
+        if is_delete(trailer) { Ok(EntryStatus::Deleted) } else { self.classify_slow(trailer) }
     }
 
     /// Classifies an entry that is neither a lasting put nor a delete.
     #[inline(never)]
-    fn look_closer(&mut self, trailer: Trailer) -> Result<EntryStatus> {
+    fn classify_slow(&mut self, trailer: Trailer) -> Result<EntryStatus> {
         if trailer.seqno() > self.point.horizon {
             self.decode()?;
             match Entry::decode(trailer, self.merge.value()) {

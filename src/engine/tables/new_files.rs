@@ -190,7 +190,7 @@ impl<'a> NewFiles<'a> {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Takes over the files of another part of the same job.
+    /// Takes over the files of another subcompaction of the same job.
     pub(crate) fn append(&mut self, mut other: NewFiles<'_>) {
         self.done.append(&mut other.done);
         self.written.append(&mut other.written);

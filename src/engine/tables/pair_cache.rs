@@ -5,7 +5,7 @@
 //! An entry is the answer of one table for one key at one snapshot. Tables never change, so nothing is ever invalidated. The answer
 //! is the raw entry: the get applies range tombstones, expiry, operands and pointers to it as if it had read the table. "No entry" is an
 //! answer too, so a false positive of a filter does not reach the device each time. Nobody asks for the answers of a table that was
-//! merged away, so they are evicted first.
+//! compacted away, so they are evicted first.
 
 use super::admission::AdmissionFilter;
 use super::sharded::{Mix, sharded};

@@ -120,8 +120,9 @@ impl Committer {
         self.store.health.check_writable()?;
         self.backpressure.wait(keyspace, ops, options.no_stall, step)?;
         Committer::check_size(ops, self.limits.batch_bytes)?;
-        let is_final = !options.unlogged && !matches!(ops, Ops::Encoded { has_open_end: true, .. });
-        let packed = is_final.then(|| self.log.packing.pack(ops)).flatten();
+        // A range delete with an open end gets its end under the commit lock, so its bytes are not known yet.
+        let may_pack = !options.unlogged && !matches!(ops, Ops::Encoded { has_open_end: true, .. });
+        let packed = if may_pack { self.log.packing.pack(ops) } else { None };
         let mut demand = Demand::of(ops);
         let state = self.lock_for(reads, options.no_stall)?;
         let (closed, closed_ops);
@@ -180,7 +181,8 @@ impl Committer {
                 state = self.wait_unpaused(state, no_stall)?;
             }
         }
-        self.store.health.check_writable().map(|()| state)
+        self.store.health.check_writable()?;
+        Ok(state)
     }
 
     /// Reserves memory in the memtables, assigns sequence numbers, and appends the record to the log.
@@ -208,12 +210,19 @@ impl Committer {
         let first_seqno = state.next_seqno;
         let last_seqno = first_seqno + u64::from(ops.count()).saturating_sub(1);
         state.next_seqno = last_seqno + 1;
-        state.recent.take_if(|recent| !recent.add(ops));
+        // Transactions check their reads against the recent writes. The list is dropped when none uses it.
+        if let Some(recent) = &mut state.recent {
+            let is_in_use = recent.add(ops);
+            if !is_in_use {
+                state.recent = None;
+            }
+        }
         if !state.searches.is_empty() {
             state.searches.note_write(ops, last_seqno);
         }
-        let (mut watches, mut place) = (Vec::new(), None);
-        let millis = dated.then(|| self.date(&state, ops, first_seqno));
+        let mut watches = Vec::new();
+        let mut place = None;
+        let millis = if dated { Some(self.date(&state, ops, first_seqno)) } else { None };
         let (lsn, is_nearly_full) = if logged {
             let len =
                 packed.map_or(ops.byte_len(), PackedOps::len) + usize::from(dated) * MAX_TIME_HEADER_LEN;
@@ -266,12 +275,17 @@ impl Committer {
     /// Tells the keyspaces with a time to live when these operations are written. Returns that time.
     #[inline(never)]
     fn date(&self, state: &CommitState, ops: &Ops<'_>, first_seqno: SeqNo) -> u64 {
-        let (mut millis, mut previous) = (0, None);
-        for op in ops.iter().filter(|op| previous.replace(op.keyspace) != Some(op.keyspace)) {
+        let mut millis = 0;
+        let mut previous = None;
+        for op in ops.iter() {
+            if previous == Some(op.keyspace) {
+                continue;
+            }
+            previous = Some(op.keyspace);
             let ttl_buckets = state.active.get(&op.keyspace).map(|active| &active.keyspace.ttl_buckets);
             if let Some(ttl_buckets) = ttl_buckets.filter(|ttl_buckets| ttl_buckets.has_ttl()) {
-                millis =
-                    millis.max(ttl_buckets.note_write(first_seqno, true, || self.store.env.now_millis()));
+                let written_at = ttl_buckets.note_write(first_seqno, true, || self.store.env.now_millis());
+                millis = millis.max(written_at);
             }
         }
         millis
@@ -323,7 +337,8 @@ impl Committer {
         let mem = keyspace.memtable();
         let bytes = mem.bytes_used();
         let mut state = lock(&self.state);
-        let (id, bytes_of_others) = (keyspace.id, state.active_bytes);
+        let id = keyspace.id;
+        let bytes_of_others = state.active_bytes;
         state.active_bytes += bytes;
         let active =
             ActiveMemtable { keyspace, mem, first_segment, last_unlogged: None, bytes, bytes_of_others };

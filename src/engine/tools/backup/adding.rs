@@ -222,7 +222,7 @@ impl NewGeneration {
         let (storage, mut presence) = (&self.backups.storage, std_lock(&self.presence));
         let notice = presence.renew_for(catalog, storage)?;
         self.put_catalog(catalog, notice)?;
-        // A removal that ends the notice after this look sees the catalog.
+        // A removal that ends the notice after this check sees the catalog.
         if notice.stands()? {
             return Ok(());
         }

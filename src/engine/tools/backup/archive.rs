@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 
-/// The folder with a folder for each archive.
+/// The folder with a folder for each log archive. Its name is a part of the format.
 pub(super) const ARCHIVES: &str = "trails";
 
 const ADVICE: &str = "restore a moment before it, or a generation alone";

@@ -126,7 +126,7 @@ pub(super) fn list(storage: &Storage) -> Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// Whether the catalog of `generation` still exists. Another backup may have taken its number since, but not its `trail`. Reads only the
+/// Whether the catalog of `generation` still exists. Another backup may have taken its number since, but not its log archive. Reads only the
 /// first lines, because a large store has megabytes of them.
 pub(super) fn is_in_archive(storage: &Storage, generation: &Generation, archive: u128) -> Result<bool> {
     let len = generation.store.as_os_str().len() + HEAD_WITHOUT_PATH;

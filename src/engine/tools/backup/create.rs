@@ -285,7 +285,7 @@ impl Run<'_> {
     /// more of the disk than is left. Its next attempt reuses what has arrived.
     fn check_room(&self, state: &StoreState) -> Result<()> {
         let store = &self.core.store;
-        // A look goes through all tables under a lock that flushes need. So there is at most one in a second.
+        // A check goes through all tables under a lock that flushes need. So there is at most one in a second.
         let second = self.env.monotonic().as_secs();
         if self.continued.is_none() || self.room_checked_in.swap(second, SeqCst) == second {
             return Ok(());

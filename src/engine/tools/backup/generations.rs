@@ -53,12 +53,12 @@ pub struct Backups {
 
 /// Whether a place has backups, though it lacks the mark. A rule that expires old objects takes that first.
 fn has_backups(storage: &Storage) -> Result<bool> {
-    let look = || {
+    let search = || {
         let is_catalog = |&number: &u64| matches!(Catalog::read(storage, number), Ok(Some(_)));
         Ok(catalog::list(storage)?.iter().rev().any(is_catalog) || !archive::list(storage)?.is_empty())
     };
     // A stranger's directory may have files of these names.
-    if storage.bucket().is_some() { look() } else { look().or(Ok(false)) }
+    if storage.bucket().is_some() { search() } else { search().or(Ok(false)) }
 }
 
 impl Backups {

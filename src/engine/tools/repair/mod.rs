@@ -6,7 +6,7 @@
 //!    tables are rewritten in their old place, from their intact entries and from the log.
 //! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and sequence numbers determine the order of the
 //!    tables. Where tables overlap, the newer one goes above the older one. If overlapping tables have interleaved sequence
-//!    numbers, no order is correct, so all tables of the keyspace are merged into one run. They are also merged if a table is
+//!    numbers, no order is correct, so all tables of the keyspace are rewritten as one run. They are also rewritten if a table is
 //!    damaged, if the log has entries that the tables have lost, or if the keyspace has a merge operator.
 //!
 //! Nothing is deleted. Replaced files are hard-linked into the directory `lost` before the new MANIFEST takes effect. An

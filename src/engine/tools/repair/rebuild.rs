@@ -356,7 +356,7 @@ impl Repair<'_> {
     }
 
     /// Gives each table of a keyspace a run in L0. If their order cannot be restored, or if a table is damaged or the log has
-    /// entries that no table holds, merges all tables into one new run instead. `losses` says whether `report_unusable` found
+    /// entries that no table holds, rewrites all tables as one new run instead. `losses` says whether `report_unusable` found
     /// lost tables.
     fn place(
         &mut self,
@@ -410,7 +410,7 @@ impl Repair<'_> {
         }
         let nothing_rescued = rescued.0.is_empty() && rescued.1.is_empty();
         metas.retain(|meta| meta.entries > 0 || meta.range_tombstones > 0);
-        // With a merge operator, all tables are merged into one run. An obsolete table may hold operands that an entry of a
+        // With a merge operator, all tables are rewritten as one run. An obsolete table may hold operands that an entry of a
         // newer table already contains. In one run, a compaction always sees both entries.
         if !damaged
             && nothing_rescued

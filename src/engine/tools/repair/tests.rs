@@ -152,7 +152,7 @@ impl Store {
         AddedFile { level, run, meta: Arc::new(meta) }
     }
 
-    /// Merges tables of a keyspace and keeps every entry. Keys before `cut` go to the first level, the others to the second.
+    /// Compacts tables of a keyspace and keeps every entry. Keys before `cut` go to the first level, the others to the second.
     fn compact(&mut self, id: u32, inputs: &[(usize, u64)], cut: &str, levels: [usize; 2]) -> [u64; 2] {
         let mut entries = Vec::new();
         let mut tombstones = Vec::new();
@@ -387,7 +387,7 @@ fn a_lost_manifest_brings_back_every_entry() {
     assert!(!report.is_intact() && report.damaged_tables.is_empty(), "{report}");
     assert_eq!(report.keyspaces, ["default", "users"]);
     assert!(read(&store.env) == store.model, "{report}");
-    // The levels of `default` interleave and were merged. `users` had only one table.
+    // The levels of `default` interleave and were rewritten. `users` had only one table.
     assert_eq!((report.tables_kept, report.tables_rewritten), (1, 4), "{report}");
     assert_eq!(lost_files(&store.env).len(), 4);
     assert!(run(&store.env).unwrap().is_intact());

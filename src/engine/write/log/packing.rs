@@ -14,7 +14,7 @@ use crate::value_tables::LONG;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A commit is looked at if its operations have this many bytes on average. So each long value may come with some short ones.
+/// A commit is searched for long values only if its operations have at least this many bytes on average. So each long value may come with some short ones.
 const LONG_ON_AVERAGE: usize = LONG / 16;
 
 /// Whether commits are packed.
@@ -48,22 +48,30 @@ impl Packing {
     /// Compresses and checksums the long values of a commit. `None` if it has none that is to be packed.
     #[inline]
     pub(crate) fn pack(&self, ops: &Ops<'_>) -> Option<Box<PackedOps>> {
-        // Packing may add a little to a payload.
-        (LONG..MAX_PAYLOAD_LEN / 2).contains(&ops.byte_len()).then(|| self.pack_long(ops))?
+        // A shorter commit has no long value. Packing may add a little, so a payload must be well below its limit.
+        if !(LONG..MAX_PAYLOAD_LEN / 2).contains(&ops.byte_len()) {
+            return None;
+        }
+        self.pack_long(ops)
     }
 
+    /// The rest of [`pack`](Packing::pack). Not inlined, so that the path of short writes stays short.
     #[inline(never)]
     fn pack_long(&self, ops: &Ops<'_>) -> Option<Box<PackedOps>> {
         if ops.byte_len() / LONG_ON_AVERAGE < ops.count() as usize {
             return None;
         }
+        // Count them even while packing is off: the count decides when it begins.
         let long_bytes: usize = ops.iter().filter_map(|op| long_value(&op)).map(<[u8]>::len).sum();
         self.long_bytes.fetch_add(long_bytes as u64, Ordering::Relaxed);
-        let (keyspace, compression) = (*std_lock(&self.chosen))?;
+        let chosen = *std_lock(&self.chosen);
+        let (keyspace, compression) = chosen?;
         if long_bytes == 0 || ops.iter().any(|op| op.keyspace != keyspace) {
             return None;
         }
-        let (mut payload, mut positions) = (Packed::default(), Vec::new());
+        // Each long value becomes a block. Keys, short values and expiries stay in the plain bytes.
+        let mut payload = Packed::default();
+        let mut positions = Vec::new();
         for (op, position) in ops.iter().zip(0..) {
             op.encode_without_value(&mut payload.plain);
             let mut rest = op.value;

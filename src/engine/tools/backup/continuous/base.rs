@@ -1,4 +1,4 @@
-//! [`Base`]: the last generation of the current archive, and the looks at the place that keep it valid.
+//! [`Base`]: the last generation of the current archive, and the checks of the place that keep it valid.
 
 use super::job::Job;
 use crate::error::Result;
@@ -14,17 +14,21 @@ const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
 /// How often the [`Reach`] of a growing archive is recorded. With each chunk it would double the puts.
 const RECORD_EVERY: Duration = Duration::from_secs(60);
 
-/// How often the backup looks for a restored copy that has replaced its store.
-const LOOK_EVERY: Duration = Duration::from_secs(300);
+/// How often the backup searches for a restored copy that has replaced its store.
+const SEARCH_EVERY: Duration = Duration::from_secs(300);
 
 /// See the head of this file. Times are those of the monotonic clock.
 pub(super) struct Base {
+    /// The id of the log archive that has the writes after the generation.
     pub(super) archive: u128,
     pub(super) generation: Generation,
+    /// When the work on the generation began.
     pub(super) began_at: Duration,
     /// The last write that the archive had when the generation was last seen.
     pub(super) seen_with: SeqNo,
+    /// When the catalog was written, or last read in full.
     pub(super) read_whole_at: Duration,
+    /// How far a restore from this archive is known to get.
     pub(super) reach: Reach,
     /// The last write that the place knows of without the chunks, and the last attempt to raise that.
     recorded: SeqNo,
@@ -32,8 +36,8 @@ pub(super) struct Base {
     /// Whether a restore would take a copy for the successor of this store. A new generation shows that the
     /// store still runs, and makes the two rivals.
     pub(super) is_replaced: bool,
-    /// The last look for such a copy, and the newest generation then.
-    looked_at: Duration,
+    /// The last search for such a copy, and the newest generation then.
+    searched_at: Duration,
     newest_seen: u64,
 }
 
@@ -49,7 +53,7 @@ impl Base {
             recorded: generation.seqno,
             recorded_at: now,
             is_replaced: false,
-            looked_at: now,
+            searched_at: now,
             newest_seen: generation.number,
             generation,
         }
@@ -81,37 +85,38 @@ impl Base {
         Ok(())
     }
 
-    /// Begins to find out whether the store [is replaced](Base::is_replaced), if a look is due.
-    pub(super) fn begin_look(&mut self, job: &Job) -> Option<Look> {
-        if !job.has_passed(LOOK_EVERY, Some(self.looked_at)) || job.signals.is_finishing() {
+    /// Begins to find out whether the store [is replaced](Base::is_replaced), if a search is due.
+    pub(super) fn begin_search(&mut self, job: &Job) -> Option<SuccessorSearch> {
+        if !job.has_passed(SEARCH_EVERY, Some(self.searched_at)) || job.signals.is_finishing() {
             return None;
         }
-        self.looked_at = job.now();
-        Some(Look {
+        self.searched_at = job.now();
+        Some(SuccessorSearch {
             identity: self.generation.identity,
             seqno: self.seen_with,
             newest_seen: self.newest_seen,
         })
     }
 
-    /// Takes the result of [`Look::run`].
-    pub(super) fn end_look(&mut self, (is_replaced, newest): (bool, u64)) {
+    /// Takes the result of [`SuccessorSearch::run`].
+    pub(super) fn end_search(&mut self, (is_replaced, newest): (bool, u64)) {
         self.is_replaced |= is_replaced;
         self.newest_seen = newest;
     }
 }
 
-/// A look for a restored copy that knows all writes of a store.
-pub(super) struct Look {
+/// A search for a restored copy that knows all writes of a store.
+pub(super) struct SuccessorSearch {
     identity: Option<u128>,
     seqno: SeqNo,
     newest_seen: u64,
 }
 
-impl Look {
+impl SuccessorSearch {
     /// Returns whether there is such a copy, and the number of the newest generation.
     pub(super) fn run(&self, storage: &Storage) -> Result<(bool, u64)> {
-        let (numbers, mut is_replaced) = (catalog::list(storage)?, false);
+        let numbers = catalog::list(storage)?;
+        let mut is_replaced = false;
         for &number in numbers.iter().filter(|&&number| number > self.newest_seen) {
             let parent = intact_catalog(storage, number)?.and_then(|catalog| catalog.generation.parent);
             is_replaced |= parent

@@ -31,31 +31,38 @@ const GENERATION_PAUSE: Duration = Duration::from_secs(10);
 /// checks its generation this often.
 const LONG_PAUSE: Duration = Duration::from_secs(300);
 
-/// How long each round sends the chunks of earlier archives. They hold only moments, and no write that is
-/// missing.
+/// How long each round sends the chunks of earlier archives. Only a restore to a past moment needs them.
 const FOR_EARLIER_ARCHIVES: Duration = Duration::from_secs(1);
 
 /// Whether a restore can use the log that is sent now.
 enum State {
     /// The store keeps no log for the backup. Only a generation can bring its writes there.
     NoArchive,
-    /// The log goes to a new archive, which no restore can use yet. So what it has `sent` answers nobody.
-    FirstGeneration { sent: Option<(Round, SeqNo)> },
-    /// A restore gets the generation, and every write that was sent since.
+    /// The log goes to a new archive, which no restore can use until its first generation is complete. The shipper
+    /// is in this state only during [`Shipper::add_generation`].
+    FirstGeneration {
+        /// The last round that succeeded, and its last write. Its callers wait on until the generation is complete.
+        sent: Option<(Round, SeqNo)>,
+    },
+    /// A restore gets the generation, and every write that was sent since. Only in this state does the shipper tell
+    /// callers that their writes are backed up.
     Archiving(Box<Base>),
 }
 
 /// One attempt to back up all writes so far. Its success answers the callers who waited when it began.
 #[derive(Clone, Copy)]
 struct Round {
+    /// The ticket of the last caller who had begun to wait. It is read before the round fixes its last write, so the
+    /// round covers the writes of all callers up to this one.
     ticket: u64,
+    /// After a success, the backup has every write from before this time.
     began_at: Duration,
     /// The same by the wall clock.
     began_millis: u64,
 }
 
 impl Round {
-    /// What it has shown if it has ended with the write `last`.
+    /// How far the backup reaches once this round has sent all writes up to `last`.
     fn reach(self, last: SeqNo) -> Reach {
         Reach { seqno: last, millis: self.began_millis }
     }
@@ -66,9 +73,12 @@ pub(super) struct Shipper {
     job: Arc<Job>,
     state: State,
     pruner: Pruner,
+    /// When the shipper was created. The first pauses between generations grow with the time since then.
     started_at: Duration,
-    /// When the last attempt at a generation ended, and why it has failed.
+    /// When the last attempt at a generation ended, with or without success. `None` until the first one ends.
     attempted_at: Option<Duration>,
+    /// Why that attempt failed. It stays until a generation succeeds, in any state. Meanwhile the statistics show an
+    /// error even if the log arrives, and pruning starts only if space runs out.
     attempt_error: Option<String>,
 }
 
@@ -109,7 +119,7 @@ impl Shipper {
     pub(super) fn step(&mut self) {
         let mut outcome = self.ship();
         if outcome.is_ok() {
-            self.look_for_successor();
+            self.search_for_successor();
         }
         // Also after a failure, whose cause may lie in the old generation.
         if self.is_generation_due() {
@@ -125,19 +135,19 @@ impl Shipper {
         if let Err(error) = outcome {
             self.note_failure(error);
         }
-        // It would remove the files of a failed generation, which the next attempt needs.
+        // Pruning would remove the files of a failed generation, which the next attempt needs.
         if is_full || self.attempt_error.is_none() {
             self.pruner.step(is_full);
         }
     }
 
     /// Listings may be slow while puts work, so the log is sent meanwhile.
-    fn look_for_successor(&mut self) {
+    fn search_for_successor(&mut self) {
         let State::Archiving(base) = &mut self.state else { return };
-        let Some(look) = base.begin_look(&self.job) else { return };
+        let Some(search) = base.begin_search(&self.job) else { return };
         let job = self.job.clone();
-        let found = self.ship_beside(&|| look.run(&job.storage), &AtomicBool::new(true));
-        self.tend_base(|base, _| found.map(|found| base.end_look(found)));
+        let found = self.ship_beside(&|| search.run(&job.storage), &AtomicBool::new(true));
+        self.tend_base(|base, _| found.map(|found| base.end_search(found)));
     }
 
     /// No write depends on this `work`, so its failure fails no wait.
@@ -155,7 +165,11 @@ impl Shipper {
     fn ship(&mut self) -> Result<()> {
         let round = self.round();
         std_lock(&self.job.backlog).round_began_at = Some(round.began_at);
-        let outcome = self.send_log().and_then(|sent| sent.map_or(Ok(()), |last| self.confirm(round, last)));
+        let outcome = match self.send_log() {
+            Ok(Some(last)) => self.confirm(round, last),
+            Ok(None) => Ok(()),
+            Err(error) => Err(error),
+        };
         let mut backlog = std_lock(&self.job.backlog);
         backlog.round_began_at = None;
         if outcome.is_err() {
@@ -167,7 +181,7 @@ impl Shipper {
         outcome
     }
 
-    /// Returns the last write, unless the archive breaks before it.
+    /// Adds a sync point, and sends the chunks up to it. Returns its last write, unless the archive breaks before that.
     fn send_log(&self) -> Result<Option<SeqNo>> {
         let backlog = &self.job.backlog;
         let goal = std_lock(backlog).add_sync_point()?;
@@ -239,6 +253,7 @@ impl Shipper {
         has_paused(GENERATION_PAUSE.min(age)) || job.signals.is_awaited()
     }
 
+    /// Makes a generation, and begins a log archive if there is none. A failure discards only an archive that it began.
     fn add_generation(&mut self) -> Result<()> {
         let job = self.job.clone();
         let archive = if let State::Archiving(base) = &self.state {
@@ -265,6 +280,7 @@ impl Shipper {
         Ok(())
     }
 
+    /// Makes a complete generation the base of `archive`, and answers the callers who waited for it.
     fn note_generation(&mut self, archive: u128, generation: Generation, round: Round) {
         let seqno = generation.seqno;
         self.pruner.note_generation(generation.number);
