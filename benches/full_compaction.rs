@@ -16,7 +16,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 const BATCH: u64 = 1000;
 const ROUNDS: usize = 3;
 
-/// Nothing but `compact` merges.
+/// Only `compact` starts a compaction.
 fn builder() -> Builder {
     Db::builder().pause_compaction("default")
 }

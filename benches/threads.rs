@@ -8,8 +8,8 @@
 //! |---|---|
 //! | `gain` | the rate of puts, batches and transactions, against one thread. Nothing is flushed |
 //! | `flush` | the speed of one flush, against one thread |
-//! | `pacing` | the longest wait of a batch, while merges are far too slow |
-//! | `crowded` | the same for one writer and free merges, beside so many readers that never rest |
+//! | `pacing` | the longest wait of a batch, while compactions are far too slow |
+//! | `crowded` | the same for one writer and unlimited compactions, beside so many readers that never rest |
 //!
 //! The stores lie in `TMPDIR`.
 

@@ -22,7 +22,7 @@ pub(crate) enum Layout {
     Runs,
 }
 
-/// The sorted runs of [`Layout::Runs`]. Too few for a merge.
+/// The sorted runs of [`Layout::Runs`]. Too few for a compaction.
 const RUNS: u64 = 3;
 
 impl Layout {
@@ -62,7 +62,7 @@ pub(crate) fn build(dir: &Path) -> Result<()> {
         keyspace.flush()?;
     }
     if keyspace.keyspace_stats()?.levels.iter().map(|level| level.runs).sum::<u64>() != RUNS {
-        return Err("the runs were merged".into());
+        return Err("the runs were compacted".into());
     }
     db.close()?;
     // This open empties the log. Otherwise each later open would replay it.

@@ -101,7 +101,7 @@ impl Campaign {
     fn measure(&self, peer: PeerName, workload: Workload) -> Result<Measured> {
         let own = self.dir.join(peer.name()).join("run");
         let dir = match workload.start_in(self.case.tree) {
-            // Esker merges tables that seeks meet, and that must not help a later measurement.
+            // Esker compacts tables that seeks meet, and that must not help a later measurement.
             Start::Loaded if peer.name().starts_with("esker") => link_tables(&self.loaded(peer), own)?,
             // Even reads change the file of Bf-Tree.
             Start::Loaded if peer != PeerName::BfTree => self.loaded(peer),

@@ -97,7 +97,7 @@ pub enum Protection {
     Verification,
     /// A store rejects a deleted value even after it dropped the tombstone.
     Watermarks,
-    /// When the engine merges two records of a key, the result keeps the `prev` of the older one; see `store/RECORD.md`.
+    /// When the engine folds two records of a key, the result keeps the `prev` of the older one; see `store/RECORD.md`.
     OldestPrev,
     /// A node that joins a cluster with data counts towards quorums only after it has copied the data.
     CopyBeforeJoin,

@@ -34,13 +34,13 @@ struct Rewritten {
     held: u64,
 }
 
-/// Merges one table of 10,000 pairs into a level of `pairs` pairs, all of which is rewritten.
+/// Compacts one table of 10,000 pairs into a level of `pairs` pairs, all of which is rewritten.
 fn rewrite(pairs: u64, table_io: TableIo) -> Rewritten {
     let dir = tempfile::tempdir().unwrap();
     let strategy = CompactionStrategy::Leveled { l0_trigger: 1000, ratio: 10, table_bytes: TABLE_BYTES };
     let db = Db::builder()
         .memory_budget(16 << 20)
-        // Each thread has its own buffers, and only a large merge is divided among several.
+        // Each thread has its own buffers, and only a large compaction is divided among several.
         .background_threads(1)
         .table_io(table_io)
         .keyspace_defaults(KeyspaceOptions::new().compaction(strategy))
@@ -55,7 +55,7 @@ fn rewrite(pairs: u64, table_io: TableIo) -> Rewritten {
     }
     db.flush().unwrap();
     let before = db.stats();
-    assert_eq!(before.keyspaces[0].levels[0].tables, 1, "one table is to be merged into the level");
+    assert_eq!(before.keyspaces[0].levels[0].tables, 1, "one table is to be compacted into the level");
     let level = before.keyspaces[0].levels.last().unwrap();
     let held = held(|| db.compact(..).unwrap()) as u64;
     let after = db.stats();

@@ -14,12 +14,12 @@ use std::time::Duration;
 struct Esker {
     db: Db,
     engines: Vec<Engine>,
-    largest_merge: Arc<AtomicU64>,
+    largest_compaction: Arc<AtomicU64>,
 }
 
 pub(super) fn open(dir: &Path, large: &Large) -> Result<Box<dyn Subject>> {
-    let largest_merge = Arc::new(AtomicU64::new(0));
-    let largest = largest_merge.clone();
+    let largest_compaction = Arc::new(AtomicU64::new(0));
+    let largest = largest_compaction.clone();
     let listener = move |event: &Event| {
         if let Event::CompactionEnd { bytes, .. } = event {
             largest.fetch_max(*bytes, Ordering::Relaxed);
@@ -31,7 +31,7 @@ pub(super) fn open(dir: &Path, large: &Large) -> Result<Box<dyn Subject>> {
         let keyspace = db.create_keyspace(&format!("k{number}"), KeyspaceOptions::new())?;
         engines.push(Engine { keyspace, write: WriteOptions::new(Durability::Buffered) });
     }
-    Ok(Box::new(Esker { db, engines, largest_merge }))
+    Ok(Box::new(Esker { db, engines, largest_compaction }))
 }
 
 impl Subject for Esker {
@@ -61,7 +61,7 @@ impl Subject for Esker {
         Ok(())
     }
 
-    fn largest_merge(&self) -> Option<u64> {
-        Some(self.largest_merge.load(Ordering::Relaxed))
+    fn largest_compaction(&self) -> Option<u64> {
+        Some(self.largest_compaction.load(Ordering::Relaxed))
     }
 }

@@ -40,8 +40,8 @@ pub(super) fn run(open: Open, dir: &Path, large: &Large) -> Result<Figures> {
     let size = disk_bytes(dir);
     phases.note("final size, MiB", size as f64 / MIB);
     phases.note("peak of the disk / final size", peak.max(size) as f64 / size as f64);
-    if let Some(bytes) = store.largest_merge() {
-        phases.note("largest merge, MiB written", bytes as f64 / MIB);
+    if let Some(bytes) = store.largest_compaction() {
+        phases.note("largest compaction, MiB written", bytes as f64 / MIB);
     }
     if large.only_load {
         (0..BATCH).try_for_each(|sample| phases.get(&*store, sample * pairs / BATCH))?;

@@ -22,8 +22,8 @@ pub(super) trait Subject {
     /// Waits until everything is in tables and background work is done.
     fn settle(&self) -> Result<()>;
 
-    /// The most bytes that one merge has written, if the store reports that.
-    fn largest_merge(&self) -> Option<u64> {
+    /// The most bytes that one compaction has written, if the store reports that.
+    fn largest_compaction(&self) -> Option<u64> {
         None
     }
 

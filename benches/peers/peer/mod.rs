@@ -67,7 +67,7 @@ pub(crate) trait Peer: Store {
     /// Waits until everything is in files and background work is done.
     fn settle(&self) -> Result<()>;
 
-    /// Merges everything into one sorted run. A store without runs does nothing.
+    /// Compacts everything into one sorted run. A store without runs does nothing.
     fn compact(&self) -> Result<()> {
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! How a [`Rebuild`] stores the pages that arrive. It gathers them, and lets the store ingest one *load* while the next one arrives.
 //!
 //! Sources that send different leaves advance side by side, and a load has their records up to a common key. So its tables overlap
-//! no earlier ones, and the engine need not merge them.
+//! no earlier ones, and the engine need not compact them.
 
 use super::gathered::Gathered;
 use super::{RETRY_DELAY, Rebuild, SourceProgress};

@@ -1,4 +1,4 @@
-//! `esker compact`: merges all tables, which frees the space of deleted and overwritten data.
+//! `esker compact`: compacts all tables, which frees the space of deleted and overwritten data.
 
 use super::failure::RunResult;
 use super::output::finish_with;
@@ -7,7 +7,7 @@ use super::store::{Layout, Location};
 use clap::Args;
 use esker_tools::size::{disk_bytes, human_size};
 
-/// Merge all tables. This frees the disk space of deleted and overwritten data.
+/// Compact all tables. This frees the disk space of deleted and overwritten data.
 #[derive(Args)]
 pub(crate) struct Compact {
     #[command(flatten)]

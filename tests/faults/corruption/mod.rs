@@ -11,7 +11,7 @@ mod scrubbing;
 mod surroundings;
 mod unreadable;
 mod unsynced;
-mod wrong_merges;
+mod wrong_compactions;
 
 use esker::testing::SimEnv;
 use esker::{

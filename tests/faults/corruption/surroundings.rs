@@ -21,7 +21,7 @@ fn open(path: &Path) -> (Db, Arc<Mutex<Vec<Event>>>) {
     (db, events)
 }
 
-/// Writes enough for several segments, tables and merges.
+/// Writes enough for several segments, tables and compactions.
 fn fill(db: &Db, from: u32) {
     for i in from..from + 5000 {
         db.put(i.to_be_bytes(), [i as u8; 200]).unwrap();

@@ -127,7 +127,7 @@ fn runs_that_are_stuck_behind_a_damaged_table_stop_no_writer() {
         db.flush().unwrap();
     }
     let runs = db.stats().keyspaces[0].levels[0].runs;
-    assert!((30..40).contains(&runs), "newer runs are merged, but L0 has {runs}");
+    assert!((30..40).contains(&runs), "newer runs are compacted, but L0 has {runs}");
 }
 
 #[test]

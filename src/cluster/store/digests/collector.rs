@@ -325,12 +325,12 @@ mod tests {
         let value = |dot| vec![Sibling::value(dot, "v".into(), None)];
         let old = collected(&[(b"\x00\x05aa", head(value(first), &[]))]);
         let new = collected(&[(b"\x00\x05aa", head(value(second), &[first]))]);
-        let merged = collected(&[(b"\x00\x05aa", head(value(second), &[]))]);
+        let compacted = collected(&[(b"\x00\x05aa", head(value(second), &[]))]);
         let watermark: Arc<Watermark> = Arc::default();
         let factory = TableDigests::new("k.heads", watermark.clone());
         assert_eq!(factory.check(&[&new, &old], &[], false), Ok(()), "the files are not trusted yet");
         watermark.table_digests.set("k.heads", true);
-        assert_eq!(factory.check(&[&new, &old], &[&merged], false), Ok(()));
+        assert_eq!(factory.check(&[&new, &old], &[&compacted], false), Ok(()));
         assert!(factory.check(&[&new, &old], &[&old], false).is_err());
         assert!(factory.check(&[&new, &old], &[], false).is_err());
         assert_eq!(watermark.table_digests.take_wrong("k.heads"), [].into());

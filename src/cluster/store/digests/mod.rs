@@ -69,7 +69,7 @@ impl RangeDigests {
     /// records. Tables of 0.1.0 have no sums, and neither do engine deletes.
     ///
     /// `doubtful` also marks all digests. It means that records were removed instead of overwritten. The sums in tables may then
-    /// be wrong: compaction may have merged an engine delete into a newer record, while older records of the key remain.
+    /// be wrong: compaction may have folded an engine delete into a newer record, while older records of the key remain.
     pub(crate) fn of(heads: &Keyspace, doubtful: bool, settlement: Settlement, ends: &Ends) -> RangeDigests {
         let digests = RangeDigests::default();
         digests.sums.settle(settlement.settled);

@@ -355,7 +355,7 @@ fn restores_of_0_1_2_and_earlier_refuse_a_continuous_backup() {
     let db = esker::Db::open(scratch.path().join("store")).unwrap();
     let backup = db.back_up_continuously(&backups, esker::tools::ContinuousOptions::new()).unwrap();
     backup.wait(PATIENCE).unwrap();
-    db.put("only in the trail", "").unwrap();
+    db.put("only in the log archive", "").unwrap();
     backup.finish(PATIENCE).unwrap();
     for version in ["0.1.1", "0.1.2"] {
         let restored = scratch.path().join(version);

@@ -66,7 +66,7 @@ fn tables(env: &SimEnv) -> usize {
 }
 
 #[test]
-fn a_wrong_merge_is_repeated_and_never_replaces_the_old_tables() {
+fn a_wrong_compaction_is_repeated_and_never_replaces_the_old_tables() {
     let (env, doubts, warnings) = (SimEnv::new(), Arc::<Doubts>::default(), Arc::default());
     let db = open(&env, &doubts, &warnings);
     for round in 0..2 {
