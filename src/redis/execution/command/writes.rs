@@ -142,12 +142,17 @@ impl PipelineWrites {
         match put_all(keyspace, puts) {
             Ok(commit) => self.last = commit.or(self.last.take()),
             Err(error) => {
-                let (mut replies, mut start) = (self.unconfirmed.split_off(self.visible).into_iter(), 0);
+                let mut replies = self.unconfirmed.split_off(self.visible).into_iter();
+                let mut start = 0;
                 for &CommandPuts { end, has_reply } in &self.commands {
-                    let own = &puts[std::mem::replace(&mut start, end)..end];
+                    let own = &puts[start..end];
+                    start = end;
                     // A command whose reply is suppressed is retried too.
                     let reply = if has_reply { replies.next() } else { None };
-                    match if own.len() == puts.len() { Err(error.clone()) } else { put_all(keyspace, own) } {
+                    // A command that was alone in the batch has had its attempt.
+                    let was_alone = own.len() == puts.len();
+                    let result = if was_alone { Err(error.clone()) } else { put_all(keyspace, own) };
+                    match result {
                         Ok(commit) => {
                             self.last = commit.or(self.last.take());
                             self.unconfirmed.extend(reply);
