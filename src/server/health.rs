@@ -130,11 +130,18 @@ fn own_problems(server: &Server) -> Vec<Problem> {
         problems.push(Problem::new("cache_full", Severity::Warning, text.to_owned()));
     }
     if stats.unreadable_tables > 0 {
-        let text = "a table is damaged, and reads of its keys need other replicas. It is replaced once they have filled the gaps; if there \
-                    are none, or it stays although all nodes are up, stop the node and run `esker repair`";
         // A single node must be stopped to be repaired.
         let is_alone = server.node.view().is_alone();
         let severity = if is_alone { Severity::Warning } else { Severity::UnsafeToStop };
+        let text = if is_alone {
+            "a table is damaged, and no other node has its keys: stop the node, and put the file back from a \
+             backup or run `esker repair`"
+        } else {
+            "a table is damaged, and reads of its keys need other replicas. It is replaced once they have \
+             filled the gaps, so keep all nodes up. If it stays, look for the problem `loss`. Only if no \
+             other node has its keys, stop the node, and put the file back from a backup or run \
+             `esker repair --force`"
+        };
         problems.push(Problem::new("damaged_table", severity, text.to_owned()));
     }
     if let Some(error) = server.db.scrub_stats().error {

@@ -61,7 +61,7 @@ fn log_damaged_tables(server: &Server, known: &mut Vec<u64>) {
     for table in tables.iter().filter(|table| !known.contains(&table.number)) {
         tracing::error!(
             "a table is damaged, and is replaced once other replicas have filled the gaps; if there are none, stop the node and run \
-             `esker repair`: {}",
+             `esker repair`, with --force if the cluster has other nodes: {}",
             table.what
         );
     }

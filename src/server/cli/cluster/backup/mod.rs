@@ -29,11 +29,14 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Add a verified generation with all data of a running cluster to a directory of this machine, or to a bucket.
+/// Add a generation with all data of a running cluster to a directory of this machine, or to a bucket.
 ///
 /// The generation has every write that replicas acknowledged before it began. Only what the directory lacks is copied. Earlier
 /// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store. Exit status 1 if a
 /// collection lacks pages; --keep then removes nothing.
+///
+/// The command verifies the copies. In a bucket, it skips the tables that an earlier backup has verified: run
+/// `esker backup verify` to find later damage in those.
 ///
 /// Encrypted nodes are copied as they are. To verify their copies, and for --keep, give all their keys.
 #[derive(Args)]
