@@ -79,7 +79,8 @@ class Node:
             return sum(map(int, stat.read().split()[13:15])) / os.sysconf("SC_CLK_TCK")
 
     def written(self):
-        return self.number_in("io", "write_bytes")
+        """Leaves out the bytes whose file was deleted before they reached the device."""
+        return self.number_in("io", "write_bytes") - self.number_in("io", "cancelled_write_bytes")
 
     def stored(self):
         return int(subprocess.run(["du", "-sk", self.data], capture_output=True).stdout.split()[0]) << 10

@@ -7,7 +7,8 @@ use std::fs;
 pub(crate) struct DeviceBytes {
     /// Bytes that were read from a device, and not from the system's cache.
     pub(crate) read: u64,
-    /// Bytes that the system has to write, now or later.
+    /// Bytes that the system has to write, now or later, less those whose file was deleted before they
+    /// reached the device. So this number can fall.
     pub(crate) written: u64,
 }
 
@@ -18,7 +19,8 @@ impl DeviceBytes {
     }
 
     fn parse(io: &str) -> Option<DeviceBytes> {
-        Some(DeviceBytes { read: field(io, "read_bytes:")?, written: field(io, "write_bytes:")? })
+        let written = field(io, "write_bytes:")?.saturating_sub(field(io, "cancelled_write_bytes:")?);
+        Some(DeviceBytes { read: field(io, "read_bytes:")?, written })
     }
 
     /// The difference from an earlier reading.
@@ -28,12 +30,6 @@ impl DeviceBytes {
             written: self.written.saturating_sub(before.written),
         }
     }
-}
-
-/// The bytes that this process has written, less those whose file was deleted before they reached the device.
-pub(crate) fn bytes_to_device() -> Option<u64> {
-    let io = fs::read_to_string("/proc/self/io").ok()?;
-    Some(field(&io, "write_bytes:")?.saturating_sub(field(&io, "cancelled_write_bytes:")?))
 }
 
 fn field(io: &str, name: &str) -> Option<u64> {
@@ -48,7 +44,7 @@ mod tests {
     fn the_kernel_s_words_are_understood() {
         let io = "rchar: 9\nwchar: 8\nsyscr: 7\nsyscw: 6\nread_bytes: 4096\nwrite_bytes: 512\ncancelled_write_bytes: 1\n";
         let bytes = DeviceBytes::parse(io).unwrap();
-        assert_eq!(bytes, DeviceBytes { read: 4096, written: 512 });
+        assert_eq!(bytes, DeviceBytes { read: 4096, written: 511 });
         assert_eq!(
             bytes.since(DeviceBytes { read: 96, written: 600 }),
             DeviceBytes { read: 4000, written: 0 }

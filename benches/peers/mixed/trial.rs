@@ -4,7 +4,7 @@ use super::Mixed;
 use super::client::Client;
 use super::patterns::Pattern;
 use super::stores::opener;
-use crate::device::bytes_to_device;
+use crate::device::DeviceBytes;
 use crate::files::disk_bytes;
 use crate::latency::Quantiles;
 use crate::peer::{PeerName, Result};
@@ -60,7 +60,7 @@ impl Trial {
             samples.push(Sample {
                 seconds: elapsed.as_secs_f64(),
                 steps,
-                bytes_written: bytes_to_device(),
+                bytes_written: DeviceBytes::now().map(|device| device.written),
                 disk_bytes: disk_bytes(dir).ok(),
                 p999_us: Quantiles::of(&lately).p999_us,
             });
