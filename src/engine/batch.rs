@@ -76,11 +76,13 @@ impl WriteBatch {
     }
 
     /// Sets `key` to `value` in the default keyspace.
+    #[doc(alias = "insert")]
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> &mut WriteBatch {
         self.add(DEFAULT_KEYSPACE, key.as_ref(), Entry::lasting(value.as_ref()))
     }
 
     /// Deletes `key` in the default keyspace.
+    #[doc(alias = "remove")]
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> &mut WriteBatch {
         self.add(DEFAULT_KEYSPACE, key.as_ref(), Entry::Delete)
     }

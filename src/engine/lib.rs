@@ -1,37 +1,10 @@
 #![doc = include_str!("README.md")]
-//!
-//! ## Where to look
-//!
-//! | task | see |
-//! |---|---|
-//! | open a store and set its options | [`Db::open`], [`Builder`] |
-//! | read a store that another process writes | [`Db::open_reader`], [`Db::catch_up`] |
-//! | keep a store or a cache in memory | [`Db::in_memory`], [`Builder::in_memory_limited`] |
-//! | use several keyspaces in a store | [`Db::keyspace_or_create`], [`Keyspace`] |
-//! | use keys and values with types | [`Db::typed_keyspace`], [`Typed`] |
-//! | read | [`Readable`], [`Range::after`], [`Cursor`], [`Snapshot`] |
-//! | write, one by one or atomically | [`Writable`], [`WriteBatch`] |
-//! | read and write without losing another thread's write | [`Db::transaction`], [`Transaction`], [`Atomic`], [`Keyspace::merge`] |
-//! | name a keyspace in a snapshot, a transaction or a batch | [`scope`] |
-//! | let an entry expire | [`Keyspace::put_expiring`], [`Atomic::set_expiry`], [`Atomic::increment`] |
-//! | choose the durability of a write, and wait for it | [`Durability`], [`Keyspace::with`], [`Db::submit`], [`Db::barrier`] |
-//! | load data in bulk | [`Keyspace::ingest`], [`Keyspace::ingest_files`], [`Db::ingest_files_in`], [`Db::pause_compaction`], [`WriteOptions::unlogged`] |
-//! | choose how data is stored and when it expires | [`KeyspaceOptions`], [`Keyspace::set_options`], [`options`] |
-//! | add table formats, or code to flushes and compactions | [`Builder::table_format`], [`hooks`] |
-//! | share memory and threads among stores | [`memory::Pool`] |
-//! | encrypt a store | [`Builder::encryption_key`], [`Db::change_key`], [`encryption`] |
-//! | observe a store | [`Db::stats`], [`stats`] |
-//! | follow the writes to a store | [`Db::changes`], [`Db::keep_changes`], [`Keyspace::watch`] |
-//! | copy, back up, check and repair a store | [`Db::checkpoint`], [`Db::backup`], [`Db::verify`], [`Db::set_scrubbing`], [`tools`] |
-
 #![deny(unsafe_code)]
 // A build for loom leaves out the other tests, which would take most of its time. Their helpers remain.
 #![cfg_attr(loom, allow(dead_code, unused_imports))]
 
-mod api;
 mod background;
 mod batch;
-pub mod changes;
 mod compaction;
 mod conflicts;
 mod context;
@@ -58,21 +31,32 @@ mod read;
 mod record;
 mod retention;
 mod salvage;
-pub mod scope;
 mod scrub;
 mod store;
 mod sync;
 mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
-pub mod tools;
-mod transaction;
-pub mod typed;
 mod value_tables;
 mod wal;
 mod watches;
 mod workers;
 mod write;
+
+// These add methods to `Db` and `Keyspace`. Rustdoc shows them in the order of the modules, which is that of a user's tasks.
+// Blank lines keep rustfmt from sorting them.
+mod api;
+pub mod typed;
+
+mod transaction;
+
+pub mod scope;
+
+pub mod changes;
+mod maintenance;
+pub mod tools;
+
+mod layers;
 
 pub use api::{Builder, Db, IngestWriter, Keyspace, Snapshot};
 pub use batch::WriteBatch;
@@ -117,9 +101,10 @@ pub mod memory {
 
 /// What a store tells about itself: statistics, events and reports.
 pub mod stats {
-    pub use crate::api::{EncryptionStats, KeyspaceStats, LevelStats, Stats, UnreadableTable};
+    pub use crate::api::{EncryptionStats, KeyspaceStats, LevelStats, Stats};
     pub use crate::event::{Event, EventListener};
     pub use crate::job::{Job, JobKind, JobStage, JobTable};
+    pub use crate::maintenance::UnreadableTable;
     pub use crate::scrub::ScrubStats;
     pub use crate::store::{BackupStats, RecoveryReport};
     pub use crate::wal::TornLog;

@@ -35,7 +35,7 @@ fn write(db: &Db, random: &mut Random, kib: u64, keys: u64) {
     (0..kib).for_each(|_| db.put(key(random.below(keys)), random.bytes(1000)).unwrap());
 }
 
-/// Calls a function for each entry that a merge passes on.
+/// Calls a function for each entry that a compaction passes on.
 struct Calls<F>(F);
 
 impl<F: Fn() + Send + Sync + 'static> CompactionFilter for Calls<F> {
@@ -50,7 +50,7 @@ impl<F: Fn() + Send + Sync + 'static> CompactionFilter for Calls<F> {
 }
 
 #[test]
-fn no_merge_grows_with_the_store() {
+fn no_compaction_grows_with_the_store() {
     let largest = Arc::new(AtomicU64::new(0));
     let seen = largest.clone();
     let listener = move |event: &Event| {
@@ -123,7 +123,7 @@ fn compact_copies_no_block_of_a_former_size() {
 }
 
 #[test]
-fn writers_and_other_merges_go_on_while_compact_is_stuck() {
+fn writers_and_other_compactions_go_on_while_compact_is_stuck() {
     let dir = tempfile::tempdir().unwrap();
     let (db, mut random) = (builder().background_threads(2).open(dir.path()).unwrap(), Random::new(4));
     write(&db, &mut random, 300, 300);
@@ -151,7 +151,7 @@ fn writers_and_other_merges_go_on_while_compact_is_stuck() {
 }
 
 #[test]
-fn a_stuck_merge_does_not_keep_other_keyspaces_from_freeing_space() {
+fn a_stuck_compaction_does_not_keep_other_keyspaces_from_freeing_space() {
     const DISK_KIB: u64 = 12 << 10;
     let (env, mut random) = (SimEnv::new(), Random::new(7));
     env.set_capacity(Some(DISK_KIB << 10));
@@ -179,7 +179,7 @@ fn a_stuck_merge_does_not_keep_other_keyspaces_from_freeing_space() {
 }
 
 #[test]
-fn a_stuck_merge_keeps_no_long_values_of_other_keys_on_disk() {
+fn a_stuck_compaction_keeps_no_long_values_of_other_keys_on_disk() {
     const LONG: usize = 1 << 20;
     let (env, mut random) = (SimEnv::new(), Random::new(8));
     let db = Db::builder().env(Arc::new(env.clone())).open("/db").unwrap();
@@ -209,7 +209,7 @@ fn a_stuck_merge_keeps_no_long_values_of_other_keys_on_disk() {
 }
 
 #[test]
-fn a_large_merge_is_divided_among_the_threads() {
+fn a_large_compaction_is_divided_among_the_threads() {
     let dir = tempfile::tempdir().unwrap();
     let db = builder().background_threads(3).open(dir.path()).unwrap();
     db.pause_compaction().unwrap();
@@ -225,7 +225,7 @@ fn a_large_merge_is_divided_among_the_threads() {
 }
 
 #[test]
-fn merges_keep_to_the_rate() {
+fn compactions_keep_to_the_rate() {
     let db = simulated().open("/db").unwrap();
     assert!(matches!(db.set_compaction_rate(Some(100)), Err(Error::Invalid { .. })));
     db.set_compaction_rate(Some(500_000)).unwrap();

@@ -34,7 +34,7 @@ fn check(db: &Db, keys: impl Iterator<Item = [u8; 8]>) {
 }
 
 #[test]
-fn a_limit_that_comes_after_merges_takes_the_oldest_of_every_table() {
+fn a_limit_that_comes_after_compactions_takes_the_oldest_of_every_table() {
     for len in [100, 16_000] {
         let db = open(KeyspaceOptions::new().compaction(CompactionStrategy::Leveled {
             l0_trigger: 4,

@@ -16,7 +16,7 @@ const KEYSPACES: u64 = 200;
 #[test]
 fn small_memtables_are_flushed_together() {
     let env = SimEnv::new();
-    // Nothing is merged, so that only flushes sync the directory.
+    // Nothing is compacted, so that only flushes sync the directory.
     let options = KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: u64::MAX });
     let builder =
         Db::builder().env(Arc::new(env.clone())).memory_budget(8 << 20).keyspace_defaults(options.clone());

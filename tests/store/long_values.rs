@@ -124,7 +124,7 @@ fn leveled() -> KeyspaceOptions {
 }
 
 #[test]
-fn merges_copy_pointers_and_sizes_count_the_values() {
+fn compactions_copy_pointers_and_sizes_count_the_values() {
     let store = Store::filled(leveled());
     let stats = store.db.stats();
     assert!(stats.compactions > 3 && stats.compaction_bytes < LIVE / 20, "{stats}");
@@ -369,7 +369,7 @@ fn a_repair_loses_only_the_damaged_value() {
 }
 
 #[test]
-fn merges_go_on_around_a_damaged_value_table_until_it_is_given_up() {
+fn compactions_go_on_around_a_damaged_value_table_until_it_is_given_up() {
     let mut store = Store::filled(leveled());
     let (path, key) = store.damage(leveled().keep_unreadable(true));
     assert!(matches!(store.db.compact(..), Err(Error::Corruption { .. })));

@@ -42,6 +42,7 @@ mod small_disk;
 mod space;
 mod transactions;
 mod typed;
+mod whole_keyspace;
 
 use esker::{
     ByLevel, Commit, CompactionStrategy, Compression, Cursor, Db, Durability, Error, Event, Keyspace,

@@ -134,7 +134,7 @@ fn versions_that_only_a_snapshot_needed_go_with_it() {
 }
 
 #[test]
-fn versions_go_also_if_they_were_merged_while_a_snapshot_needed_them() {
+fn versions_go_also_if_they_were_compacted_while_a_snapshot_needed_them() {
     for writes_between in [false, true] {
         let env = SimEnv::new();
         let db = open(&env, CompactionStrategy::default());
@@ -166,8 +166,8 @@ fn a_store_that_is_flushed_after_each_write_is_not_at_rest() {
         env.advance(Duration::from_millis(1000));
         while db.step_background().unwrap() {}
     }
-    let merges = db.stats().compactions;
-    assert!(merges <= u64::from(flushes) / 4 + 1, "{merges} merges for {flushes} flushes");
+    let compactions = db.stats().compactions;
+    assert!(compactions <= u64::from(flushes) / 4 + 1, "{compactions} compactions for {flushes} flushes");
 }
 
 #[test]
@@ -216,10 +216,10 @@ fn compact_returns_when_the_replaced_tables_are_gone() {
 }
 
 #[test]
-fn seeks_that_meet_several_runs_get_them_merged() {
+fn seeks_that_meet_several_runs_get_them_compacted() {
     let env = SimEnv::new();
     let db = open(&env, CompactionStrategy::default());
-    // Tables of pointers would be merged without any seek.
+    // Tables of pointers would be compacted without any seek.
     db.set_options(KeyspaceOptions::new().format(esker::ByLevel::all("block".to_owned()))).unwrap();
     fill(&db, 1);
     db.compact(..).unwrap();
@@ -234,7 +234,7 @@ fn seeks_that_meet_several_runs_get_them_merged() {
         drop(cursor);
         idle(&env, &db);
     };
-    // Lookups have filters, and a few seeks are not worth a merge.
+    // Lookups have filters, and a few seeks are not worth a compaction.
     (0..10_000).for_each(|i| drop(db.get((i % KEYS).to_be_bytes()).unwrap()));
     seek(1000);
     assert_eq!(tables_in_l0(), 1);

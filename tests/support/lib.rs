@@ -26,3 +26,37 @@ pub use tasks::block_on;
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 pub struct Readme;
+
+/// Makes the examples in `docs/library` tests.
+#[cfg(doctest)]
+pub mod manual {
+    #[doc = include_str!("../../docs/library/README.md")]
+    pub struct Readme;
+
+    #[doc = include_str!("../../docs/library/backups-and-changes.md")]
+    pub struct BackupsAndChanges;
+
+    #[doc = include_str!("../../docs/library/buckets.md")]
+    pub struct Buckets;
+
+    #[doc = include_str!("../../docs/library/encryption.md")]
+    pub struct Encryption;
+
+    #[doc = include_str!("../../docs/library/formats.md")]
+    pub struct Formats;
+
+    #[doc = include_str!("../../docs/library/from-rocksdb.md")]
+    pub struct FromRocksdb;
+
+    #[doc = include_str!("../../docs/library/object-storage.md")]
+    pub struct ObjectStorage;
+
+    #[doc = include_str!("../../docs/library/rocksdb-options.md")]
+    pub struct RocksdbOptions;
+
+    #[doc = include_str!("../../docs/library/scrubbing.md")]
+    pub struct Scrubbing;
+
+    #[doc = include_str!("../../docs/library/sizing.md")]
+    pub struct Sizing;
+}

@@ -170,7 +170,7 @@ pub enum Trouble {
     From(u64, Fault),
     /// The disk has only this many free bytes.
     Room(u64),
-    /// The free space is this percentage of the tables, so that merges go in slices. The power fails at this call.
+    /// The free space is this percentage of the tables, so that compactions go in slices. The power fails at this call.
     Tight(u64, u64),
 }
 

@@ -355,7 +355,7 @@ impl KeyspaceChoice {
     }
 
     /// Whether a full compaction removes all deleted and overwritten entries.
-    pub fn merges(&self) -> bool {
+    pub fn compacts_fully(&self) -> bool {
         !matches!(self.compaction, CompactionStrategy::Fifo { .. })
     }
 }

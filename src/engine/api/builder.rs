@@ -26,11 +26,15 @@ use std::sync::Arc;
 /// ```
 #[derive(Clone, Default)]
 #[must_use = "a builder does nothing until `open`"]
+#[doc(alias("Options", "Config"))]
 pub struct Builder {
     pub(crate) settings: Settings,
     pub(super) pool: Option<Pool>,
 }
 
+/// # Open a store
+///
+/// Use [`open`](Db::open), or [`builder`](Db::builder) to set options.
 impl Db {
     /// Opens the store in this directory with the default options. Creates it if there is none.
     ///
@@ -59,6 +63,7 @@ impl Db {
     }
 }
 
+/// # Set options and open a store
 impl Builder {
     /// The defaults; the same as [`Db::builder`].
     pub fn new() -> Builder {
@@ -86,6 +91,7 @@ impl Builder {
 
     /// Whether the store becomes read-only when somebody removes its log or its directory. If not, writes succeed until it needs a new
     /// file, and are lost when it is closed. Default true.
+    #[doc(hidden)]
     pub fn stop_if_removed(mut self, yes: bool) -> Self {
         self.settings.stop_if_removed = yes;
         self
@@ -111,6 +117,7 @@ impl Builder {
     /// the memtables' half. Compaction and open tables get the rest. Memory maps of files belong to the operating system and do
     /// not count. A commit above half of the budget is [a large one](crate#large-commits). Default 256 MiB, at least
     /// [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    #[doc(alias("block_cache", "cache_size"))]
     pub fn memory_budget(mut self, bytes: usize) -> Self {
         self.settings.memory_budget = bytes;
         self
@@ -118,6 +125,7 @@ impl Builder {
 
     /// Keeps all memtables together near this many bytes, if that is less than half of the [budget](Builder::memory_budget). Use it
     /// for a large cache beside small memtables. It counts as at least half of [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    #[doc(alias = "write_buffer_size")]
     pub fn max_memtable_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_memtable_bytes = bytes;
         self
@@ -125,6 +133,7 @@ impl Builder {
 
     /// Flushes the memtables that keep more than about this many bytes of the log on disk, which an opening after a crash must read.
     /// At most and by default the [budget](Builder::memory_budget), and at least [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    #[doc(alias("wal", "max_total_wal_size"))]
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_log_bytes = bytes;
         self
@@ -212,9 +221,9 @@ impl Builder {
     }
 
     /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only flushes and the others
-    /// merge. If the system supports it, all of them then run at a lower priority than the program's own threads, and the
-    /// merging threads at the lowest. By default one thread merges for each core that the process may use, and for each
-    /// 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large merge is divided among those that are free,
+    /// compact. If the system supports it, all of them then run at a lower priority than the program's own threads, and the
+    /// compaction threads at the lowest. By default one thread compacts for each core that the process may use, and for each
+    /// 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction is divided among those that are free,
     /// but takes all cores only if writers wait for it. A flush starts up to this number of threads for itself, if one cannot
     /// keep up with the writers, or if the program has called `flush`.
     pub fn background_threads(mut self, threads: usize) -> Self {

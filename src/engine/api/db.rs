@@ -24,7 +24,8 @@ use std::sync::Arc;
 ///
 /// A store has one or more keyspaces. The methods of [`Keyspace`] can also be called on a `Db`, and then use the keyspace
 /// [`DEFAULT_KEYSPACE_NAME`], which always exists. The exceptions are [`Db::flush`], [`Db::pause_compaction`] and
-/// [`Db::resume_compaction`], which apply to all keyspaces.
+/// [`Db::resume_compaction`], which apply to all keyspaces. So for [`get`](Keyspace::get), [`put`](Keyspace::put) and
+/// [`range`](Keyspace::range), see [`Keyspace`]. [Where to look](crate#where-to-look) names a method for each task.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -47,6 +48,7 @@ use std::sync::Arc;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias = "Database")]
 pub struct Db {
     pub(crate) default: Keyspace,
 }
@@ -60,35 +62,6 @@ impl Deref for Db {
 }
 
 impl Db {
-    /// Leaves `bytes` of the [memory budget](crate::Builder::memory_budget) to your program, for a cache of its own, until the next call.
-    /// The store's cache shrinks by as much, but by at most a quarter of the budget. The cache of a [pool](crate::memory::Pool) keeps its size.
-    pub fn lend_memory(&self, bytes: usize) {
-        let core = self.core();
-        if !core.is_inherited() {
-            let bytes = bytes.min(core.settings.memory_budget / 4);
-            core.caches.lent_bytes.store(bytes, std::sync::atomic::Ordering::Relaxed);
-            core.share_memory(false);
-        }
-    }
-
-    /// Removes a store and all of its files.
-    ///
-    /// # Errors
-    /// `NoStore` if there is none. `Locked` if it is in use. `NotEmpty` if the directory also holds other files; nothing
-    /// is removed then. `Io`.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let path = dir.path().join("store");
-    /// esker::Db::open(&path)?.close()?;
-    /// esker::Db::destroy(&path)?;
-    /// assert!(!path.exists());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn destroy(path: impl AsRef<Path>) -> Result<()> {
-        directory::destroy(&(Arc::new(crate::LocalEnv) as _), path.as_ref())
-    }
-
     pub(super) fn open_with(
         settings: Settings,
         pool: Option<Pool>,
@@ -109,24 +82,13 @@ impl Db {
         let default = handle.core.keyspace(DEFAULT_KEYSPACE_NAME)?;
         Ok(Db { default: Keyspace::new(handle, default) })
     }
+}
 
-    /// The directory in which the store was opened.
-    pub fn path(&self) -> &Path {
-        &self.core().store.dir
-    }
-
-    /// A report of what was found and done when the store was opened.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// let db = esker::Db::open(dir.path())?;
-    /// assert!(db.recovery().torn.is_empty(), "a crash left a torn log");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn recovery(&self) -> &RecoveryReport {
-        &self.core().recovery
-    }
-
+/// # Write batches
+///
+/// Use [`write`](Db::write), or [`submit`](Db::submit) in async code. If the writes depend on reads, use a
+/// [transaction](Db::transaction).
+impl Db {
     /// Writes a batch atomically: after a crash, either all of it or none of it exists. Returns when the batch is visible and
     /// has the requested durability. Above [`max_batch_bytes`](Db::max_batch_bytes), it is a [large commit](crate#large-commits).
     ///
@@ -146,6 +108,7 @@ impl Db {
     /// assert_eq!(db.range(..).count(), 1);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "apply_batch")]
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
         self.write_with(&batch, WriteOptions::new(durability))
     }
@@ -166,13 +129,6 @@ impl Db {
             return large::commit(core, &mut spilled, ops.count(), &mut ReadSet::default(), false).map(drop);
         }
         self.run_write(None, &ops, options, Until::Durable).map(drop)
-    }
-
-    /// The largest [`byte_len`](WriteBatch::byte_len) of a batch with several operations that goes through the log: half the memory
-    /// budget, at most 2 GiB. A larger one is a [large commit](crate#large-commits). [`submit`](Db::submit), writes with `no_stall` and
-    /// stores with a size limit refuse it with `BatchTooLarge`.
-    pub fn max_batch_bytes(&self) -> usize {
-        self.core().committer.limits.batch_bytes
     }
 
     /// Writes a batch without waiting for its durability. The batch is visible when this returns. The returned handle tells
@@ -196,6 +152,7 @@ impl Db {
     /// assert!(matches!(commit.poll(), Some(Ok(()))));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "async")]
     pub fn submit(&self, batch: &WriteBatch, options: WriteOptions) -> Result<Commit> {
         let core = self.core();
         let ops = batch.checked(core.id)?;
@@ -208,41 +165,39 @@ impl Db {
         Ok(Commit::submitted(&core.committer, committed, options))
     }
 
-    /// Whether a write would have to wait or be slowed because flushes or compactions are behind. A thread that must not
-    /// block can check this before it writes, and leave the waiting to another thread; see [`keep_step`](Db::keep_step).
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// assert!(!db.is_stalled());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn is_stalled(&self) -> bool {
-        self.core().committer.backpressure.is_stalling()
+    /// The largest [`byte_len`](WriteBatch::byte_len) of a batch with several operations that goes through the log: half the memory
+    /// budget, at most 2 GiB. A larger one is a [large commit](crate#large-commits). [`submit`](Db::submit), writes with `no_stall` and
+    /// stores with a size limit refuse it with `BatchTooLarge`.
+    pub fn max_batch_bytes(&self) -> usize {
+        self.core().committer.limits.batch_bytes
     }
+}
 
-    /// Sleeps for the delay that a write of `bytes` bytes would get while flushes or compactions are behind: at most 10
-    /// milliseconds. Returns at once if writes are stopped completely instead of slowed. Writes with [`WriteOptions::no_stall`]
-    /// are never slowed, so their callers should call this to let background work keep up.
+/// # Make writes durable
+///
+/// Use [`sync`](Db::sync), or [`barrier`](Db::barrier) in async code.
+impl Db {
+    /// Makes everything written so far survive a power loss, whatever durability the writes asked for. Does not cover
+    /// keyspaces without a log, which need [`flush`](Db::flush). Flushes the keyspaces that have [unlogged](WriteOptions::unlogged)
+    /// writes in memory.
     ///
     /// # Errors
-    /// None, unless the environment leaves background work to the caller ([`crate::Background::Stepped`]). Then this call does
-    /// a piece of that work instead of waiting, and returns its errors.
+    /// `ReadOnly`, `Closed`, `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// if db.is_stalled() {
-    ///     db.keep_step(100)?;
+    /// let db = esker::Db::open(dir.path())?;
+    /// for i in 0..100u32 {
+    ///     db.put(i.to_be_bytes(), "buffered")?;
     /// }
-    /// use esker::{Writable, WriteOptions};
-    /// db.with(WriteOptions::default().no_stall(true)).put("k", "v")?;
+    /// db.sync()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn keep_step(&self, bytes: usize) -> Result<()> {
-        let core = self.core();
-        core.store.health.origin.check()?;
-        core.committer.backpressure.wait_if_slowed(bytes, &|| background::step(core))
+    #[doc(alias("fsync", "persist"))]
+    pub fn sync(&self) -> Result<()> {
+        self.core().store.health.check_writable()?;
+        background::flush_unlogged_writes(self.core())?;
+        self.sync_log()
     }
 
     /// Returns a handle that reports when all earlier writes have reached `durability`, whichever thread made them and whatever
@@ -269,12 +224,23 @@ impl Db {
         Ok(barrier)
     }
 
-    /// The sequence number of the newest write that reads see. Each operation takes one number, from 1 on.
-    #[inline]
-    pub fn seqno(&self) -> u64 {
-        self.core().seqno()
+    /// Like [`sync`](Db::sync), but covers only the writes that are in the log. It never flushes.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`, `Io`.
+    #[doc(alias("wal", "flush_wal", "sync_wal"))]
+    pub fn sync_log(&self) -> Result<()> {
+        let core = self.core();
+        core.store.health.check_writable()?;
+        let synced = core.committer.sync_to_device(core.committer.log_end().0);
+        // Run pending callbacks. Another thread may have synced the log already without being able to run them.
+        core.committer.notify_done();
+        synced
     }
+}
 
+/// # Take a snapshot
+impl Db {
     /// A snapshot of the whole store at this moment.
     ///
     /// ```
@@ -286,65 +252,71 @@ impl Db {
     /// assert_eq!(snapshot.get("k")?.as_deref(), Some(b"old".as_slice()));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("begin_read", "read_tx"))]
     pub fn snapshot(&self) -> Snapshot {
         Snapshot::new(self)
     }
 
-    /// Flushes all memtables of all keyspaces to tables.
-    ///
-    /// # Errors
-    /// `ReadOnly`, `Closed`, `Io`.
+    /// The sequence number of the newest write that reads see. Each operation takes one number, from 1 on.
+    #[inline]
+    #[doc(alias = "latest_sequence_number")]
+    pub fn seqno(&self) -> u64 {
+        self.core().seqno()
+    }
+}
+
+/// # Observe a store
+impl Db {
+    /// Statistics about the contents and the work of the store.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let db = esker::Db::open(dir.path())?;
     /// db.put("k", "v")?;
-    /// db.flush()?;
-    /// assert_eq!(db.stats().memtable_bytes, 0);
+    /// db.get("k")?;
+    /// let stats = db.stats();
+    /// assert_eq!((stats.writes, stats.gets, stats.hits), (1, 1, 1));
+    /// println!("{stats}");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn flush(&self) -> Result<()> {
-        let core = self.core();
-        core.store.health.check_writable()?;
-        let _awaited = core.committer.workers.await_flush();
-        background::flush_keyspaces(core, &core.all_keyspaces())
+    #[doc(alias("metrics", "property_value"))]
+    pub fn stats(&self) -> Stats {
+        stats::stats(self.core())
     }
 
-    /// Makes everything written so far survive a power loss, whatever durability the writes asked for. Does not cover
-    /// keyspaces without a log, which need [`flush`](Db::flush). Flushes the keyspaces that have [unlogged](WriteOptions::unlogged)
-    /// writes in memory.
+    /// Whether a write would have to wait or be slowed because flushes or compactions are behind. A thread that must not
+    /// block can check this before it writes, and leave the waiting to another thread; see [`keep_step`](Db::keep_step).
     ///
-    /// # Errors
-    /// `ReadOnly`, `Closed`, `Io`.
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// assert!(!db.is_stalled());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn is_stalled(&self) -> bool {
+        self.core().committer.backpressure.is_stalling()
+    }
+
+    /// A report of what was found and done when the store was opened.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// let db = esker::Db::open(dir.path())?;
-    /// for i in 0..100u32 {
-    ///     db.put(i.to_be_bytes(), "buffered")?;
-    /// }
-    /// db.sync()?;
+    /// assert!(db.recovery().torn.is_empty(), "a crash left a torn log");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn sync(&self) -> Result<()> {
-        self.core().store.health.check_writable()?;
-        background::flush_unlogged_writes(self.core())?;
-        self.sync_log()
+    pub fn recovery(&self) -> &RecoveryReport {
+        &self.core().recovery
     }
 
-    /// Like [`sync`](Db::sync), but covers only the writes that are in the log. It never flushes.
-    ///
-    /// # Errors
-    /// `ReadOnly`, `Closed`, `Io`.
-    pub fn sync_log(&self) -> Result<()> {
-        let core = self.core();
-        core.store.health.check_writable()?;
-        let synced = core.committer.sync_to_device(core.committer.log_end().0);
-        // Run pending callbacks. Another thread may have synced the log already without being able to run them.
-        core.committer.notify_done();
-        synced
+    /// The directory in which the store was opened.
+    pub fn path(&self) -> &Path {
+        &self.core().store.dir
     }
+}
 
+/// # Close or remove a store
+impl Db {
     /// Closes the store. Stops background work, even in the middle of a compaction, makes everything durable and releases
     /// the directory. Other handles then return `Error::Closed`. Unlogged writes are flushed. So are large memtables,
     /// which the next opening then need not replay.
@@ -369,32 +341,21 @@ impl Db {
         self.handle.close()
     }
 
-    /// Statistics about the contents and the work of the store.
+    /// Removes a store and all of its files.
+    ///
+    /// # Errors
+    /// `NoStore` if there is none. `Locked` if it is in use. `NotEmpty` if the directory also holds other files; nothing
+    /// is removed then. `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// db.put("k", "v")?;
-    /// db.get("k")?;
-    /// let stats = db.stats();
-    /// assert_eq!((stats.writes, stats.gets, stats.hits), (1, 1, 1));
-    /// println!("{stats}");
+    /// # let path = dir.path().join("store");
+    /// esker::Db::open(&path)?.close()?;
+    /// esker::Db::destroy(&path)?;
+    /// assert!(!path.exists());
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn stats(&self) -> Stats {
-        stats::stats(self.core())
-    }
-
-    /// Does one piece of background work. Only needed if the environment leaves that work to the caller
-    /// ([`crate::Background::Stepped`]). Returns whether there was any.
-    ///
-    /// # Errors
-    /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is then read-only,
-    /// unless only a table did not fit on the disk.
-    pub fn step_background(&self) -> Result<bool> {
-        self.core().store.health.origin.check()?;
-        let core = self.core();
-        // Scrubbing is no part of `step`, which writers call while they wait.
-        Ok(background::step(core)? || (core.committer.workers.stepped && background::scrub_step(core)))
+    pub fn destroy(path: impl AsRef<Path>) -> Result<()> {
+        directory::destroy(&(Arc::new(crate::LocalEnv) as _), path.as_ref())
     }
 }

@@ -15,6 +15,9 @@ use crate::sync::std_lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// # Keyspaces
+///
+/// Use [`keyspace_or_create`](Db::keyspace_or_create) for bytes, and [`typed_keyspace`](Db::typed_keyspace) for Rust types.
 impl Db {
     /// Opens the keyspace of this name.
     ///
@@ -30,6 +33,7 @@ impl Db {
     /// db.keyspace("users")?.put("ada", "Lovelace")?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "cf_handle")]
     pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
         self.core().store.health.check_open()?;
         Ok(Keyspace::new(self.default.handle.clone(), self.core().keyspace(name)?))
@@ -44,6 +48,7 @@ impl Db {
     /// assert_eq!(db.keyspaces(), ["default", "users"]);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "list_cf")]
     pub fn keyspaces(&self) -> Vec<String> {
         self.core().all_keyspaces().iter().map(|keyspace| keyspace.name().to_owned()).collect()
     }
@@ -64,6 +69,7 @@ impl Db {
     /// assert!(users.contains_key("1")? && !db.contains_key("1")?);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "create_cf")]
     pub fn create_keyspace(&self, name: &str, options: KeyspaceOptions) -> Result<Keyspace> {
         let core = self.core();
         core.store.health.check_writable()?;
@@ -118,6 +124,7 @@ impl Db {
     /// }
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("open_tree", "open_partition"))]
     pub fn keyspace_or_create(&self, name: &str, options: KeyspaceOptions) -> Result<Keyspace> {
         loop {
             match self.keyspace(name) {
@@ -202,6 +209,7 @@ impl Db {
     /// assert_eq!(db.keyspaces(), ["default"]);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("drop_cf", "drop_tree"))]
     pub fn drop_keyspace(&self, name: &str) -> Result<()> {
         self.core().store.health.check_writable()?;
         match &self.handle.limit {
@@ -249,6 +257,7 @@ impl Db {
     }
 }
 
+/// # Read and change the options
 impl Keyspace {
     /// The current options: the recorded ones, and the hooks that this program gave. `to_string` shows only the options that
     /// were set. The handle keeps all options that it has returned until it is dropped. So a program that changes and reads them
@@ -267,7 +276,7 @@ impl Keyspace {
     }
 
     /// Changes the given options and keeps all others. The new options are recorded, and every later flush and compaction
-    /// uses them. Existing tables are rewritten only when a compaction merges them.
+    /// uses them. Existing tables are rewritten only when they are compacted.
     ///
     /// The log option and the kind cannot change after creation. The fold and the collector cannot change while the store
     /// is open. A merge operator can be added, but not replaced. A change of the time to live syncs the log.

@@ -33,6 +33,7 @@ struct Request {
     options: ReadOptions,
 }
 
+/// # Read in async code
 impl Keyspace {
     /// Like [`get`](Keyspace::get), but does not wait for the device. If the answer is in memory, the result [has it](Fetch::if_ready)
     /// at once. Otherwise await the result, with any runtime. One of up to 64 threads of the store then reads the value that the key
@@ -60,6 +61,7 @@ impl Keyspace {
     /// }
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("async", "get_async"))]
     pub fn fetch(&self, key: impl AsRef<[u8]>) -> Fetch {
         self.fetch_with(key.as_ref(), &ReadOptions::default())
     }

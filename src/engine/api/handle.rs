@@ -36,7 +36,7 @@ pub(crate) struct Handle {
     pub(super) fetchers: Arc<Fetchers>,
     pool: Option<Pool>,
     /// Set if the store is in memory and has a size limit.
-    pub(super) limit: Option<Box<Limit>>,
+    pub(crate) limit: Option<Box<Limit>>,
 }
 
 impl Handle {
@@ -75,7 +75,7 @@ impl Handle {
         Ok(handle)
     }
 
-    pub(super) fn start_scrubber(&self) -> Result<()> {
+    pub(crate) fn start_scrubber(&self) -> Result<()> {
         let (core, health) = (&self.core, &self.core.store.health);
         if core.read_only { health.check_writable() } else { health.check_open() }?;
         core.scrubber.start(&core.store.dir, || self.threads.start_scrubbing(core))
@@ -95,7 +95,7 @@ impl Handle {
     }
 
     /// The durability of a write that chooses none: that of the store, if any of its keyspaces has a log.
-    pub(super) fn durability_of(&self, ops: &Ops<'_>) -> Durability {
+    pub(crate) fn durability_of(&self, ops: &Ops<'_>) -> Durability {
         if self.core.durability == Durability::Buffered {
             return Durability::Buffered;
         }
@@ -124,7 +124,7 @@ impl Handle {
 
     /// Calls `write` once the disk, the transactions and the pool allow the operations.
     #[inline(always)]
-    pub(super) fn admitted(
+    pub(crate) fn admitted(
         &self,
         ops: &Ops<'_>,
         options: WriteOptions,
@@ -280,7 +280,7 @@ fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
     keyspaces.retain(|keyspace| keyspace.has_sealed() || !keyspace.memtable().is_empty());
     let bytes = core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
     let is_worth = bytes >= WORTH_A_FLUSH.max(keyspaces.len() * WORTH_A_TABLE) && !core.settings.is_in_memory;
-    // A program that runs briefly may leave no time for merges. Its L0 must not grow faster for this.
+    // A program that runs briefly may leave no time for compactions. Its L0 must not grow faster for this.
     let has_room = |keyspace: &Arc<KeyspaceState>| {
         keyspace.backlog.l0_runs.load(Ordering::Relaxed) < keyspace.backlog.limits().l0_runs.0 / 2
     };

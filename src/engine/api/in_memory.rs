@@ -1,18 +1,16 @@
 //! Opens stores in memory: the ordinary engine over [`MemoryEnv`], with a size limit if the caller wants one.
 
-use super::{Builder, Db, Keyspace};
-use crate::batch::WriteBatch;
+use super::{Builder, Db};
 use crate::error::{Error, Result};
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::in_memory::{Eviction, Limit, MemoryUsage};
 use crate::sync::std_lock;
-use crate::write::committer::Until;
-use crate::write::{Commit, WriteOptions};
 use std::sync::Arc;
 
 /// The memory budget of a store with a limit is an eighth of the limit, but at least this.
 const LEAST_BUDGET: u64 = 4 << 20;
 
+/// # Keep a store in memory
 impl Db {
     /// Creates an empty store in memory, without a size limit. It works like any other store, but touches no file. Its contents are
     /// gone with its last handle. A [`checkpoint`](Db::checkpoint) saves them as a store on disk.
@@ -40,34 +38,7 @@ impl Db {
     }
 }
 
-impl Keyspace {
-    /// Like [`Db::submit`], for a batch that rests on keys of this keyspace which a [size limit](Builder::in_memory_limited) may take
-    /// at any time. To write an [owner](Builder::key_owner) of parts, name the owner if you have read it, and the first new part.
-    /// In a store without a limit, and for an empty batch, `needed` has no effect.
-    ///
-    /// # Errors
-    /// `Conflict` if one of the `needed` keys is absent, has expired, or is a part whose owner has gone. Nothing is written then. Those
-    /// of [`Db::submit`].
-    pub fn submit_if_kept(
-        &self,
-        batch: &WriteBatch,
-        needed: &[&[u8]],
-        options: WriteOptions,
-    ) -> Result<Commit> {
-        let (core, handle) = (self.core(), &self.handle);
-        let ops = batch.checked(core.id)?;
-        let options = options.or_durability(|| handle.durability_of(&ops));
-        let committed = match &handle.limit {
-            _ if batch.is_empty() => core.store.health.check_writable().map(|()| None)?,
-            Some(limit) => Some(handle.admitted(&ops, options, || {
-                limit.write_if_kept(core, &ops, (&self.state, needed), options)
-            })?),
-            None => Some(self.run_write(None, &ops, options, Until::Visible)?),
-        };
-        Ok(Commit::submitted(&core.committer, committed, options))
-    }
-}
-
+/// # Keep a store in memory
 impl Builder {
     /// Like [`Db::in_memory`], with these options. The [environment](Builder::env) is not used.
     ///
@@ -97,33 +68,6 @@ impl Builder {
         let Builder { mut settings, pool } = self.env(Arc::new(MemoryEnv::default()));
         settings.is_in_memory = true;
         Db::open_with(settings, pool, DIRECTORY.as_ref(), limit)
-    }
-
-    /// Makes a store with a [size limit](Builder::in_memory_limited) treat several keys as one. `owner_of` returns the key that a key is
-    /// a *part* of, in the same keyspace, or `None` for an ordinary key. A part cannot own parts.
-    ///
-    /// A part is never evicted alone, and its use is a use of its owner. Once the owner is evicted, is deleted or has expired, the
-    /// next write deletes its parts. So write the parts first, and then the owner: parts that still wait for one stay. A write fails
-    /// with [`Error::Full`] if an owner and its parts, with all parts that wait, would exceed the limit. Beside other writers, write
-    /// the owner with [`submit_if_kept`](Keyspace::submit_if_kept).
-    ///
-    /// ```
-    /// use esker::{Db, Eviction};
-    /// // `film#1` and `film#2` are parts of `film`.
-    /// let builder = Db::builder().key_owner(|key| Some(&key[..key.iter().position(|&byte| byte == b'#')?]));
-    /// let cache = builder.in_memory_limited(1 << 20, Eviction::LeastRecentlyUsed)?;
-    /// cache.put("film#1", [0; 1000])?;
-    /// cache.put("film", "1 part")?;
-    /// for i in 0..5000 {
-    ///     cache.put(format!("other {i}"), [0; 1000])?;
-    ///     assert!(cache.contains_key("film")?);
-    /// }
-    /// assert!(cache.contains_key("film#1")?);
-    /// # Ok::<(), esker::Error>(())
-    /// ```
-    pub fn key_owner(mut self, owner_of: fn(&[u8]) -> Option<&[u8]>) -> Self {
-        self.settings.key_owner = Some(owner_of);
-        self
     }
 
     /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. Each key-value

@@ -135,6 +135,7 @@ impl std::fmt::Debug for IngestWriter<'_> {
     }
 }
 
+/// # Load sorted entries in bulk
 impl Keyspace {
     /// Builds tables from the sorted entries that `fill` writes, without the log and the memtable, and adds them
     /// atomically. When this returns, all of them are visible and durable, or none exist. Returns the number of entries.
@@ -151,6 +152,7 @@ impl Keyspace {
     /// assert_eq!(db.range(..).count(), 1000);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "bulk_load")]
     pub fn ingest(&self, fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>) -> Result<u64> {
         self.try_ingest(fill)
     }

@@ -8,12 +8,15 @@ use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use esker_table::{Fragments, Kind};
 
+/// # Load a batch in bulk
+///
+/// For sorted entries of one keyspace, use [`ingest`](crate::Keyspace::ingest).
 impl Db {
     /// Like [`write`](Db::write), but builds tables, as an [`ingest`](Keyspace::ingest) does. The pairs bypass the log, and are
     /// durable when this returns. It suits large batches: each call flushes their keyspaces, and adds a run to each.
     ///
     /// The batch may have puts and deletes, in any order and for any keyspaces, but only one for each key. A [`Fold`](crate::Fold)
-    /// sees them when compactions merge them with older entries.
+    /// sees them when compactions combine them with older entries.
     ///
     /// # Errors
     /// Those of [`write`](Db::write). `Invalid` for any other batch, and in a store with a size limit. Nothing was added then. But if
@@ -63,7 +66,7 @@ impl Db {
         before_pause();
         let keyspaces = Vec::from_iter(all.runs.iter().map(|run| run.keyspace.clone()));
         all.add_last()?;
-        // A batch counts as a full memtable, so merges wait for those that follow it.
+        // A batch counts as a full memtable, so compactions wait for those that follow it.
         keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(true));
         Ok(())
     }

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+/// # Load table files
 impl Keyspace {
     /// Adds the contents of table files, atomically like [`ingest`](Keyspace::ingest). The files may have any format that the store
     /// knows: with the feature `rocksdb`, those of RocksDB's `SstFileWriter`. They may come in any order, but their key ranges must not
@@ -35,6 +36,7 @@ impl Keyspace {
     /// assert_eq!(db.get("k")?.unwrap(), "v");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("ingest_external_file", "sst"))]
     pub fn ingest_files(&self, paths: impl IntoIterator<Item = impl AsRef<Path>>) -> Result<u64> {
         let paths = Vec::from_iter(paths);
         let files = TableFiles::survey(self, paths.iter().map(AsRef::as_ref))?;
@@ -43,6 +45,7 @@ impl Keyspace {
     }
 }
 
+/// # Load table files
 impl Db {
     /// Like [`ingest_files`](Keyspace::ingest_files), for several keyspaces in one atomic step. Their files are read side by side.
     ///

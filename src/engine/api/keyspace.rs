@@ -2,7 +2,6 @@
 
 use super::View;
 use super::handle::Handle;
-use crate::background;
 use crate::error::Result;
 use crate::expiry;
 use crate::keyspaces::KeyspaceState;
@@ -11,11 +10,10 @@ use crate::read::{
     Bounds, Cursor, KeyRange, Keys, Range, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value,
 };
 use crate::store::Core;
-use crate::sync::std_lock;
 use crate::{Error, Slice};
 use esker_table::LookupKey;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 /// A named, ordered map of keys to values, with its own options. Handles are cheap to clone and keep the store open.
 ///
@@ -35,6 +33,7 @@ use std::time::{Duration, SystemTime};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("column_family", "ColumnFamily", "cf", "Tree", "Partition"))]
 pub struct Keyspace {
     pub(crate) handle: Arc<Handle>,
     pub(crate) state: Arc<KeyspaceState>,
@@ -48,41 +47,6 @@ impl Keyspace {
 
     pub(crate) fn core(&self) -> &Arc<Core> {
         &self.handle.core
-    }
-
-    /// The name.
-    pub fn name(&self) -> &str {
-        // A reader learns of a new name with a new state, and the handle keeps its first one.
-        if let Some(newest) = self.core().reader.as_ref().and_then(|_| self.find_newest()) {
-            self.state.set_name(newest.name());
-        }
-        self.state.name()
-    }
-
-    /// Its number: 0 for the default keyspace, and then ascending in the order of creation. It never changes, and a store does not use
-    /// it again after a drop.
-    pub fn id(&self) -> u32 {
-        self.state.id
-    }
-
-    /// The name of the [merge operator](KeyspaceOptions::merge_operator) that is recorded for it, even if this program lacks the operator.
-    pub fn operator_name(&self) -> Option<String> {
-        self.state.record_and_options().0.merge_operator.clone()
-    }
-
-    /// Returns the *kind*, a label that the keyspace got when it was created; see
-    /// [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if there is none.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// db.create_keyspace("orders", esker::KeyspaceOptions::new().kind("ledger"))?;
-    /// assert_eq!(db.keyspace("orders")?.kind(), "ledger");
-    /// assert_eq!(db.kind(), "");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn kind(&self) -> &str {
-        &self.state.options.kind
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {
@@ -143,7 +107,10 @@ impl Keyspace {
         let (state, point) = self.cursor_parts(options)?;
         state.count(point, options)
     }
+}
 
+/// # Read keys
+impl Keyspace {
     /// The value of a key.
     ///
     /// # Errors
@@ -158,6 +125,7 @@ impl Keyspace {
     /// assert_eq!(db.get("other")?, None);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("get_cf", "get_pinned"))]
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
         self.get_with(key, &ReadOptions::default())
     }
@@ -232,6 +200,7 @@ impl Keyspace {
     /// assert_eq!(values[1].as_ref().unwrap().as_deref(), Some(b"2".as_slice()));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "get_many")]
     pub fn multi_get<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Vec<Result<Option<Slice>>> {
         self.multi_get_with(keys, &ReadOptions::default())
     }
@@ -266,6 +235,7 @@ impl Keyspace {
     /// assert!(db.contains_key("k")? && !db.contains_key("l")?);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("exists", "key_may_exist"))]
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         self.has(key.as_ref(), &ReadOptions::default())
     }
@@ -284,55 +254,12 @@ impl Keyspace {
             state.has(&LookupKey::new(key, seqno), None, &options.tables)
         })
     }
+}
 
-    /// All keys, without their values. For those of a range or a prefix, see [`Range::keys`].
-    ///
-    /// ```
-    /// # let db = esker::Db::in_memory()?;
-    /// db.put("k", "v")?;
-    /// assert_eq!(db.keys().next().unwrap()?, "k");
-    /// # Ok::<(), esker::Error>(())
-    /// ```
-    pub fn keys(&self) -> Keys {
-        self.range(..).keys()
-    }
-
-    /// The first key and its value.
-    ///
-    /// # Errors
-    /// Those of [`get`](Keyspace::get).
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// db.put("b", "2")?;
-    /// db.put("a", "1")?;
-    /// assert_eq!(db.first()?.unwrap().0, "a");
-    /// assert_eq!(db.last()?.unwrap().0, "b");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn first(&self) -> Result<Option<(Slice, Slice)>> {
-        self.range(..).next().transpose()
-    }
-
-    /// The last key and its value.
-    ///
-    /// # Errors
-    /// Those of [`get`](Keyspace::get).
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// for year in ["1969", "1971", "1973"] {
-    ///     db.put(year, "")?;
-    /// }
-    /// assert_eq!(db.last()?.unwrap().0, "1973");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn last(&self) -> Result<Option<(Slice, Slice)>> {
-        self.range(..).next_back().transpose()
-    }
-
+/// # Read ranges
+///
+/// Use [`range`](Keyspace::range) or [`prefix`](Keyspace::prefix). A [`cursor`](Keyspace::cursor) can also seek.
+impl Keyspace {
     /// The entries of a key range: `a..b`, `a..=b`, `a..`, `..b`, `..=b` or `..`. All of them come from the same moment.
     /// Can be iterated from both ends.
     ///
@@ -348,6 +275,7 @@ impl Keyspace {
     /// assert_eq!(db.range(..).next_back().unwrap()?.0, "c");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "scan")]
     pub fn range(&self, range: impl KeyRange) -> Range {
         self.range_with(range, &ReadOptions::default())
     }
@@ -378,6 +306,7 @@ impl Keyspace {
     /// assert_eq!(db.prefix("user/").count(), 2);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("scan_prefix", "prefix_iterator"))]
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Range {
         self.prefix_with(prefix, &ReadOptions::default())
     }
@@ -386,6 +315,72 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn prefix_with(&self, prefix: impl AsRef<[u8]>, options: &ReadOptions) -> Range {
         self.range_within(Bounds::prefix(prefix.as_ref()), options)
+    }
+
+    /// All entries, like [`range(..)`](Keyspace::range).
+    ///
+    /// ```
+    /// # let db = esker::Db::in_memory()?;
+    /// db.put("k", "v")?;
+    /// for pair in db.iter() {
+    ///     let (key, value) = pair?;
+    ///     println!("{key:?} {value:?}");
+    /// }
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    #[doc(alias = "iterator")]
+    pub fn iter(&self) -> Range {
+        self.range(..)
+    }
+
+    /// All keys, without their values. For those of a range or a prefix, see [`Range::keys`].
+    ///
+    /// ```
+    /// # let db = esker::Db::in_memory()?;
+    /// db.put("k", "v")?;
+    /// assert_eq!(db.keys().next().unwrap()?, "k");
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn keys(&self) -> Keys {
+        self.range(..).keys()
+    }
+
+    /// The first key and its value.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("b", "2")?;
+    /// db.put("a", "1")?;
+    /// assert_eq!(db.first()?.unwrap().0, "a");
+    /// assert_eq!(db.last()?.unwrap().0, "b");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[doc(alias = "first_key_value")]
+    pub fn first(&self) -> Result<Option<(Slice, Slice)>> {
+        self.range(..).next().transpose()
+    }
+
+    /// The last key and its value.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// for year in ["1969", "1971", "1973"] {
+    ///     db.put(year, "")?;
+    /// }
+    /// assert_eq!(db.last()?.unwrap().0, "1973");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[doc(alias = "last_key_value")]
+    pub fn last(&self) -> Result<Option<(Slice, Slice)>> {
+        self.range(..).next_back().transpose()
     }
 
     /// A cursor over all entries, all from the same moment. It is not positioned yet.
@@ -405,6 +400,7 @@ impl Keyspace {
     /// assert_eq!(cursor.key(), b"a");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "raw_iterator")]
     pub fn cursor(&self) -> Result<Cursor> {
         self.cursor_with(&ReadOptions::default())
     }
@@ -423,93 +419,43 @@ impl Keyspace {
         let (state, point) = self.cursor_parts(options)?;
         Ok(Cursor::at(state, point, range.bounds(), options))
     }
+}
 
-    /// Flushes the memtables of this keyspace to tables.
-    ///
-    /// # Errors
-    /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// db.put("k", "v")?;
-    /// db.flush()?;
-    /// assert_eq!(db.stats().keyspaces[0].entries, 1);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn flush(&self) -> Result<()> {
-        self.check_open()?;
-        let _awaited = self.core().committer.workers.await_flush();
-        background::flush_keyspace(self.core(), &self.state)
-    }
-
-    /// Flushes the memtables, then merges the tables of a range down to the bottom level. Deleted and overwritten entries in
-    /// the range then take no more space, unless a snapshot needs them. Returns when all of this is done, and the
-    /// replaced tables are removed. A range, a cursor or a copy of the store that still reads them keeps them. Tables of a
-    /// keyspace with [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo) are never merged.
-    ///
-    /// Writes and other compactions go on meanwhile, and the free background threads help. A table of the last level stays as it is if it
-    /// has nothing to drop, was written with the present options, and the keyspace has neither a filter nor a fold.
-    ///
-    /// [Long values](crate#long-values) of the range may lie in many value tables. Each of them that has a dead value is rewritten whole.
-    /// So is each that was a segment of the log, if it holds anything besides its live long values, and if its smallest and largest
-    /// key enclose a part of the range. With random keys, the first `compact` of a narrow range may thus rewrite all long values.
-    ///
-    /// # Errors
-    /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Corruption`, `MissingFile` or `Unsupported` if a table cannot be read.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// db.put("a", "1")?;
-    /// db.delete("a")?;
-    /// db.compact(..)?;
-    /// assert_eq!(db.approximate_size(..)?, 0);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn compact(&self, range: impl KeyRange) -> Result<()> {
-        self.compact_with_progress(range, |_, _| {})
-    }
-
-    /// Like [`compact`](Keyspace::compact). Calls `progress` at the start and after each step, with the bytes of tables that are done, and
-    /// with those of all.
-    ///
-    /// # Errors
-    /// Those of [`compact`](Keyspace::compact).
-    pub fn compact_with_progress(
-        &self,
-        range: impl KeyRange,
-        mut progress: impl FnMut(u64, u64),
-    ) -> Result<()> {
-        self.check_open()?;
-        background::flush_keyspace(self.core(), &self.state)?;
-        background::compact_range(self.core(), &self.state, &range.bounds(), &mut |done, all| {
-            progress(done, all);
-            true
-        })
-    }
-
-    /// Like [`compact`](Keyspace::compact), but asks `goes_on` before each step, and returns once that says no. The steps so far
-    /// stay done. [`pause_compaction`](Keyspace::pause_compaction) ends the running step early.
-    ///
-    /// # Errors
-    /// Those of [`compact`](Keyspace::compact).
-    pub fn compact_while(&self, range: impl KeyRange, mut goes_on: impl FnMut() -> bool) -> Result<()> {
-        self.check_open()?;
-        background::flush_keyspace(self.core(), &self.state)?;
-        background::compact_range(self.core(), &self.state, &range.bounds(), &mut |_, _| goes_on())
-    }
-
-    /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody writes. This holds until
-    /// the store is closed. A keyspace of up to 16 MiB is then compacted when a key has expired, and a larger one is flushed. After
-    /// that, it rests for four seconds per MiB. Has no effect with [`Fifo`](crate::CompactionStrategy::Fifo), or in a store with a
-    /// [size limit](crate::Builder::in_memory_limited), which counts its expired keys itself. Purges share their threads with
-    /// compactions, so a long compaction delays them.
-    pub fn purge_expired_keys(&self) {
-        if self.handle.limit.is_none() && !self.core().is_inherited() {
-            std_lock(&self.state.purge_at).get_or_insert(Duration::ZERO);
-            self.core().committer.workers.wake();
+/// # Name, size and statistics
+impl Keyspace {
+    /// The name.
+    pub fn name(&self) -> &str {
+        // A reader learns of a new name with a new state, and the handle keeps its first one.
+        if let Some(newest) = self.core().reader.as_ref().and_then(|_| self.find_newest()) {
+            self.state.set_name(newest.name());
         }
+        self.state.name()
+    }
+
+    /// Its number: 0 for the default keyspace, and then ascending in the order of creation. It never changes, and a store does not use
+    /// it again after a drop.
+    pub fn id(&self) -> u32 {
+        self.state.id
+    }
+
+    /// Returns the *kind*, a label that the keyspace got when it was created; see
+    /// [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if there is none.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.create_keyspace("orders", esker::KeyspaceOptions::new().kind("ledger"))?;
+    /// assert_eq!(db.keyspace("orders")?.kind(), "ledger");
+    /// assert_eq!(db.kind(), "");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn kind(&self) -> &str {
+        &self.state.options.kind
+    }
+
+    /// The name of the [merge operator](KeyspaceOptions::merge_operator) that is recorded for it, even if this program lacks the operator.
+    pub fn operator_name(&self) -> Option<String> {
+        self.state.record_and_options().0.merge_operator.clone()
     }
 
     /// The approximate size of a range on disk, in bytes. Memtables count only for `..`, the range of the whole keyspace.
@@ -528,6 +474,7 @@ impl Keyspace {
     /// assert!(part < whole / 5);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("disk_space", "size_on_disk"))]
     pub fn approximate_size(&self, range: impl KeyRange) -> Result<u64> {
         self.newest()?.read_state().approximate_size(&range.bounds())
     }

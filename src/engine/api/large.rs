@@ -1,10 +1,10 @@
-//! Commits that are too large for the log and the memtables. Their [spills](super::spilled) are merged into tables, which are
+//! Commits that are too large for the log and the memtables. Their [spills](super::spilled) are compacted into tables, which are
 //! [added](super::new_runs) by one edit of the MANIFEST.
 //!
-//! Other writers go on during the merge. So the tables get sequence numbers from far ahead, and the store skips to them:
+//! Other writers go on during the compaction. So the tables get sequence numbers from far ahead, and the store skips to them:
 //!
 //! ```text
-//!   ├── writes so far ──┼── writes during the merge ──┼── skipped ──┼── the entries ──┼ one mark for each keyspace
+//!   ├── writes so far ──┼─── writes in the meantime ──┼── skipped ──┼── the entries ──┼ one mark for each keyspace
 //!                                                                  base
 //! ```
 
@@ -35,17 +35,17 @@ pub(crate) fn commit(
     checks_writes: bool,
 ) -> Result<Committed> {
     core.committer.reservations.wait_for_keyspaces(|id| spilled.0.contains_key(&id))?;
-    // Two merges at once would overtake each other.
+    // Two such compactions at once would overtake each other.
     let _one = std_lock(&core.locks.large_commit);
     let mut since = checks_writes.then_some(reads.since);
-    // Other threads write less than one operation for each byte that is merged, unless the merge is held up.
+    // Other threads write less than one operation for each byte that is compacted, unless the compaction is held up.
     let mut lead = spilled.bytes() + u64::from(count);
     loop {
         let (base, mut new) =
             (core.committer.visible() + lead, NewRuns { core, runs: Vec::new(), name: FileName::Spill });
         let ends: Vec<Vec<u8>> = spilled.0.values().map(SpilledKeyspace::open_end).collect::<Result<_>>()?;
         for (part, end) in spilled.0.values().zip(&ends) {
-            new.runs.push(part.merge(core, end, base)?);
+            new.runs.push(part.compact(core, end, base)?);
         }
         // The checks are long now, and short while writers wait.
         core.committer.check_reads(reads, false)?;
@@ -85,7 +85,7 @@ impl SpilledKeyspace {
         Ok(vec![0xff; len])
     }
 
-    fn merge(&self, core: &Core, open_end: &[u8], base: SeqNo) -> Result<NewRun> {
+    fn compact(&self, core: &Core, open_end: &[u8], base: SeqNo) -> Result<NewRun> {
         // What is stored, and what has expired, may change before the commit.
         let context = JobContext {
             lookup: Box::new(|_, _| None),
@@ -96,11 +96,11 @@ impl SpilledKeyspace {
         let ranges =
             ranges.map(|(start, end, at)| (&start[..], if end.is_empty() { open_end } else { end }, *at));
         let ranges = ranges.filter(|(start, end, _)| start < end);
-        let merged = merge_spills(&context, &self.spills, ranges, self.run.first_expiry.is_some(), base);
-        if self.run.keyspace.is_dropped() && merged.is_err() {
+        let files = merge_spills(&context, &self.spills, ranges, self.run.first_expiry.is_some(), base);
+        if self.run.keyspace.is_dropped() && files.is_err() {
             return Err(Error::NoSuchKeyspace { name: self.run.keyspace.name().to_owned() });
         }
-        Ok(NewRun { files: merged?, ..self.run.clone() })
+        Ok(NewRun { files: files?, ..self.run.clone() })
     }
 }
 

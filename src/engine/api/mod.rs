@@ -1,34 +1,37 @@
 //! The public handles [`Db`], [`Keyspace`] and [`Snapshot`], and the [`Builder`] that opens a store.
 //!
-//! The modules above this one add their own methods to the handles: `transaction`, `changes`, `tools`, `scope` and `typed`.
+//! The modules above this one add their own methods to the handles: `transaction`, `changes`, `tools`, `scope`, `typed`,
+//! `maintenance` and `layers`.
 
+// Rustdoc shows `impl` blocks in the order of their modules. Blank lines keep rustfmt from sorting them.
 mod builder;
-mod compactions;
-mod conditions;
-mod damaged;
-mod db;
-mod definitions;
-mod fetch;
-mod handle;
 mod in_memory;
+mod reader;
+mod writes;
+
+mod keyspace;
+
+mod fetch;
+
+mod definitions;
+
+mod db;
 mod ingest;
 mod ingest_batch;
 mod ingest_files;
-mod keys;
-mod keyspace;
+
+// These add no public method to `Db` or `Keyspace`.
+mod conditions;
+mod handle;
 pub(crate) mod large;
 mod new_runs;
-mod reader;
-mod scrubbing;
 mod snapshot;
 mod spilled;
 mod stats;
 mod table_files;
 mod view;
-mod writes;
 
 pub use builder::Builder;
-pub use damaged::UnreadableTable;
 pub use db::Db;
 pub(crate) use definitions::check_name;
 pub use fetch::Fetch;

@@ -5,6 +5,7 @@ use crate::error::{Error, Result};
 use crate::store;
 use std::path::Path;
 
+/// # Read a store that another process writes
 impl Db {
     /// Opens a store for reading, whether or not a writer has it open. Any number of readers may do so, in any processes.
     ///
@@ -35,6 +36,7 @@ impl Db {
     /// assert_eq!(reader.get("price")?.unwrap(), "12");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "open_as_secondary")]
     pub fn open_reader(path: impl AsRef<Path>) -> Result<Db> {
         Builder::new().open_reader(path)
     }
@@ -54,6 +56,7 @@ impl Db {
     /// `Invalid` if the store was not opened as a reader, or if it was repaired since, or if another store has taken its path: open it
     /// again. A reader stays with a directory that was only moved or destroyed. `Closed`. Those of
     /// [`open_reader`](Db::open_reader). After an error, the reader stays where it was.
+    #[doc(alias = "try_catch_up_with_primary")]
     pub fn catch_up(&self) -> Result<bool> {
         let core = self.core();
         core.store.health.check_open()?;
@@ -63,6 +66,7 @@ impl Db {
     }
 }
 
+/// # Read a store that another process writes
 impl Builder {
     /// Sets whether a reader keeps to its [memory budget](Builder::memory_budget) at any price. A reader cannot flush, so it must hold all that
     /// its writer has not flushed: up to half of the writer's budget. If that exceeds its own budget, it tells its listeners and goes on. With this

@@ -3,7 +3,7 @@
 use super::Keyspace;
 use crate::Slice;
 use crate::error::Result;
-use crate::read::{Cursor, KeyRange, Range, ReadOptions, SnapshotGuard};
+use crate::read::{Cursor, KeyRange, Keys, Range, ReadOptions, SnapshotGuard};
 use std::sync::Arc;
 
 /// A consistent view of the whole store at one moment. Compactions keep what it sees until it is dropped. Cloning is cheap.
@@ -71,6 +71,16 @@ impl Snapshot {
         keys: impl IntoIterator<Item = K>,
     ) -> Vec<Result<Option<Slice>>> {
         keyspace.multi_get_with(keys, &self.options)
+    }
+
+    /// All entries of the default keyspace.
+    pub fn iter(&self) -> Range {
+        self.range(..)
+    }
+
+    /// All keys of the default keyspace, without their values.
+    pub fn keys(&self) -> Keys {
+        self.range(..).keys()
     }
 
     /// The entries of a range in the default keyspace.

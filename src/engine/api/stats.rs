@@ -123,7 +123,7 @@ pub struct EncryptionStats {
 }
 
 impl EncryptionStats {
-    pub(super) fn of(core: &Core) -> Option<EncryptionStats> {
+    pub(crate) fn of(core: &Core) -> Option<EncryptionStats> {
         let keyring = core.store.keys().keyring()?;
         let mut stats = EncryptionStats {
             old_keys: keyring.ids().filter(|&id| id != PLAIN).count() as u64 - 1,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// A consistent view of a keyspace. Every entry is in exactly one live table or among the unflushed entries.
 ///
-/// Overwritten and deleted entries are included until a merge or a fold removes them. So a key that was written twice may
+/// Overwritten and deleted entries are included until a compaction or a fold removes them. So a key that was written twice may
 /// appear twice.
 ///
 /// ```

@@ -13,6 +13,7 @@ use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
 use crate::{Error, MAX_KEY_LEN};
 
+/// # Write and delete
 impl Keyspace {
     /// Sets a key to a value, with the store's default durability.
     ///
@@ -29,6 +30,7 @@ impl Keyspace {
     /// assert_eq!(db.get("key")?.unwrap(), "value");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("insert", "set", "put_cf"))]
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.put_with(key, value, self.default_write())
     }
@@ -57,6 +59,7 @@ impl Keyspace {
     /// assert_eq!(db.get("key")?, None);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("remove", "delete_cf"))]
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
         self.delete_with(key, self.default_write())
     }
@@ -91,6 +94,7 @@ impl Keyspace {
     /// assert_eq!(db.range(..).count(), 10);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "remove_range")]
     pub fn delete_range(&self, range: impl KeyRange) -> Result<()> {
         self.delete_range_with(range, self.default_write())
     }
@@ -107,6 +111,23 @@ impl Keyspace {
         }
         let ops = batch.checked(self.core().id)?;
         self.run_write(Some(&self.state), &ops, options, Until::Durable).map(|_| ())
+    }
+
+    /// Deletes all keys of this keyspace, by one range delete. On a [`Db`](crate::Db), it clears only the default keyspace.
+    ///
+    /// # Errors
+    /// Those of [`delete_range`](Keyspace::delete_range).
+    ///
+    /// ```
+    /// # let db = esker::Db::in_memory()?;
+    /// db.put("k", "v")?;
+    /// db.clear()?;
+    /// assert_eq!(db.iter().count(), 0);
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    #[doc(alias = "truncate")]
+    pub fn clear(&self) -> Result<()> {
+        self.delete_range(..)
     }
 
     pub(crate) fn check_range_deletes(&self) -> Result<()> {
@@ -257,6 +278,7 @@ impl Keyspace {
     /// assert_eq!(db.get("offer")?, None);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("ttl", "expire"))]
     pub fn put_expiring(
         &self,
         key: impl AsRef<[u8]>,

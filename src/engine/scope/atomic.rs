@@ -230,6 +230,9 @@ impl Atomic for Scoped<'_, &Transaction> {
     }
 }
 
+/// # Change one key atomically
+///
+/// Use [`update`](Keyspace::update). The trait [`Atomic`] has more such methods.
 impl Keyspace {
     /// Sets a key to `new` if its value is `expected`, atomically. `None` stands for no value, so `new: None` deletes the key.
     /// Returns `Ok(Err(current))` if the key has another value.
@@ -247,6 +250,7 @@ impl Keyspace {
     /// assert_eq!(db.compare_and_swap("door", Some(b"open"), None)?, Err(Some("shut".into())));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "cas")]
     pub fn compare_and_swap(
         &self,
         key: impl AsRef<[u8]>,
@@ -288,6 +292,7 @@ impl Keyspace {
     /// assert_eq!(next_id()?.and_then(Counter::decode), Some(2));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias("fetch_update", "update_and_fetch"))]
     pub fn update<V: AsRef<[u8]>>(
         &self,
         key: impl AsRef<[u8]>,

@@ -4,10 +4,11 @@ use super::moves::{Pages, Seek};
 use super::scoped::{Scoped, Sealed};
 use crate::api::{Db, Keyspace, Snapshot};
 use crate::error::Result;
-use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions};
+use crate::read::{Bounds, Cursor, KeyRange, Keys, Range, ReadOptions};
 use crate::transaction::{Transaction, TransactionCursor, TransactionRange};
 use crate::write::WriteOptions;
 use esker_table::Slice;
+use std::iter::Map;
 use std::time::SystemTime;
 
 /// The reads of a keyspace, a snapshot and a transaction. [Scopes](crate::scope) has an example.
@@ -18,6 +19,12 @@ use std::time::SystemTime;
 pub trait Readable: Sealed {
     /// [`Range`], or [`TransactionRange`].
     type Range<'a>: Pages
+    where
+        Self: 'a;
+
+    /// [`Keys`], or the keys of a [`TransactionRange`].
+    // Not `impl Trait`: with this trait in scope, `db.keys()` resolves here, and must still return a `Keys` that borrows nothing.
+    type Keys<'a>: DoubleEndedIterator<Item = Result<Slice>>
     where
         Self: 'a;
 
@@ -47,6 +54,14 @@ pub trait Readable: Sealed {
     fn prefix(&self, prefix: impl AsRef<[u8]>) -> Self::Range<'_> {
         self.range(Bounds::prefix(prefix.as_ref()))
     }
+
+    /// All pairs, from both ends.
+    fn iter(&self) -> Self::Range<'_> {
+        self.range(..)
+    }
+
+    /// All keys, from both ends. Outside of a transaction, this reads no long value.
+    fn keys(&self) -> Self::Keys<'_>;
 
     /// The first key and its value.
     fn first(&self) -> Result<Option<(Slice, Slice)>> {
@@ -95,6 +110,7 @@ macro_rules! stored_reads {
     ($($scope:ty => |$this:pat_param| $options:expr;)*) => {$(
         impl Readable for $scope {
             type Range<'a> = Range where Self: 'a;
+            type Keys<'a> = Keys where Self: 'a;
             type Cursor<'a> = Cursor where Self: 'a;
 
             #[inline]
@@ -123,6 +139,10 @@ macro_rules! stored_reads {
                 self.target().range_with(range, $options)
             }
 
+            fn keys(&self) -> Keys {
+                Readable::range(self, ..).keys()
+            }
+
             fn cursor(&self) -> Result<Cursor> {
                 let $this = self;
                 self.target().cursor_with($options)
@@ -144,11 +164,14 @@ stored_reads! {
     Scoped<'_, ReadOptions> => |scoped| &scoped.scope;
 }
 
+type KeyOfPair = fn(Result<(Slice, Slice)>) -> Result<Slice>;
+
 /// Implements the reads of a transaction. Its ranges borrow it for `$borrowed`, where `'a` is the borrow of the scope.
 macro_rules! transaction_reads {
     ($([$($t:lifetime)?] $scope:ty, $a:lifetime, $borrowed:lifetime => |$this:ident| $tx:expr;)*) => {$(
         impl<$($t)?> Readable for $scope {
             type Range<$a> = TransactionRange<$borrowed> where Self: $a;
+            type Keys<$a> = Map<TransactionRange<$borrowed>, KeyOfPair> where Self: $a;
             type Cursor<$a> = TransactionCursor<$borrowed> where Self: $a;
 
             fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
@@ -168,6 +191,11 @@ macro_rules! transaction_reads {
             fn range(&self, range: impl KeyRange) -> Self::Range<'_> {
                 let $this = self;
                 $tx.range_in(self.target(), range)
+            }
+
+            fn keys(&self) -> Self::Keys<'_> {
+                let key_of: KeyOfPair = |pair| Ok(pair?.0);
+                Readable::range(self, ..).map(key_of)
             }
 
             fn cursor(&self) -> Result<Self::Cursor<'_>> {

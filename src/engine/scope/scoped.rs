@@ -101,6 +101,7 @@ impl<K: Sealed> Sealed for &K {
     }
 }
 
+/// # Read or write with options
 impl Keyspace {
     /// This keyspace with options: [`Readable`](crate::Readable) with [`ReadOptions`], and also [`Writable`](crate::Writable) and
     /// [`Atomic`](crate::Atomic) with [`WriteOptions`].

@@ -95,9 +95,11 @@ struct TransactionState {
     has_collided: bool,
 }
 
+/// # Begin a transaction that you commit yourself
 impl Db {
     /// Begins a [`Transaction`]. The caller must commit it, and retry it after a conflict. [`transaction`](Db::transaction)
     /// does both automatically.
+    #[doc(alias("begin_write", "write_tx"))]
     pub fn begin(&self) -> Transaction {
         self.begin_with(TransactionOptions::new())
     }

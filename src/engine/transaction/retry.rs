@@ -21,6 +21,9 @@ const LEAST_RESERVATION: Duration = Duration::from_secs(1);
 /// The longest wait before a retry is 2^`LONGEST_WAIT_BITS` microseconds, about a millisecond.
 const LONGEST_WAIT_BITS: u32 = 10;
 
+/// # Run a transaction
+///
+/// Use [`transaction`](Db::transaction), which commits, and retries after a conflict.
 impl Db {
     /// Runs `body` in a [`Transaction`], commits it, and returns the result of `body`. After a conflict or a deadlock, runs `body`
     /// again in a new transaction. So `body` should have no effects outside of the transaction. If `body` returns an error or

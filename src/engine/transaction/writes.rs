@@ -14,6 +14,7 @@ use crate::read::KeyRange;
 /// writes could not be moved out of memory. `BatchTooLarge` only in a store with a size limit. The transaction then goes on without the write.
 impl Transaction {
     /// Sets a key of the default keyspace to a value.
+    #[doc(alias = "insert")]
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.put_in(&self.default, key, value)
     }
@@ -96,6 +97,7 @@ impl Transaction {
     }
 
     /// Deletes a key of the default keyspace.
+    #[doc(alias = "remove")]
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
         self.delete_in(&self.default, key)
     }

@@ -51,6 +51,7 @@ const KIND: &str = "typed ";
 /// with `Invalid` if a value cannot be encoded.
 pub struct Typed<K, V: ?Sized, S = Keyspace>(S, Types<K, V>);
 
+/// # Keyspaces with types
 impl Db {
     /// Opens a keyspace with types, or creates it, like [`keyspace_or_create`](Db::keyspace_or_create). The keyspace records the
     /// names of the types as its [kind](Keyspace::kind). The calls for bytes open it too, and check nothing.
@@ -58,6 +59,7 @@ impl Db {
     /// # Errors
     /// `WrongTypes` if the keyspace was made with other types, or without. `Invalid` if `options` has a kind, or if the keyspace would
     /// get an operator that does not [suit](Value::suits_operator) `V`. Those of [`keyspace_or_create`](Db::keyspace_or_create).
+    #[doc(alias = "open_table")]
     pub fn typed_keyspace<K: Key, V: Value + ?Sized>(
         &self,
         name: &str,
@@ -248,6 +250,7 @@ pub(super) fn bytes_of<V: Value + ?Sized>(value: &V::Written) -> Result<impl AsR
 impl<K: Key, V: Value + ?Sized, S: Writable> Typed<K, V, S> {
     /// Sets a key to a value.
     #[inline]
+    #[doc(alias = "insert")]
     pub fn put(&self, key: impl AsKey<K>, value: &V::Written) -> Result<()> {
         let key = KeyWriter::of(&key);
         self.0.put(key.as_ref(), bytes_of::<V>(value)?)
@@ -270,6 +273,7 @@ impl<K: Key, V: Value + ?Sized, S: Writable> Typed<K, V, S> {
     }
 
     /// Deletes a key.
+    #[doc(alias = "remove")]
     pub fn delete(&self, key: impl AsKey<K>) -> Result<()> {
         self.0.delete(KeyWriter::of(&key))
     }

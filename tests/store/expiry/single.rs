@@ -46,7 +46,7 @@ fn an_entry_is_there_until_its_last_millisecond_also_after_a_restart() {
     assert_eq!(entries(&db), 0);
 }
 
-/// With ascending keys, tables only move down, and no regular merge reads them again.
+/// With ascending keys, tables only move down, and no regular compaction reads them again.
 #[test]
 fn a_series_that_is_written_forever_takes_bounded_space_and_none_in_the_end() {
     for compaction in [CompactionStrategy::default(), CompactionStrategy::tiered()] {
@@ -116,9 +116,9 @@ fn long_values_leave_the_disk_when_the_short_ones_that_replaced_them_expire() {
             idle(&env, &db);
             let size = db.approximate_size(..).unwrap();
             assert!(size < 30_000, "{compaction}, {is_flushed}, {lasting}: {size} bytes");
-            let merges = db.stats().compactions;
+            let compactions = db.stats().compactions;
             idle(&env, &db);
-            assert_eq!(db.stats().compactions, merges, "the store comes to rest");
+            assert_eq!(db.stats().compactions, compactions, "the store comes to rest");
         }
     }
 }

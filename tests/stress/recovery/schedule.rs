@@ -198,7 +198,7 @@ impl Schedule {
             }
         }
         let tenant = &self.tenants[who];
-        // L0 is always merged with a keyspace that fits into one table.
+        // L0 is always compacted with a keyspace that fits into one table.
         let is_one_table = matches!(tenant.shape.strategy, CompactionStrategy::Leveled { table_bytes, .. } if tables < table_bytes);
         let whole = if flushes { if is_one_table { ROUNDS / 2 } else { 2 } } else { SLICED };
         let (written, most) = (

@@ -198,7 +198,7 @@ impl World {
         let (Some(open), Some(tree)) = (&mut self.open[keyspace], &self.state.trees[keyspace]) else {
             return Ok(());
         };
-        if !open.choice.merges() || snapshots > 0 {
+        if !open.choice.compacts_fully() || snapshots > 0 {
             return Ok(());
         }
         let deletes: u64 = stats.levels.iter().map(|level| level.deletes + level.range_deletes).sum();

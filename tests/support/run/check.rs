@@ -112,7 +112,7 @@ impl World {
 
     pub(super) fn size(&self, keyspace: usize, span: &Span) -> Check {
         let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-        // A background thread may flush or merge between the calls. Then both are measured again.
+        // A background thread may flush or compact between the calls. Then both are measured again.
         let (part, whole) = loop {
             let whole = ok("approximate_size", handle.approximate_size(..))?;
             let part = ok("approximate_size", handle.approximate_size(span.bounds()))?;

@@ -145,6 +145,7 @@ fn scoped(to: impl Writable, edit: &Edit, family: Family) -> Result<()> {
         }
         Edit::Merge(key, value) => call!(Writable::merge(&to, key, value)),
         Edit::Delete(key) => call!(Writable::delete(&to, key)),
+        Edit::DeleteRange(span) if *span == Span::ALL => call!(Writable::clear(&to)),
         Edit::DeleteRange(span) => call!(Writable::delete_range(&to, span.bounds())),
         Edit::DeletePrefix(prefix) => call!(Writable::delete_prefix(&to, prefix)),
     }
@@ -176,6 +177,7 @@ fn alone(to: &Keyspace, edit: &Edit) -> Result<()> {
         }
         Edit::Merge(key, value) => call!(Keyspace::merge(to, key, value)),
         Edit::Delete(key) => call!(Keyspace::delete(to, key)),
+        Edit::DeleteRange(span) if *span == Span::ALL => call!(Keyspace::clear(to)),
         Edit::DeleteRange(span) => call!(Keyspace::delete_range(to, span.bounds())),
         Edit::DeletePrefix(prefix) => to.delete_prefix(prefix),
     }

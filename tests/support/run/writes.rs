@@ -143,7 +143,7 @@ impl World {
         if path != Path::Tables && numbers > 2 * writes.len() as u64 {
             count("large commits", 1);
             entry.path = Path::Tables;
-            // Its merge runs the keyspace's fold, though it is neither a flush nor a compaction.
+            // It runs the keyspace's fold, though it counts as neither a flush nor a compaction.
             self.seen = None;
         }
         count("writes", writes.len() as u64);

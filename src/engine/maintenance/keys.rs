@@ -1,11 +1,12 @@
 //! The calls that [encrypt](crate::encryption) a store, and change its keys.
 
-use super::{Builder, Db, EncryptionStats};
+use crate::api::{Builder, Db, EncryptionStats};
 use crate::background;
 use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
 use crate::store::Core;
 
+/// # Encrypt a store
 impl Builder {
     /// [Encrypts](crate::encryption) a new store with this key, or opens one that has it. The key is 32 random bytes, or a [`MasterKey`].
     /// If it is lost, so is the store. A store that is not encrypted is refused, unless [`encrypt_existing`](Builder::encrypt_existing)
@@ -25,13 +26,9 @@ impl Builder {
         self.settings.encrypts_existing = yes;
         self
     }
-
-    /// Whether the builder has a [key](Builder::encryption_key).
-    pub fn has_encryption_key(&self) -> bool {
-        self.settings.master_key.is_some()
-    }
 }
 
+/// # Change encryption keys
 impl Db {
     /// Replaces the master key at once, and encrypts all further files with a new data key. It rewrites no data. Giving the same master
     /// key again changes only the data key.

@@ -1,6 +1,6 @@
 //! Steers scrubbing, which finds damage before a read needs the data.
 
-use super::Db;
+use crate::api::Db;
 use crate::error::{Error, Result};
 use crate::scrub::ScrubStats;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 /// At a shorter interval, the passes over an empty store would keep a core busy.
 const LEAST_INTERVAL: Duration = Duration::from_secs(1);
 
+/// # Find damage in the background
 impl Db {
     /// Rereads and checks all tables and the MANIFEST in the background, at `bytes_per_second`, until the store
     /// is closed. `None`, the default, switches that off. The first pass begins at once, or resumes where the

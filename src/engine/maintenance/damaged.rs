@@ -1,6 +1,6 @@
 //! [`UnreadableTable`]: the damaged tables that the compactions of a keyspace leave out.
 
-use super::Keyspace;
+use crate::api::Keyspace;
 
 /// A damaged table that compaction leaves out. See [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,9 +16,10 @@ pub struct UnreadableTable {
     pub what: String,
 }
 
+/// # Handle damaged tables
 impl Keyspace {
     /// The damaged tables that compactions or [scrubbing](crate::Db::set_scrubbing) have met since the store was
-    /// opened. They are not merged. Reads return what is intact in them, and an error for the rest.
+    /// opened. They are not compacted. Reads return what is intact in them, and an error for the rest.
     ///
     /// Compactions add none unless [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions::keep_unreadable) is set, or the table is an
     /// attached one of another engine.
