@@ -63,7 +63,7 @@ pub enum Recovery {
     Absolute,
 }
 
-/// When tables are merged. A *run* is a group of tables that do not overlap and are read as one. L0, the uppermost level,
+/// When tables are compacted. A *run* is a group of tables that do not overlap and are read as one. L0, the uppermost level,
 /// receives the new tables and may have many runs.
 ///
 /// ```
@@ -86,22 +86,22 @@ pub enum CompactionStrategy {
         /// writes, L0 collects up to four times as many, and the other levels `ratio`, but at most 16. Readers and dead
         /// space shorten that wait. Default 4.
         l0_trigger: usize,
-        /// The size of the runs of a level, divided by that of the level above. A level is merged down once it hides 1/`ratio` of what
+        /// The size of the runs of a level, divided by that of the level above. A level is compacted down once it hides 1/`ratio` of what
         /// lies below it, or twice that during that wait. Default 10.
         ratio: u64,
         /// The usual size of a table, in bytes. Tables are smaller while the keyspace and the budget are small, and up to eight times as
         /// large in a level of more than a thousand. Default 32 MiB.
         table_bytes: u64,
     },
-    /// Runs of similar size are merged together. This writes fewer bytes than `Leveled`, but reads search more runs.
+    /// Runs of similar size are compacted together. This writes fewer bytes than `Leveled`, but reads search more runs.
     Tiered {
         /// The number of similar runs that starts a compaction. Default 4.
         runs: usize,
-        /// All runs are merged into one when the total size of the newer runs reaches this percentage of the oldest run's size.
+        /// All runs are compacted into one when the total size of the newer runs reaches this percentage of the oldest run's size.
         /// Applies only if there are at least `runs` runs. Default 200.
         max_space_amp_percent: u64,
     },
-    /// Tables are not merged, unless 32 tiny ones follow each other, or [`FifoTables`] asks for it.
+    /// Tables are not compacted, unless 32 tiny ones follow each other, or [`FifoTables`] asks for it.
     /// The oldest are dropped when the total size is too large, or when all entries of
     /// a table are older than the keyspace's [time to live](KeyspaceOptions::ttl). A table of which much has
     /// [expired](crate::Keyspace::put_expiring) is rewritten by itself first. For caches and time series.
@@ -262,7 +262,7 @@ pub struct KeyspaceOptions {
     /// The size at which a data block is closed, in bytes before the block is compressed. Default 4096. In a store larger
     /// than memory, blocks usually have between 0.75 and 1.5 times this size, so that they fit into pages.
     pub block_bytes: usize,
-    /// When tables are merged.
+    /// When tables are compacted.
     pub compaction: CompactionStrategy,
     /// The age at which entries expire. `None`, the default, means never. Use
     /// [`no_ttl`](KeyspaceOptions::no_ttl) to end a time to live. Cannot be combined with a [`Fold`], which
@@ -353,7 +353,7 @@ macro_rules! setters {
 
 impl KeyspaceOptions {
     /// Whether long values go to value tables. Formats that were chosen for other readers get whole values. FIFO never copies a value
-    /// anyway. Hooks read every value in every merge, and the tree is shaped as if a merge read only pointers.
+    /// anyway. Hooks read every value in every compaction, and the tree is shaped as if a compaction read only pointers.
     pub(crate) fn keeps_values_apart(&self) -> bool {
         let has_hooks = self.filter.is_some() || self.fold.is_some() || self.collector.is_some();
         self.may_separate

@@ -61,7 +61,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/compaction",
         "cutoff input layout older panics rate split < dead_space < collapse picker < borders output < \
-         flush_job part spill < job trim",
+         flush_job spill subcompaction < job trim",
     ),
     (
         "src/engine/compaction/picker",

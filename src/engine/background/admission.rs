@@ -174,7 +174,7 @@ fn fits(core: &Core, space: &Space, bytes: u64, effect: Effect) -> bool {
 
 /// Whether most of the room for a compaction is missing, and not just lent. Others have then filled a disk that was roomy.
 fn cannot_compact(core: &Core, space: &Space) -> bool {
-    space.usable + space.promised < space.for_merge / 2
+    space.usable + space.promised < space.for_compaction / 2
         && core.store.versions.with_state(|state| state.obsolete.is_empty())
 }
 

@@ -6,7 +6,7 @@
 use super::pick_context::with_pick_context;
 use super::scheduler::tolerate;
 use super::slices::run_within_space;
-use crate::compaction::picker::Merge;
+use crate::compaction::picker::Compaction;
 use crate::compaction::{self, PickContext};
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
@@ -49,7 +49,7 @@ pub(crate) fn catch_up_before_close(core: &Core) {
             && bytes < MOST_BYTES
         {
             bytes += pick.choice.tables().map(|table| table.size_with_values()).sum::<u64>();
-            let threads = pick.choice.most_threads().min(core.committer.workers.load().merging_threads());
+            let threads = pick.choice.most_threads().min(core.committer.workers.load().compaction_threads());
             let done = tolerate(keyspace, || run_within_space(core, keyspace, pick, threads).map(|()| true));
             if !matches!(done, Ok(true)) {
                 return;
@@ -70,7 +70,7 @@ fn due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<compaction::Pick> {
     }
     let pick = with_pick_context(core, keyspace, |version, context| {
         let has_room_for =
-            &|merge: &Merge| merge.bytes() + merge.moved_bytes() <= LARGEST && (context.has_room_for)(merge);
+            &|compaction: &Compaction| compaction.bytes() + compaction.moved_bytes() <= LARGEST && (context.has_room_for)(compaction);
         compaction::pick(version, &PickContext { expects_runs: false, has_room_for, ..context.clone() })
     });
     let (_, last_seqno) = core.opened;

@@ -117,13 +117,13 @@ pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Resu
 /// The same for several keyspaces, which share their syncs.
 pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
     flush_in_passing(core, keyspaces)?;
-    // Not earlier: the merge of L0 would begin without the last run, and that run would cost a second merge.
+    // Not earlier: the compaction of L0 would begin without the last run, and that run would cost a second compaction.
     keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(false));
     core.committer.workers.wake_for(Duty::Compaction);
     Ok(())
 }
 
-/// The same, but merges do not take it for the end of the writes.
+/// The same, but compactions do not take it for the end of the writes.
 pub(super) fn flush_in_passing(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
     core.store.health.check_writable()?;
     for keyspace in keyspaces {
@@ -369,8 +369,8 @@ mod tests {
     use crate::{CompactionStrategy, Db, KeyspaceOptions};
 
     #[test]
-    fn the_flush_after_a_load_is_part_of_the_last_merge() {
-        // The listener takes the turn of a merging thread that the seal has woken.
+    fn the_flush_after_a_load_is_part_of_the_last_compaction() {
+        // The listener takes the turn of a compaction thread that the seal has woken.
         let woken = Arc::new(Mutex::new(None::<Db>));
         let its_db = woken.clone();
         let listener = move |event: &Event| {

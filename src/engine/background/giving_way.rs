@@ -1,4 +1,4 @@
-//! [`GivingWay`]: lets a merge that no writer needs sleep while a flush has the last spare core.
+//! [`GivingWay`]: lets a compaction that no writer needs sleep while a flush has the last spare core.
 //!
 //! Otherwise the two would take turns with the program's thread. Each turn is a tick of the scheduler, often 4 ms,
 //! however low their priority.
@@ -8,7 +8,7 @@ use crate::store::Core;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-/// One sleep, and all sleeps of a merge.
+/// One sleep, and all sleeps of a compaction.
 const NAP: Duration = Duration::from_millis(2);
 const LONGEST: Duration = Duration::from_secs(5);
 
@@ -27,7 +27,7 @@ impl<'a> GivingWay<'a> {
         GivingWay { core, may_sleep: may_sleep.into(), naps: 0.into() }
     }
 
-    /// Called between the entries of the merge.
+    /// Called between the entries of the compaction.
     pub(super) fn sleep_if_crowded(&self) {
         if !self.may_sleep.load(Relaxed) || !self.core.committer.workers.flush_has_last_core() {
             return;

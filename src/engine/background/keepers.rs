@@ -2,7 +2,7 @@
 //!
 //! A reader of the current version shows only after the next change. So one step of a compaction may be spent on finding it.
 
-use crate::compaction::picker::Merge;
+use crate::compaction::picker::Compaction;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::{Core, Space};
@@ -37,17 +37,17 @@ impl<'a> Keepers<'a> {
             || self.core.store.env.is_linked(&self.core.caches.tables.path(number))
     }
 
-    /// Whether the disk can afford what a merge would not give back. One that frees more than that may use the last margins.
-    pub(super) fn leave_room_for(&self, merge: &Merge, space: &Space, frees_more: bool) -> bool {
+    /// Whether the disk can afford what a compaction would not give back. One that frees more than that may use the last margins.
+    pub(super) fn leave_room_for(&self, compaction: &Compaction, space: &Space, frees_more: bool) -> bool {
         // Unlike a write, the output is on the disk only once.
         let fits =
             |bytes: u64| if frees_more { bytes <= space.spare } else { space.is_enough_for(bytes / 2) };
-        if fits(merge.bytes() + merge.moved_bytes()) {
+        if fits(compaction.bytes() + compaction.moved_bytes()) {
             return true;
         }
-        let mut kept: u64 = merge.tables().filter(|table| self.keep(table)).map(|table| table.size).sum();
-        if merge.moves.out_of.iter().any(|&number| self.keep_file(number)) {
-            kept += merge.moved_bytes();
+        let mut kept: u64 = compaction.tables().filter(|table| self.keep(table)).map(|table| table.size).sum();
+        if compaction.moves.out_of.iter().any(|&number| self.keep_file(number)) {
+            kept += compaction.moved_bytes();
         }
         kept == 0 || fits(kept)
     }

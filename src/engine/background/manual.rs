@@ -57,18 +57,18 @@ pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &B
     Ok(())
 }
 
-/// Merges the tables of a range down to the last level. Tells `progress` the bytes that are done, and all. Stops if that returns `false`.
+/// Compacts the tables of a range down to the last level. Tells `progress` the bytes that are done, and all. Stops if that returns `false`.
 pub(crate) fn compact_range(
     core: &Core,
     keyspace: &Arc<KeyspaceState>,
     bounds: &Bounds,
     progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> Result<()> {
-    // A purge runs on a thread of the pool, and may wait for a merge that sleeps.
+    // A purge runs on a thread of the pool, and may wait for a compaction that sleeps.
     if core.is_limited_in_pool() {
         stand_in::call();
     }
-    // The plan trusts all newer tables. But a merge that has begun may have older options, and snapshots that are released since.
+    // The plan trusts all newer tables. But a compaction that has begun may have older options, and snapshots that are released since.
     keyspace.claims.wait_for_running();
     let mut plan = ManualPlan::new(
         &keyspace.version(),
@@ -96,7 +96,7 @@ pub(crate) fn compact_range(
         }
         done = done.max(all.saturating_sub(plan.bytes_left(&keyspace.version())));
     }
-    // A merge that has done a part of the work still holds the tables that it has replaced.
+    // A compaction that has done a part of the work still holds the tables that it has replaced.
     keyspace.claims.wait_for_running();
     core.remove_replaced();
     progress(all, all);
@@ -119,7 +119,7 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
         && Region::of(&pick.choice) == region
     {
         let is_busy = expects_runs(core, keyspace);
-        // One step follows the other at once. So the merges that writers need would never find a free thread.
+        // One step follows the other at once. So the compactions that writers need would never find a free thread.
         let wanted = if is_busy || core.is_limited_in_pool() { 1 } else { pick.choice.most_threads() };
         let taken = core.committer.workers.take(Lane::Manual, wanted, is_busy);
         run_within_space(core, keyspace, pick, taken.threads)?;
@@ -129,7 +129,7 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
 
 fn next(core: &Core, keyspace: &KeyspaceState, plan: &mut ManualPlan) -> Option<Pick> {
     with_pick_context(core, keyspace, |version, context| {
-        // Tables that are deleted whole need no room, and the merges may need theirs.
+        // Tables that are deleted whole need no room, and the compactions may need theirs.
         let may_drop = !is_fifo(keyspace) && core.space().is_some_and(|space| !space.is_enough_for(0));
         let drop = if may_drop { compaction::picker::only_drops(version, context) } else { None };
         drop.or_else(|| plan.next(version, context, &|table| is_done(core, keyspace, context, table)))
@@ -139,7 +139,7 @@ fn next(core: &Core, keyspace: &KeyspaceState, plan: &mut ManualPlan) -> Option<
 /// Whether a rewrite would change nothing in a value table, or in a table of the last level.
 fn is_done(core: &Core, keyspace: &KeyspaceState, context: &PickContext<'_>, meta: &Arc<FileMeta>) -> bool {
     let (options, slot) = (context.options, core.caches.tables.slot(meta));
-    // The merge reports a table that cannot be read.
+    // The compaction reports a table that cannot be read.
     let Ok(table) = slot.table() else { return false };
     let lacks_collected = options.collector.as_ref().is_some_and(|by| table.collected(by.name()).is_none());
     let may_lose_entries = || {

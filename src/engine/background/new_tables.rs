@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Most reads end within this time.
 const SHORT_READ: Duration = Duration::from_micros(500);
 
-/// The least budget for each merging thread that allows [large buffers](JobContext::has_large_buffers).
+/// The least budget for each compaction thread that allows [large buffers](JobContext::has_large_buffers).
 const BUDGET_FOR_LARGE_BUFFERS: usize = 64 << 20;
 
 /// Creates the context for a flush or compaction of `keyspace`. Long jobs call `between` from time to time.
@@ -34,7 +34,7 @@ pub(crate) fn job_context<'a>(
     };
     JobContext {
         lookup: Box::new(lookup),
-        has_large_buffers: core.settings.memory_budget / core.committer.workers.load().merging_threads()
+        has_large_buffers: core.settings.memory_budget / core.committer.workers.load().compaction_threads()
             >= BUDGET_FOR_LARGE_BUFFERS,
         in_tables: Box::new(|key| keyspace.with_read_state(|state| state.may_be_in_tables(key))),
         panics: panics(core, keyspace),

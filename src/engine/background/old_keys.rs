@@ -50,7 +50,7 @@ pub(crate) fn retire_keys(core: &Core) -> Result<()> {
     }
     leave_old_log(core)?;
     for keyspace in core.all_keyspaces() {
-        // A merge that has begun may write with an old key.
+        // A compaction that has begun may write with an old key.
         keyspace.claims.wait_for_running();
         while interrupts::go_on(rewrite_next(core, &keyspace, current))? {}
         keyspace.claims.wait_for_running();

@@ -3,7 +3,7 @@
 use super::estimates::{estimate_ranges, expects_runs, is_idle};
 use super::keepers::Keepers;
 use crate::compaction::PickContext;
-use crate::compaction::picker::Merge;
+use crate::compaction::picker::Compaction;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{FileMeta, Version};
 use crate::store::{Core, ttl};
@@ -25,7 +25,7 @@ pub(super) fn with_pick_context<T>(
         core.caches.tables.slot(meta).table().ok()?.fragments().ok()?.cloned()
     };
     let options = keyspace.options();
-    // Other merges pass on the pointers into a damaged value table.
+    // Other compactions pass on the pointers into a damaged value table.
     let reads_values =
         keyspace.unreadable.count() > 0 && (options.fold.is_some() || options.merge_operator.is_some());
     let is_unreadable = |table: &FileMeta| {
@@ -35,16 +35,16 @@ pub(super) fn with_pick_context<T>(
     estimate_ranges(core, keyspace, &version);
     let expired = ttl::expired(core, keyspace);
     let (space, keepers) = (LazyCell::new(|| core.space()), Keepers::of(core, keyspace));
-    let has_room_for = |merge: &Merge| {
+    let has_room_for = |compaction: &Compaction| {
         space.is_none_or(|space| {
-            merge.tables().all(|table| table.size <= space.usable + space.promised)
-                && keepers.leave_room_for(merge, &space, false)
+            compaction.tables().all(|table| table.size <= space.usable + space.promised)
+                && keepers.leave_room_for(compaction, &space, false)
         })
     };
     let context = PickContext {
         options: &options,
         memtable_bytes: core.committer.limits.memtable_bytes as u64,
-        merging_threads: core.committer.workers.load().merging_threads() as u64,
+        compaction_threads: core.committer.workers.load().compaction_threads() as u64,
         running: &[],
         has_spare_thread: true,
         overwrites: keyspace.backlog.overwrites(),

@@ -24,7 +24,7 @@ const SMALL_BYTES: u64 = 16 << 20;
 const LEAST_PAUSE: Duration = Duration::from_millis(500);
 
 /// A purge adds the keyspace's size divided by this rate to the pause. That limits write amplification: even a small flush may lead
-/// to a merge with most of the keyspace.
+/// to a compaction with most of the keyspace.
 const BYTES_PER_SECOND: u64 = 256 << 10;
 
 /// Whether the program has asked for purges of the keyspace.
@@ -38,7 +38,7 @@ pub(super) fn purge_due(core: &Core) -> bool {
     for keyspace in core.all_keyspaces() {
         // The lock keeps other threads from the same purge.
         let Some(mut purge_at) = std_try_lock(&keyspace.purge_at) else { continue };
-        // FIFO compaction never merges, so extra flushes would pile up small tables.
+        // FIFO compaction never joins runs, so extra flushes would pile up small tables.
         let Some(at) = purge_at.filter(|&at| at <= env.monotonic() && !is_fifo(&keyspace)) else { continue };
         // Errors are not reported here, because reads and writes meet the same ones.
         let bytes = if at.is_zero() {

@@ -78,7 +78,7 @@ fn move_out_of(
     let Some(values) = version.values.get(&number) else { return Ok(true) };
     let Some(salvaged) = salvage(&values.meta) else { return Ok(false) };
     given_up.insert(number, salvaged.entries);
-    // A merge may read values of the other damaged tables too. Their own attempts are not spent here.
+    // A compaction may read values of the other damaged tables too. Their own attempts are not spent here.
     for (&other, values) in &version.values {
         if other != number
             && keyspace.unreadable.is_given_up(other)

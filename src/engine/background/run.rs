@@ -43,9 +43,9 @@ pub(super) fn run_pick(
         is_thorough: pick.reason == Reason::Manual,
         ..job_context(core, keyspace, Some(&between))
     };
-    if let (Some(filter), Choice::Merge(merge)) = (context.options.filter.clone(), &pick.choice) {
+    if let (Some(filter), Choice::Compact(compaction)) = (context.options.filter.clone(), &pick.choice) {
         let is_full =
-            merge.tables().count() == keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();
+            compaction.tables().count() == keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();
         let info = CompactionInfo { is_manual: pick.reason == Reason::Manual, is_full };
         if let Some(own) =
             context.panics.call("the compaction filter", None, || filter.for_compaction(&info)).flatten()
@@ -71,12 +71,12 @@ pub(super) fn run_pick(
     }
     let (tables, report) = (done.edit.added.len(), done.report);
     let is_held_back = |&oldest: &SeqNo| pick.choice.tables().any(|table| table.max_seqno > oldest);
-    // *Ended* entries are those that the fold drops at the bottom. The merge could drop all of them if no snapshot needed
-    // one and no more entries ended during the merge.
+    // *Ended* entries are those that the fold drops at the bottom. The compaction could drop all of them if no snapshot needed
+    // one and no more entries ended during the compaction.
     let could_drop_ended = context.snapshots.is_empty() && ended() == ended_before;
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
     let is_at_bottom =
-        matches!(&pick.choice, Choice::Merge(merge) if merge.below(&keyspace.version()).is_empty());
+        matches!(&pick.choice, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
     if let Some(share) = report.overwrites {
         keyspace.backlog.note_overwrites(share, report.bytes_read, &keyspace.version());
     }
@@ -89,16 +89,16 @@ pub(super) fn run_pick(
     if let Choice::Drop { .. } = pick.choice {
         keyspace.estimates.note_drop();
     }
-    if let (Reason::Idle | Reason::FullDisk, Choice::Merge(merge)) = (pick.reason, &pick.choice)
-        && merge.cuts.borders.is_empty()
+    if let (Reason::Idle | Reason::FullDisk, Choice::Compact(compaction)) = (pick.reason, &pick.choice)
+        && compaction.cuts.borders.is_empty()
         && !context.snapshots.first().is_some_and(is_held_back)
     {
-        // Do not schedule another merge for the droppable entries that remain. This merge kept them although no snapshot
-        // needed them, so another merge would keep them too.
+        // Do not schedule another compaction for the droppable entries that remain. This compaction kept them although no snapshot
+        // needed them, so another compaction would keep them too.
         let at_bottom = could_drop_ended && is_at_bottom;
         for table in added {
             let found = estimate(core, keyspace, &keyspace.version(), &table);
-            keyspace.estimates.note(&table, found.after_merge(at_bottom));
+            keyspace.estimates.note(&table, found.after_compaction(at_bottom));
         }
     }
     let took = core.store.env.monotonic().saturating_sub(began + giving_way.slept() / threads as u32);
@@ -108,8 +108,8 @@ pub(super) fn run_pick(
         && !is_only_for_scans
         && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::OldKey | Reason::ExpiredEntries)
     {
-        // Merges that run side by side share their time.
-        keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took / at_once as u32);
+        // Compactions that run side by side share their time.
+        keyspace.backlog.note_compaction(pick.choice.bytes_out_of_l0(), took / at_once as u32);
     }
     tell_compacted(core, keyspace, pick.choice.output_level(), tables, &report, began);
     Ok(())
@@ -129,11 +129,11 @@ fn tell_begun<'a>(core: &'a Core, keyspace: &KeyspaceState, pick: &Pick) -> Told
     ToldJob::begin(core, keyspace, kind, inputs, pick.choice.output_level())
 }
 
-/// Divides the credit of a merge's oldest run among the `added` tables, which still cost scans a run. Returns their
+/// Divides the credit of a compaction's oldest run among the `added` tables, which still cost scans a run. Returns their
 /// slots, which must live until a version has them.
 fn pass_credit_on(core: &Core, choice: &Choice, added: &[Arc<FileMeta>]) -> Vec<Arc<TableSlot>> {
-    let Choice::Merge(merge) = choice else { return Vec::new() };
-    let oldest = merge.inputs.last().into_iter().flat_map(|run| &run.tables);
+    let Choice::Compact(compaction) = choice else { return Vec::new() };
+    let oldest = compaction.inputs.last().into_iter().flat_map(|run| &run.tables);
     let credit = oldest.map(|table| core.caches.tables.slot(table).credit()).fold(0, u64::saturating_add);
     let tables = added.iter().filter(|table| credit > 0 && !table.is_value_table());
     let heirs: Vec<_> = tables.map(|table| core.caches.tables.slot(table)).collect();
@@ -141,7 +141,7 @@ fn pass_credit_on(core: &Core, choice: &Choice, added: &[Arc<FileMeta>]) -> Vec<
     heirs
 }
 
-/// What a merge does between its entries. If it may sleep for a rate limit, its thread first leaves the pool.
+/// What a compaction does between its entries. If it may sleep for a rate limit, its thread first leaves the pool.
 fn between_entries<'a>(
     core: &'a Core,
     keyspace: &'a KeyspaceState,
@@ -149,7 +149,7 @@ fn between_entries<'a>(
     giving_way: &'a GivingWay<'a>,
 ) -> impl Fn() -> Result<()> + 'a {
     let was_limited = core.is_limited_in_pool();
-    if was_limited && matches!(pick.choice, Choice::Merge(_)) {
+    if was_limited && matches!(pick.choice, Choice::Compact(_)) {
         stand_in::call();
     }
     move || {
@@ -189,7 +189,7 @@ pub(super) fn tell_compacted(
     });
 }
 
-/// Does the work that writers may be waiting for, in the middle of a long merge. Fails if it must give up.
+/// Does the work that writers may be waiting for, in the middle of a long compaction. Fails if it must give up.
 pub(super) fn serve_others(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     interrupts::check(keyspace)?;
     serve_log(core)?;
@@ -219,8 +219,8 @@ fn count(core: &Core, report: &Report, tables: usize) {
     metrics.fsyncs.add(written + u64::from(written > 0) + 1);
 }
 
-/// If a merge failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of
-/// further merges. So also for any attached table that cannot be read: nothing may have read it before, and it says nothing about the
+/// If a compaction failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of
+/// further compactions. So also for any attached table that cannot be read: nothing may have read it before, and it says nothing about the
 /// health of the disk. Returns whether it left a table out.
 fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, error: &Error) -> bool {
     let is_at = |number: u64, path: Option<&Path>| Some(&*core.caches.tables.path(number)) == path;

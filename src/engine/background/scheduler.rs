@@ -40,11 +40,11 @@ impl Work {
 /// One round of ranking.
 struct Scheduler<'a> {
     core: &'a Core,
-    /// A thread with the duty `Compaction` shares the cores with the other merges. Any other thread comes on top of those.
+    /// A thread with the duty `Compaction` shares the cores with the other compactions. Any other thread comes on top of those.
     duty: Duty,
     /// Whether any keyspace will probably get more runs.
     expects_runs: bool,
-    /// Whether the disk has room for another merge beside those that are running.
+    /// Whether the disk has room for another compaction beside those that are running.
     has_room: bool,
     /// Whether the pause after the last rewrite of an outdated table is over.
     may_rewrite: bool,
@@ -120,7 +120,7 @@ impl Scheduler<'_> {
             || (self.has_room
                 && self.core.committer.workers.load().spare(Lane::Deeper, self.expects_runs) > 0);
         let pick = with_pick_context(self.core, keyspace, |version, context| {
-            // A merge for the sake of readers must not take their core.
+            // A compaction for the sake of readers must not take their core.
             let has_core = self.core.committer.workers.has_spare_core();
             let credit = if has_core { context.credit } else { &|_: &_| 0 };
             compaction::pick(version, &PickContext { running, has_spare_thread, credit, ..context.clone() })
@@ -131,13 +131,13 @@ impl Scheduler<'_> {
         pick
     }
 
-    /// One merge takes all cores only if writers wait for it.
+    /// One compaction takes all cores only if writers wait for it.
     fn threads_for(&self, keyspace: &KeyspaceState, pick: &Pick) -> usize {
         let most = pick.choice.most_threads();
         if keyspace.backlog.slows_writers() {
             most
         } else {
-            most.min(self.core.committer.workers.cores_for_merges())
+            most.min(self.core.committer.workers.cores_for_compactions())
         }
     }
 
@@ -151,15 +151,15 @@ impl Scheduler<'_> {
                 Work::Compact(pick) => (pick.choice.lane(), self.threads_for(keyspace, pick)),
                 _ => (Lane::Deeper, 1),
             };
-            // Work that may sleep does not count as that of a pool. Its limit bounds the merges instead.
+            // Work that may sleep does not count as that of a pool. Its limit bounds the compactions instead.
             let (mut taken, mut turn) = (None, None);
             if !core.is_limited_in_pool() {
                 taken = Some(workers.take(lane, wanted, self.expects_runs));
-            } else if matches!(work, Work::Compact(Pick { choice: Choice::Merge(_), .. }))
+            } else if matches!(work, Work::Compact(Pick { choice: Choice::Compact(_), .. }))
                 && self.duty == Duty::Compaction
             {
-                // Writers would soon wait for L0, so long merges below it cannot take all turns.
-                let most = workers.load().merging_threads() * if lane == Lane::L0 { 2 } else { 1 };
+                // Writers would soon wait for L0, so long compactions below it cannot take all turns.
+                let most = workers.load().compaction_threads() * if lane == Lane::L0 { 2 } else { 1 };
                 turn = Some(core.compaction_rate.take_turn(most)?);
             }
             Some((work.region(), (work, taken, turn)))

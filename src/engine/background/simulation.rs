@@ -1,10 +1,10 @@
 //! Simulates a load of new, random keys, on tables that exist only as metadata. The pickers, the regions, the share of threads, the
-//! splitter and the pace of writers are the real ones. `start_jobs` stands for the scheduler, which has only one keyspace to rank. Each core merges at a fixed speed, and the device has no limit.
+//! splitter and the pace of writers are the real ones. `start_jobs` stands for the scheduler, which has only one keyspace to rank. Each core compacts at a fixed speed, and the device has no limit.
 //!
 //! `ESKER_SIMULATE="GB THREADS BUDGET_MIB WRITER_MB_A_SECOND" cargo test -p esker --lib any_size -- --ignored --nocapture`
 
 use crate::compaction::picker::sketch::{Sketch, table};
-use crate::compaction::picker::{Merge, largest_merge};
+use crate::compaction::picker::{Compaction, largest_compaction};
 use crate::compaction::{Choice, Region, Splitter};
 use crate::keyspaces::{Backlog, Memtables, Pace};
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
@@ -19,8 +19,8 @@ const MB: u64 = 1_000_000;
 const PAIR_IN_TABLE: u64 = 112;
 const PAIR_IN_MEMTABLE: u64 = 152;
 
-/// The bytes a second that one thread merges.
-const MERGE_RATE: f64 = 200e6;
+/// The bytes a second that one thread compacts.
+const COMPACTION_RATE: f64 = 200e6;
 
 /// Keys are the numbers below this.
 const KEYS: u64 = 1 << 52;
@@ -37,10 +37,10 @@ struct Plan {
 
 #[derive(Debug, Default)]
 struct Outcome {
-    /// By flushes and merges, for each flushed byte.
+    /// By flushes and compactions, for each flushed byte.
     written: f64,
-    largest_merge: u64,
-    /// Merges that a store would run in slices. Their extra writes are not simulated.
+    largest_compaction: u64,
+    /// Compactions that a store would run in slices. Their extra writes are not simulated.
     sliced: u64,
     /// The most space, divided by the final size.
     peak_disk: f64,
@@ -59,7 +59,7 @@ struct Job {
     choice: Choice,
     threads: usize,
     began: f64,
-    /// The bytes that it has merged.
+    /// The bytes that it has compacted.
     done: f64,
     bytes: f64,
 }
@@ -88,7 +88,7 @@ impl Simulation {
         let load = Load::new(plan.threads);
         let sketch = Sketch {
             memtable_bytes: Some(memtable_bytes),
-            merging_threads: load.merging_threads() as u64,
+            compaction_threads: load.compaction_threads() as u64,
             expects_runs: true,
             ..Sketch::default()
         };
@@ -129,7 +129,7 @@ impl Simulation {
         self.outcome.tables = self.sketch.version.tables().count();
     }
 
-    /// Lets all merges finish.
+    /// Lets all compactions finish.
     fn rest(mut self) -> Outcome {
         const SAMPLES: u64 = 1000;
         (self.sketch.expects_runs, self.sketch.is_idle) = (false, true);
@@ -153,7 +153,7 @@ impl Simulation {
                 Pace::Free => return 0.0,
                 Pace::Slow { nanos_per_byte, .. } => return nanos_per_byte as f64 / 1e9,
                 Pace::Stop { .. } => {
-                    let (_, ends) = self.next_to_end().expect("a stopped writer waits for a merge");
+                    let (_, ends) = self.next_to_end().expect("a stopped writer waits for a compaction");
                     self.outcome.stopped_seconds += ends - self.now;
                     self.pass_time(ends);
                 }
@@ -164,7 +164,7 @@ impl Simulation {
     /// The bytes a second of each thread. All but the one that flushes have a core, which they share with any further ones.
     fn rate(&self) -> f64 {
         let threads: usize = self.jobs.iter().map(|job| job.threads).sum();
-        MERGE_RATE * ((self.plan.threads - 1) as f64 / threads as f64).min(1.0)
+        COMPACTION_RATE * ((self.plan.threads - 1) as f64 / threads as f64).min(1.0)
     }
 
     /// The index of the job that ends first, and when.
@@ -198,15 +198,15 @@ impl Simulation {
         while self.jobs.len() < self.plan.threads - 1 {
             self.sketch.lacks_thread = self.load.spare(Lane::Deeper, self.sketch.expects_runs) == 0;
             let Some(choice) = self.sketch.pick().map(|pick| pick.choice) else { return };
-            let Choice::Merge(merge) = &choice else {
+            let Choice::Compact(compaction) = &choice else {
                 self.install(choice.edit(0, Vec::new()));
                 continue;
             };
-            let most = self.sketch.with_context(|context| largest_merge(&self.sketch.version, context));
-            self.outcome.sliced += u64::from(merge.bytes() > most);
-            self.outcome.largest_merge = self.outcome.largest_merge.max(merge.bytes());
+            let most = self.sketch.with_context(|context| largest_compaction(&self.sketch.version, context));
+            self.outcome.sliced += u64::from(compaction.bytes() > most);
+            self.outcome.largest_compaction = self.outcome.largest_compaction.max(compaction.bytes());
             let threads = self.load.take(choice.lane(), choice.most_threads(), self.sketch.expects_runs);
-            let bytes = merge.bytes() as f64;
+            let bytes = compaction.bytes() as f64;
 
             self.sketch.running.push(Region::of(&choice));
             self.jobs.push(Job { choice, threads, began: self.now, done: 0.0, bytes });
@@ -214,45 +214,45 @@ impl Simulation {
     }
 
     fn finish(&mut self, job: &Job) {
-        let Choice::Merge(merge) = &job.choice else { return };
+        let Choice::Compact(compaction) = &job.choice else { return };
         let unfinished: f64 = self.jobs.iter().chain([job]).map(|job| job.done).sum();
         let disk = (self.sketch.version.bytes() as f64 + unfinished) / self.plan.bytes as f64;
         self.outcome.peak_disk = self.outcome.peak_disk.max(disk);
         if self.sketch.expects_runs {
-            self.outcome.busy_threads += job.bytes / MERGE_RATE;
+            self.outcome.busy_threads += job.bytes / COMPACTION_RATE;
         }
-        if !merge.below(&self.sketch.version).is_empty() {
+        if !compaction.below(&self.sketch.version).is_empty() {
             self.sketch.overwrites = Some(0.0);
         }
-        let place = |meta| AddedFile { level: merge.output_level, run: merge.output_run, meta };
-        let written = self.write(merge).into_iter().map(place).collect();
+        let place = |meta| AddedFile { level: compaction.output_level, run: compaction.output_run, meta };
+        let written = self.write(compaction).into_iter().map(place).collect();
         self.install(job.choice.edit(0, written));
         self.load.give_back(job.choice.lane(), job.threads);
-        self.backlog.note_merge(
+        self.backlog.note_compaction(
             job.choice.bytes_out_of_l0(),
             Duration::from_secs_f64((self.now - job.began) / (self.jobs.len() + 1) as f64),
         );
     }
 
-    /// The tables that a merge writes. The keys of each input are spread evenly.
-    fn write(&mut self, merge: &Merge) -> Vec<Arc<FileMeta>> {
+    /// The tables that a compaction writes. The keys of each input are spread evenly.
+    fn write(&mut self, compaction: &Compaction) -> Vec<Arc<FileMeta>> {
         const STEPS_A_TABLE: f64 = 16.0;
         let mut changes: Vec<(u64, f64)> =
-            merge.cuts.borders.iter().chain(&merge.cuts.hints).map(|key| (number_of(key), 0.0)).collect();
+            compaction.cuts.borders.iter().chain(&compaction.cuts.hints).map(|key| (number_of(key), 0.0)).collect();
         let (mut at, mut end) = (KEYS, 0);
-        for table in merge.tables() {
+        for table in compaction.tables() {
             let (from, to) = (number_of(&table.smallest), number_of(&table.largest) + 1);
             let density = table.size as f64 / (to - from) as f64;
             changes.extend([(from, density), (to, -density)]);
             (at, end) = (at.min(from), end.max(to));
         }
         changes.sort_by_key(|(key, _)| *key);
-        let mut splitter = Splitter::new(&merge.cuts, merge.table_bytes);
+        let mut splitter = Splitter::new(&compaction.cuts, compaction.table_bytes);
         let (mut tables, mut start, mut size, mut density) = (Vec::new(), at, 0.0, 0.0f64);
         for (next, change) in changes {
             while at < next.min(end) {
                 let step =
-                    ((merge.table_bytes as f64 / STEPS_A_TABLE / density.abs()) as u64).clamp(1, next - at);
+                    ((compaction.table_bytes as f64 / STEPS_A_TABLE / density.abs()) as u64).clamp(1, next - at);
                 (at, size) = (at + step, size + step as f64 * density);
                 let key = at.to_be_bytes();
                 let borders = std::iter::from_fn(|| splitter.pass_border(Some(&key))).count();
@@ -300,7 +300,7 @@ fn ten_times_the_data_keeps_the_same_bounds_and_stops_no_writer() {
         let plan =
             Plan { bytes: gigabytes * 1000 * MB, threads: 5, budget: 128 << 20, writer_rate: 400 * MB };
         let outcome = Simulation::load(plan).rest();
-        assert!(outcome.largest_merge < 2500 * MB && outcome.peak_disk < 1.25, "{outcome:?}");
+        assert!(outcome.largest_compaction < 2500 * MB && outcome.peak_disk < 1.25, "{outcome:?}");
         assert!(outcome.written < 7.0 && outcome.runs_at_rest < 7.0, "{outcome:?}");
         assert!(
             outcome.stopped_seconds == 0.0 && outcome.busy_threads > 2.0 && outcome.sliced == 0,

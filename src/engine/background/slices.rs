@@ -1,13 +1,13 @@
-//! Runs a merge in slices of its key range, if it is very large, or the disk has no room for all of its output.
+//! Runs a compaction in slices of its key range, if it is very large, or the disk has no room for all of its output.
 //!
-//! A merge frees its inputs only when it ends. So a merge that is too large is halved, again and again: the tables that span the middle
-//! are split there, one at a time. Each slice is then an ordinary merge of whole tables. That writes some data several times, but needs
+//! A compaction frees its inputs only when it ends. So a compaction that is too large is halved, again and again: the tables that span the middle
+//! are split there, one at a time. Each slice is then an ordinary compaction of whole tables. That writes some data several times, but needs
 //! room for only one table or one slice. Splitting at all borders at once would make very many small tables. Each piece
 //! wastes about a block, so on a tiny disk the runs that have become small are joined on the way.
 //!
 //! ```text
 //!   L0   [a───────────────────z]        [a───────j] [k─────────z]
-//!   L0     [c───────────────x]     ──►    [c─────j] [k───────x]     ──►  two merges
+//!   L0     [c───────────────x]     ──►    [c─────j] [k───────x]     ──►  two compactions
 //!   L6   [a──f][g────n][o─────z]        [a──f][g─j] [k─n][o────z]
 //! ```
 
@@ -15,7 +15,7 @@ use super::interrupts;
 use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
 use super::run::run_pick;
-use crate::compaction::picker::{InputRun, Merge, check, largest_merge};
+use crate::compaction::picker::{InputRun, Compaction, check, largest_compaction};
 use crate::compaction::{Choice, Cuts, Pick, Reason, slice_borders};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
@@ -26,15 +26,15 @@ use crate::workers::stand_in;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-/// All merges together may take 1/`SHARE` of the free space. Writers go on with the rest.
+/// All compactions together may take 1/`SHARE` of the free space. Writers go on with the rest.
 const SHARE: u64 = 3;
 /// Smaller slices would save less than the overhead of their tables takes.
 const LEAST_SLICE: u64 = 128 << 10;
-/// What the pieces of one run may waste until the last of them is merged.
+/// What the pieces of one run may waste until the last of them is compacted.
 const WASTE_A_RUN: u64 = 64 << 10;
 /// Beside larger runs than this, that waste does not matter.
 const MOST_JOINED: u64 = 1 << 20;
-/// How often a merge that waits for the reserve looks whether it must give up.
+/// How often a compaction that waits for the reserve looks whether it must give up.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// Runs a compaction, and removes the tables that it has replaced. The caller must have claimed its region, and hold no version.
@@ -47,7 +47,7 @@ pub(super) fn run_within_space(
     let Pick { choice, reason, score } = pick;
     let run = |choice| run_pick(core, keyspace, &Pick { choice, reason, score }, threads);
     let done = match choice {
-        Choice::Merge(merge) => run_merge(core, keyspace, merge, reason, &run),
+        Choice::Compact(compaction) => run_compaction(core, keyspace, compaction, reason, &run),
         choice => run(choice),
     };
     if done.is_ok() {
@@ -57,12 +57,12 @@ pub(super) fn run_within_space(
     done
 }
 
-/// Whether the running merges have taken half of their share of the disk. Another one should then wait, rather than run in slices.
+/// Whether the running compactions have taken half of their share of the disk. Another one should then wait, rather than run in slices.
 pub(super) fn is_crowded(core: &Core) -> bool {
     core.space().is_some_and(|space| space.promised > (space.unpromised + space.promised) / SHARE / 2)
 }
 
-/// The bytes that one more merge may write.
+/// The bytes that one more compaction may write.
 fn room(core: &Core) -> u64 {
     match core.space() {
         // After a failure the free space proves nothing, because a quota does not show in it.
@@ -72,31 +72,31 @@ fn room(core: &Core) -> u64 {
     }
 }
 
-fn run_merge(
+fn run_compaction(
     core: &Core,
     keyspace: &KeyspaceState,
-    merge: Merge,
+    compaction: Compaction,
     reason: Reason,
     run: &dyn Fn(Choice) -> Result<()>,
 ) -> Result<()> {
     if core.is_limited_in_pool() {
         stand_in::call();
     }
-    check_keepers(core, keyspace, &merge, reason)?;
-    let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
-    let most = with_pick_context(core, keyspace, largest_merge);
-    let room = Room::take(core, keyspace, merge.bytes().min(most.max(largest)) + merge.moved_bytes())?;
+    check_keepers(core, keyspace, &compaction, reason)?;
+    let largest = compaction.tables().map(|table| table.size).max().unwrap_or(0);
+    let most = with_pick_context(core, keyspace, largest_compaction);
+    let room = Room::take(core, keyspace, compaction.bytes().min(most.max(largest)) + compaction.moved_bytes())?;
     let slice = room.bytes.min(most).max(largest).max(LEAST_SLICE);
-    // Without room to split a table, the only hope is that the merge drops most of its input.
-    if merge.bytes() <= slice || core.space().is_some_and(|space| space.usable < largest) {
-        return room.spend(merge.bytes().min(slice) + merge.moved_bytes(), || run(Choice::Merge(merge)));
+    // Without room to split a table, the only hope is that the compaction drops most of its input.
+    if compaction.bytes() <= slice || core.space().is_some_and(|space| space.usable < largest) {
+        return room.spend(compaction.bytes().min(slice) + compaction.moved_bytes(), || run(Choice::Compact(compaction)));
     }
-    // Other merges get their turn between the steps. The whole may take hours.
+    // Other compactions get their turn between the steps. The whole may take hours.
     drop(room);
-    let borders = slice_borders(&core.caches.tables, &merge, slice);
-    run_halves(core, keyspace, merge, slice, &borders, &|choice| {
+    let borders = slice_borders(&core.caches.tables, &compaction, slice);
+    run_halves(core, keyspace, compaction, slice, &borders, &|choice| {
         core.store.health.check_writable()?;
-        let Choice::Merge(step) = &choice else { return run(choice) };
+        let Choice::Compact(step) = &choice else { return run(choice) };
         check_keepers(core, keyspace, step, reason)?;
         let bytes = step.bytes() + step.moved_bytes();
         // Small pieces could take the floor, and a split gives nothing back.
@@ -107,30 +107,30 @@ fn run_merge(
     })
 }
 
-/// Refuses a merge that would take the reserve for good, because its inputs stay.
-fn check_keepers(core: &Core, keyspace: &KeyspaceState, merge: &Merge, reason: Reason) -> Result<()> {
-    if core.space().is_none_or(|space| space.is_enough_for(merge.bytes() + merge.moved_bytes())) {
+/// Refuses a compaction that would take the reserve for good, because its inputs stay.
+fn check_keepers(core: &Core, keyspace: &KeyspaceState, compaction: &Compaction, reason: Reason) -> Result<()> {
+    if core.space().is_none_or(|space| space.is_enough_for(compaction.bytes() + compaction.moved_bytes())) {
         return Ok(());
     }
     let Some(space) = collect_freed(core, 0) else { return Ok(()) };
-    if Keepers::of(core, keyspace).leave_room_for(merge, &space, reason == Reason::FullDisk) {
+    if Keepers::of(core, keyspace).leave_room_for(compaction, &space, reason == Reason::FullDisk) {
         Ok(())
     } else {
         Err(core.refusal("a compaction whose inputs would stay on the disk"))
     }
 }
 
-/// The free space as one merge finds it. No other merge looks until it is spent or dropped.
+/// The free space as one compaction finds it. No other compaction looks until it is spent or dropped.
 struct Room<'a> {
     core: &'a Core,
     bytes: u64,
     promising: MutexGuard<'a, ()>,
-    /// Held if the merge needs more than `bytes`.
+    /// Held if the compaction needs more than `bytes`.
     _reserve: Option<MutexGuard<'a, ()>>,
 }
 
 impl<'a> Room<'a> {
-    /// If there is no room for `wanted` bytes, waits until no other merge uses the reserve.
+    /// If there is no room for `wanted` bytes, waits until no other compaction uses the reserve.
     fn take(core: &'a Core, keyspace: &KeyspaceState, wanted: u64) -> Result<Room<'a>> {
         let (mut promising, mut reserve) = (std_lock(&core.reserve.promising), None);
         if wanted > room(core) {
@@ -158,34 +158,34 @@ impl<'a> Room<'a> {
 fn run_halves(
     core: &Core,
     keyspace: &KeyspaceState,
-    mut merge: Merge,
+    mut compaction: Compaction,
     slice: u64,
     borders: &[Vec<u8>],
     run: &dyn Fn(Choice) -> Result<()>,
 ) -> Result<()> {
-    if merge.inputs.is_empty() {
+    if compaction.inputs.is_empty() {
         return Ok(());
     }
-    if merge.bytes() <= slice || borders.is_empty() {
-        return run(Choice::Merge(merge));
+    if compaction.bytes() <= slice || borders.is_empty() {
+        return run(Choice::Compact(compaction));
     }
-    if core.space().is_some_and(|space| space.spare < merge.inputs.len() as u64 * WASTE_A_RUN) {
-        join_small_runs(keyspace, &mut merge.inputs, slice, run)?;
+    if core.space().is_some_and(|space| space.spare < compaction.inputs.len() as u64 * WASTE_A_RUN) {
+        join_small_runs(keyspace, &mut compaction.inputs, slice, run)?;
     }
     let middle = borders.len() / 2;
     let (mut lower, mut upper) = (Vec::new(), Vec::new());
-    for mut input in std::mem::take(&mut merge.inputs) {
+    for mut input in std::mem::take(&mut compaction.inputs) {
         upper.push(split_off(keyspace, &mut input, &borders[middle], run)?);
         lower.push(input);
     }
     for (mut inputs, borders) in [(lower, &borders[..middle]), (upper, &borders[middle + 1..])] {
         inputs.retain(|input| !input.tables.is_empty());
-        run_halves(core, keyspace, Merge { inputs, ..merge.clone() }, slice, borders, run)?;
+        run_halves(core, keyspace, Compaction { inputs, ..compaction.clone() }, slice, borders, run)?;
     }
     Ok(())
 }
 
-/// Merges neighbours among `inputs` that fit into one slice, into the oldest of their runs.
+/// Compacts neighbours among `inputs` that fit into one slice, into the oldest of their runs.
 fn join_small_runs(
     keyspace: &KeyspaceState,
     inputs: &mut Vec<InputRun>,
@@ -195,19 +195,19 @@ fn join_small_runs(
     let mut first = 0;
     while first < inputs.len() {
         let join = |last: usize| {
-            Merge::new(inputs[first..=last].to_vec(), (inputs[last].level, inputs[last].run), u64::MAX)
+            Compaction::new(inputs[first..=last].to_vec(), (inputs[last].level, inputs[last].run), u64::MAX)
         };
         let fitting =
             (first + 1..inputs.len()).map(join).take_while(|join| join.bytes() <= slice.min(MOST_JOINED));
         if let Some(join) =
-            fitting.filter(|join| check(&keyspace.version(), &Choice::Merge(join.clone())).is_ok()).last()
+            fitting.filter(|join| check(&keyspace.version(), &Choice::Compact(join.clone())).is_ok()).last()
         {
             let start = join.tables().map(|table| table.smallest.clone()).min().unwrap_or_default();
             let end = join.tables().map(|table| table.end()).max().unwrap_or_default();
             // The list would keep the replaced tables on the disk.
             inputs.drain(first..first + join.inputs.len() - 1);
             inputs[first].tables.clear();
-            run(Choice::Merge(join))?;
+            run(Choice::Compact(join))?;
             inputs[first].tables = tables_between(keyspace, &inputs[first], &start, &end);
         }
         first += 1;
@@ -239,11 +239,11 @@ fn split_off(
     let at = count_below(input);
     let spanning = input.tables.get(at).filter(|table| table.smallest.as_slice() < border);
     let rewrite = spanning.and_then(|table| Choice::rewrite(&keyspace.version(), table.number));
-    if let Some(Choice::Merge(rewrite)) = rewrite {
+    if let Some(Choice::Compact(rewrite)) = rewrite {
         let (start, end) = (input.tables[at].smallest.clone(), input.tables[at].end());
         input.tables.remove(at);
         let cuts = Cuts { borders: vec![border.to_vec()], hints: Vec::new() };
-        run(Choice::Merge(Merge { cuts, ..rewrite }))?;
+        run(Choice::Compact(Compaction { cuts, ..rewrite }))?;
         let pieces = tables_between(keyspace, input, &start, &end);
         input.tables.splice(at..at, pieces);
     }

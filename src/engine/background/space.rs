@@ -29,15 +29,15 @@ const LEAST: u64 = 64 << 10;
 /// Memtables are not flushed to remove a log that is shorter than this.
 const LEAST_LOG: u64 = 1 << 20;
 
-/// Deletes are worth a flush if they delete at least 1/`WORTH` of the tables' bytes. The merges that follow are then worth it
+/// Deletes are worth a flush if they delete at least 1/`WORTH` of the tables' bytes. The compactions that follow are then worth it
 /// too.
 const WORTH: u64 = 10;
 
-/// Removing the log is worth a flush if the log has at least 1/`WORTH_LOG` of the tables' bytes. Merging the flushed
+/// Removing the log is worth a flush if the log has at least 1/`WORTH_LOG` of the tables' bytes. Compacting the flushed
 /// entries then costs only a few times their size, even if somebody writes a little every minute.
 const WORTH_LOG: u64 = 8;
 
-/// Value tables count this many times less there, because merges do not copy them. They still count, or a large store would get a small
+/// Value tables count this many times less there, because compactions do not copy them. They still count, or a large store would get a small
 /// value table for every few writes.
 const CHEAPER: u64 = 4;
 

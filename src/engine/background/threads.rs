@@ -24,9 +24,9 @@ const LOOK_AT_REST: Duration = Duration::from_secs(8);
 /// The nice values of the flush thread and the compaction threads, which give readers and writers priority. With higher values,
 /// flushes would fall behind, and L0 would grow until writers stall.
 const FLUSHES: u8 = 3;
-const MERGES: u8 = 6;
+const COMPACTIONS: u8 = 6;
 
-/// So many threads for flushes and merges start with the store. The others start once those have had work, as far as the system allows.
+/// So many threads for flushes and compactions start with the store. The others start once those have had work, as far as the system allows.
 const AT_THE_START: usize = 2;
 
 /// The threads that nobody has waited for yet.
@@ -83,7 +83,7 @@ impl Threads {
             return Ok(());
         }
         self.spawn(core, "esker-scrub", |core| {
-            core.store.env.lower_priority(MERGES);
+            core.store.env.lower_priority(COMPACTIONS);
             while core.scrubber.wait_for_work() {
                 scrub_step(core);
             }
@@ -127,10 +127,10 @@ fn supervise(committer: &Committer, body: impl FnOnce()) {
 
 pub(super) fn niceness(duty: Duty) -> u8 {
     match duty {
-        // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its merges.
+        // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its compactions.
         Duty::All | Duty::Sync => 0,
         Duty::Flush => FLUSHES,
-        Duty::Compaction => MERGES,
+        Duty::Compaction => COMPACTIONS,
     }
 }
 

@@ -10,7 +10,7 @@
 //!   kept               11 │     17    │ 25
 //! ```
 //!
-//! Invariant: for every key, every live snapshot and the newest state, a read returns the same result before and after the merge.
+//! Invariant: for every key, every live snapshot and the newest state, a read returns the same result before and after the compaction.
 //! There are two intended exceptions:
 //! - A compaction filter and a fold's `drop_at_bottom` change the newest state, but never the view of a snapshot that
 //!   existed when the job was planned.
@@ -22,14 +22,14 @@
 //!   with a fold, the fold may keep such a delete.
 //! - In a flush, a delete of the oldest stripe is dropped with the entries that it hides, if no table's filter has the key.
 //! - A range tombstone is dropped if a newer one of its stripe covers the same keys. It is also dropped if it is in the oldest
-//!   stripe and no older table outside the merge overlaps its range.
+//!   stripe and no older table outside the compaction overlaps its range.
 //! - An entry that has [expired for every reader](Expired) becomes a delete.
 //! - The merge operands of a stripe are applied to the next older value in the same stripe, or to "no value" if the key has no
 //!   older version. The result is a put with the sequence number of the newest operand. If the value is in another stripe or
 //!   table, or will expire, the operands are only combined with each other. If the operator can neither apply nor combine them,
 //!   the operands and the value are kept. With a time to live, only entries that expire together are applied or combined.
 //! - Short operands of a built-in operator stay above a long value, combined, unless the value is moved anyway, the filter must see
-//!   the result, or the program has asked for the merge.
+//!   the result, or the program has asked for the compaction.
 //! - Operands that are long even when combined would slow down every read. So their result is looked up, and replaces them
 //!   unless it is much longer still, or a part of it may expire before them.
 //! - A pointer counts as its value. The value is read if the fold or the merge operator needs it. The filter sees it once it is moved.
@@ -125,7 +125,7 @@ impl Stripes {
     }
 }
 
-/// Counts the entries that a merge read.
+/// Counts the entries that a compaction read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fate {
     /// Entries in the input.
@@ -214,7 +214,7 @@ impl<'a> Collapse<'a> {
         self
     }
 
-    /// Adds what flushes and merges have in common: the operator, what has expired, and where panics are reported.
+    /// Adds what flushes and compactions have in common: the operator, what has expired, and where panics are reported.
     pub(crate) fn for_job(mut self, context: &'a JobContext<'_>) -> Collapse<'a> {
         self.operator = context.options.merge_operator.as_deref();
         (self.lookup, self.panics) = (Some(&*context.lookup), context.panics.clone());

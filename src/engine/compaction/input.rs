@@ -4,7 +4,7 @@
 //! merger keeps its inputs in a short list, ordered by their current entries. As long as the same input has the smallest entry, a
 //! step usually costs one comparison of key [`head`]s (the first eight bytes of a key).
 //!
-//! When one input has supplied many entries in a row, it *offers* its next block undecoded. The merge may then copy the block
+//! When one input has supplied many entries in a row, it *offers* its next block undecoded. The compaction may then copy the block
 //! straight to the output:
 //!
 //! ```text
@@ -153,7 +153,7 @@ pub(crate) struct RunReader {
     run: Run,
     at: usize,
     offer: Option<RawBlock>,
-    /// How many offered blocks in a row the merge declined to copy, capped at 10. Each refusal doubles the next `pause`.
+    /// How many offered blocks in a row the compaction declined to copy, capped at 10. Each refusal doubles the next `pause`.
     refused: u32,
     /// How many batches to read before the next offer.
     pause: u32,

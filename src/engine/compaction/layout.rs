@@ -5,7 +5,7 @@ use crate::options::KeyspaceOptions;
 use crate::tables::Table;
 use crate::value_tables::value_compression;
 
-/// The name of the collected property. A table with operands has none, because a merge may still apply them.
+/// The name of the collected property. A table with operands has none, because a compaction may still apply them.
 const LAYOUT: &str = "esker.layout";
 
 /// The property for a table of this level. Its text is only ever compared.
@@ -25,7 +25,7 @@ pub(super) fn of_values(options: &KeyspaceOptions) -> (String, Vec<u8>) {
     (LAYOUT.to_owned(), format!("{:?}", value_compression(options)).into_bytes())
 }
 
-/// Whether a merge into the last level would write a table, or a value table, with the layout that it has.
+/// Whether a compaction into the last level would write a table, or a value table, with the layout that it has.
 pub(crate) fn has_last_layout(table: &Table, options: &KeyspaceOptions) -> bool {
     let (_, layout) =
         if table.meta().is_value_table() { of_values(options) } else { of_table(options, MAX_LEVELS - 1) };

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   pick ──► Choice ──► run ─┬─ Move, Drop: only an edit
-//!                            └─ Merge:
+//!                            └─ Compact:
 //!        RunReader ┐
 //!        RunReader ┼─ InputMerger ──► Collapse ──► Outputs (Splitter) ──► tables, under temporary names
 //!        RunReader ┘     └──── blocks copied as they are ────┘
@@ -13,9 +13,9 @@
 //! the MANIFEST. [`flush`] returns the tables, and leaves the sync of one table and of the directory to the caller.
 //! A job that fails or is stopped removes what it wrote.
 //!
-//! | part | what it is |
+//! | module | what it is |
 //! |---|---|
-//! | [`picker`] | pure functions that choose what to merge, move or drop next |
+//! | [`picker`] | pure functions that choose what to compact, move or drop next |
 //! | [`collapse`] | decides which versions survive, and calls the hooks |
 //! | [`dead_space`] | estimates what a compaction would free |
 //! | [`trim`] | removes the oldest entries from tables, for a FIFO limit |
@@ -38,11 +38,11 @@ mod layout;
 mod older;
 mod output;
 mod panics;
-mod part;
 pub(crate) mod picker;
 mod rate;
 mod spill;
 pub(crate) mod split;
+mod subcompaction;
 mod trim;
 
 #[cfg(not(loom))]
@@ -105,7 +105,7 @@ pub(crate) struct JobContext<'a> {
     pub(crate) panics: Arc<Panics>,
     /// Set to stop a compaction soon, which then fails with `Closed`. Flushes ignore the flag.
     pub(crate) stop: &'a AtomicBool,
-    /// A merge calls this function periodically between entries, so that waiting flushes can run. An error ends the merge.
+    /// A compaction calls this function periodically between entries, so that waiting flushes can run. An error ends the compaction.
     pub(crate) between: Option<&'a Between<'a>>,
     /// How many threads the job may use.
     pub(crate) threads: usize,
@@ -145,10 +145,10 @@ impl JobContext<'_> {
         self.options.keeps_values_apart().then(new)
     }
 
-    fn old_values(&self, merge: &picker::Merge) -> Result<OldValues> {
-        let numbers = merge.tables().flat_map(|table| table.pointers.tables()).collect();
+    fn old_values(&self, compaction: &picker::Compaction) -> Result<OldValues> {
+        let numbers = compaction.tables().flat_map(|table| table.pointers.tables()).collect();
         let tables = ValueTables::only(&numbers, &*self.set.version(self.keyspace)?, self.tables);
-        Ok(OldValues::new(tables, merge.moves.clone(), self.options.compaction.table_bytes()))
+        Ok(OldValues::new(tables, compaction.moves.clone(), self.options.compaction.table_bytes()))
     }
 
     /// Whether a copy of a table is known to get the format and the [`layout`] that the table has.
@@ -184,6 +184,6 @@ pub(crate) struct Report {
     pub(crate) blocks_copied: u64,
     /// What happened to the entries.
     pub(crate) fate: Fate,
-    /// The share of the entries that hide one in an older run, if the merge has measured it.
+    /// The share of the entries that hide one in an older run, if the compaction has measured it.
     pub(crate) overwrites: Option<f64>,
 }

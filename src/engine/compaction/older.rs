@@ -1,4 +1,4 @@
-//! [`OlderTables`]: tells a flush or a merge which keys may have older versions in tables that it does not read. Deletes of other
+//! [`OlderTables`]: tells a flush or a compaction which keys may have older versions in tables that it does not read. Deletes of other
 //! keys hide nothing, and are dropped.
 
 use crate::Result;
@@ -9,7 +9,7 @@ use esker_table::{Found, LookupKey, ReadOptions};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Tells which keys may have older versions in tables outside the merge.
+/// Tells which keys may have older versions in tables outside the compaction.
 #[derive(Default)]
 pub(crate) enum OlderTables {
     /// Any key may have older versions.
@@ -17,11 +17,11 @@ pub(crate) enum OlderTables {
     Unknown,
     /// Only keys within the bounds of these tables may have older versions. The tables of a run are ascending and do not overlap.
     Tables(Vec<OlderRun>),
-    /// Each key is looked up in these runs. This is slow. It is for FIFO, where no later merge would drop a needless delete.
+    /// Each key is looked up in these runs. This is slow. It is for FIFO, where no later compaction would drop a needless delete.
     Searched(Vec<LevelView>),
 }
 
-/// The key ranges of an older run, and the stream's position in them. To hold its tables would keep them on disk after another merge
+/// The key ranges of an older run, and the stream's position in them. To hold its tables would keep them on disk after another compaction
 /// has replaced them.
 #[derive(Clone, Debug)]
 pub(crate) struct OlderRun {

@@ -217,11 +217,11 @@ impl<'a> Outputs<'a> {
 
     /// Ends the last table and makes all names durable. Returns the tables and their total size in bytes.
     pub(crate) fn finish(self) -> Result<(Vec<AddedFile>, u64)> {
-        self.finish_part()?.files.hand_over_durably()
+        self.finish_subcompaction()?.files.hand_over_durably()
     }
 
-    /// Ends the last table of one part of a merge.
-    pub(super) fn finish_part(mut self) -> Result<Written<'a>> {
+    /// Ends the last table of a subcompaction.
+    pub(super) fn finish_subcompaction(mut self) -> Result<Written<'a>> {
         while let Some(border) = self.splitter.pass_border(None) {
             self.cut(Some(border))?;
         }

@@ -1,11 +1,11 @@
 //! [`Splitter`]: decides where one output table ends and the next begins. It never divides the entries of a user key.
 
-/// The keys before which the tables of a merge end. Both lists ascend.
+/// The keys before which the tables of a compaction end. Both lists ascend.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cuts {
     /// No table has keys on both sides of one of these.
     pub(crate) borders: Vec<Vec<u8>>,
-    /// A table ends at one of these if it has half its target size. Later merges then find borders in the same places, and rewrite less.
+    /// A table ends at one of these if it has half its target size. Later compactions then find borders in the same places, and rewrite less.
     pub(crate) hints: Vec<Vec<u8>>,
 }
 

@@ -1,13 +1,13 @@
 //! [`Trim`]: removes the oldest entries of a keyspace, wherever they are.
 //!
-//! A FIFO limit needs this if tables are large for the limit, or if merges have mixed old and new entries. A trim finds the sequence
+//! A FIFO limit needs this if tables are large for the limit, or if compactions have mixed old and new entries. A trim finds the sequence
 //! number below which the entries have the wanted size. It then copies one table at a time without those entries.
 
 use super::JobContext;
 use super::collapse::Sink;
 use super::input::{MergeInput, RunReader};
 use super::output::Outputs;
-use super::part::check_in;
+use super::subcompaction::check_in;
 use super::picker::by_age;
 use super::split::Splitter;
 use crate::entry::{Entry, ValuePlace, is_delete, place_of};

@@ -9,22 +9,22 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How far compaction of one keyspace is behind, and how fast its flushes and merges have been lately.
+/// How far the compactions of one keyspace are behind, and how fast they and its flushes have been lately.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     /// The numbers of the [`Limits`]. While they change, a writer may see some old ones and some new ones, which does no harm.
     limits: [AtomicU64; 4],
     pub(crate) l0_runs: AtomicU64,
-    /// How many of them cannot be merged until a damaged table is replaced. That may take days, so they do not
-    /// count against writers. Newer runs are still merged with each other.
+    /// How many of them cannot be compacted until a damaged table is replaced. That may take days, so they do not
+    /// count against writers. Newer runs are still compacted with each other.
     stuck_runs: AtomicU64,
     /// The most runs that a level below L0 has.
     level_runs: AtomicU64,
     /// The speed of flushes, in memtable bytes per second. 0 before the first flush.
     flush_rate: AtomicU64,
-    /// How fast merges move data out of L0, in memtable bytes per second (table bytes times `Measured::expansion`). 0
-    /// before the first such merge.
-    merge_rate: AtomicU64,
+    /// How fast compactions move data out of L0, in memtable bytes per second (table bytes times `Measured::expansion`). 0
+    /// before the first such compaction.
+    compaction_rate: AtomicU64,
     measured: Mutex<Measured>,
     /// Set by the scheduler if the disk has no room for the compaction that writers wait for. Space may
     /// return at any time, so a writer clears this before it waits, and heeds only a new verdict.
@@ -43,11 +43,11 @@ pub(crate) struct Memtables {
 #[derive(Debug, Default)]
 struct Measured {
     flushes: Ratio,
-    merges: Ratio,
+    compactions: Ratio,
     /// The size of flushed memtables divided by the size of the resulting tables.
     expansion: Ratio,
-    /// Seconds spent in merges since the last merge that moved data out of L0. Includes merges within L0.
-    merging: f64,
+    /// Seconds spent in compactions since the last compaction that moved data out of L0. Includes compactions within L0.
+    compaction_seconds: f64,
     /// The share of new entries that hide an older one.
     overwrites: Option<f64>,
 }
@@ -114,7 +114,7 @@ impl Backlog {
                 .saturating_sub(self.stuck_runs.load(Ordering::Relaxed)),
             level_runs: self.level_runs.load(Ordering::Relaxed),
             flush_rate: self.flush_rate.load(Ordering::Relaxed),
-            merge_rate: self.merge_rate.load(Ordering::Relaxed),
+            compaction_rate: self.compaction_rate.load(Ordering::Relaxed),
             sealed_bytes,
             sealed_limit,
             active_bytes,
@@ -137,7 +137,7 @@ impl Backlog {
         self.level_runs.store(most as u64, Ordering::Relaxed);
     }
 
-    /// The share of the entries above the oldest run that hide an older one. `None` until a flush or a merge has measured it.
+    /// The share of the entries above the oldest run that hide an older one. `None` until a flush or a compaction has measured it.
     pub(crate) fn overwrites(&self) -> Option<f64> {
         std_lock(&self.measured).overwrites
     }
@@ -162,25 +162,25 @@ impl Backlog {
         }
     }
 
-    /// Takes note that merges may write only so many bytes a second. The first slow merge would tell that only at its end, when
+    /// Takes note that compactions may write only so many bytes a second. The first slow compaction would tell that only at its end, when
     /// writers have stopped already.
     pub(crate) fn note_rate_limit(&self, bytes_per_second: u64) {
         let most = (bytes_per_second as f64 * std_lock(&self.measured).expansion.get().max(1.0)) as u64;
-        let rate = self.merge_rate.load(Ordering::Relaxed);
+        let rate = self.compaction_rate.load(Ordering::Relaxed);
         if rate == 0 || rate > most {
-            self.merge_rate.store(most, Ordering::Relaxed);
+            self.compaction_rate.store(most, Ordering::Relaxed);
         }
     }
 
-    /// Records a merge that moved `from_l0` bytes from L0 to a lower level. `from_l0` is 0 for a merge within L0 or below L0.
-    pub(crate) fn note_merge(&self, from_l0: u64, took: Duration) {
+    /// Records a compaction that moved `from_l0` bytes from L0 to a lower level. `from_l0` is 0 for a compaction within L0 or below L0.
+    pub(crate) fn note_compaction(&self, from_l0: u64, took: Duration) {
         let mut measured = std_lock(&self.measured);
-        measured.merging += took.as_secs_f64();
+        measured.compaction_seconds += took.as_secs_f64();
         if from_l0 > 0 {
-            let took = std::mem::take(&mut measured.merging);
+            let took = std::mem::take(&mut measured.compaction_seconds);
             let memtables = from_l0 as f64 * measured.expansion.get().max(1.0);
-            measured.merges.add(memtables, took);
-            self.merge_rate.store(measured.merges.get() as u64, Ordering::Relaxed);
+            measured.compactions.add(memtables, took);
+            self.compaction_rate.store(measured.compactions.get() as u64, Ordering::Relaxed);
         }
     }
 }
@@ -194,18 +194,18 @@ mod tests {
     }
 
     fn rates(backlog: &Backlog) -> (u64, u64) {
-        (backlog.flush_rate.load(Ordering::Relaxed), backlog.merge_rate.load(Ordering::Relaxed))
+        (backlog.flush_rate.load(Ordering::Relaxed), backlog.compaction_rate.load(Ordering::Relaxed))
     }
 
     #[test]
-    fn what_leaves_l0_pays_for_the_merges_before() {
+    fn what_leaves_l0_pays_for_the_compactions_before() {
         let (backlog, second) = (backlog(), Duration::from_secs(1));
         backlog.note_flush(3000, 1000, second);
-        backlog.note_merge(0, second);
+        backlog.note_compaction(0, second);
         assert_eq!(rates(&backlog), (3000, 0));
-        backlog.note_merge(2000, 2 * second);
+        backlog.note_compaction(2000, 2 * second);
         assert_eq!(rates(&backlog).1, 2000);
-        backlog.note_merge(4000, second);
+        backlog.note_compaction(4000, second);
         assert_eq!(rates(&backlog).1, (6000 * 3 / 4 + 12000) * 100 / (3 * 75 + 100));
     }
 
@@ -215,15 +215,15 @@ mod tests {
         backlog.note_flush(50_000_000, 25_000_000, Duration::from_millis(500));
         backlog.note_flush(10_000, 10, Duration::from_millis(20));
         assert!((80_000_000..110_000_000).contains(&rates(&backlog).0), "{:?}", rates(&backlog));
-        backlog.note_merge(1_000_000, Duration::from_millis(20));
+        backlog.note_compaction(1_000_000, Duration::from_millis(20));
         assert!((99_000_000..101_000_000).contains(&rates(&backlog).1), "{:?}", rates(&backlog));
         backlog.note_flush(40_000_000, 0, Duration::from_millis(400));
-        backlog.note_merge(1_000_000, Duration::from_millis(20));
+        backlog.note_compaction(1_000_000, Duration::from_millis(20));
         assert!((99_000_000..101_000_000).contains(&rates(&backlog).1), "{:?}", rates(&backlog));
     }
 
     #[test]
-    fn a_limit_on_merges_slows_writers_before_any_merge_has_ended() {
+    fn a_limit_on_compactions_slows_writers_before_any_compaction_has_ended() {
         const MB: u64 = 1_000_000;
         let backlog = Backlog::new(&Version::default(), &CompactionStrategy::default());
         backlog.note_flush(500 * MB, 500 * MB, Duration::from_secs(1));
@@ -231,7 +231,7 @@ mod tests {
         let (soft, hard) = backlog.limits().l0_runs;
         backlog.l0_runs.store(soft.midpoint(hard), Ordering::Relaxed);
         let memtables = Memtables { sealed_bytes: 0, sealed_limit: 2, active_bytes: 0, active_limit: 2 };
-        // Half way between the limits, writers are two and a half times slower than the merges.
+        // Half way between the limits, writers are two and a half times slower than the compactions.
         assert!(matches!(backlog.pace(memtables), Pace::Slow { nanos_per_byte: 249..=250, .. }));
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct Estimate {
 impl Estimate {
     /// Adjusts the record for the output of a compaction that ran in order to drop entries. Those that have survived no longer
     /// count, because another compaction would keep them too. `at_bottom` says whether it was allowed to drop ended entries.
-    pub(crate) fn after_merge(self, at_bottom: bool) -> Estimate {
+    pub(crate) fn after_compaction(self, at_bottom: bool) -> Estimate {
         let kept = if at_bottom { self.all_ended() } else { 0 };
         Estimate { dead: Dead { shadowed: 0, covered_own: 0, ..self.dead }, kept, ..self }
     }

@@ -6,8 +6,8 @@ use crate::options::CompactionStrategy;
 /// The longest delay per byte for a slowed writer. At this delay, the store still takes one megabyte per second.
 const MAX_NANOS_PER_BYTE: u64 = 1000;
 
-/// Just below the hard limit of L0, writes are this many times slower than merges. The delay rises evenly up to there.
-/// So the 24 runs between the default limits last as long as a merge of 60, more than L0 can have. A delay that rose late
+/// Just below the hard limit of L0, writes are this many times slower than compactions. The delay rises evenly up to there.
+/// So the 24 runs between the default limits last as long as a compaction of 60, more than L0 can have. A delay that rose late
 /// and steeply would leave less time, and make the turns of many writers long.
 const SLOWEST: f64 = 5.0;
 
@@ -30,7 +30,7 @@ impl Limits {
                     (l0_trigger.max(1) as u64, full_depth(ratio), SPARE_RUNS as u64);
                 Limits {
                     // The limits are far above the compaction trigger, because writes let four times as many runs collect, and
-                    // more arrive during their merge.
+                    // more arrive during their compaction.
                     l0_runs: (trigger.saturating_mul(6), trigger.saturating_mul(12)),
                     level_runs: (depth + depth / 2 + spare, 3 * depth + spare),
                 }
@@ -75,7 +75,7 @@ pub(super) struct Pressure {
     pub(super) l0_runs: u64,
     pub(super) level_runs: u64,
     pub(super) flush_rate: u64,
-    pub(super) merge_rate: u64,
+    pub(super) compaction_rate: u64,
     // The values of the whole store.
     pub(super) sealed_bytes: u64,
     pub(super) sealed_limit: u64,
@@ -94,9 +94,9 @@ pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
     let &Pressure { l0_runs, level_runs, sealed_bytes, sealed_limit, active_limit, .. } = pressure;
     // Active memtables count only while sealed memtables wait to be flushed, because both use memory then.
     let beside = if sealed_bytes > 0 { pressure.active_bytes } else { 0 };
-    let merges = [
+    let compactions = [
         (l0_runs, limits.l0_runs, f64::MAX, "L0 has too many runs"),
-        // These never stop writers, because it takes many merges to remove one run from a large level.
+        // These never stop writers, because it takes many compactions to remove one run from a large level.
         (level_runs, limits.level_runs, 0.99, "compaction is too far behind"),
     ];
     let flushes = [
@@ -106,7 +106,7 @@ pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
         (beside, beside_limits(active_limit), 0.99, "a memtable fills up before another is flushed"),
     ];
     // Most writes return here.
-    if merges.iter().chain(&flushes).all(|(now, (soft, _), ..)| now <= soft) {
+    if compactions.iter().chain(&flushes).all(|(now, (soft, _), ..)| now <= soft) {
         return Pace::Free;
     }
     let part = |(now, (soft, hard), most, why): (u64, (u64, u64), f64, &'static str)| {
@@ -114,17 +114,17 @@ pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
         (part.min(most), why)
     };
     let worse = |a: (f64, &'static str), b: (f64, &'static str)| if a.0 > b.0 { a } else { b };
-    let [(l0, why_l0), (deeper, why_deeper)] = merges.map(part);
+    let [(l0, why_l0), (deeper, why_deeper)] = compactions.map(part);
     let (flushed, why_flush) = worse(part(flushes[0]), part(flushes[1]));
     if l0 >= 1.0 || flushed >= 1.0 {
         return Pace::Stop { why: if l0 >= 1.0 { why_l0 } else { why_flush } };
     }
     let known = |rate: u64, otherwise: u64| if rate == 0 { otherwise } else { rate };
     let flush_rate = known(pressure.flush_rate, ASSUMED_RATE);
-    let merge_rate = known(pressure.merge_rate, flush_rate);
-    let (slower, why_merge) = worse((l0 * SLOWEST, why_l0), (deeper / (1.0 - deeper), why_deeper));
+    let compaction_rate = known(pressure.compaction_rate, flush_rate);
+    let (slower, why_compaction) = worse((l0 * SLOWEST, why_l0), (deeper / (1.0 - deeper), why_deeper));
     let for_flushes = flushed * flushed * 4.0 / flush_rate as f64;
-    let (seconds, why) = worse((slower / merge_rate as f64, why_merge), (for_flushes, why_flush));
+    let (seconds, why) = worse((slower / compaction_rate as f64, why_compaction), (for_flushes, why_flush));
     match ((seconds * 1e9) as u64).min(MAX_NANOS_PER_BYTE) {
         0 => Pace::Free,
         nanos_per_byte => Pace::Slow { nanos_per_byte, why },
@@ -175,9 +175,9 @@ mod tests {
     }
 
     #[test]
-    fn the_runs_between_the_limits_outlast_a_merge_of_all() {
+    fn the_runs_between_the_limits_outlast_a_compaction_of_all() {
         let (soft, hard) = limits().l0_runs;
-        let delay = |l0_runs| match pace(&Pressure { merge_rate: 10_000_000, ..runs(l0_runs) }, &limits()) {
+        let delay = |l0_runs| match pace(&Pressure { compaction_rate: 10_000_000, ..runs(l0_runs) }, &limits()) {
             Pace::Slow { nanos_per_byte, .. } => nanos_per_byte,
             other => panic!("{other:?}"),
         };
@@ -199,7 +199,7 @@ mod tests {
                 active_bytes,
                 active_limit: 100,
                 flush_rate: 1_000_000,
-                merge_rate: 1_000_000,
+                compaction_rate: 1_000_000,
                 ..runs(l0_runs)
             };
             match pace(&pressure, &limits()) {
@@ -216,7 +216,7 @@ mod tests {
     fn the_delay_rises_and_stays_bounded() {
         let mut last = 0;
         for l0_runs in 0..48 {
-            let pressure = Pressure { merge_rate: 1_000_000, ..runs(l0_runs) };
+            let pressure = Pressure { compaction_rate: 1_000_000, ..runs(l0_runs) };
             let now = match pace(&pressure, &limits()) {
                 Pace::Free => 0,
                 Pace::Slow { nanos_per_byte, .. } => nanos_per_byte,

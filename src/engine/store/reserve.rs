@@ -64,7 +64,7 @@ pub(crate) struct Reserve {
     /// The size of all tables.
     table_bytes: AtomicU64,
     /// The least that a compaction needs: room for the largest table and the largest value table.
-    merge_bytes: AtomicU64,
+    compaction_bytes: AtomicU64,
     /// What the running compactions may write.
     promised: AtomicU64,
     /// The size of the deletes in tables.
@@ -110,7 +110,7 @@ pub(crate) struct Space {
     /// What the running compactions may write, including what they have written so far.
     pub(crate) promised: u64,
     /// The room for one compaction.
-    pub(crate) for_merge: u64,
+    pub(crate) for_compaction: u64,
     /// The room to flush the memtables.
     for_flush: u64,
     /// What writes may take.
@@ -150,7 +150,7 @@ impl Reserve {
         Reserve {
             file,
             table_bytes: AtomicU64::new(0),
-            merge_bytes: AtomicU64::new(0),
+            compaction_bytes: AtomicU64::new(0),
             promised: AtomicU64::new(0),
             delete_bytes: AtomicU64::new(0),
             booked: AtomicU64::new(0),
@@ -171,7 +171,7 @@ impl Reserve {
         self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
         let most_runs = versions.iter().map(|version| version.runs().count() as u64).max().unwrap_or(0);
         let for_pieces = if largest == 0 { 0 } else { (most_runs.min(MOST_RUNS) + MORE_PIECES) * BLOCK };
-        self.merge_bytes.store(largest + largest_values + for_pieces, Relaxed);
+        self.compaction_bytes.store(largest + largest_values + for_pieces, Relaxed);
         let key_bytes = |run: &SortedRun| run.tables.first().map_or(0, |table| table.largest.len() as u64);
         let deletes = |run: &SortedRun| {
             let totals = run.tables.totals();
@@ -205,16 +205,16 @@ impl Reserve {
         let for_flush = unflushed + unflushed / TABLE_SHARE + tables * BLOCK;
         let promised = self.promised.load(Relaxed);
         // A copy may be larger than its table.
-        let for_merge = (self.merge_bytes.load(Relaxed) / 4 * 5).min(HUGE.max(whole / 4));
+        let for_compaction = (self.compaction_bytes.load(Relaxed) / 4 * 5).min(HUGE.max(whole / 4));
         Some(Space {
             free,
             held,
             usable,
             promised,
-            for_merge,
+            for_compaction,
             for_flush,
             unpromised: usable.saturating_sub(for_flush + promised),
-            spare: usable.saturating_sub(for_flush + promised.max(for_merge)),
+            spare: usable.saturating_sub(for_flush + promised.max(for_compaction)),
             margin: (whole / MARGIN_SHARE).clamp(LEAST_MARGIN, MOST_MARGIN),
             table_bytes: (whole / TABLE_SHARE).max(LEAST_TABLE_BYTES),
             unflushed,
@@ -254,8 +254,8 @@ impl Reserve {
 
     fn wanted(&self, space: &Space, bytes: u64) -> u64 {
         let stored = self.table_bytes() + space.unflushed;
-        let mut to_free = space.for_merge + space.margin.min(stored / TABLE_SHARE);
-        if space.usable / ROOMY > to_free && stored / SMALL < space.for_merge {
+        let mut to_free = space.for_compaction + space.margin.min(stored / TABLE_SHARE);
+        if space.usable / ROOMY > to_free && stored / SMALL < space.for_compaction {
             to_free = to_free.min(stored / TABLE_SHARE);
         }
         let accepted = if space.leaves(0, bytes) { bytes } else { 0 };

@@ -20,9 +20,9 @@ use std::sync::Arc;
 /// The smallest memory budget, in bytes.
 pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
 
-/// By default a store has one merging thread for each core, and for this much of its budget, within `MERGING_THREADS`.
+/// By default a store has one compaction thread for each core, and for this much of its budget, within `COMPACTION_THREADS`.
 const BUDGET_A_THREAD: usize = 32 << 20;
-const MERGING_THREADS: (usize, usize) = (2, 32);
+const COMPACTION_THREADS: (usize, usize) = (2, 32);
 
 /// Returns the key that a key is a part of.
 pub(crate) type KeyOwner = fn(&[u8]) -> Option<&[u8]>;
@@ -154,7 +154,7 @@ impl Settings {
             let cores = std::thread::available_parallelism().map_or(1, usize::from);
             // A store without threads does the same on every machine.
             let cores = if self.env.background() == Background::Stepped { 1 } else { cores };
-            1 + cores.min(self.memory_budget / BUDGET_A_THREAD).clamp(MERGING_THREADS.0, MERGING_THREADS.1)
+            1 + cores.min(self.memory_budget / BUDGET_A_THREAD).clamp(COMPACTION_THREADS.0, COMPACTION_THREADS.1)
         })
     }
 

@@ -1,13 +1,13 @@
 //! Long values, which are kept apart from their keys.
 //!
 //! A long value is written to a *value table*: a table in the format `block`, or an [adopted](adoption) segment of the log, that is in
-//! no level. The table in the level gets a [pointer](crate::entry::ValuePlace), so merges copy only that.
+//! no level. The table in the level gets a [pointer](crate::entry::ValuePlace), so compactions copy only that.
 //! A version needs a value table as long as one of its tables points into it.
 //!
 //! ```text
 //!   L0   table 21 ─────────────────────────► value table 20   all values live
 //!   L6   table 19 ──┬──────────────────────► value table 14   most values live
-//!                   └──► value table 11                       few values live: a merge will move them
+//!                   └──► value table 11                       few values live: a compaction will move them
 //! ```
 //!
 //! The MANIFEST [counts](crate::manifest::Pointers) the live bytes. From these, the picker `value_gc` chooses the [`Moves`].

@@ -1,4 +1,4 @@
-//! [`OldValues`]: the values that a merge reads, and those that it [moves](Moves) to free dead space.
+//! [`OldValues`]: the values that a compaction reads, and those that it [moves](Moves) to free dead space.
 
 use super::reader::ValueTables;
 use crate::entry::ValuePlace;
@@ -10,30 +10,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// What a merge does with the values that its inputs point to.
+/// What a compaction does with the values that its inputs point to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Moves {
-    /// The value tables whose values are written anew, until the merge has moved [enough](MOST_TABLES). All other values stay.
+    /// The value tables whose values are written anew, until the compaction has moved [enough](MOST_TABLES). All other values stay.
     pub(crate) out_of: BTreeSet<u64>,
     /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among them.
     pub(crate) given_up: Arc<BTreeMap<u64, Vec<salvage::Entry>>>,
 }
 
-/// A merge moves at most as many bytes as this many tables have. A table of pointers can stand for hundreds of gigabytes, and writers
-/// would wait for a merge that moved them all.
+/// A compaction moves at most as many bytes as this many tables have. A table of pointers can stand for hundreds of gigabytes, and writers
+/// would wait for a compaction that moved them all.
 const MOST_TABLES: u64 = 16;
 
-/// The values that the inputs of a merge point to.
+/// The values that the inputs of a compaction point to.
 pub(crate) struct OldValues {
     tables: ValueTables,
     moves: Moves,
-    /// How many bytes may be moved, and how many all parts of the merge have moved.
+    /// How many bytes may be moved, and how many all subcompactions have moved.
     most: u64,
     moved: AtomicU64,
 }
 
 impl OldValues {
-    /// `table_bytes` is the size of the tables that the merge writes.
+    /// `table_bytes` is the size of the tables that the compaction writes.
     pub(crate) fn new(tables: ValueTables, moves: Moves, table_bytes: u64) -> OldValues {
         OldValues {
             tables,

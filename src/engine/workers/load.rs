@@ -1,6 +1,6 @@
-//! [`Load`]: how many threads the merges use, and how many the next one may take.
+//! [`Load`]: how many threads the compactions use, and how many the next one may take.
 
-/// What a merge is for.
+/// What a compaction is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     L0,
@@ -23,28 +23,28 @@ impl Load {
         Load { threads: threads.max(1), in_l0: 0, deeper: 0 }
     }
 
-    pub(crate) fn merging_threads(&self) -> usize {
+    pub(crate) fn compaction_threads(&self) -> usize {
         (self.threads - 1).max(1)
     }
 
-    /// The threads that are merging.
+    /// The threads that are compacting.
     pub(super) fn busy(&self) -> usize {
         self.in_l0 + self.deeper
     }
 
-    /// How many threads a merge may take. `expects_runs` says that L0 may soon need one.
+    /// How many threads a compaction may take. `expects_runs` says that L0 may soon need one.
     pub(crate) fn spare(&self, lane: Lane, expects_runs: bool) -> usize {
-        let merging = self.merging_threads();
+        let threads = self.compaction_threads();
         if lane == Lane::L0 {
-            // Writers would soon wait for L0. So its merge shares the cores with the deeper ones that are running, and no others begin.
-            return merging.saturating_sub(self.in_l0);
+            // Writers would soon wait for L0. So its compaction shares the cores with the deeper ones that are running, and no others begin.
+            return threads.saturating_sub(self.in_l0);
         }
-        // One thread stays free to begin the next merge of L0.
-        let kept = usize::from(expects_runs && merging > 1);
-        merging.saturating_sub(self.deeper + self.in_l0.max(kept))
+        // One thread stays free to begin the next compaction of L0.
+        let kept = usize::from(expects_runs && threads > 1);
+        threads.saturating_sub(self.deeper + self.in_l0.max(kept))
     }
 
-    /// Counts threads for a merge that could use `wanted` of them. Returns how many it gets, at least one.
+    /// Counts threads for a compaction that could use `wanted` of them. Returns how many it gets, at least one.
     pub(crate) fn take(&mut self, lane: Lane, wanted: usize, expects_runs: bool) -> usize {
         let own = usize::from(lane == Lane::Manual);
         let threads = wanted.min(self.spare(lane, expects_runs) + own).clamp(1, self.threads);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manual_merge_has_as_many_threads_as_the_store() {
+    fn a_manual_compaction_has_as_many_threads_as_the_store() {
         assert_eq!([1, 2, 3].map(|threads| Load::new(threads).take(Lane::Manual, 99, false)), [1, 2, 3]);
     }
 }

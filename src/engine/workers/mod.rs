@@ -59,7 +59,7 @@ pub(crate) struct Workers {
     changed: Condvar,
 }
 
-/// The threads of one merge.
+/// The threads of one compaction.
 pub(crate) struct Taken<'a> {
     workers: &'a Workers,
     lane: Lane,
@@ -146,20 +146,20 @@ impl Workers {
         workers
     }
 
-    /// What the merges are using now.
+    /// What the compactions are using now.
     pub(crate) fn load(&self) -> Load {
         *std_lock(&self.load)
     }
 
     /// All cores but one, if there are several. A thread of the program that wakes on a busy core may wait for
     /// milliseconds, whatever its priority.
-    pub(crate) fn cores_for_merges(&self) -> usize {
+    pub(crate) fn cores_for_compactions(&self) -> usize {
         (self.cores - 1).max(1)
     }
 
     /// Whether one of those is free.
     pub(crate) fn has_spare_core(&self) -> bool {
-        self.load().busy() < self.cores_for_merges()
+        self.load().busy() < self.cores_for_compactions()
     }
 
     /// Takes the threads for a flush.
@@ -184,16 +184,16 @@ impl Workers {
             demand -= 1;
         }
         self.flush_demand
-            .store(demand.clamp(1, self.cores_for_merges().min(self.load().threads)), Ordering::Relaxed);
+            .store(demand.clamp(1, self.cores_for_compactions().min(self.load().threads)), Ordering::Relaxed);
     }
 
-    /// Whether a flush runs on the core that merges leave to the program.
+    /// Whether a flush runs on the core that compactions leave to the program.
     pub(crate) fn flush_has_last_core(&self) -> bool {
         let flushing = self.flushing.load(Ordering::Relaxed);
-        flushing > 0 && flushing + self.load().busy() > self.cores_for_merges()
+        flushing > 0 && flushing + self.load().busy() > self.cores_for_compactions()
     }
 
-    /// [Takes](Load::take) threads for a merge, until the result is dropped.
+    /// [Takes](Load::take) threads for a compaction, until the result is dropped.
     pub(crate) fn take(&self, lane: Lane, wanted: usize, expects_runs: bool) -> Taken<'_> {
         Taken { workers: self, lane, threads: std_lock(&self.load).take(lane, wanted, expects_runs) }
     }
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_needs_one_of_the_cores_for_merges() {
+    fn a_flush_needs_one_of_the_cores_for_compactions() {
         let workers = Workers { cores: 3, ..Workers::new(Background::Threads, 4) };
         let (flush, _first) = (workers.begin_flush(), workers.take(Lane::L0, 1, true));
         assert!(workers.has_spare_core() && !workers.flush_has_last_core());

@@ -1,4 +1,4 @@
-//! Merges a stack as soon as that gains as much as it costs. Both are counted in bytes of compaction.
+//! Compacts a stack as soon as that gains as much as it costs. Both are counted in bytes of compaction.
 //!
 //! ```text
 //!   cost = the bytes of its inputs
@@ -6,10 +6,10 @@
 //! ```
 //!
 //! Readers credit their losses to the tables that they meet above others. So a range that is only loaded gains
-//! nothing, and waits until it has too many runs. The oldest run of a merge stays a run, and keeps its credit.
+//! nothing, and waits until it has too many runs. The oldest run of a compaction stays a run, and keeps its credit.
 //!
 //! ```text
-//!          bytes  credit   to merge from the top down to here: bytes, credit
+//!          bytes  credit   to compact from the top down to here: bytes, credit
 //!   L0 c      20      25
 //!   L0 b      20      50    40, 25
 //!   L0 a      20      75    60, 75    paid. One run of 60 bytes is left, with a credit of 75
@@ -23,10 +23,10 @@ use crate::manifest::Totals;
 use crate::tables::LEAST_CREDIT;
 use std::cell::Cell;
 
-/// A stack is tiny if its merge rewrites this many times its size.
+/// A stack is tiny if its compaction rewrites this many times its size.
 const TINY: u64 = 64;
 
-/// The rent of a dead byte begins at this, so a merge that nobody reads for runs once half of its input is dead.
+/// The rent of a dead byte begins at this, so a compaction that nobody reads for runs once half of its input is dead.
 const LEAST_RENT: u64 = 2;
 
 /// It grows by 1 in this time without a new run, up to the strategy's `ratio`.
@@ -58,7 +58,7 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
         } else {
             Reason::Seeks
         });
-        // A join that costs most of that merge would only put it off.
+        // A join that costs most of that compaction would only put it off.
         let is_cheap = |join: &Choice| {
             pays || next.is_none() || 2 * join.tables().map(|table| table.size).sum::<u64>() <= cost
         };
@@ -73,7 +73,7 @@ fn rent(leveled: &Leveled<'_>, stack: &Stack) -> u64 {
     (LEAST_RENT + age / MILLIS_FOR_MORE_RENT).min(leveled.ratio)
 }
 
-/// Estimates what a merge of a stack with the `next` level frees. That level has its share of all that the stack hides.
+/// Estimates what a compaction of a stack with the `next` level frees. That level has its share of all that the stack hides.
 fn dead_bytes(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack, next: Totals) -> u64 {
     let hiding = stack.tables().filter(|table| context.older_than_snapshots(table.max_seqno));
     let (own, below) = (hiding.map(|table| Totals::of(table)).sum::<Totals>(), stack.below(version));
@@ -88,19 +88,19 @@ fn credit_of(leveled: &Leveled<'_>, runs: &[InputRun]) -> u64 {
     runs.iter().flat_map(|run| &run.tables).map(leveled.context.credit).fold(0, u64::saturating_add)
 }
 
-/// The keys of a tiny stack get tables of their own. If they are written again, their next merge is tiny too.
+/// The keys of a tiny stack get tables of their own. If they are written again, their next compaction is tiny too.
 fn push_down(leveled: &Leveled<'_>, stack: &Stack) -> Option<Choice> {
     let mut choice = leveled.push_down(stack)?;
-    if let Choice::Merge(merge) = &mut choice
-        && merge.bytes() / TINY >= stack.totals.bytes
-        && merge.cuts.borders.is_empty()
+    if let Choice::Compact(compaction) = &mut choice
+        && compaction.bytes() / TINY >= stack.totals.bytes
+        && compaction.cuts.borders.is_empty()
     {
-        merge.cuts.borders = vec![stack.span.start.clone(), stack.span.end.clone()];
+        compaction.cuts.borders = vec![stack.span.start.clone(), stack.span.end.clone()];
     }
     Some(choice)
 }
 
-/// Merges as many of the newest runs as are paid for, within their level.
+/// Compacts as many of the newest runs as are paid for, within their level.
 fn join_newest(leveled: &Leveled<'_>, stack: &Stack) -> Option<Choice> {
     let (mut credit, mut bytes, mut paid) = (0u64, 0, 0);
     for (newer, run) in stack.inputs.iter().take_while(|run| leveled.context.can_read(run)).enumerate() {
@@ -110,7 +110,7 @@ fn join_newest(leveled: &Leveled<'_>, stack: &Stack) -> Option<Choice> {
         }
         credit = credit.saturating_add(credit_of(leveled, std::slice::from_ref(run)));
     }
-    leveled.onto(&Stack::new(stack.inputs[..paid].to_vec())?, stack.level(), 1)
+    leveled.make_run(&Stack::new(stack.inputs[..paid].to_vec())?, stack.level(), 1)
 }
 
 #[cfg(test)]
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn seeks_pay_for_the_merge_of_the_tables_that_they_meet() {
+    fn seeks_pay_for_the_compaction_of_the_tables_that_they_meet() {
         let mut sketch = Sketch::with_options(leveled(4, 10, 32 * MIB));
         sketch.put(6, 0, table(1, "a", "m").bytes(30 * MIB));
         sketch.put(6, 0, table(2, "n", "z").bytes(30 * MIB));
@@ -188,7 +188,7 @@ mod tests {
         sketch.put(0, 9, table(9, "m", "n").bytes(1000));
         assert_eq!(picked(&mut sketch, &[(9, LEAST_CREDIT - 1)]), [0u64; 0]);
         assert_eq!(picked(&mut sketch, &[(9, LEAST_CREDIT)]), [1, 9]);
-        let Choice::Merge(merge) = sketch.pick().unwrap().choice else { panic!("the tables overlap") };
-        assert_eq!(merge.cuts.borders, [&b"m"[..], b"n\0"]);
+        let Choice::Compact(compaction) = sketch.pick().unwrap().choice else { panic!("the tables overlap") };
+        assert_eq!(compaction.cuts.borders, [&b"m"[..], b"n\0"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Chooses where the tables of a leveled merge end, so that later merges stay small.
+//! Chooses where the tables of a leveled compaction end, so that later compactions stay small.
 
 use super::stack::Stack;
 use super::{PickContext, TableSpan};

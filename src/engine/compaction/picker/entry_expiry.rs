@@ -1,6 +1,6 @@
 //! Rewrites tables of which [much has expired](crate::expiry::ExpiryTally::half_expired_at), by the expiry of single entries.
 //!
-//! Other merges drop such entries too. But some tables may never be merged, for example if keys are written in ascending order.
+//! Other compactions drop such entries too. But some tables may never be compacted, for example if keys are written in ascending order.
 //! A rewrite leaves deletes where older tables may hold the keys, and other
 //! pickers move those deletes to deeper levels.
 

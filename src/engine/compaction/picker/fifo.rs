@@ -1,4 +1,4 @@
-//! FIFO: only [tiny tables](super::small_tables) are merged, and the oldest are dropped when the total size is too large. Expired entries must not push out
+//! FIFO: only [tiny tables](super::small_tables) are compacted, and the oldest are dropped when the total size is too large. Expired entries must not push out
 //! living ones, so tables of which much has expired are [rewritten](entry_expiry) first.
 //!
 //! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit needs a

@@ -28,14 +28,14 @@ impl ForSpace<'_> {
     pub(crate) fn pick(&self) -> Option<Pick> {
         let can_run = |choice: &Choice| self.context.can_run(choice);
         // Values that an upper run hides would be moved in vain, so they come last.
-        let choice = (self.merge().filter(can_run))
+        let choice = (self.compaction().filter(can_run))
             .or_else(|| self.rewrite())
             .or_else(|| self.move_values().filter(can_run))?;
         Some(Pick { choice, reason: Reason::FullDisk, score: 1.0 })
     }
 
-    /// A merge with older runs, or a step towards it.
-    fn merge(&self) -> Option<Choice> {
+    /// A compaction with older runs, or a step towards it.
+    fn compaction(&self) -> Option<Choice> {
         let ForSpace { version, context, .. } = *self;
         if version.runs().count() <= 1 || self.is_fifo() {
             return None;

@@ -1,25 +1,25 @@
 //! Frees space in a keyspace that nobody writes to.
 //!
-//! During writes, the regular merges remove deleted and overwritten entries. When writes stop, some useless entries
+//! During writes, the regular compactions remove deleted and overwritten entries. When writes stop, some useless entries
 //! would stay on disk forever:
 //! - Entries hidden by the runs that are left in L0, or by much shorter entries.
 //! - Old versions that a snapshot needed when their table was written.
 //! - *Ended* entries: those that the keyspace's fold would now drop at the bottom (see `Fold::drop_at_bottom`).
 //!
-//! This picker merges such tables if the merge may drop a significant fraction of the entries.
+//! This picker compacts such tables if the compaction may drop a significant fraction of the entries.
 //!
-//! The picker cannot loop on the same table. L0 is empty after its merge, deletes vanish at the bottom, and a rewritten table has
-//! no overwritten entries. Ended entries that a merge at the bottom keeps are not counted again.
+//! The picker cannot loop on the same table. L0 is empty after its compaction, deletes vanish at the bottom, and a rewritten table has
+//! no overwritten entries. Ended entries that a compaction at the bottom keeps are not counted again.
 
 use super::leveled::Leveled;
 use super::stack::Stack;
 use super::{Pick, PickContext, Reason, by_age, l0, tiered};
 use crate::manifest::{FileMeta, Version};
 
-/// A merge is worth it if it may drop at least 1/`WORTH` of the entries that it reads.
+/// A compaction is worth it if it may drop at least 1/`WORTH` of the entries that it reads.
 const WORTH: u64 = 10;
 
-/// L0 is merged down if the deeper tables that it overlaps are at most this many times its size. This assumes that L0 overwrites
+/// L0 is compacted down if the deeper tables that it overlaps are at most this many times its size. This assumes that L0 overwrites
 /// about as many bytes as it holds.
 const OVERWRITTEN: u64 = 4;
 
@@ -68,12 +68,12 @@ fn pick_neighbours(leveled: &Leveled<'_>) -> Option<Pick> {
         }
         let under = under(&together)?;
         let level = under.level();
-        let choice = leveled.onto(&together.with(under), level, 1)?;
+        let choice = leveled.make_run(&together.with(under), level, 1)?;
         Some(Pick { choice, reason: Reason::Idle, score: SCORE }).filter(|pick| context.can_start(pick))
     })
 }
 
-/// Merges everything into one run, if that may drop enough.
+/// Compacts everything into one run, if that may drop enough.
 pub(super) fn pick_tiered(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if !context.is_idle || !version.tables().all(|table| context.older_than_snapshots(table.max_seqno)) {
         return None;
@@ -109,7 +109,7 @@ fn deletes(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     table.deletes + table.range_tombstones + ended(context, table)
 }
 
-/// Returns how many entries of `table` the fold would drop at the bottom. Some of them may be puts, and a merge drops a put only
+/// Returns how many entries of `table` the fold would drop at the bottom. Some of them may be puts, and a compaction drops a put only
 /// if no snapshot sees it. So the result is 0 if a snapshot sees any entry of the table.
 fn ended(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     let is_unseen = context.snapshots.last().is_none_or(|&newest| newest < table.min_seqno);
@@ -164,7 +164,7 @@ mod tests {
         sketch.is_idle = true;
         match sketch.pick() {
             None => Vec::new(),
-            Some(Pick { choice: Choice::Merge(merge), reason: Reason::Idle, .. }) => numbers(merge.tables()),
+            Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Idle, .. }) => numbers(compaction.tables()),
             other => panic!("{other:?}"),
         }
     }

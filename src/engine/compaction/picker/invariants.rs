@@ -34,13 +34,13 @@ pub(crate) fn check(version: &Version, choice: &Choice) -> Result<(), String> {
             .iter()
             .zip(to_runs)
             .try_for_each(|(input, &run)| check_tables(input, (*to_level, Reverse(run)))),
-        Choice::Merge(merge) => {
-            if !merge.inputs.is_sorted_by_key(InputRun::age) {
+        Choice::Compact(compaction) => {
+            if !compaction.inputs.is_sorted_by_key(InputRun::age) {
                 return Err("its runs are not in the order of their ages".to_owned());
             }
-            let to = (merge.output_level, Reverse(merge.output_run));
-            merge.inputs.iter().try_for_each(|input| check_tables(input, to))?;
-            TableSpan::of_inputs(&merge.inputs).map_or(Ok(()), |span| check_way(&span, to, to))
+            let to = (compaction.output_level, Reverse(compaction.output_run));
+            compaction.inputs.iter().try_for_each(|input| check_tables(input, to))?;
+            TableSpan::of_inputs(&compaction.inputs).map_or(Ok(()), |span| check_way(&span, to, to))
         }
     }
 }
@@ -62,18 +62,18 @@ fn check_input(version: &Version, input: &InputRun) -> Result<(), String> {
 
 #[cfg(all(test, not(loom)))]
 mod tests {
-    use super::super::Merge;
+    use super::super::Compaction;
     use super::super::sketch::{Sketch, table};
     use super::*;
 
     #[test]
-    fn a_merge_may_neither_pass_nor_overlap_what_it_leaves() {
+    fn a_compaction_may_neither_pass_nor_overlap_what_it_leaves() {
         let mut sketch = Sketch::default();
         (4..=6).for_each(|level| sketch.put(level, 0, table(level as u64, "a", "z")));
         let is_right = |levels: &[usize]| {
             let inputs =
                 levels.iter().map(|&level| InputRun::whole(level, &sketch.version.levels[level].runs[0]));
-            check(&sketch.version, &Choice::Merge(Merge::new(inputs.collect(), (6, 0), 100))).is_ok()
+            check(&sketch.version, &Choice::Compact(Compaction::new(inputs.collect(), (6, 0), 100))).is_ok()
         };
         assert!(is_right(&[4, 5, 6]) && is_right(&[5, 6]));
         assert!(!is_right(&[4, 6]) && !is_right(&[4, 5]) && !is_right(&[6, 5]) && !is_right(&[]));

@@ -5,10 +5,10 @@ use super::stack::Stack;
 use super::{Choice, InputRun, Pick, Reason, TableSpan, same_layout, sizes};
 use crate::manifest::SortedRun;
 
-/// While more runs are expected, L0 collects `PATIENCE` times as many runs as the trigger, or as many bytes as a merge should have.
+/// While more runs are expected, L0 collects `PATIENCE` times as many runs as the trigger, or as many bytes as a compaction should have.
 const PATIENCE: usize = 4;
 
-/// One merge takes at most this many runs. More pile up only while compactions are paused.
+/// One compaction takes at most this many runs. More pile up only while compactions are paused.
 const MOST_RUNS: usize = 64;
 
 /// Picks a compaction once L0 has enough runs.
@@ -24,7 +24,7 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
     if context.expects_runs {
         let bytes: u64 = runs.iter().map(|run| run.tables.totals().bytes_with_values()).sum();
         score /= PATIENCE as f64;
-        if score < 1.0 && bytes < sizes::l0_merge(context) / 2 {
+        if score < 1.0 && bytes < sizes::l0_compaction(context) / 2 {
             return None;
         }
     }
@@ -39,10 +39,10 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
     Some(Pick { choice, reason: Reason::Runs, score: score.max(1.0) })
 }
 
-/// The oldest runs of L0, as many as one merge should take. That may be only a part of one.
+/// The oldest runs of L0, as many as one compaction should take. That may be only a part of one.
 pub(super) fn stack(leveled: &Leveled<'_>) -> Option<Stack> {
     let (mut inputs, mut bytes) = (Vec::new(), 0);
-    let most = sizes::largest_merge(leveled.version, leveled.context);
+    let most = sizes::largest_compaction(leveled.version, leveled.context);
     for run in leveled.version.levels[0].runs.iter().rev().take(MOST_RUNS) {
         bytes += run.bytes();
         if bytes > most {
@@ -78,9 +78,9 @@ pub(super) fn move_down(leveled: &Leveled<'_>) -> Option<Choice> {
     }
 }
 
-/// Moves the oldest run out of L0 if it is too large for one merge, as after an ingest. Below L0, each of its tables is a stack.
+/// Moves the oldest run out of L0 if it is too large for one compaction, as after an ingest. Below L0, each of its tables is a stack.
 fn move_large(leveled: &Leveled<'_>) -> Option<Choice> {
-    let most = sizes::largest_merge(leveled.version, leveled.context);
+    let most = sizes::largest_compaction(leveled.version, leveled.context);
     let input = InputRun::whole(0, leveled.version.levels[0].runs.last().filter(|run| run.bytes() > most)?);
     let span = input.span()?;
     let deepest = (span.next_level(leveled.version, 0).unwrap_or(LAST) - 1).max(1);
@@ -88,7 +88,7 @@ fn move_large(leveled: &Leveled<'_>) -> Option<Choice> {
     Some(Choice::Move { inputs: vec![input], to_level, to_runs: vec![leveled.free_run(&span, to_level)] })
 }
 
-/// Returns the number of runs divided by the trigger. A run that consists mostly of deletes counts twice, because merging it frees space.
+/// Returns the number of runs divided by the trigger. A run that consists mostly of deletes counts twice, because compacting it frees space.
 pub(super) fn score(leveled: &Leveled<'_>) -> f64 {
     let weight = |run: &SortedRun| 1 + usize::from(run.tables.iter().all(|t| is_dense(t)));
     leveled.version.levels[0].runs.iter().map(weight).sum::<usize>() as f64 / leveled.l0_trigger as f64
@@ -125,16 +125,16 @@ mod tests {
         sketch.put(0, 11, table(11, "b", "d"));
         assert!(sketch.pick().is_none());
         sketch.put(0, 12, table(12, "c", "d"));
-        let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Runs, .. }) = sketch.pick() else {
-            panic!("a merge is due")
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Runs, .. }) = sketch.pick() else {
+            panic!("a compaction is due")
         };
-        assert_eq!(numbers(merge.tables()), [1, 10, 11, 12]);
-        assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [12, 11, 10, 0]);
-        assert_eq!(merge.output_level, 6);
-        assert!(merge.below(&sketch.version).is_empty());
+        assert_eq!(numbers(compaction.tables()), [1, 10, 11, 12]);
+        assert_eq!(compaction.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [12, 11, 10, 0]);
+        assert_eq!(compaction.output_level, 6);
+        assert!(compaction.below(&sketch.version).is_empty());
     }
 
-    /// The output level and the input runs of the next merge.
+    /// The output level and the input runs of the next compaction.
     fn runs(sketch: &Sketch) -> Option<(usize, Vec<u64>)> {
         let choice = sketch.pick()?.choice;
         Some((choice.output_level(), choice.inputs().iter().map(|input| input.run).collect()))
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn heavy_writes_gather_runs_that_do_not_pass_a_running_merge() {
+    fn heavy_writes_gather_runs_that_do_not_pass_a_running_compaction() {
         let mut sketch = Sketch::with_options(leveled(2, 10, 1000));
         sketch.put(6, 0, table(1, "a", "z"));
         (10..12).for_each(|n| sketch.put(0, n, table(n, "b", "y")));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_is_too_large_for_a_merge_is_moved() {
+    fn a_run_that_is_too_large_for_a_compaction_is_moved() {
         let mut sketch = Sketch::with_options(leveled(1, 10, 1000));
         sketch.put(6, 0, table(1, "a", "z"));
         sketch.put(0, 10, table(10, "a", "z").bytes(1 << 40));
@@ -231,10 +231,10 @@ mod tests {
                 .compression(crate::options::ByLevel::levels([Compression::None, Compression::Lz4])),
         );
         sketch.put(0, 10, table(10, "d", "e"));
-        assert!(matches!(sketch.pick(), Some(Pick { choice: Choice::Merge(_), .. })));
+        assert!(matches!(sketch.pick(), Some(Pick { choice: Choice::Compact(_), .. })));
         // Tables with deletes are not moved to the bottom, because their deletes would stay.
         let mut sketch = Sketch::with_options(leveled(1, 10, 1000));
         sketch.put(0, 10, table(10, "d", "e").with_deletes(1));
-        assert!(matches!(sketch.pick(), Some(Pick { choice: Choice::Merge(_), .. })));
+        assert!(matches!(sketch.pick(), Some(Pick { choice: Choice::Compact(_), .. })));
     }
 }

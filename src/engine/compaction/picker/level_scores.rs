@@ -5,7 +5,7 @@ use super::stack::Stack;
 use super::{Choice, LEAST_COVERED, Pick, Reason, TableSpan, l0};
 use crate::manifest::Totals;
 
-/// The score of a stack that has `l0_trigger` runs while no more are expected. Readers gain from its merge, but no writer waits for it.
+/// The score of a stack that has `l0_trigger` runs while no more are expected. Readers gain from its compaction, but no writer waits for it.
 const FOR_READERS: f64 = 0.9;
 
 /// Dead entries alone make a stack no more urgent than this.
@@ -22,7 +22,7 @@ impl Leveled<'_> {
         let stacks = if self.may_get_thread() { self.stacks() } else { &[] };
         let mut due: Vec<_> = stacks.iter().filter_map(|stack| Some((self.score(stack)?, stack))).collect();
         due.retain(|&((score, _), _)| score > least && self.context.has_thread_for(score));
-        // Among equals the upper stack goes first, because its merge may take the lower ones along.
+        // Among equals the upper stack goes first, because its compaction may take the lower ones along.
         due.sort_by(|((a, _), _), ((b, _), _)| b.total_cmp(a));
         let from_below = due.into_iter().find_map(|((score, reason), stack)| {
             Some(Pick { choice: self.relieve(stack, reason)?, reason, score })
@@ -30,7 +30,7 @@ impl Leveled<'_> {
         from_below.or(from_l0).or_else(|| self.pick_expired()).or_else(|| self.pick_dense())
     }
 
-    /// How urgent the merge of a stack is, and why. `None` if it is not due.
+    /// How urgent the compaction of a stack is, and why. `None` if it is not due.
     fn score(&self, stack: &Stack) -> Option<(f64, Reason)> {
         if stack.level() == LAST {
             return Some((1.0, Reason::Reshape));
@@ -60,15 +60,15 @@ impl Leveled<'_> {
         if below.bytes == 0 {
             return 1.0;
         }
-        // At rest there is time to merge for the sake of readers too, so all entries count.
+        // At rest there is time to compact for the sake of readers too, so all entries count.
         let overwrites = self.context.overwrites.filter(|_| !self.context.is_idle).unwrap_or(1.0);
         let overwritten = overwrites * stack.totals.bytes as f64 / below.bytes as f64;
         let deleted = stack.totals.deletes as f64 / below.entries.max(1) as f64;
         let covered = self.context.covered(stack.tables()) as f64 / below.bytes_with_values() as f64;
-        overwritten.max(deleted).max(covered) * self.thrift()
+        overwritten.max(deleted).max(covered) * self.space_per_dead_byte()
     }
 
-    /// The merge for a stack that is due, if one can run now.
+    /// The compaction for a stack that is due, if one can run now.
     fn relieve(&self, stack: &Stack, reason: Reason) -> Option<Choice> {
         let context = self.context;
         if !stack.inputs.iter().all(|input| context.is_free(input)) {

@@ -1,8 +1,8 @@
 //! Leveled: the last level is one sorted run. Each level above it takes runs that are `ratio` times smaller than those of the next.
 //!
-//! A merge does not rewrite the level that it goes to. It adds a run there, cut so that the level stays a row of narrow
-//! [stacks](Stack). Later merges take one stack each. So their size does not depend on the size of the keyspace, and many can run at once.
-//! A stack is merged with all that lies below it once that is cheap, or frees enough space.
+//! A compaction does not rewrite the level that it goes to. It adds a run there, cut so that the level stays a row of narrow
+//! [stacks](Stack). Later compactions take one stack each. So their size does not depend on the size of the keyspace, and many can run at once.
+//! A stack is compacted with all that lies below it once that is cheap, or frees enough space.
 //!
 //! ```text
 //!   L0   [─────────────────────────────]   flushes
@@ -19,7 +19,7 @@
 use super::cuts::cuts;
 use super::stack::Stack;
 use super::{
-    Choice, InputRun, Merge, PickContext, TableSpan, must_rewrite_at_bottom, same_layout, similar, sizes,
+    Choice, InputRun, Compaction, PickContext, TableSpan, must_rewrite_at_bottom, same_layout, similar, sizes,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
@@ -31,10 +31,10 @@ pub(super) const LAST: usize = MAX_LEVELS - 1;
 /// No `ratio` lets a stack collect more runs than this.
 const MOST_DEPTH: u64 = 16;
 
-/// A stack is always merged with what lies below it if that is at most this many times as large. A stop on the way would cost as much.
+/// A stack is always compacted with what lies below it if that is at most this many times as large. A stop on the way would cost as much.
 const CHEAP: f64 = 2.0;
 
-/// A merge takes along what is in its way, if that is at most 1/`SMALL` of its size.
+/// A compaction takes along what is in its way, if that is at most 1/`SMALL` of its size.
 const SMALL: u64 = 4;
 
 /// One step divides a stack into at most this many.
@@ -50,7 +50,7 @@ pub(super) fn is_dense(table: &FileMeta) -> bool {
     table.deletes > 0 && table.deletes.saturating_mul(2) >= table.entries
 }
 
-/// A version as the leveled strategy sees it, and the moves and merges that are possible in it.
+/// A version as the leveled strategy sees it, and the moves and compactions that are possible in it.
 pub(super) struct Leveled<'a> {
     pub(super) version: &'a Version,
     pub(super) context: &'a PickContext<'a>,
@@ -92,37 +92,75 @@ impl<'a> Leveled<'a> {
         self.context.has_thread_for(most_runs as f64 / full_depth(self.ratio) as f64)
     }
 
-    /// Dead entries may take 1/`thrift` of the space.
-    pub(super) fn thrift(&self) -> f64 {
+    /// One byte in this many may be dead. Twice as much may be dead while more runs are expected, which saves writes.
+    pub(super) fn space_per_dead_byte(&self) -> f64 {
         self.ratio as f64 / if self.context.expects_runs { 2.0 } else { 1.0 }
     }
 
-    /// Merges a stack into one run, at the level where a run of its size belongs. `None` if that cannot run now.
+    /// Compacts a stack into one run, at the level where a run of its size belongs. `None` if that cannot run now.
+    ///
+    /// This choice decides the write amplification. A compaction into the last level frees what the stack overwrites, but rewrites
+    /// all that lies below the stack. A new run in a higher level rewrites only the stack, and frees nothing below it. So the stack
+    /// goes to the last level only if little lies below it. Otherwise it waits higher up, until more runs share that cost.
+    ///
+    /// For example, `ratio` is 10 and more runs are expected, so one byte in 5 may be dead. L0 has 100 MB, of which 80 % overwrite
+    /// older entries. To free these 80 MB is worth rewriting 400 MB. If no other stack and no size limit is in the way:
+    ///
+    /// ```text
+    ///   below L0   times L0   goes to   reads
+    ///     300 MB          3   L6        400 MB
+    ///     800 MB          8   L5        100 MB
+    ///       5 GB         50   L4        100 MB
+    ///      50 GB        500   L3        100 MB
+    /// ```
     pub(super) fn place(&self, stack: &Stack) -> Option<Choice> {
-        let (context, below, is_l0) = (self.context, stack.below(self.version).bytes, stack.level() == 0);
-        let overwrites = context.overwrites.filter(|_| context.expects_runs).unwrap_or(1.0);
-        let worth = self.thrift() * overwrites;
-        let is_worth = below as f64 <= stack.totals.bytes as f64 * worth.max(CHEAP)
-            || (is_l0 && below <= self.table_bytes(LAST));
-        if is_worth && (!is_l0 || self.fits(stack, below)) {
+        let bytes_below = stack.below(self.version).bytes;
+        let is_l0 = stack.level() == 0;
+        // Newer runs cannot leave L0 during its compaction, so that must be short. A deeper stack that is too large goes in steps.
+        if self.should_rewrite_below(stack, bytes_below) && (!is_l0 || self.fits(stack, bytes_below)) {
             let choice = self.towards_last(stack)?;
-            if context.can_run(&choice) {
+            if self.context.can_run(&choice) {
                 return Some(choice);
             }
-            // Only L0 cannot wait for another merge.
-            if !is_l0 && context.is_possible(&choice) {
+            // If only another compaction is in the way, waiting saves a rewrite. L0 cannot wait, because writers would stall.
+            if !is_l0 && self.context.is_possible(&choice) {
                 return None;
             }
         }
-        let steps = (below / stack.totals.bytes.max(1)).max(1).ilog(full_depth(self.ratio)) as usize;
-        let level = (LAST - 1).saturating_sub(steps).max(stack.level()).max(1);
-        let stack = self.with_small_below(stack.clone(), level);
-        let level = level.min(stack.next_level(self.version).unwrap_or(LAST));
-        let highest = if is_l0 { stack.level().max(1) } else { level };
-        (highest..=level)
+
+        let wanted_level = self.level_for_size(stack, bytes_below);
+        let stack = self.with_small_below(stack.clone(), wanted_level);
+        // New entries must stay above older ones. So the run cannot pass a level that it overlaps.
+        let deepest = wanted_level.min(stack.next_level(self.version).unwrap_or(LAST));
+        // If that level is busy, L0 takes a higher one. Any other stack waits.
+        let highest = if is_l0 { stack.level().max(1) } else { deepest };
+        (highest..=deepest)
             .rev()
-            .filter_map(|level| self.onto(&stack, level, 1))
-            .find(|choice| context.can_run(choice))
+            .filter_map(|level| self.make_run(&stack, level, 1))
+            .find(|choice| self.context.can_run(choice))
+    }
+
+    /// Whether a compaction of a stack with all that lies below it is cheap, or frees enough space.
+    fn should_rewrite_below(&self, stack: &Stack, bytes_below: u64) -> bool {
+        let overwrite_share = match self.context.overwrites {
+            Some(measured) if self.context.expects_runs => measured,
+            // All entries count until the share is measured. They also count at rest, when there is time to compact for readers.
+            _ => 1.0,
+        };
+        let max_size_ratio = (self.space_per_dead_byte() * overwrite_share).max(CHEAP);
+        if bytes_below as f64 <= stack.totals.bytes as f64 * max_size_ratio {
+            return true;
+        }
+        // One table is cheap to rewrite, however small L0 is.
+        stack.level() == 0 && bytes_below <= self.table_bytes(LAST)
+    }
+
+    /// The level for a run of this stack's size: the last but one, and one higher for each factor of [`full_depth`] by which
+    /// `bytes_below` is larger. So the runs of a stack have similar sizes. A stack never moves up, and never stays in L0.
+    fn level_for_size(&self, stack: &Stack, bytes_below: u64) -> usize {
+        let size_ratio = (bytes_below / stack.totals.bytes.max(1)).max(1);
+        let levels_up = size_ratio.ilog(full_depth(self.ratio)) as usize;
+        (LAST - 1).saturating_sub(levels_up).max(stack.level()).max(1)
     }
 
     /// Adds the small stacks that lie below `stack`, down to `level`. They would keep it above that level, or be too wide for its tables.
@@ -140,19 +178,19 @@ impl<'a> Leveled<'a> {
         stack
     }
 
-    /// Merges a stack with all that lies below it, or takes a step towards that.
+    /// Compacts a stack with all that lies below it, or takes a step towards that.
     pub(super) fn towards_last(&self, stack: &Stack) -> Option<Choice> {
-        self.merge_down(stack, LAST)
+        self.compact_down(stack, LAST)
     }
 
-    /// Merges a stack with the next level that it overlaps, or takes a step towards that.
+    /// Compacts a stack with the next level that it overlaps, or takes a step towards that.
     pub(super) fn push_down(&self, stack: &Stack) -> Option<Choice> {
-        self.merge_down(stack, stack.next_level(self.version).unwrap_or(LAST))
+        self.compact_down(stack, stack.next_level(self.version).unwrap_or(LAST))
     }
 
-    /// Merges a stack with what lies below it, down to the level `to`. If that is too much, it takes a smaller step instead.
-    fn merge_down(&self, stack: &Stack, to: usize) -> Option<Choice> {
-        let (version, usual) = (self.version, sizes::usual_merge(self.version, self.context));
+    /// Compacts a stack with what lies below it, down to the level `to`. If that is too much, it takes a smaller step instead.
+    fn compact_down(&self, stack: &Stack, to: usize) -> Option<Choice> {
+        let (version, usual) = (self.version, sizes::usual_compaction(self.version, self.context));
         let bytes_below = |stack: &Stack| {
             (stack.level() + 1..=to)
                 .map(|level| stack.span.totals_in(&version.levels[level]).bytes)
@@ -171,35 +209,35 @@ impl<'a> Leveled<'a> {
             let wider = stack.clone().with(under);
             // A much wider stack on the way would bring along all that lies below it.
             if level < LAST && wider.totals.bytes + bytes_below(&wider) > most {
-                return self.onto(&stack, level, 1);
+                return self.make_run(&stack, level, 1);
             }
             stack = wider;
         }
-        self.onto(&stack, to, 1)
+        self.make_run(&stack, to, 1)
     }
 
     /// Divides a stack that lies above `below` bytes into narrower ones, a level further down. Just above the last level it stays where it
     /// is, and the result is `None` if that gains little.
     fn narrow(&self, stack: &Stack, below: u64) -> Option<Choice> {
-        let usual = sizes::usual_merge(self.version, self.context);
+        let usual = sizes::usual_compaction(self.version, self.context);
         let pieces = (2 * (stack.totals.bytes + below)).div_ceil(usual).min(MOST_PIECES) as usize;
         if stack.level() + 1 < LAST {
-            return self.onto(stack, stack.level() + 1, pieces);
+            return self.make_run(stack, stack.level() + 1, pieces);
         }
         let divides =
-            |choice: &Choice| matches!(choice, Choice::Merge(merge) if !merge.cuts.borders.is_empty());
-        if below > usual { self.onto(stack, stack.level(), pieces).filter(divides) } else { None }
+            |choice: &Choice| matches!(choice, Choice::Compact(compaction) if !compaction.cuts.borders.is_empty());
+        if below > usual { self.make_run(stack, stack.level(), pieces).filter(divides) } else { None }
     }
 
-    /// Whether one merge should take a stack together with `below` more bytes.
+    /// Whether one compaction should take a stack together with `below` more bytes.
     fn fits(&self, stack: &Stack, below: u64) -> bool {
-        let usual = sizes::usual_merge(self.version, self.context);
-        let most = if stack.level() == 0 { usual.min(sizes::l0_merge(self.context)) } else { usual };
+        let usual = sizes::usual_compaction(self.version, self.context);
+        let most = if stack.level() == 0 { usual.min(sizes::l0_compaction(self.context)) } else { usual };
         below <= stack.totals.bytes / SMALL || stack.totals.bytes + below <= most
     }
 
     /// Makes one run of a stack, on top of what `level` has there. The levels between must have nothing there.
-    pub(super) fn onto(&self, stack: &Stack, level: usize, pieces: usize) -> Option<Choice> {
+    pub(super) fn make_run(&self, stack: &Stack, level: usize, pieces: usize) -> Option<Choice> {
         let run =
             if level == stack.level() { stack.inputs.last()?.run } else { self.free_run(&stack.span, level) };
         if let [input] = &stack.inputs[..]
@@ -208,10 +246,10 @@ impl<'a> Leveled<'a> {
         {
             return Some(Choice::Move { inputs: vec![input.clone()], to_level: level, to_runs: vec![run] });
         }
-        let merge = Merge::new(stack.inputs.clone(), (level, run), self.table_bytes(level));
-        Some(Choice::Merge(Merge {
-            cuts: cuts(self.version, self.context, stack, level, pieces, merge.table_bytes),
-            ..merge
+        let compaction = Compaction::new(stack.inputs.clone(), (level, run), self.table_bytes(level));
+        Some(Choice::Compact(Compaction {
+            cuts: cuts(self.version, self.context, stack, level, pieces, compaction.table_bytes),
+            ..compaction
         }))
     }
 
@@ -232,19 +270,19 @@ impl<'a> Leveled<'a> {
         input.level < to && is_clear && same_layout(self.context.options, input.level, to)
     }
 
-    /// Merges the newest of `runs` within their level, because the older ones are damaged. Takes only runs of similar size,
+    /// Compacts the newest of `runs` within their level, because the older ones are damaged. Takes only runs of similar size,
     /// so that no result is rewritten again and again. Returns `None` if there are fewer than `min_runs` of them.
     pub(super) fn join(&self, runs: impl Iterator<Item = InputRun>, min_runs: usize) -> Option<Choice> {
         let mut inputs: Vec<_> = runs.take_while(|input| self.context.can_read(input)).collect();
         inputs.truncate(similar(&inputs.iter().map(InputRun::bytes).collect::<Vec<_>>()));
         let stack = Stack::new(inputs).filter(|stack| stack.depth() >= min_runs.max(2))?;
-        self.onto(&stack, stack.level(), 1)
+        self.make_run(&stack, stack.level(), 1)
     }
 
     /// Rewrites a table of a run in place.
     pub(super) fn rewrite(&self, level: usize, run: u64, table: &Arc<FileMeta>) -> Choice {
         let input = InputRun { level, run, tables: vec![table.clone()] };
-        Choice::Merge(Merge::new(vec![input], (level, run), self.table_bytes(level)))
+        Choice::Compact(Compaction::new(vec![input], (level, run), self.table_bytes(level)))
     }
 
     /// The target size of the tables of a level. It follows the size that the level may reach, not the one that it has now.
@@ -273,10 +311,10 @@ mod tests {
         sketch
     }
 
-    fn merge_of(sketch: &Sketch) -> Merge {
+    fn compaction_of(sketch: &Sketch) -> Compaction {
         match sketch.pick() {
-            Some(Pick { choice: Choice::Merge(merge), .. }) => merge,
-            other => panic!("{other:?} is no merge"),
+            Some(Pick { choice: Choice::Compact(compaction), .. }) => compaction,
+            other => panic!("{other:?} is no compaction"),
         }
     }
 
@@ -285,7 +323,7 @@ mod tests {
         for (below, level) in [(10, 6), (100, 4), (1000, 3), (1 << 40, 1)] {
             let mut sketch = alphabet(below);
             (30..32).for_each(|n| sketch.put(0, n, table(n, "a", "z")));
-            assert_eq!(merge_of(&sketch).output_level, level);
+            assert_eq!(compaction_of(&sketch).output_level, level);
         }
     }
 
@@ -297,40 +335,40 @@ mod tests {
         // The stack before this one is too small for a border of its own.
         sketch.put(4, 0, table(29, "m", "z").bytes(40));
         (30..32).for_each(|n| sketch.put(0, n, table(n, "a", "z")));
-        let merge = merge_of(&sketch);
-        assert_eq!((numbers(merge.tables()), merge.output_level, merge.output_run), (vec![30, 31], 4, 1));
-        assert_eq!(merge.cuts.borders, [b"g"]);
+        let compaction = compaction_of(&sketch);
+        assert_eq!((numbers(compaction.tables()), compaction.output_level, compaction.output_run), (vec![30, 31], 4, 1));
+        assert_eq!(compaction.cuts.borders, [b"g"]);
     }
 
     #[test]
-    fn stacks_are_merged_side_by_side_unless_they_share_a_table() {
+    fn stacks_are_compacted_side_by_side_unless_they_share_a_table() {
         let mut sketch = alphabet(100);
         for (number, from, to) in [(27, "a", "bb"), (28, "bc", "c"), (29, "d", "e")] {
             sketch.put(5, 0, table(number, from, to));
         }
         for tables in [[1, 2, 27], [4, 5, 29]] {
-            let merge = merge_of(&sketch);
-            assert_eq!(numbers(merge.tables()), tables);
-            sketch.running.push(Region::of(&Choice::Merge(merge)));
+            let compaction = compaction_of(&sketch);
+            assert_eq!(numbers(compaction.tables()), tables);
+            sketch.running.push(Region::of(&Choice::Compact(compaction)));
         }
         assert!(sketch.pick().is_none());
     }
 
     #[test]
-    fn a_wide_table_takes_no_merge_across_the_keyspace() {
+    fn a_wide_table_takes_no_compaction_across_the_keyspace() {
         let mut sketch = alphabet(10_000);
         sketch.put(1, 0, table(27, "a", "z"));
         (30..32).for_each(|n| sketch.put(0, n, table(n, "c", "cc").bytes(5000)));
-        assert_eq!(numbers(merge_of(&sketch).tables()), [30, 31]);
+        assert_eq!(numbers(compaction_of(&sketch).tables()), [30, 31]);
 
         let mut sketch = alphabet(10_000);
         sketch.put(5, 0, table(27, "a", "z").with_tombstones(1));
         sketch.covered.insert(27, 1000);
         assert!(sketch.pick().is_none(), "a range delete weighs what it covers");
         sketch.covered.insert(27, 100_000);
-        let merge = merge_of(&sketch);
-        assert_eq!((numbers(merge.tables()), merge.output_level), (vec![27], 5));
-        assert!(merge.cuts.borders.len() >= 8, "{:?}", merge.cuts);
+        let compaction = compaction_of(&sketch);
+        assert_eq!((numbers(compaction.tables()), compaction.output_level), (vec![27], 5));
+        assert!(compaction.cuts.borders.len() >= 8, "{:?}", compaction.cuts);
     }
 
     #[test]
@@ -340,7 +378,7 @@ mod tests {
         sketch.overwrites = Some(0.0);
         assert!(sketch.pick().is_none());
         sketch.is_idle = true;
-        assert_eq!(numbers(merge_of(&sketch).tables()), [1, 2, 3, 27]);
+        assert_eq!(numbers(compaction_of(&sketch).tables()), [1, 2, 3, 27]);
     }
 
     #[test]
@@ -359,7 +397,7 @@ mod tests {
         let mut sketch = alphabet(100);
         assert!(sketch.pick().is_none());
         sketch.is_idle = true;
-        assert_eq!(merge_of(&sketch).bytes(), 1000);
+        assert_eq!(compaction_of(&sketch).bytes(), 1000);
     }
 
     #[test]
@@ -378,20 +416,20 @@ mod tests {
         sketch.put(6, 0, FileMeta { entries: 60, ..table(1, "a", "m").bytes(100_000) });
         sketch.expects_runs = true;
         sketch.put(5, 0, table(2, "b", "c").with_deletes(6).seqnos(5, 9));
-        let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Tombstones, .. }) = sketch.pick()
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Tombstones, .. }) = sketch.pick()
         else {
             panic!("the dense table goes down")
         };
-        assert_eq!((numbers(merge.tables()), merge.output_level), (vec![1, 2], 6));
+        assert_eq!((numbers(compaction.tables()), compaction.output_level), (vec![1, 2], 6));
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
         sketch.put(6, 0, table(3, "a", "m").with_deletes(6).seqnos(5, 9));
         sketch.snapshots = vec![7];
         assert!(sketch.pick().is_none());
         sketch.snapshots = vec![9];
-        let Some(Pick { choice: Choice::Merge(merge), .. }) = sketch.pick() else {
+        let Some(Pick { choice: Choice::Compact(compaction), .. }) = sketch.pick() else {
             panic!("the table is rewritten in place")
         };
-        assert_eq!((numbers(merge.tables()), merge.output_level), (vec![3], 6));
+        assert_eq!((numbers(compaction.tables()), compaction.output_level), (vec![3], 6));
     }
 
     #[test]
@@ -399,11 +437,11 @@ mod tests {
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
         sketch.put(6, 7, table(1, "a", "m"));
         sketch.put(6, 3, table(2, "b", "z"));
-        let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Reshape, .. }) = sketch.pick() else {
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Reshape, .. }) = sketch.pick() else {
             panic!("the runs are joined")
         };
-        assert_eq!((merge.output_level, merge.output_run), (6, 3));
-        assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [7, 3]);
+        assert_eq!((compaction.output_level, compaction.output_run), (6, 3));
+        assert_eq!(compaction.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [7, 3]);
     }
 
     /// Simulates compaction. Each table is a set of keys. Each key counts as one byte.
@@ -429,23 +467,23 @@ mod tests {
             for _ in 0..10_000 {
                 let Some(pick) = self.sketch.pick() else { return };
                 match &pick.choice {
-                    Choice::Merge(merge) => {
+                    Choice::Compact(compaction) => {
                         let keys: BTreeSet<u32> =
-                            merge.tables().flat_map(|t| &self.keys[&t.number]).copied().collect();
-                        self.sketch.remove(&merge.inputs);
+                            compaction.tables().flat_map(|t| &self.keys[&t.number]).copied().collect();
+                        self.sketch.remove(&compaction.inputs);
                         let keys: Vec<u32> = keys.into_iter().collect();
                         let side = |key: &u32| {
-                            merge
+                            compaction
                                 .cuts
                                 .borders
                                 .partition_point(|border| *border <= format!("{key:08}").into_bytes())
                         };
                         for part in keys
                             .chunk_by(|a, b| side(a) == side(b))
-                            .flat_map(|keys| keys.chunks(merge.table_bytes as usize))
+                            .flat_map(|keys| keys.chunks(compaction.table_bytes as usize))
                         {
                             let part = part.iter().copied().collect();
-                            self.add(merge.output_level, Some(merge.output_run), part);
+                            self.add(compaction.output_level, Some(compaction.output_run), part);
                         }
                     }
                     other => self.sketch.apply_without_bytes(other),

@@ -10,7 +10,7 @@
 use super::leveled::{LAST, Leveled};
 use super::stack::Stack;
 use super::value_gc::ValueGc;
-use super::{Choice, InputRun, Merge, Pick, PickContext, Reason, l0, sizes, small_tables, tiered};
+use super::{Choice, InputRun, Compaction, Pick, PickContext, Reason, l0, sizes, small_tables, tiered};
 use crate::manifest::{FileMeta, SortedRun, ValueTable, Version};
 use crate::options::CompactionStrategy;
 use esker_table::SeqNo;
@@ -41,10 +41,10 @@ pub(crate) struct ManualPlan {
     fresh: u64,
     /// The value tables that had values of the range when the plan began.
     values: BTreeSet<u64>,
-    /// Those that had none. A merge that was running then may add others, even with numbers below `fresh`.
+    /// Those that had none. A compaction that was running then may add others, even with numbers below `fresh`.
     spared: BTreeSet<u64>,
     /// Whether only value tables are left to do.
-    has_merged: bool,
+    has_compacted: bool,
 }
 
 impl ManualPlan {
@@ -63,7 +63,7 @@ impl ManualPlan {
             fresh: next_file,
             values: BTreeSet::new(),
             spared: BTreeSet::new(),
-            has_merged: false,
+            has_compacted: false,
         }
     }
 
@@ -84,7 +84,7 @@ impl ManualPlan {
             return super::pick(version, context);
         }
         let choice =
-            (self.next_merge(version, context).or_else(|| self.next_rewrite(version, context, is_done)))
+            (self.next_compaction(version, context).or_else(|| self.next_rewrite(version, context, is_done)))
                 .or_else(|| self.next_join(version, context))
                 .or_else(|| self.next_values(version, context, is_done))?;
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
@@ -99,7 +99,7 @@ impl ManualPlan {
     }
 
     /// Takes old entries towards the last level.
-    fn next_merge(&self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
+    fn next_compaction(&self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
         let Some(leveled) = Leveled::new(version, context) else {
             let upper_runs = version.runs().count() - usize::from(!version.levels[LAST].is_empty());
             // Runs that are flushed meanwhile stay out, or the step would change whenever it has waited for its claim.
@@ -135,7 +135,7 @@ impl ManualPlan {
             self.end = Some(self.start.clone());
             return None;
         };
-        let (most, mut bytes) = (sizes::usual_merge(version, context), 0);
+        let (most, mut bytes) = (sizes::usual_compaction(version, context), 0);
         let stale = run
             .overlapping(Some(&first.smallest), self.end.as_deref())
             .take(TABLES_A_STEP)
@@ -151,7 +151,7 @@ impl ManualPlan {
         if first.smallest > self.start {
             self.start.clone_from(&first.smallest);
         }
-        Some(Choice::Merge(Merge::new(vec![input], (LAST, run.id), table_bytes)))
+        Some(Choice::Compact(Compaction::new(vec![input], (LAST, run.id), table_bytes)))
     }
 
     /// Joins small tables of the last level.
@@ -162,7 +162,7 @@ impl ManualPlan {
         runs.find_map(|run| small_tables::join(version, context, (LAST, run), small_tables::AT_REST, wanted))
     }
 
-    /// Empties value tables. Only after the merges is it known which values are dead.
+    /// Empties value tables. Only after the compactions is it known which values are dead.
     fn next_values(
         &mut self,
         version: &Version,
@@ -170,7 +170,7 @@ impl ManualPlan {
         is_done: IsDone<'_>,
     ) -> Option<Choice> {
         let gc = ValueGc::of(version, context);
-        if std::mem::replace(&mut self.has_merged, true) {
+        if std::mem::replace(&mut self.has_compacted, true) {
             let step = gc.empty(|values| self.values.contains(&values.meta.number));
             // A step may have left other values dead, by applying operands. But beside a writer, there would always be more.
             if step.is_some() || newest_seqno(version) > self.seqno {
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
     use crate::options::KeyspaceOptions;
 
-    /// Runs a plan. Replaces the inputs of each merge by one table that spans them. Returns the numbers of the original
+    /// Runs a plan. Replaces the inputs of each compaction by one table that spans them. Returns the numbers of the original
     /// tables that were rewritten.
     fn run(sketch: &mut Sketch, start: Option<&[u8]>, end: Option<&[u8]>) -> Vec<u64> {
         let mut plan = ManualPlan::new(&sketch.version, start, end, 100);
@@ -233,15 +233,15 @@ mod tests {
                 return rewritten;
             };
             match &pick.choice {
-                Choice::Merge(merge) => {
-                    sketch.remove(&merge.inputs);
-                    let smallest = merge.tables().map(|t| t.smallest.clone()).min().unwrap();
-                    let largest = merge.tables().map(|t| t.largest.clone()).max().unwrap();
+                Choice::Compact(compaction) => {
+                    sketch.remove(&compaction.inputs);
+                    let smallest = compaction.tables().map(|t| t.smallest.clone()).min().unwrap();
+                    let largest = compaction.tables().map(|t| t.largest.clone()).max().unwrap();
                     let text = |k: Vec<u8>| String::from_utf8(k).unwrap();
-                    rewritten.extend(merge.tables().map(|t| t.number).filter(|&n| n < 100));
+                    rewritten.extend(compaction.tables().map(|t| t.number).filter(|&n| n < 100));
                     sketch.put(
-                        merge.output_level,
-                        merge.output_run,
+                        compaction.output_level,
+                        compaction.output_run,
                         table(next, &text(smallest), &text(largest)),
                     );
                     next += 1;
@@ -290,7 +290,7 @@ mod tests {
         let pick = sketch.with_context(|context| {
             ManualPlan::new(&sketch.version, None, None, 100).next(&sketch.version, context, &|_| false)
         });
-        assert!(matches!(pick.unwrap().choice, Choice::Merge(merge) if merge.moves.out_of.contains(&101)));
+        assert!(matches!(pick.unwrap().choice, Choice::Compact(compaction) if compaction.moves.out_of.contains(&101)));
     }
 
     #[test]

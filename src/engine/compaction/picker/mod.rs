@@ -41,7 +41,7 @@ pub(crate) use leveled::full_depth;
 pub(crate) use manual::ManualPlan;
 pub(crate) use pack::SPARE_RUNS;
 pub(crate) use region::Region;
-pub(crate) use sizes::largest_merge;
+pub(crate) use sizes::largest_compaction;
 
 use super::layout::same_layout;
 use super::{Cuts, Dead, Expired};
@@ -57,10 +57,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use value_gc::ValueGc;
 
-/// From this score on, a merge may take a thread that is kept for L0.
+/// From this score on, a compaction may take a thread that is kept for L0.
 const OVERDUE: f64 = 3.0;
 
-/// New range deletes that cover fewer bytes are not worth the syncs of a merge until the keyspace is idle.
+/// New range deletes that cover fewer bytes are not worth the syncs of a compaction until the keyspace is idle.
 const LEAST_COVERED: u64 = 64 << 10;
 
 /// The inputs of a picker, apart from the version.
@@ -70,15 +70,15 @@ pub(crate) struct PickContext<'a> {
     pub(crate) options: &'a KeyspaceOptions,
     /// The size at which a memtable is sealed.
     pub(crate) memtable_bytes: u64,
-    /// How many threads of the store may merge at once. At least 1.
-    pub(crate) merging_threads: u64,
+    /// How many threads of the store may compact at once. At least 1.
+    pub(crate) compaction_threads: u64,
     /// The regions of the compactions that are running.
     pub(crate) running: &'a [Region],
-    /// Whether a thread is free for a merge below L0.
+    /// Whether a thread is free for a compaction below L0.
     pub(crate) has_spare_thread: bool,
     /// The share of the entries above the oldest run that hide an older one, from 0 to 1. `None` until it is measured.
     pub(crate) overwrites: Option<f64>,
-    /// Whether the keyspace will probably get more runs. A merge that waits for them rewrites the lower levels once for all.
+    /// Whether the keyspace will probably get more runs. A compaction that waits for them rewrites the lower levels once for all.
     pub(crate) expects_runs: bool,
     /// Whether nobody has written to the keyspace for a while. Freeing space is then worth more.
     pub(crate) is_idle: bool,
@@ -94,13 +94,13 @@ pub(crate) struct PickContext<'a> {
     pub(crate) tombstones: &'a dyn Fn(&Arc<FileMeta>) -> Option<Arc<Fragments>>,
     /// Returns what is known to be dead in and below a table.
     pub(crate) dead: &'a dyn Fn(&FileMeta) -> Dead,
-    /// Whether the disk has room for a merge, given those who keep its inputs.
-    pub(crate) has_room_for: &'a dyn Fn(&Merge) -> bool,
+    /// Whether the disk has room for a compaction, given those who keep its inputs.
+    pub(crate) has_room_for: &'a dyn Fn(&Compaction) -> bool,
     /// Returns how many bytes a table is known to take at least, before and after its values leave their value tables.
     pub(crate) final_size: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns the [credit](crate::tables::TableSlot::credit) of a table.
     pub(crate) credit: &'a dyn Fn(&Arc<FileMeta>) -> u64,
-    /// Whether a table must not be merged, or a value table not be read, because of damage.
+    /// Whether a table must not be compacted, or a value table not be read, because of damage.
     pub(crate) is_unreadable: &'a dyn Fn(&FileMeta) -> bool,
 }
 
@@ -110,7 +110,7 @@ impl PickContext<'_> {
         (pick.choice.lane() == Lane::L0 || self.has_thread_for(pick.score)) && self.can_run(&pick.choice)
     }
 
-    /// Whether a merge below L0 with this score gets a thread.
+    /// Whether a compaction below L0 with this score gets a thread.
     fn has_thread_for(&self, score: f64) -> bool {
         self.has_spare_thread || score >= OVERDUE
     }
@@ -123,7 +123,7 @@ impl PickContext<'_> {
     /// Whether no other compaction is in the way.
     fn is_clear(&self, choice: &Choice) -> bool {
         match choice {
-            Choice::Merge(_) => self.is_unclaimed(&Region::of(choice)),
+            Choice::Compact(_) => self.is_unclaimed(&Region::of(choice)),
             Choice::Move { inputs, to_level, to_runs } => {
                 inputs.iter().zip(to_runs).all(|(input, &run)| self.can_move(input, *to_level, run))
             }
@@ -140,7 +140,7 @@ impl PickContext<'_> {
                 .is_none_or(|span| self.is_unclaimed(&Region::new(span, input.age(), (level, Reverse(run)))))
     }
 
-    /// Whether a merge could take these tables now.
+    /// Whether a compaction could take these tables now.
     fn can_read(&self, input: &InputRun) -> bool {
         self.is_free(input) && !input.tables.iter().any(|table| (self.is_unreadable)(table))
     }
@@ -158,10 +158,10 @@ impl PickContext<'_> {
         !self.running.iter().any(|running| running.meets(region))
     }
 
-    /// Returns `false` if `choice` would merge a damaged table, or lacks room. Moves and drops neither read nor write.
+    /// Returns `false` if `choice` would compact a damaged table, or lacks room. Moves and drops neither read nor write.
     fn is_possible(&self, choice: &Choice) -> bool {
-        let Choice::Merge(merge) = choice else { return true };
-        !merge.tables().any(|table| (self.is_unreadable)(table)) && (self.has_room_for)(merge)
+        let Choice::Compact(compaction) = choice else { return true };
+        !compaction.tables().any(|table| (self.is_unreadable)(table)) && (self.has_room_for)(compaction)
     }
 
     /// The bytes that the range deletes of these tables cover in older ones, for every reader.
@@ -285,9 +285,9 @@ impl InputRun {
     }
 }
 
-/// A merge of tables into new ones.
+/// A compaction that rewrites tables into new ones.
 #[derive(Clone, Debug)]
-pub(crate) struct Merge {
+pub(crate) struct Compaction {
     /// Newest first.
     pub(crate) inputs: Vec<InputRun>,
     pub(crate) output_level: usize,
@@ -299,14 +299,14 @@ pub(crate) struct Merge {
     pub(crate) moves: Moves,
 }
 
-impl Merge {
-    /// A merge of `inputs` into a level and a run.
+impl Compaction {
+    /// A compaction of `inputs` into a level and a run.
     pub(crate) fn new(
         inputs: Vec<InputRun>,
         (output_level, output_run): (usize, u64),
         table_bytes: u64,
-    ) -> Merge {
-        Merge {
+    ) -> Compaction {
+        Compaction {
             inputs,
             output_level,
             output_run,
@@ -316,7 +316,7 @@ impl Merge {
         }
     }
 
-    /// The runs of `version` that are older than the inputs, each with the indexes of the tables that overlap them. The merge must keep a
+    /// The runs of `version` that are older than the inputs, each with the indexes of the tables that overlap them. The compaction must keep a
     /// delete if one of these tables may hold its key.
     pub(crate) fn below<'v>(&self, version: &'v Version) -> Vec<(&'v SortedRun, Range<usize>)> {
         let (Some(oldest), Some(span)) = (self.inputs.last(), TableSpan::of_inputs(&self.inputs)) else {
@@ -329,8 +329,8 @@ impl Merge {
             .collect()
     }
 
-    /// The most threads that the merge can keep busy. Each should write at least two tables.
-    pub(crate) fn most_parts(&self) -> usize {
+    /// The most threads that the compaction can keep busy. Each should write at least two tables.
+    pub(crate) fn most_subcompactions(&self) -> usize {
         (self.bytes() / self.table_bytes / 2).max(1) as usize
     }
 
@@ -351,26 +351,26 @@ impl Merge {
     }
 }
 
-/// A compaction that a picker chose.
+/// What a picker chose. Moves and drops are trivial compactions: they only edit the MANIFEST.
 #[derive(Clone, Debug)]
 pub(crate) enum Choice {
     /// Each input moves to the run with its index in `to_runs`. Nothing is read or written.
     Move { inputs: Vec<InputRun>, to_level: usize, to_runs: Vec<u64> },
-    /// The tables are merged.
-    Merge(Merge),
+    /// The tables are rewritten.
+    Compact(Compaction),
     /// The tables are dropped. Nothing is read or written.
     Drop { inputs: Vec<InputRun> },
 }
 
 impl Choice {
-    /// Returns a merge that rewrites table `number` within its level and run. Returns `None` if there is no such table.
+    /// Returns a compaction that rewrites table `number` within its level and run. Returns `None` if there is no such table.
     pub(crate) fn rewrite(version: &Version, number: u64) -> Option<Choice> {
         let (level, run, table) = version.find(number)?;
         let inputs = vec![InputRun { level, run, tables: vec![table.clone()] }];
-        Some(Choice::Merge(Merge::new(inputs, (level, run), u64::MAX)))
+        Some(Choice::Compact(Compaction::new(inputs, (level, run), u64::MAX)))
     }
 
-    /// Returns a merge that rewrites a table which points into the value table `number`, with these `moves`.
+    /// Returns a compaction that rewrites a table which points into the value table `number`, with these `moves`.
     pub(crate) fn moving_out_of(
         version: &Version,
         number: u64,
@@ -381,7 +381,7 @@ impl Choice {
         Choice::rewrite_moving(version, table, moves, strategy)
     }
 
-    /// Returns a merge that rewrites `table` with these `moves`. Values may come back into the table, so it is split at the size that
+    /// Returns a compaction that rewrites `table` with these `moves`. Values may come back into the table, so it is split at the size that
     /// `strategy` wants.
     pub(crate) fn rewrite_moving(
         version: &Version,
@@ -389,40 +389,40 @@ impl Choice {
         moves: Moves,
         strategy: &CompactionStrategy,
     ) -> Option<Choice> {
-        let Choice::Merge(merge) = Choice::rewrite(version, table.number)? else { return None };
-        Some(Choice::Merge(Merge {
+        let Choice::Compact(compaction) = Choice::rewrite(version, table.number)? else { return None };
+        Some(Choice::Compact(Compaction {
             moves,
             table_bytes: strategy.table_bytes().max(table.size).max(1),
-            ..merge
+            ..compaction
         }))
     }
 
     fn with_moves(self, moves: Moves) -> Choice {
-        if let Choice::Merge(merge) = self { Choice::Merge(Merge { moves, ..merge }) } else { self }
+        if let Choice::Compact(compaction) = self { Choice::Compact(Compaction { moves, ..compaction }) } else { self }
     }
 
     /// The level that tables go to. For a drop, the uppermost level that loses tables.
     pub(crate) fn output_level(&self) -> usize {
         match self {
             Choice::Move { to_level, .. } => *to_level,
-            Choice::Merge(merge) => merge.output_level,
+            Choice::Compact(compaction) => compaction.output_level,
             Choice::Drop { inputs } => inputs.iter().map(|i| i.level).min().unwrap_or(0),
         }
     }
 
-    /// Returns how many bytes of L0 this choice merges into a deeper level, with the values that they point to.
+    /// Returns how many bytes of L0 this choice compacts into a deeper level, with the values that they point to.
     pub(crate) fn bytes_out_of_l0(&self) -> u64 {
         match self {
-            Choice::Merge(merge) if merge.output_level > 0 => {
+            Choice::Compact(compaction) if compaction.output_level > 0 => {
                 let tables =
-                    merge.inputs.iter().filter(|input| input.level == 0).flat_map(|input| &input.tables);
+                    compaction.inputs.iter().filter(|input| input.level == 0).flat_map(|input| &input.tables);
                 tables.map(|table| table.size_with_values()).sum()
             }
             _ => 0,
         }
     }
 
-    /// The edit that replaces the inputs by the moved tables, or by those that a merge has `written`.
+    /// The edit that replaces the inputs by the moved tables, or by those that a compaction has `written`.
     pub(crate) fn edit(&self, id: KeyspaceId, written: Vec<AddedFile>) -> KeyspaceEdit {
         let mut added = written;
         if let Choice::Move { inputs, to_level, to_runs } = self {
@@ -444,20 +444,20 @@ impl Choice {
     /// Moves and drops take no time, so they wait for no thread either.
     pub(crate) fn lane(&self) -> Lane {
         match self {
-            Choice::Merge(merge) if merge.inputs.iter().all(|input| input.level > 0) => Lane::Deeper,
+            Choice::Compact(compaction) if compaction.inputs.iter().all(|input| input.level > 0) => Lane::Deeper,
             _ => Lane::L0,
         }
     }
 
     /// The most threads that the choice can keep busy.
     pub(crate) fn most_threads(&self) -> usize {
-        if let Choice::Merge(merge) = self { merge.most_parts() } else { 1 }
+        if let Choice::Compact(compaction) = self { compaction.most_subcompactions() } else { 1 }
     }
 
     pub(crate) fn inputs(&self) -> &[InputRun] {
         match self {
             Choice::Move { inputs, .. } | Choice::Drop { inputs } => inputs,
-            Choice::Merge(merge) => &merge.inputs,
+            Choice::Compact(compaction) => &compaction.inputs,
         }
     }
 
@@ -598,7 +598,7 @@ fn similar(sizes: &[u64]) -> usize {
     count
 }
 
-/// Whether a merge at the bottom would do something that a move does not: drop deletes and expired entries, or
+/// Whether a compaction at the bottom would do something that a move does not: drop deletes and expired entries, or
 /// apply a hook.
 fn must_rewrite_at_bottom(context: &PickContext<'_>, tables: &[Arc<FileMeta>]) -> bool {
     // An ingested table has nothing to fold, and a collector tells when its entries can be dropped.

@@ -33,7 +33,7 @@ impl Region {
     /// The smallest region that has all inputs and outputs of `choice`.
     pub(crate) fn of(choice: &Choice) -> Region {
         let outputs: Vec<Age> = match choice {
-            Choice::Merge(merge) => vec![(merge.output_level, Reverse(merge.output_run))],
+            Choice::Compact(compaction) => vec![(compaction.output_level, Reverse(compaction.output_run))],
             Choice::Move { to_level, to_runs, .. } => {
                 to_runs.iter().map(|&run| (*to_level, Reverse(run))).collect()
             }

@@ -1,11 +1,11 @@
-//! The sizes of tables and merges. They follow the memory budget in a small keyspace, and grow up to a fixed limit in a large one.
+//! The sizes of tables and compactions. They follow the memory budget in a small keyspace, and grow up to a fixed limit in a large one.
 
 use super::PickContext;
 use crate::manifest::{Totals, Version};
 use crate::options::CompactionStrategy;
 
 /// Tables are about as large as a memtable until a level has this many. Then they grow to the size that the strategy names. So
-/// with a small budget a merge takes a small part of the keyspace.
+/// with a small budget a compaction takes a small part of the keyspace.
 const FEW_TABLES: u64 = 256;
 
 /// A small budget does not make tables smaller than this.
@@ -25,11 +25,11 @@ const MEMORY_A_KEY: u64 = 2 * (8 + 2);
 /// The size of tables under the tiered strategy. Small enough that a range delete can drop whole tables.
 const TIERED_TABLE_BYTES: u64 = 64 << 20;
 
-/// Pickers aim at merges of at most this many tables.
-const TABLES_A_MERGE: u64 = 32;
+/// Pickers aim at compactions of at most this many tables.
+const TABLES_A_COMPACTION: u64 = 32;
 
-/// A merge may always take as many bytes as this many memtables have. Flushed tables span all keys, so slicing them is expensive.
-const MEMTABLES_A_MERGE: u64 = 32;
+/// A compaction may always take as many bytes as this many memtables have. Flushed tables span all keys, so slicing them is expensive.
+const MEMTABLES_A_COMPACTION: u64 = 32;
 
 /// The target size of tables in a level of `level_bytes` bytes.
 pub(super) fn table_bytes(level_bytes: u64, version: &Version, context: &PickContext<'_>) -> u64 {
@@ -41,23 +41,23 @@ pub(super) fn table_bytes(level_bytes: u64, version: &Version, context: &PickCon
         _ => (TIERED_TABLE_BYTES, TIERED_TABLE_BYTES),
     };
     let Totals { bytes, entries, .. } = version.totals();
-    let most_keys = context.memtable_bytes * 3 / 2 / context.merging_threads / MEMORY_A_KEY;
+    let most_keys = context.memtable_bytes * 3 / 2 / context.compaction_threads / MEMORY_A_KEY;
     let most = named.saturating_mul(MOST_GROWTH).min(context.memtable_bytes * MOST_MEMTABLES_A_TABLE);
     let most = most.min(most_keys.saturating_mul(bytes / entries.max(1)));
     (level_bytes / MANY_TABLES).min(most).max(usual).max(1)
 }
 
-/// The size of a merge that pickers try not to exceed.
-pub(super) fn usual_merge(version: &Version, context: &PickContext<'_>) -> u64 {
-    table_bytes(version.totals().bytes, version, context).saturating_mul(TABLES_A_MERGE)
+/// The size of a compaction that pickers try not to exceed.
+pub(super) fn usual_compaction(version: &Version, context: &PickContext<'_>) -> u64 {
+    table_bytes(version.totals().bytes, version, context).saturating_mul(TABLES_A_COMPACTION)
 }
 
-/// The same for a merge that takes L0. Newer runs cannot leave L0 meanwhile.
-pub(super) fn l0_merge(context: &PickContext<'_>) -> u64 {
-    context.memtable_bytes.max(LEAST_TABLE_BYTES) * MEMTABLES_A_MERGE
+/// The same for a compaction that takes L0. Newer runs cannot leave L0 meanwhile.
+pub(super) fn l0_compaction(context: &PickContext<'_>) -> u64 {
+    context.memtable_bytes.max(LEAST_TABLE_BYTES) * MEMTABLES_A_COMPACTION
 }
 
-/// A merge that is larger than this runs in slices.
-pub(crate) fn largest_merge(version: &Version, context: &PickContext<'_>) -> u64 {
-    usual_merge(version, context).saturating_mul(2).max(context.memtable_bytes * MEMTABLES_A_MERGE)
+/// A compaction that is larger than this runs in slices.
+pub(crate) fn largest_compaction(version: &Version, context: &PickContext<'_>) -> u64 {
+    usual_compaction(version, context).saturating_mul(2).max(context.memtable_bytes * MEMTABLES_A_COMPACTION)
 }

@@ -60,7 +60,7 @@ pub(crate) struct Sketch {
     pub(crate) version: Version,
     pub(crate) options: KeyspaceOptions,
     pub(crate) memtable_bytes: Option<u64>,
-    pub(crate) merging_threads: u64,
+    pub(crate) compaction_threads: u64,
     pub(crate) running: Vec<Region>,
     pub(crate) lacks_thread: bool,
     pub(crate) overwrites: Option<f64>,
@@ -120,7 +120,7 @@ impl Sketch {
             has_spare_thread: !self.lacks_thread,
             overwrites: self.overwrites,
             has_room_for: &|_| true,
-            merging_threads: self.merging_threads.max(1),
+            compaction_threads: self.compaction_threads.max(1),
             expects_runs: self.expects_runs,
             is_idle: self.is_idle,
             is_disk_full: false,
@@ -143,9 +143,9 @@ impl Sketch {
         })
     }
 
-    /// Applies a move or a drop to the version. Panics for a merge.
+    /// Applies a move or a drop to the version. Panics for a compaction.
     pub(crate) fn apply_without_bytes(&mut self, choice: &Choice) {
-        assert!(!matches!(choice, Choice::Merge(_)), "a merge needs bytes");
+        assert!(!matches!(choice, Choice::Compact(_)), "a compaction needs bytes");
         self.apply(choice.edit(0, Vec::new()));
     }
 }

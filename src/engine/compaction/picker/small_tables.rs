@@ -2,7 +2,7 @@
 //!
 //! No table is joined with others that have less than its size together. So an entry is rewritten only when its table doubles.
 
-use super::{Choice, InputRun, Merge, Pick, PickContext, Reason, by_age, sizes};
+use super::{Choice, InputRun, Compaction, Pick, PickContext, Reason, by_age, sizes};
 use crate::manifest::{FileMeta, SortedRun, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const WHILE_WRITTEN: usize = 32;
 /// Of two tables, one nearly always has most of the bytes.
 const MIN_JOINED: usize = 3;
 
-/// The most tables that one merge joins.
+/// The most tables that one compaction joins.
 const MOST: usize = 1024;
 
 /// The disk must have room for this many joined tables. It would [divide](crate::compaction::JobContext::max_table_bytes) larger ones.
@@ -60,7 +60,7 @@ pub(super) fn join(
         if can_join { table.size_with_values() } else { u64::MAX }
     };
     let row = first_row(&run.tables, size, joined_bytes(version, context), count)?;
-    Some(Choice::Merge(Merge::new(vec![InputRun::part(level, run, row.iter())?], (level, run.id), u64::MAX)))
+    Some(Choice::Compact(Compaction::new(vec![InputRun::part(level, run, row.iter())?], (level, run.id), u64::MAX)))
 }
 
 /// Under FIFO each flush leaves a run. Joins the tiny ones that follow each other in time.
@@ -91,7 +91,7 @@ pub(super) fn pick_by_rules(version: &Version, context: &PickContext<'_>) -> Opt
 fn join_runs(runs: &[SortedRun], context: &PickContext<'_>, full: u64, count: usize) -> Option<Pick> {
     let row = first_row(runs, |run| run.tables.totals().bytes_with_values(), full, count)?;
     let inputs = row.iter().map(|run| InputRun::whole(0, run)).collect();
-    let choice = Choice::Merge(Merge::new(inputs, (0, row[0].id), u64::MAX));
+    let choice = Choice::Compact(Compaction::new(inputs, (0, row[0].id), u64::MAX));
     Some(Pick { choice, reason: Reason::SmallTables, score: SCORE }).filter(|pick| context.can_start(pick))
 }
 

@@ -1,4 +1,4 @@
-//! [`Stack`]: tables of one level that overlap each other, and no other table of that level. A stack is the unit of a leveled merge.
+//! [`Stack`]: tables of one level that overlap each other, and no other table of that level. A stack is the unit of a leveled compaction.
 //!
 //! ```text
 //!   run 2    [a───f]             [p──z]
@@ -11,7 +11,7 @@ use super::{InputRun, TableSpan};
 use crate::manifest::{FileMeta, Totals, Version};
 use std::sync::Arc;
 
-/// See the head of this file. A merge grows a stack by [adding](Stack::with) what lies below it.
+/// See the head of this file. A compaction grows a stack by [adding](Stack::with) what lies below it.
 #[derive(Clone, Debug)]
 pub(super) struct Stack {
     /// Newest first, never empty.

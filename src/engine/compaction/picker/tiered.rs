@@ -1,12 +1,12 @@
-//! Tiered: merges runs of similar size. If `runs` similar runs trigger a merge, each entry is rewritten about
+//! Tiered: compacts runs of similar size. If `runs` similar runs trigger a compaction, each entry is rewritten about
 //! log(store size / memtable size) / log(`runs`) times.
 //!
-//! Runs are ordered by age, whatever their level, and only neighbours are merged. The output goes to the deepest level at which
+//! Runs are ordered by age, whatever their level, and only neighbours are compacted. The output goes to the deepest level at which
 //! it is still above the next older run:
 //!
 //! ```text
 //!   L0   run 14  ▪          newest
-//!        run 13  ▪          ┐ merge 13..10 ──► no older run at L1..L4, so the output is run 13 of L4
+//!        run 13  ▪          ┐ compact 13..10 ──► no older run at L1..L4, so the output is run 13 of L4
 //!        ..                 │
 //!        run 10  ▪          ┘
 //!   L5   run 9   ▪▪▪▪
@@ -16,7 +16,7 @@
 //! The output gets the largest id of its inputs. So newer runs of its level stay above it and older runs below.
 
 use super::{
-    Choice, InputRun, LEAST_COVERED, Merge, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
+    Choice, InputRun, LEAST_COVERED, Compaction, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
     same_layout, similar, sizes,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Totals, Version};
@@ -24,13 +24,13 @@ use crate::options::CompactionStrategy;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// If the number of runs exceeds `MOST_RUNS` times the trigger, some adjacent runs are merged even if their sizes differ.
+/// If the number of runs exceeds `MOST_RUNS` times the trigger, some adjacent runs are compacted even if their sizes differ.
 const MOST_RUNS: usize = 4;
 
 /// See [`super::pick`].
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let runs = inputs_by_age(version);
-    // A running merge keeps its runs and all older ones.
+    // A running compaction keeps its runs and all older ones.
     let free =
         runs.iter().take_while(|run| context.running.iter().all(|region| region.lies_below(run.age())));
     let sizes: Vec<u64> = free.map(InputRun::bytes).collect();
@@ -46,7 +46,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         .or_else(|| deletes_much(version, context).then(|| pick((0..runs.len(), Reason::Tombstones, 0.5)))?)
 }
 
-/// Merges everything into one run at the bottom.
+/// Compacts everything into one run at the bottom.
 pub(super) fn everything(version: &Version, context: &PickContext<'_>) -> Option<Choice> {
     down_from(version, context, 0)
 }
@@ -54,7 +54,7 @@ pub(super) fn everything(version: &Version, context: &PickContext<'_>) -> Option
 /// The same, without the `newer` newest runs.
 pub(super) fn down_from(version: &Version, context: &PickContext<'_>, newer: usize) -> Option<Choice> {
     let runs = inputs_by_age(version);
-    (newer < runs.len()).then(|| merge(version, context, &runs, newer..runs.len()))
+    (newer < runs.len()).then(|| compaction(version, context, &runs, newer..runs.len()))
 }
 
 fn inputs_by_age(version: &Version) -> Vec<InputRun> {
@@ -71,12 +71,12 @@ fn deletes_much(version: &Version, context: &PickContext<'_>) -> bool {
 }
 
 /// Returns the index of the newest run that has a fully expired table. Such a table could not be dropped because it overlaps
-/// older tables. Merging its run with all older runs takes it to the bottom.
+/// older tables. Compacting its run with all older runs takes it to the bottom.
 fn expired(runs: &[InputRun], context: &PickContext<'_>) -> Option<usize> {
     runs.iter().position(|run| run.tables.iter().any(|t| context.is_expired(t)))
 }
 
-/// Chooses adjacent runs to merge. Returns their indexes, the reason and the score. `sizes` goes from the newest run to the
+/// Chooses adjacent runs to compact. Returns their indexes, the reason and the score. `sizes` goes from the newest run to the
 /// oldest. `are_all` says that no run lies below them.
 fn window(
     sizes: &[u64],
@@ -101,7 +101,7 @@ fn window(
             return Some((start..start + similar, Reason::Runs, similar as f64 / trigger as f64));
         }
     }
-    // No group of similar runs is large enough. But a read searches every run, so their number needs a limit too. Above it, merge
+    // No group of similar runs is large enough. But a read searches every run, so their number needs a limit too. Above it, compact
     // just enough neighbours to get back to the limit, and choose those with the fewest bytes.
     let most = trigger * MOST_RUNS;
     if count <= most {
@@ -129,12 +129,12 @@ fn combine(
     if apart && inputs.iter().all(is_movable) {
         return Some(Choice::Move { inputs: inputs.to_vec(), to_level, to_runs: vec![to_run; inputs.len()] });
     }
-    Some(merge(version, context, runs, range))
+    Some(compaction(version, context, runs, range))
 }
 
-fn merge(version: &Version, context: &PickContext<'_>, runs: &[InputRun], range: Range<usize>) -> Choice {
+fn compaction(version: &Version, context: &PickContext<'_>, runs: &[InputRun], range: Range<usize>) -> Choice {
     let to = place(runs, &range);
-    Choice::Merge(Merge::new(
+    Choice::Compact(Compaction::new(
         runs[range].to_vec(),
         to,
         sizes::table_bytes(version.totals().bytes, version, context),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn similar_neighbours_merge_above_the_next_older_run() {
+    fn similar_neighbours_are_compacted_above_the_next_older_run() {
         let mut sketch = sketch();
         for run in 10..13 {
             sketch.put(0, run, table(run, "a", "z"));
@@ -177,30 +177,30 @@ mod tests {
         sketch.put(6, 5, table(5, "a", "z").bytes(10_000));
         assert!(sketch.pick().is_none());
         sketch.put(0, 13, table(13, "a", "z"));
-        let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Runs, .. }) = sketch.pick() else {
-            panic!("a merge is due")
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Runs, .. }) = sketch.pick() else {
+            panic!("a compaction is due")
         };
-        assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [13, 12, 11, 10]);
+        assert_eq!(compaction.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [13, 12, 11, 10]);
         assert_eq!(
-            (merge.output_level, merge.output_run, merge.below(&sketch.version).is_empty()),
+            (compaction.output_level, compaction.output_run, compaction.below(&sketch.version).is_empty()),
             (4, 13, false)
         );
     }
 
     #[test]
-    fn too_much_space_merges_everything_to_the_bottom() {
+    fn too_much_space_compacts_everything_to_the_bottom() {
         let mut sketch = sketch();
         sketch.put(0, 13, table(13, "a", "z").bytes(10));
         sketch.put(0, 12, table(12, "a", "z").bytes(100));
         sketch.put(4, 11, table(11, "a", "z").bytes(1000));
         sketch.put(5, 10, table(10, "a", "z").bytes(500));
-        let Some(Pick { choice: Choice::Merge(merge), reason: Reason::SpaceAmplification, .. }) =
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::SpaceAmplification, .. }) =
             sketch.pick()
         else {
-            panic!("a merge is due")
+            panic!("a compaction is due")
         };
-        assert_eq!((merge.inputs.len(), merge.output_level, merge.output_run), (4, 6, 13));
-        assert!(merge.below(&sketch.version).is_empty());
+        assert_eq!((compaction.inputs.len(), compaction.output_level, compaction.output_run), (4, 6, 13));
+        assert!(compaction.below(&sketch.version).is_empty());
     }
 
     #[test]
@@ -226,12 +226,12 @@ mod tests {
             sketch.put(0, number, table(number, "a", "z"));
             let mut steps = 0;
             while let Some(pick) = sketch.pick() {
-                let Choice::Merge(merge) = &pick.choice else { panic!("runs overlap") };
-                sketch.remove(&merge.inputs);
+                let Choice::Compact(compaction) = &pick.choice else { panic!("runs overlap") };
+                sketch.remove(&compaction.inputs);
                 // Nothing is overwritten: sizes add up.
-                let number = merge.output_run;
-                sketch.put(merge.output_level, number, table(number, "a", "z").bytes(merge.bytes()));
-                written += merge.bytes();
+                let number = compaction.output_run;
+                sketch.put(compaction.output_level, number, table(number, "a", "z").bytes(compaction.bytes()));
+                written += compaction.bytes();
                 steps += 1;
                 assert!(steps < 20, "picking does not come to rest");
             }

@@ -2,7 +2,7 @@
 //!
 //! An expired entry hides only older entries, which have expired too. So a fully expired table can be dropped, provided that all
 //! older tables it overlaps are dropped as well. The picker therefore visits the runs from oldest to newest. An expired table
-//! stays if it overlaps an older table that stays. The leveled and tiered strategies later move such a table down, and a merge
+//! stays if it overlaps an older table that stays. The leveled and tiered strategies later move such a table down, and a compaction
 //! drops its expired entries.
 
 use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age};

@@ -1,15 +1,15 @@
 //! Frees the space of long values that were overwritten or deleted.
 //!
-//! A value is *dead* once a merge has dropped its pointer. A value table without live values goes by itself. From the others, merges
+//! A value is *dead* once a compaction has dropped its pointer. A value table without live values goes by itself. From the others, compactions
 //! move the live values to new value tables:
 //!
-//! - If the dead bytes exceed their limit, the value tables with the highest share of them are the *victims*. Every merge empties them
-//!   as far as its inputs point into them. If no merge is due, a table is rewritten for that alone.
+//! - If the dead bytes exceed their limit, the value tables with the highest share of them are the *victims*. Every compaction empties them
+//!   as far as its inputs point into them. If no compaction is due, a table is rewritten for that alone.
 //! - If the keyspace no longer keeps values apart, all value tables become victims, pass by pass.
-//! - Without victims, every merge takes the values out of *thin* value tables, of which each table needs only little. That bounds the number of
+//! - Without victims, every compaction takes the values out of *thin* value tables, of which each table needs only little. That bounds the number of
 //!   files, and of the records that say which table points into which.
 //!
-//! Tables of pointers are small, so their merges cost little, and their sizes say nothing about what they hide. So runs are also merged
+//! Tables of pointers are small, so their compactions cost little, and their sizes say nothing about what they hide. So runs are also compacted
 //! early if that may find many dead values.
 
 use super::leveled::Leveled;
@@ -52,7 +52,7 @@ impl<'a> ValueGc<'a> {
         ValueGc { version, context, free: (context.free_bytes)() }
     }
 
-    /// Returns `due`, the pick for other reasons, or else a more urgent one. A merge gets its moves.
+    /// Returns `due`, the pick for other reasons, or else a more urgent one. A compaction gets its moves.
     pub(super) fn pick(&self, due: Option<Pick>) -> Option<Pick> {
         let dead = self.version.dead_bytes() as f64;
         let live = (self.version.bytes() as f64 - dead).max(1.0);
@@ -75,7 +75,7 @@ impl<'a> ValueGc<'a> {
                 .filter(|pick| self.context.can_start(pick))
         };
         let pick = if due.as_ref().is_some_and(|due| due.score >= score) { due } else { own().or(due) }?;
-        // Moving a thin table's values frees nothing, needs room, and would use up what a merge may move of the victims.
+        // Moving a thin table's values frees nothing, needs room, and would use up what a compaction may move of the victims.
         let pointed: BTreeSet<u64> = pick.choice.tables().flat_map(|table| table.pointers.tables()).collect();
         let thin =
             self.readable().filter(|values| pointed.contains(&values.meta.number) && self.is_thin(values));
@@ -137,7 +137,7 @@ impl<'a> ValueGc<'a> {
         Choice::moving_out_of(self.version, *victims.first()?, moves, &self.context.options.compaction)
     }
 
-    /// Returns a merge that may find many dead values for what it costs, or a step on the way to one.
+    /// Returns a compaction that may find many dead values for what it costs, or a step on the way to one.
     fn uncover(&self, has_victims: bool, score: f64) -> Option<Pick> {
         let (version, context, reason) = (self.version, self.context, Reason::ValueGc);
         if let Some(leveled) = Leveled::new(version, context) {
@@ -158,7 +158,7 @@ impl<'a> ValueGc<'a> {
         })
     }
 
-    /// Compares the values that the merge of a stack with the tables `below` it may drop with the bytes that it rewrites. Assumes that
+    /// Compares the values that the compaction of a stack with the tables `below` it may drop with the bytes that it rewrites. Assumes that
     /// each entry hides an average older one, unless more is known.
     fn pays(&self, stack: &Stack, below: Totals) -> bool {
         let sum = |runs: &[InputRun]| {

@@ -294,8 +294,8 @@ fn old_tables_expire() {
     }
 }
 
-/// Returns a store in which a merge is due, and that merge.
-fn before_a_merge() -> (Store, Choice) {
+/// Returns a store in which a compaction is due, and that compaction.
+fn before_a_compaction() -> (Store, Choice) {
     // With another compression at the lower level, a table cannot be moved there.
     let compression = ByLevel::levels([Compression::None, Compression::Lz4]);
     let mut store = Store::new(leveled(4000).compression(compression));
@@ -306,13 +306,13 @@ fn before_a_merge() -> (Store, Choice) {
         store.flush().unwrap();
     }
     let choice = store.next().unwrap().choice;
-    assert!(matches!(choice, Choice::Merge(_)));
+    assert!(matches!(choice, Choice::Compact(_)));
     (store, choice)
 }
 
 #[test]
 fn stopping_in_the_middle_leaves_nothing() {
-    let (mut store, choice) = before_a_merge();
+    let (mut store, choice) = before_a_compaction();
     store.stop();
     assert!(matches!(store.run(&choice), Err(Error::Closed)));
     store.check("stopped");
@@ -325,14 +325,14 @@ fn stopping_in_the_middle_leaves_nothing() {
 
 #[test]
 fn a_failure_at_any_call_leaves_nothing() {
-    let (store, choice) = before_a_merge();
+    let (store, choice) = before_a_compaction();
     let job = store.job();
     let begin = store.sim.calls();
     drop(crate::compaction::run(&job, &choice).unwrap());
     let calls = store.sim.calls() - begin;
     assert!(calls > 10);
     for call in 0..calls {
-        let (mut store, choice) = before_a_merge();
+        let (mut store, choice) = before_a_compaction();
         let files = store.files();
         store.sim.fail_at(store.sim.calls() + call, Fault::Io);
         let result = crate::compaction::run(&store.job(), &choice);
@@ -351,7 +351,7 @@ fn a_failure_at_any_call_leaves_nothing() {
 
 #[test]
 fn flushes_get_their_turn() {
-    let (store, choice) = before_a_merge();
+    let (store, choice) = before_a_compaction();
     let turns = AtomicU32::new(0);
     let between = || {
         turns.fetch_add(1, Ordering::Relaxed);
@@ -395,7 +395,7 @@ fn the_space_of_deleted_entries_comes_back_unasked() {
 }
 
 #[test]
-fn a_flush_in_the_middle_of_a_merge_stays_above_it() {
+fn a_flush_in_the_middle_of_a_compaction_stays_above_it() {
     for strategy in [leveled(1500).compaction, CompactionStrategy::tiered()] {
         let mut random = Random::new(77);
         let mut store = Store::new(leveled(1500).compaction(strategy));
@@ -513,7 +513,7 @@ fn what_a_format_cannot_hold_is_kept_beside_it() {
 }
 
 #[test]
-fn tables_that_are_clipped_and_renumbered_are_merged_as_they_count() {
+fn tables_that_are_clipped_and_renumbered_are_compacted_as_they_count() {
     // Each flush must write one table.
     let mut store = Store::new(leveled(1 << 20));
     for i in 0..100 {

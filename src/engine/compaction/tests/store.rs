@@ -40,7 +40,7 @@ pub(super) struct Store {
     record: KeyspaceRecord,
     pub(super) options: KeyspaceOptions,
     pub(super) expects_runs: bool,
-    /// Whether scans have paid for the merges of some tables.
+    /// Whether scans have paid for the compactions of some tables.
     pub(super) is_scanned: bool,
     pub(super) snapshots: Vec<SeqNo>,
     pub(super) seqno: SeqNo,
@@ -278,7 +278,7 @@ impl Store {
             has_spare_thread: true,
             overwrites: Some((self.seqno % 2) as f64),
             has_room_for: &|_| true,
-            merging_threads: 1,
+            compaction_threads: 1,
             expects_runs: self.expects_runs,
             is_idle: false,
             is_disk_full: false,

@@ -248,9 +248,9 @@ fn a_cut_manifest_never_gives_up_a_table() {
     let (dir, set) = create();
     let first = add_table(dir.path(), &set);
     let second = add_table(dir.path(), &set);
-    let merged = write_table(dir.path(), &set);
-    let third = merged.meta.number;
-    apply(&set, keyspace(&[(0, first), (0, second)], vec![AddedFile { level: 1, run: 0, ..merged }]))
+    let compacted = write_table(dir.path(), &set);
+    let third = compacted.meta.number;
+    apply(&set, keyspace(&[(0, first), (0, second)], vec![AddedFile { level: 1, run: 0, ..compacted }]))
         .unwrap();
     for number in set.reclaim() {
         fs::remove_file(FileName::Table(number).path(dir.path())).unwrap();

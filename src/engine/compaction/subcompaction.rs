@@ -1,11 +1,11 @@
-//! [`Part`]: merges one key range of a merge, on one thread.
+//! [`Subcompaction`]: one key range of a compaction, which one thread rewrites.
 
 use super::collapse::{Collapse, Stripes};
 use super::input::{InputMerger, MergeInput, RunReader};
 use super::layout::has_blocks_of;
 use super::older::OlderTables;
 use super::output::{Outputs, Written};
-use super::picker::{InputRun, Merge};
+use super::picker::{InputRun, Compaction};
 use super::split::Splitter;
 use super::{JobContext, Report};
 use crate::entry::is_pointer;
@@ -16,17 +16,17 @@ use esker_table::{Fragments, Verify};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A merge checks in after this many steps. A step is an entry or a block.
+/// A compaction checks in after this many steps. A step is an entry or a block.
 const STEPS_A_CHECK: u32 = 64;
 
-/// A merge takes about this many samples of its keys.
+/// A compaction takes about this many samples of its keys.
 const SAMPLES: u64 = 64;
 
-/// The keys of a merge from `start` (inclusive) to `end` (exclusive).
-pub(super) struct Part<'a> {
+/// The keys of a compaction from `start` (inclusive) to `end` (exclusive).
+pub(super) struct Subcompaction<'a> {
     pub(super) context: &'a JobContext<'a>,
-    pub(super) merge: &'a Merge,
-    /// Those of the whole merge.
+    pub(super) compaction: &'a Compaction,
+    /// Those of the whole compaction.
     pub(super) tombstones: &'a Fragments,
     pub(super) verify: Verify,
     pub(super) start: &'a [u8],
@@ -35,8 +35,8 @@ pub(super) struct Part<'a> {
     pub(super) values: Option<&'a OldValues>,
 }
 
-/// The result of a part.
-pub(super) struct Merged<'a> {
+/// The result of a subcompaction.
+pub(super) struct Outcome<'a> {
     pub(super) written: Written<'a>,
     /// Has no bytes.
     pub(super) report: Report,
@@ -44,9 +44,9 @@ pub(super) struct Merged<'a> {
     pub(super) samples: Vec<Vec<u8>>,
 }
 
-impl<'a> Part<'a> {
-    pub(super) fn run(&self) -> Result<Merged<'a>> {
-        let Part { context, merge, values, .. } = *self;
+impl<'a> Subcompaction<'a> {
+    pub(super) fn run(&self) -> Result<Outcome<'a>> {
+        let Subcompaction { context, compaction, values, .. } = *self;
         let (stripes, (below, sizes_below)) =
             (Stripes::new(&context.snapshots, context.visible), self.below()?);
         let tombstones = Arc::new(self.tombstones.clip(Some(self.start), self.end));
@@ -54,21 +54,21 @@ impl<'a> Part<'a> {
             .with_values(values)
             .with_hooks(context.options.filter.as_deref(), context.options.fold.as_deref())
             .for_job(context);
-        collapse.level = merge.output_level;
+        collapse.level = compaction.output_level;
         let (splitter, kept) =
-            (Splitter::new(&merge.cuts, merge.table_bytes), collapse.surviving_tombstones());
-        let mut outputs = Outputs::new(context, merge.output_level, Some(merge.output_run), splitter, kept)?
-            .for_entries_that(|| merge.tables().any(|table| table.half_expired_at.is_some()))?
-            .for_pointers_of(merge.tables(), values)?
+            (Splitter::new(&compaction.cuts, compaction.table_bytes), collapse.surviving_tombstones());
+        let mut outputs = Outputs::new(context, compaction.output_level, Some(compaction.output_run), splitter, kept)?
+            .for_entries_that(|| compaction.tables().any(|table| table.half_expired_at.is_some()))?
+            .for_pointers_of(compaction.tables(), values)?
             .above(sizes_below.into_iter());
         let (report, samples) = self.pass_on(&mut collapse, &mut outputs)?;
-        Ok(Merged { written: outputs.finish_part()?, report, samples })
+        Ok(Outcome { written: outputs.finish_subcompaction()?, report, samples })
     }
 
-    /// The older runs, and their sizes. Other merges may rearrange them meanwhile, but add no key to them.
+    /// The older runs, and their sizes. Other compactions may rearrange them meanwhile, but add no key to them.
     fn below(&self) -> Result<(OlderTables, Vec<Totals>)> {
         let version = self.context.set.version(self.context.keyspace)?;
-        let below = self.merge.below(&version);
+        let below = self.compaction.below(&version);
         let tables = below.iter().map(|(run, indexes)| &run.tables[indexes.clone()]);
         let older = if self.context.is_fifo() {
             OlderTables::searched(tables, self.context.tables)
@@ -85,7 +85,7 @@ impl<'a> Part<'a> {
         outputs: &mut Outputs<'_>,
     ) -> Result<(Report, Vec<Vec<u8>>)> {
         let mut merging = InputMerger::new(self.readers()?);
-        let spacing = self.merge.tables().map(|table| table.entries).sum::<u64>() / SAMPLES;
+        let spacing = self.compaction.tables().map(|table| table.entries).sum::<u64>() / SAMPLES;
         let (mut samples, mut blocks_copied, mut steps, mut paid) = (Vec::new(), 0, 0u32, 0);
         while let Some(top) = merging.top()
             && self.has(top.key())
@@ -131,14 +131,14 @@ impl<'a> Part<'a> {
 
     /// Opens the input runs.
     fn readers(&self) -> Result<Vec<RunReader>> {
-        let Part { context, merge, .. } = *self;
-        let (options, to) = (&context.options, merge.output_level);
+        let Subcompaction { context, compaction, .. } = *self;
+        let (options, to) = (&context.options, compaction.output_level);
         let unhooked = options.filter.is_none()
             && options.fold.is_none()
             && options.collector.is_none()
             && context.record.merge_operator.is_none();
         let reader = |input: &InputRun| {
-            // Blocks do not record how old their entries are, or where they point. So a run with such entries is merged entry by entry.
+            // Blocks do not record how old their entries are, or where they point. So a run with such entries is compacted entry by entry.
             let is_plain = |t: &Arc<FileMeta>| {
                 t.min_seqno > context.expired.horizon()
                     && t.half_expired_at.is_none()
@@ -149,7 +149,7 @@ impl<'a> Part<'a> {
             let offers = unhooked && input.tables.iter().all(|t| is_plain(t) && fits(t));
             RunReader::new(context.tables, &input.tables, self.start, offers, self.verify)
         };
-        merge.inputs.iter().map(reader).collect()
+        compaction.inputs.iter().map(reader).collect()
     }
 }
 
@@ -176,7 +176,7 @@ fn copy_block(
     Ok(true)
 }
 
-/// Fails if the merge should stop. Every [`STEPS_A_CHECK`] steps, also calls [`JobContext::between`]. A step is an entry or a block.
+/// Fails if the compaction should stop. Every [`STEPS_A_CHECK`] steps, also calls [`JobContext::between`]. A step is an entry or a block.
 pub(super) fn check_in(context: &JobContext<'_>, steps: u32) -> Result<()> {
     if context.stop.load(Ordering::Acquire) {
         return Err(Error::Closed);
