@@ -45,12 +45,12 @@ const FLOORS: &[(&str, &str)] = &[
         "entry fork hook job metrics sync < error expiry operator pin < event fs memtable options < encryption < record \
          workers < key_file manifest wal < batch < context image scrub tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
-         changes tools transaction < scope < typed",
+         changes layers maintenance tools transaction < scope < typed",
     ),
     (
         "src/engine/api",
-        "handle new_runs stats view < keyspace spilled < damaged fetch ingest large snapshot writes < \
-         conditions db table_files < builder compactions definitions ingest_batch ingest_files < in_memory keys reader scrubbing",
+        "handle new_runs stats view < keyspace spilled < fetch ingest large snapshot writes < \
+         conditions db table_files < builder definitions ingest_batch ingest_files < in_memory reader",
     ),
     (
         "src/engine/background",
@@ -99,6 +99,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/engine/memtable",
         "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps inserter",
     ),
+    ("src/engine/maintenance", "compactions damaged keys scrubbing"),
     ("src/engine/operator", "built_in operands"),
     ("src/engine/options", "chosen lent"),
     (

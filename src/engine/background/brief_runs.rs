@@ -69,8 +69,9 @@ fn due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<compaction::Pick> {
         return None;
     }
     let pick = with_pick_context(core, keyspace, |version, context| {
-        let has_room_for =
-            &|compaction: &Compaction| compaction.bytes() + compaction.moved_bytes() <= LARGEST && (context.has_room_for)(compaction);
+        let has_room_for = &|compaction: &Compaction| {
+            compaction.bytes() + compaction.moved_bytes() <= LARGEST && (context.has_room_for)(compaction)
+        };
         compaction::pick(version, &PickContext { expects_runs: false, has_room_for, ..context.clone() })
     });
     let (_, last_seqno) = core.opened;

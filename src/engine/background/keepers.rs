@@ -45,7 +45,8 @@ impl<'a> Keepers<'a> {
         if fits(compaction.bytes() + compaction.moved_bytes()) {
             return true;
         }
-        let mut kept: u64 = compaction.tables().filter(|table| self.keep(table)).map(|table| table.size).sum();
+        let mut kept: u64 =
+            compaction.tables().filter(|table| self.keep(table)).map(|table| table.size).sum();
         if compaction.moves.out_of.iter().any(|&number| self.keep_file(number)) {
             kept += compaction.moved_bytes();
         }

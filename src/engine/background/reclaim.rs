@@ -8,7 +8,7 @@ use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
 use super::scheduler::{keep_limit, tolerate};
 use super::slices::run_within_space;
-use crate::compaction::picker::{ForSpace, Compaction};
+use crate::compaction::picker::{Compaction, ForSpace};
 use crate::compaction::{self, Choice, Pick, PickContext};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
@@ -230,8 +230,9 @@ impl Attempt<'_> {
 
     fn pick(&self, keyspace: &KeyspaceState, effort: Effort) -> Option<Pick> {
         let (space, keepers) = (self.core.space(), Keepers::of(self.core, keyspace));
-        let has_room_for =
-            &|compaction: &Compaction| space.is_some_and(|space| keepers.leave_room_for(compaction, &space, true));
+        let has_room_for = &|compaction: &Compaction| {
+            space.is_some_and(|space| keepers.leave_room_for(compaction, &space, true))
+        };
         with_pick_context(self.core, keyspace, |version, context| {
             let context =
                 &PickContext { is_disk_full: true, expects_runs: false, has_room_for, ..context.clone() };

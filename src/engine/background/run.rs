@@ -44,8 +44,8 @@ pub(super) fn run_pick(
         ..job_context(core, keyspace, Some(&between))
     };
     if let (Some(filter), Choice::Compact(compaction)) = (context.options.filter.clone(), &pick.choice) {
-        let is_full =
-            compaction.tables().count() == keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();
+        let is_full = compaction.tables().count()
+            == keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();
         let info = CompactionInfo { is_manual: pick.reason == Reason::Manual, is_full };
         if let Some(own) =
             context.panics.call("the compaction filter", None, || filter.for_compaction(&info)).flatten()
@@ -75,8 +75,7 @@ pub(super) fn run_pick(
     // one and no more entries ended during the compaction.
     let could_drop_ended = context.snapshots.is_empty() && ended() == ended_before;
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
-    let is_at_bottom =
-        matches!(&pick.choice, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
+    let is_at_bottom = matches!(&pick.choice, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
     if let Some(share) = report.overwrites {
         keyspace.backlog.note_overwrites(share, report.bytes_read, &keyspace.version());
     }

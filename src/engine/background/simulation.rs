@@ -237,8 +237,13 @@ impl Simulation {
     /// The tables that a compaction writes. The keys of each input are spread evenly.
     fn write(&mut self, compaction: &Compaction) -> Vec<Arc<FileMeta>> {
         const STEPS_A_TABLE: f64 = 16.0;
-        let mut changes: Vec<(u64, f64)> =
-            compaction.cuts.borders.iter().chain(&compaction.cuts.hints).map(|key| (number_of(key), 0.0)).collect();
+        let mut changes: Vec<(u64, f64)> = compaction
+            .cuts
+            .borders
+            .iter()
+            .chain(&compaction.cuts.hints)
+            .map(|key| (number_of(key), 0.0))
+            .collect();
         let (mut at, mut end) = (KEYS, 0);
         for table in compaction.tables() {
             let (from, to) = (number_of(&table.smallest), number_of(&table.largest) + 1);
@@ -251,8 +256,8 @@ impl Simulation {
         let (mut tables, mut start, mut size, mut density) = (Vec::new(), at, 0.0, 0.0f64);
         for (next, change) in changes {
             while at < next.min(end) {
-                let step =
-                    ((compaction.table_bytes as f64 / STEPS_A_TABLE / density.abs()) as u64).clamp(1, next - at);
+                let step = ((compaction.table_bytes as f64 / STEPS_A_TABLE / density.abs()) as u64)
+                    .clamp(1, next - at);
                 (at, size) = (at + step, size + step as f64 * density);
                 let key = at.to_be_bytes();
                 let borders = std::iter::from_fn(|| splitter.pass_border(Some(&key))).count();

@@ -15,7 +15,7 @@ use super::interrupts;
 use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
 use super::run::run_pick;
-use crate::compaction::picker::{InputRun, Compaction, check, largest_compaction};
+use crate::compaction::picker::{Compaction, InputRun, check, largest_compaction};
 use crate::compaction::{Choice, Cuts, Pick, Reason, slice_borders};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
@@ -85,11 +85,14 @@ fn run_compaction(
     check_keepers(core, keyspace, &compaction, reason)?;
     let largest = compaction.tables().map(|table| table.size).max().unwrap_or(0);
     let most = with_pick_context(core, keyspace, largest_compaction);
-    let room = Room::take(core, keyspace, compaction.bytes().min(most.max(largest)) + compaction.moved_bytes())?;
+    let room =
+        Room::take(core, keyspace, compaction.bytes().min(most.max(largest)) + compaction.moved_bytes())?;
     let slice = room.bytes.min(most).max(largest).max(LEAST_SLICE);
     // Without room to split a table, the only hope is that the compaction drops most of its input.
     if compaction.bytes() <= slice || core.space().is_some_and(|space| space.usable < largest) {
-        return room.spend(compaction.bytes().min(slice) + compaction.moved_bytes(), || run(Choice::Compact(compaction)));
+        return room.spend(compaction.bytes().min(slice) + compaction.moved_bytes(), || {
+            run(Choice::Compact(compaction))
+        });
     }
     // Other compactions get their turn between the steps. The whole may take hours.
     drop(room);
@@ -108,7 +111,12 @@ fn run_compaction(
 }
 
 /// Refuses a compaction that would take the reserve for good, because its inputs stay.
-fn check_keepers(core: &Core, keyspace: &KeyspaceState, compaction: &Compaction, reason: Reason) -> Result<()> {
+fn check_keepers(
+    core: &Core,
+    keyspace: &KeyspaceState,
+    compaction: &Compaction,
+    reason: Reason,
+) -> Result<()> {
     if core.space().is_none_or(|space| space.is_enough_for(compaction.bytes() + compaction.moved_bytes())) {
         return Ok(());
     }

@@ -14,6 +14,7 @@ use crate::watches::{Backlog, Matched, Watch, Watched};
 use esker_table::SeqNo;
 use std::sync::Arc;
 
+/// # Watch keys
 impl Keyspace {
     /// Returns a feed of future changes to this keyspace's keys that begin with `prefix`. It is meant for readers whose state
     /// does not outlive the process, such as caches. So the feed returns [`Buffered`](Durability::Buffered) writes without a

@@ -64,6 +64,7 @@ pub struct Changes {
     has_failed: bool,
 }
 
+/// # Follow the writes
 impl Db {
     /// Returns a feed of all writes from sequence number `since` on, in order, including future writes. If `since` is within a
     /// batch, the feed begins with the whole batch. 0 and 1 both mean the first write of the store.

@@ -25,6 +25,7 @@ pub struct Subscription {
     pub limit: Option<u64>,
 }
 
+/// # Keep changes across restarts
 impl Db {
     /// Creates the subscription `name`, which makes the store keep all changes from now on. Returns the position from which
     /// they are kept. If the subscription already exists, only returns its position.

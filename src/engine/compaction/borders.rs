@@ -7,7 +7,11 @@ use crate::tables::TableCache;
 const PRECISION: u64 = 16;
 
 /// Returns at most `count - 1` ascending keys. Prefers those at which tables should end anyway.
-pub(super) fn subcompaction_borders(cache: &TableCache, compaction: &Compaction, count: usize) -> Vec<Vec<u8>> {
+pub(super) fn subcompaction_borders(
+    cache: &TableCache,
+    compaction: &Compaction,
+    count: usize,
+) -> Vec<Vec<u8>> {
     if count <= 1 {
         return Vec::new();
     }

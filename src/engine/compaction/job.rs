@@ -4,8 +4,8 @@
 use super::borders::subcompaction_borders;
 use super::collapse::Stripes;
 use super::dead_space::share_found;
-use super::subcompaction::{Outcome, Subcompaction};
 use super::picker::{Choice, Compaction};
+use super::subcompaction::{Outcome, Subcompaction};
 use super::{Done, JobContext, Report};
 use crate::manifest::AddedFile;
 use crate::workers::side_by_side;
@@ -43,13 +43,18 @@ pub(crate) fn run(context: &JobContext<'_>, choice: &Choice) -> Result<Done> {
 }
 
 fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated: bool) -> Result<Attempt> {
-    let tombstones = &input_tombstones(context, compaction, &Stripes::new(&context.snapshots, context.visible))?;
+    let tombstones =
+        &input_tombstones(context, compaction, &Stripes::new(&context.snapshots, context.visible))?;
     let has_pointers = compaction.tables().any(|table| !table.pointers.is_empty());
     let values = has_pointers.then(|| context.old_values(compaction)).transpose()?;
     // A repeated compaction verifies every block again. The first attempt trusted blocks that were verified earlier, and their memory
     // may have been corrupted since.
     let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
-    let borders = subcompaction_borders(context.tables, compaction, context.threads.min(compaction.most_subcompactions()));
+    let borders = subcompaction_borders(
+        context.tables,
+        compaction,
+        context.threads.min(compaction.most_subcompactions()),
+    );
     let subcompaction = |index: usize| Subcompaction {
         context,
         compaction,
@@ -84,7 +89,11 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
 fn overwrites(context: &JobContext<'_>, compaction: &Compaction, samples: &[Vec<u8>]) -> Option<f64> {
     let version = context.set.version(context.keyspace).ok()?;
     let below = compaction.below(&version);
-    if compaction.inputs.first()?.level > 0 || compaction.output_level == 0 || below.is_empty() || samples.is_empty() {
+    if compaction.inputs.first()?.level > 0
+        || compaction.output_level == 0
+        || below.is_empty()
+        || samples.is_empty()
+    {
         return None;
     }
     Some(share_found(samples, &Vec::from_iter(below.iter().map(|(run, _)| *run)), context.tables))
@@ -102,7 +111,9 @@ fn reason_to_reject(
 ) -> Result<Option<String>> {
     let Some(factory) = &context.options.collector else { return Ok(None) };
     let removes = context.panics.any() || context.options.filter.is_some() || context.expired.horizon() > 0;
-    if removes || compaction.tables().any(|t| t.range_tombstones > 0 || t.clipped || t.half_expired_at.is_some()) {
+    if removes
+        || compaction.tables().any(|t| t.range_tombstones > 0 || t.clipped || t.half_expired_at.is_some())
+    {
         return Ok(None);
     }
     let collected =
@@ -120,7 +131,11 @@ fn reason_to_reject(
 }
 
 /// Returns the range tombstones of all inputs, except those that make no difference to any reader.
-fn input_tombstones(context: &JobContext<'_>, compaction: &Compaction, stripes: &Stripes) -> Result<Fragments> {
+fn input_tombstones(
+    context: &JobContext<'_>,
+    compaction: &Compaction,
+    stripes: &Stripes,
+) -> Result<Fragments> {
     let mut all: Vec<Arc<Fragments>> = Vec::new();
     for meta in compaction.tables().filter(|t| t.range_tombstones > 0) {
         all.extend(context.tables.slot(meta).table()?.fragments()?.cloned());

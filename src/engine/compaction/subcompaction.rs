@@ -5,7 +5,7 @@ use super::input::{InputMerger, MergeInput, RunReader};
 use super::layout::has_blocks_of;
 use super::older::OlderTables;
 use super::output::{Outputs, Written};
-use super::picker::{InputRun, Compaction};
+use super::picker::{Compaction, InputRun};
 use super::split::Splitter;
 use super::{JobContext, Report};
 use crate::entry::is_pointer;
@@ -57,10 +57,11 @@ impl<'a> Subcompaction<'a> {
         collapse.level = compaction.output_level;
         let (splitter, kept) =
             (Splitter::new(&compaction.cuts, compaction.table_bytes), collapse.surviving_tombstones());
-        let mut outputs = Outputs::new(context, compaction.output_level, Some(compaction.output_run), splitter, kept)?
-            .for_entries_that(|| compaction.tables().any(|table| table.half_expired_at.is_some()))?
-            .for_pointers_of(compaction.tables(), values)?
-            .above(sizes_below.into_iter());
+        let mut outputs =
+            Outputs::new(context, compaction.output_level, Some(compaction.output_run), splitter, kept)?
+                .for_entries_that(|| compaction.tables().any(|table| table.half_expired_at.is_some()))?
+                .for_pointers_of(compaction.tables(), values)?
+                .above(sizes_below.into_iter());
         let (report, samples) = self.pass_on(&mut collapse, &mut outputs)?;
         Ok(Outcome { written: outputs.finish_subcompaction()?, report, samples })
     }

@@ -177,10 +177,11 @@ mod tests {
     #[test]
     fn the_runs_between_the_limits_outlast_a_compaction_of_all() {
         let (soft, hard) = limits().l0_runs;
-        let delay = |l0_runs| match pace(&Pressure { compaction_rate: 10_000_000, ..runs(l0_runs) }, &limits()) {
-            Pace::Slow { nanos_per_byte, .. } => nanos_per_byte,
-            other => panic!("{other:?}"),
-        };
+        let delay =
+            |l0_runs| match pace(&Pressure { compaction_rate: 10_000_000, ..runs(l0_runs) }, &limits()) {
+                Pace::Slow { nanos_per_byte, .. } => nanos_per_byte,
+                other => panic!("{other:?}"),
+            };
         assert!((soft + 1..hard).map(delay).sum::<u64>() > hard * 100 && delay(hard - 1) < 500);
     }
 

@@ -440,7 +440,8 @@ impl MergeCursor {
                 select_unpredictable(self.before(other, winner), (other, winner), (winner, other));
             node /= 2;
         }
-        self.runner_up = (self.top == winner).then(|| self.runner_up.unwrap_or_else(|| self.find_runner_up()));
+        self.runner_up =
+            (self.top == winner).then(|| self.runner_up.unwrap_or_else(|| self.find_runner_up()));
         self.top = winner;
     }
 

@@ -327,7 +327,8 @@ impl VisibleCursor {
         self.origin.check().map_err(|e| self.fail(e))?;
         match &self.position {
             Position::Forward
-                if self.is_plain && self.merge.next_before_runner_up(self.point.seqno, self.bounds.upper()) =>
+                if self.is_plain
+                    && self.merge.next_before_runner_up(self.point.seqno, self.bounds.upper()) =>
             {
                 return self.stop_here();
             }
@@ -398,7 +399,8 @@ impl VisibleCursor {
                 self.change_direction(Direction::Backward)?;
             }
             Position::Backward
-                if self.is_plain && self.merge.prev_after_runner_up(self.point.seqno, self.bounds.lower()) =>
+                if self.is_plain
+                    && self.merge.prev_after_runner_up(self.point.seqno, self.bounds.lower()) =>
             {
                 return self.stop_here();
             }
@@ -487,13 +489,19 @@ impl VisibleCursor {
 
     /// Moves from a deleted entry to the next one that is not known to be deleted.
     fn skip_deleted(&mut self, direction: Direction) -> Result<()> {
-        if self.leave_gap(direction, GapSearch::Sometimes).map_err(|e| self.fail(e))? { Ok(()) } else { self.step(direction) }
+        if self.leave_gap(direction, GapSearch::Sometimes).map_err(|e| self.fail(e))? {
+            Ok(())
+        } else {
+            self.step(direction)
+        }
     }
 
     /// Notes the merge's entry as deleted. If it lies in a known gap, moves past the gap and returns `true`.
     fn leave_gap(&mut self, direction: Direction, search: GapSearch) -> Result<bool> {
         let must_look = search == GapSearch::Always;
-        let Some(to) = self.skipped.step(self.merge.key(), direction.is_forward(), must_look) else { return Ok(false) };
+        let Some(to) = self.skipped.step(self.merge.key(), direction.is_forward(), must_look) else {
+            return Ok(false);
+        };
         let to = self.bounds.clamp(to, direction.is_forward());
         if direction.is_forward() {
             self.merge.seek(to, Trailer::FIRST)
@@ -680,7 +688,10 @@ impl VisibleCursor {
         let mut live = false;
         if self.merge.valid()
             && self.merge.key() == self.key
-            && matches!(self.classify(Direction::Forward, Gaps::Ignore)?, EntryStatus::Value | EntryStatus::Unresolved)
+            && matches!(
+                self.classify(Direction::Forward, Gaps::Ignore)?,
+                EntryStatus::Value | EntryStatus::Unresolved
+            )
         {
             self.save()?;
             live = true;

@@ -154,7 +154,9 @@ impl Settings {
             let cores = std::thread::available_parallelism().map_or(1, usize::from);
             // A store without threads does the same on every machine.
             let cores = if self.env.background() == Background::Stepped { 1 } else { cores };
-            1 + cores.min(self.memory_budget / BUDGET_A_THREAD).clamp(COMPACTION_THREADS.0, COMPACTION_THREADS.1)
+            1 + cores
+                .min(self.memory_budget / BUDGET_A_THREAD)
+                .clamp(COMPACTION_THREADS.0, COMPACTION_THREADS.1)
         })
     }
 

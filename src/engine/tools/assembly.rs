@@ -210,6 +210,7 @@ impl KeyspaceParts {
     }
 }
 
+/// # For layers: assemble a store
 impl Builder {
     /// Opens a read-only store whose tables lie elsewhere, and writes no file. The crate `esker-migrate` uses this for the directories
     /// of LevelDB and RocksDB. A [checkpoint](Db::checkpoint) of it links the tables into an ordinary store, whose compactions then rewrite

@@ -45,6 +45,7 @@ impl Drop for KeepLog<'_> {
     }
 }
 
+/// # Copy a store
 impl Db {
     /// Copies the current state of the store into a new directory, which can be opened as a store. Tables are hard links
     /// if the file system supports them, so this takes little time and space. Reads continue, and writers pause only briefly.

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 #[must_use = "the store removes files again when this is dropped"]
 pub struct KeptFiles(Db);
 
+/// # For layers: keep files
 impl Db {
     /// Stops the removal of replaced tables and of old log segments, so the directory only grows. To copy a whole store, use
     /// [`checkpoint`](Db::checkpoint): the MANIFEST and the log still change.

@@ -4,10 +4,12 @@ mod assembly;
 mod backup;
 mod checkpoint;
 mod inspect;
-mod kept_files;
 mod repair;
 mod table_writer;
 mod verify;
+
+// Last, so that rustdoc shows it beside the other methods for layers.
+mod kept_files;
 
 #[doc(hidden)]
 pub use crate::fs::filename::{NEW_STORE, is_store_file};

@@ -75,6 +75,7 @@ impl fmt::Display for VerifyReport {
     }
 }
 
+/// # Check a store
 impl Db {
     /// Reads and checks everything that the store needs: every byte that a live table uses, the MANIFEST, and the log. Syncs the
     /// log first if the store accepts writes.

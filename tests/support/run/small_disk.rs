@@ -68,7 +68,9 @@ impl World {
 
     fn on_small_disk(&mut self, keyspace: usize, work: impl FnOnce(&mut World) -> Check) -> Check {
         // FIFO keeps overwritten and deleted values by design.
-        let Some(mut choice) = self.choice(keyspace).filter(|choice| choice.compacts_fully()) else { return Ok(()) };
+        let Some(mut choice) = self.choice(keyspace).filter(|choice| choice.compacts_fully()) else {
+            return Ok(());
+        };
         self.reader = None;
         self.reopen(
             Reopen::Close,

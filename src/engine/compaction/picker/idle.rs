@@ -164,7 +164,9 @@ mod tests {
         sketch.is_idle = true;
         match sketch.pick() {
             None => Vec::new(),
-            Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Idle, .. }) => numbers(compaction.tables()),
+            Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Idle, .. }) => {
+                numbers(compaction.tables())
+            }
             other => panic!("{other:?}"),
         }
     }

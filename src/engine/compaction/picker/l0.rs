@@ -125,7 +125,8 @@ mod tests {
         sketch.put(0, 11, table(11, "b", "d"));
         assert!(sketch.pick().is_none());
         sketch.put(0, 12, table(12, "c", "d"));
-        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Runs, .. }) = sketch.pick() else {
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Runs, .. }) = sketch.pick()
+        else {
             panic!("a compaction is due")
         };
         assert_eq!(numbers(compaction.tables()), [1, 10, 11, 12]);

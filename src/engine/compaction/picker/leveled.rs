@@ -19,7 +19,7 @@
 use super::cuts::cuts;
 use super::stack::Stack;
 use super::{
-    Choice, InputRun, Compaction, PickContext, TableSpan, must_rewrite_at_bottom, same_layout, similar, sizes,
+    Choice, Compaction, InputRun, PickContext, TableSpan, must_rewrite_at_bottom, same_layout, similar, sizes,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
@@ -224,8 +224,7 @@ impl<'a> Leveled<'a> {
         if stack.level() + 1 < LAST {
             return self.make_run(stack, stack.level() + 1, pieces);
         }
-        let divides =
-            |choice: &Choice| matches!(choice, Choice::Compact(compaction) if !compaction.cuts.borders.is_empty());
+        let divides = |choice: &Choice| matches!(choice, Choice::Compact(compaction) if !compaction.cuts.borders.is_empty());
         if below > usual { self.make_run(stack, stack.level(), pieces).filter(divides) } else { None }
     }
 
@@ -336,7 +335,10 @@ mod tests {
         sketch.put(4, 0, table(29, "m", "z").bytes(40));
         (30..32).for_each(|n| sketch.put(0, n, table(n, "a", "z")));
         let compaction = compaction_of(&sketch);
-        assert_eq!((numbers(compaction.tables()), compaction.output_level, compaction.output_run), (vec![30, 31], 4, 1));
+        assert_eq!(
+            (numbers(compaction.tables()), compaction.output_level, compaction.output_run),
+            (vec![30, 31], 4, 1)
+        );
         assert_eq!(compaction.cuts.borders, [b"g"]);
     }
 
@@ -416,7 +418,8 @@ mod tests {
         sketch.put(6, 0, FileMeta { entries: 60, ..table(1, "a", "m").bytes(100_000) });
         sketch.expects_runs = true;
         sketch.put(5, 0, table(2, "b", "c").with_deletes(6).seqnos(5, 9));
-        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Tombstones, .. }) = sketch.pick()
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Tombstones, .. }) =
+            sketch.pick()
         else {
             panic!("the dense table goes down")
         };
@@ -437,7 +440,8 @@ mod tests {
         let mut sketch = Sketch::with_options(leveled(4, 10, 1000));
         sketch.put(6, 7, table(1, "a", "m"));
         sketch.put(6, 3, table(2, "b", "z"));
-        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Reshape, .. }) = sketch.pick() else {
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Reshape, .. }) = sketch.pick()
+        else {
             panic!("the runs are joined")
         };
         assert_eq!((compaction.output_level, compaction.output_run), (6, 3));

@@ -10,7 +10,7 @@
 use super::leveled::{LAST, Leveled};
 use super::stack::Stack;
 use super::value_gc::ValueGc;
-use super::{Choice, InputRun, Compaction, Pick, PickContext, Reason, l0, sizes, small_tables, tiered};
+use super::{Choice, Compaction, InputRun, Pick, PickContext, Reason, l0, sizes, small_tables, tiered};
 use crate::manifest::{FileMeta, SortedRun, ValueTable, Version};
 use crate::options::CompactionStrategy;
 use esker_table::SeqNo;
@@ -290,7 +290,9 @@ mod tests {
         let pick = sketch.with_context(|context| {
             ManualPlan::new(&sketch.version, None, None, 100).next(&sketch.version, context, &|_| false)
         });
-        assert!(matches!(pick.unwrap().choice, Choice::Compact(compaction) if compaction.moves.out_of.contains(&101)));
+        assert!(
+            matches!(pick.unwrap().choice, Choice::Compact(compaction) if compaction.moves.out_of.contains(&101))
+        );
     }
 
     #[test]

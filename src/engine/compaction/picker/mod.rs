@@ -398,7 +398,11 @@ impl Choice {
     }
 
     fn with_moves(self, moves: Moves) -> Choice {
-        if let Choice::Compact(compaction) = self { Choice::Compact(Compaction { moves, ..compaction }) } else { self }
+        if let Choice::Compact(compaction) = self {
+            Choice::Compact(Compaction { moves, ..compaction })
+        } else {
+            self
+        }
     }
 
     /// The level that tables go to. For a drop, the uppermost level that loses tables.
@@ -444,7 +448,9 @@ impl Choice {
     /// Moves and drops take no time, so they wait for no thread either.
     pub(crate) fn lane(&self) -> Lane {
         match self {
-            Choice::Compact(compaction) if compaction.inputs.iter().all(|input| input.level > 0) => Lane::Deeper,
+            Choice::Compact(compaction) if compaction.inputs.iter().all(|input| input.level > 0) => {
+                Lane::Deeper
+            }
             _ => Lane::L0,
         }
     }

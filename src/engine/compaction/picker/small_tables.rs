@@ -2,7 +2,7 @@
 //!
 //! No table is joined with others that have less than its size together. So an entry is rewritten only when its table doubles.
 
-use super::{Choice, InputRun, Compaction, Pick, PickContext, Reason, by_age, sizes};
+use super::{Choice, Compaction, InputRun, Pick, PickContext, Reason, by_age, sizes};
 use crate::manifest::{FileMeta, SortedRun, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
@@ -60,7 +60,11 @@ pub(super) fn join(
         if can_join { table.size_with_values() } else { u64::MAX }
     };
     let row = first_row(&run.tables, size, joined_bytes(version, context), count)?;
-    Some(Choice::Compact(Compaction::new(vec![InputRun::part(level, run, row.iter())?], (level, run.id), u64::MAX)))
+    Some(Choice::Compact(Compaction::new(
+        vec![InputRun::part(level, run, row.iter())?],
+        (level, run.id),
+        u64::MAX,
+    )))
 }
 
 /// Under FIFO each flush leaves a run. Joins the tiny ones that follow each other in time.

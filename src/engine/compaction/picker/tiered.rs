@@ -16,7 +16,7 @@
 //! The output gets the largest id of its inputs. So newer runs of its level stay above it and older runs below.
 
 use super::{
-    Choice, InputRun, LEAST_COVERED, Compaction, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
+    Choice, Compaction, InputRun, LEAST_COVERED, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
     same_layout, similar, sizes,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Totals, Version};
@@ -132,7 +132,12 @@ fn combine(
     Some(compaction(version, context, runs, range))
 }
 
-fn compaction(version: &Version, context: &PickContext<'_>, runs: &[InputRun], range: Range<usize>) -> Choice {
+fn compaction(
+    version: &Version,
+    context: &PickContext<'_>,
+    runs: &[InputRun],
+    range: Range<usize>,
+) -> Choice {
     let to = place(runs, &range);
     Choice::Compact(Compaction::new(
         runs[range].to_vec(),
@@ -177,7 +182,8 @@ mod tests {
         sketch.put(6, 5, table(5, "a", "z").bytes(10_000));
         assert!(sketch.pick().is_none());
         sketch.put(0, 13, table(13, "a", "z"));
-        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Runs, .. }) = sketch.pick() else {
+        let Some(Pick { choice: Choice::Compact(compaction), reason: Reason::Runs, .. }) = sketch.pick()
+        else {
             panic!("a compaction is due")
         };
         assert_eq!(compaction.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [13, 12, 11, 10]);
@@ -230,7 +236,11 @@ mod tests {
                 sketch.remove(&compaction.inputs);
                 // Nothing is overwritten: sizes add up.
                 let number = compaction.output_run;
-                sketch.put(compaction.output_level, number, table(number, "a", "z").bytes(compaction.bytes()));
+                sketch.put(
+                    compaction.output_level,
+                    number,
+                    table(number, "a", "z").bytes(compaction.bytes()),
+                );
                 written += compaction.bytes();
                 steps += 1;
                 assert!(steps < 20, "picking does not come to rest");

@@ -39,6 +39,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 /// So many segments of the log are opened before they are copied. The store can then remove them, however slow the copy is.
 const OPEN_SEGMENTS: usize = 64;
 
+/// # Back up once
 impl Db {
     /// Adds a generation to the [backups](crate::Backups) in `to`: a [bucket](BackupPlace), or a directory, which is created if it is missing. The generation
     /// captures the store's state at the start of the call, or the moment that a [reader](Db::open_reader) sees,

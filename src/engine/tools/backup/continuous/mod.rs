@@ -58,6 +58,7 @@ pub struct ContinuousBackup {
     origin: Origin,
 }
 
+/// # Back up continuously
 impl Db {
     /// Begins to back up the store continuously to `to`, a [bucket](BackupPlace) or a directory. A thread makes a generation, and then
     /// syncs the log and sends its new part once a second. It sends nothing while the store is idle. See
