@@ -38,7 +38,7 @@ pub(crate) enum Action {
 /// Fewer records would not fill a batch.
 const FEWEST: u64 = 100;
 
-const MOST_THREADS: u64 = 1024;
+const MAX_THREADS: u64 = 1024;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Size {
@@ -79,7 +79,7 @@ pub(crate) struct Case {
     #[arg(long, value_enum, default_value_t)]
     pub(crate) tree: Tree,
     /// Number of threads. [default: that of the workload]
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=MOST_THREADS))]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=MAX_THREADS))]
     pub(crate) threads: Option<u64>,
 }
 
@@ -120,7 +120,7 @@ pub(crate) struct Run {
     #[arg(long, value_enum, value_delimiter = ',', default_value = "loaded")]
     pub(crate) tree: Vec<Tree>,
     /// Numbers of threads, such as 1,2,16,64. Each gives one campaign. [default: that of each workload]
-    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=MOST_THREADS))]
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=MAX_THREADS))]
     pub(crate) threads: Vec<u64>,
     /// A directory for plots of the measurements.
     #[arg(long, value_name = "DIR")]

@@ -6,7 +6,7 @@
 use esker_tools::bench::Dataset;
 
 /// The smallest default cache. With two default write buffers, it gives Esker memtables as large as those of the others.
-const LEAST_CACHE_MIB: usize = 320;
+const MIN_CACHE_MIB: usize = 320;
 /// A cache is this many times as large as the records. That leaves room for half-empty pages and for overwritten values.
 const ROOM: u64 = 3;
 /// The size of the data is estimated from this many records.
@@ -23,7 +23,7 @@ pub(crate) fn cache_mib(records: &Dataset, keys: u64) -> usize {
         sampled += (key.len() + value.len()) as u64;
     }
     let bytes = sampled.div_ceil(SAMPLES).saturating_mul(keys * ROOM);
-    ((bytes >> 20) as usize).max(LEAST_CACHE_MIB)
+    ((bytes >> 20) as usize).max(MIN_CACHE_MIB)
 }
 
 #[cfg(test)]
@@ -38,7 +38,7 @@ mod tests {
             let scale = Scale { value_bytes, ..Scale::small(keys, Duration::ZERO) };
             cache_mib(&scale.dataset().unwrap(), keys)
         };
-        assert_eq!(cache(100, 100), LEAST_CACHE_MIB);
+        assert_eq!(cache(100, 100), MIN_CACHE_MIB);
         assert_eq!(cache(2 << 20, 100), 3 * 2 * 116);
         assert_eq!(cache(1 << 20, 1000), 3 * 1016);
     }

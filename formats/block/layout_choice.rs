@@ -20,7 +20,7 @@ const SAVING: f64 = 1.0 / 6.0;
 const PERIOD: usize = 512 << 10;
 
 /// A trial closes its block of columns when the keys, each counted whole, have this many bytes.
-const MOST_KEY_BYTES: usize = 32 << 10;
+const MAX_KEY_BYTES: usize = 32 << 10;
 
 /// Chooses the layout of the next entries.
 pub(crate) struct LayoutChoice {
@@ -108,7 +108,7 @@ impl Trial {
         }
         if self.cost_of_columns.is_none() {
             self.columns.add(user_key, trailer, value);
-            if self.columns.estimate() >= block_size || self.columns.key_bytes() >= MOST_KEY_BYTES {
+            if self.columns.estimate() >= block_size || self.columns.key_bytes() >= MAX_KEY_BYTES {
                 body.clear();
                 self.columns.finish(&mut body);
                 self.cost_of_columns = Some(self.cost(&body, Compression::Lz4));

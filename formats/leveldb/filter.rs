@@ -11,7 +11,7 @@ use esker_table::{Result, Slice};
 const SPAN_LOG2: u8 = 11;
 
 /// A greater number of probes marks another kind of filter.
-const MOST_PROBES: u8 = 30;
+const MAX_PROBES: u8 = 30;
 
 /// How the hash reads the last one to three bytes of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl Filter for BlockFilters {
     fn block_may_have(&self, file: &BlockFile, block: Handle, user_key: &[u8]) -> Result<bool> {
         let filters = self.block.get_or(|| file.meta(self.handle))?;
         Ok(match filter_for(filters, block.offset).and_then(<[u8]>::split_last) {
-            Some((&count, bits)) if count <= MOST_PROBES && !bits.is_empty() => {
+            Some((&count, bits)) if count <= MAX_PROBES && !bits.is_empty() => {
                 probes(bloom_hash(user_key, self.tail), count, bits.len() * 8)
                     .all(|bit| bits[bit / 8] >> (bit % 8) & 1 == 1)
             }
@@ -122,7 +122,7 @@ impl FiltersBuilder {
             return;
         }
         let bytes = (self.hashes.len() * self.bits_per_key).max(64).div_ceil(8);
-        let count = (self.bits_per_key * 69 / 100).clamp(1, MOST_PROBES.into()) as u8;
+        let count = (self.bits_per_key * 69 / 100).clamp(1, MAX_PROBES.into()) as u8;
         self.filters.resize(start + bytes, 0);
         for bit in self.hashes.drain(..).flat_map(|hash| probes(hash, count, bytes * 8)) {
             self.filters[start + bit / 8] |= 1 << (bit % 8);

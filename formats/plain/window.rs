@@ -11,7 +11,7 @@ use esker_table::{Result, Run, Slice};
 use std::ops::Range;
 
 /// The maximum size of one read, in bytes: `.0` for an ordinary cursor, `.1` for a sequential cursor that reads the whole table.
-const MOST: (u64, u64) = (64 << 10, 256 << 10);
+const MAX_READ: (u64, u64) = (64 << 10, 256 << 10);
 
 /// The part of the data that is in memory, and how much to read next.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Window {
     /// Creates an empty window. Set `sequential` if the table will be read from front to back.
     pub(crate) fn new(data: Option<&Data>, sequential: bool) -> Window {
         let ahead = data.filter(|_| sequential).map(|data| Readahead::new(data.len()));
-        let step = if sequential { MOST.1 } else { PAGE as u64 };
+        let step = if sequential { MAX_READ.1 } else { PAGE as u64 };
         let foresight = Foresight::default();
         Window { start: 0, bytes: Slice::new(), is_whole: false, ready: 0..0, step, ahead, foresight }
     }
@@ -146,7 +146,7 @@ impl Window {
             None => {
                 self.foresight.loads(&range);
                 self.foresight.bring_in(reads.source, data.len());
-                self.step = (self.step * 2).min(MOST.0);
+                self.step = (self.step * 2).min(MAX_READ.0);
             }
         }
         if reads.source.is_mapped()

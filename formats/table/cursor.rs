@@ -215,11 +215,11 @@ impl Run {
 
     #[inline(never)]
     fn warm_values(&mut self) {
-        const MOST: usize = 2048;
+        const MAX_WARMED: usize = 2048;
         self.has_cold_values = false;
         let Some(last) = self.len().checked_sub(1) else { return };
         let start = self.value_range(0).start;
-        let end = self.value_range(last).end.min(start + MOST);
+        let end = self.value_range(last).end.min(start + MAX_WARMED);
         crate::slice::prefetch(self.block.get(start..end).unwrap_or_default());
     }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 /// The size of the records in a window, in bytes. That leaves room for clients in the queue of messages to the other node.
-const MOST_BYTES: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 /// The size of recent records loses 1/`FADING` with each shorter one.
 const FADING: usize = 32;
@@ -15,9 +15,9 @@ const FADING: usize = 32;
 /// An answer is late after twice the shortest round trip and this time, which allows for a sync.
 const SLACK: Duration = Duration::from_millis(10);
 
-/// A window of `LEAST` to `MOST` records. It has fewer if they are long.
+/// A window of `MIN_SIZE` to `MAX_SIZE` records. It has fewer if they are long.
 #[derive(Debug, Default)]
-pub(crate) struct Window<const LEAST: usize, const MOST: usize> {
+pub(crate) struct Window<const MIN_SIZE: usize, const MAX_SIZE: usize> {
     above_least: usize,
     fastest: Option<Duration>,
     /// The size of recent records. A long one counts at once, and fades.
@@ -26,15 +26,15 @@ pub(crate) struct Window<const LEAST: usize, const MOST: usize> {
     assumed_bytes: usize,
 }
 
-impl<const LEAST: usize, const MOST: usize> Window<LEAST, MOST> {
+impl<const MIN_SIZE: usize, const MAX_SIZE: usize> Window<MIN_SIZE, MAX_SIZE> {
     pub(crate) fn records(&self) -> usize {
-        (MOST_BYTES / self.record_bytes.unwrap_or(self.assumed_bytes).max(1))
-            .clamp(1, LEAST + self.above_least)
+        (MAX_BYTES / self.record_bytes.unwrap_or(self.assumed_bytes).max(1))
+            .clamp(1, MIN_SIZE + self.above_least)
     }
 
     /// A window that has one record, until it knows their size.
     pub(crate) fn for_long_records() -> Self {
-        Window { assumed_bytes: MOST_BYTES, ..Window::default() }
+        Window { assumed_bytes: MAX_BYTES, ..Window::default() }
     }
 
     /// The shortest round trip so far, or 0.
@@ -52,7 +52,7 @@ impl<const LEAST: usize, const MOST: usize> Window<LEAST, MOST> {
         let fastest = self.fastest.map_or(took, |fastest| fastest.min(took));
         self.fastest = Some(fastest);
         self.above_least = if took <= 2 * fastest + SLACK {
-            (self.above_least + records).min(MOST - LEAST)
+            (self.above_least + records).min(MAX_SIZE - MIN_SIZE)
         } else {
             self.above_least.saturating_sub(records.div_ceil(2))
         };

@@ -386,10 +386,10 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
     static INSIDE: AtomicU32 = AtomicU32::new(0);
-    static MOST_INSIDE: AtomicU32 = AtomicU32::new(0);
+    static MAX_INSIDE: AtomicU32 = AtomicU32::new(0);
 
     fn stay_inside() {
-        MOST_INSIDE.fetch_max(INSIDE.fetch_add(1, SeqCst) + 1, SeqCst);
+        MAX_INSIDE.fetch_max(INSIDE.fetch_add(1, SeqCst) + 1, SeqCst);
         std::thread::sleep(std::time::Duration::from_millis(50));
         INSIDE.fetch_sub(1, SeqCst);
     }
@@ -435,7 +435,7 @@ mod tests {
                     scope.spawn(move || store.compact(family, None, None).unwrap());
                 }
             });
-            assert_eq!(MOST_INSIDE.swap(0, SeqCst), 1);
+            assert_eq!(MAX_INSIDE.swap(0, SeqCst), 1);
         }
     }
 }

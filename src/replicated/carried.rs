@@ -25,7 +25,7 @@ use esker_redis::value::{Receipt, Receipted, is_collection};
 use std::time::Instant;
 
 /// A header carries this many receipts. Older ones are filed.
-const MOST_RECEIPTS: usize = 16;
+const MAX_RECEIPTS: usize = 16;
 
 /// A key without a hash tag, which holds a collection and is about to change.
 pub(crate) struct Carrier<'a, E> {
@@ -261,7 +261,7 @@ fn carry(held: &Version, change: Change, own: Option<Receipt>) -> (Change, Vec<R
         receipts.retain(|receipt| receipt.writer != own.writer);
         receipts.push(own);
     }
-    let dropped = receipts.drain(..receipts.len().saturating_sub(MOST_RECEIPTS)).collect();
+    let dropped = receipts.drain(..receipts.len().saturating_sub(MAX_RECEIPTS)).collect();
     let value = Receipted { receipts, is_doomed, value }.encode().into();
     (Change::Put { value, expires_at }, dropped)
 }

@@ -31,7 +31,7 @@ pub enum Notice {
 }
 
 /// A store may never be shared.
-const MOST_EARLY: usize = 4096;
+const MAX_EARLY: usize = 4096;
 
 /// The listeners of one store.
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl Listeners {
         let mut state = lock(&self.state);
         match &state.store {
             Some(store) => self.send(notice(), store.clone()),
-            None if state.early.len() < MOST_EARLY => state.early.push(notice()),
+            None if state.early.len() < MAX_EARLY => state.early.push(notice()),
             None => {}
         }
     }

@@ -103,7 +103,7 @@ impl ScheduledEvent {
 }
 
 /// A schedule with more events than this counts as one that never comes to rest.
-const MOST_EVENTS: u64 = 300_000;
+const MAX_EVENTS: u64 = 300_000;
 
 /// One schedule.
 pub(crate) struct World {
@@ -225,8 +225,8 @@ impl World {
                 }
             }
             self.events += 1;
-            if self.events == MOST_EVENTS {
-                self.violated("a cluster comes to rest", format!("{MOST_EVENTS} events, and more to come"));
+            if self.events == MAX_EVENTS {
+                self.violated("a cluster comes to rest", format!("{MAX_EVENTS} events, and more to come"));
                 self.queue.clear();
                 return false;
             }

@@ -12,7 +12,7 @@ use esker_tests::tally::Tally;
 const CASE_BYTES: usize = 500;
 
 /// Of an operation with more calls than this, a sample fails.
-const MOST_CALLS: usize = 100;
+const MAX_CALLS: usize = 100;
 
 #[test]
 fn every_call_fails() {
@@ -39,7 +39,7 @@ fn sweep(seed: u64) -> Result<Tally, String> {
         let harmless =
             Failure { trouble: Trouble::At(u32::MAX.into(), Fault::Io), then: Reopen::Kill, again: None };
         let calls = check(&failing(&case, at, harmless))?.of("file system calls under a threat");
-        let chosen = (0..calls).step_by(1 + calls as usize / MOST_CALLS);
+        let chosen = (0..calls).step_by(1 + calls as usize / MAX_CALLS);
         for failure in chosen.flat_map(failures).filter(|_| random.index(one_in) == 0) {
             total.add(&check(&failing(&case, at, failure))?);
         }

@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 const PAGE_SIZES: [usize; 4] = [4 << 10, 8 << 10, 16 << 10, 32 << 10];
-const MOST_PAIRS_IN_PAGE: usize = 4096;
+const MAX_PAIRS_IN_PAGE: usize = 4096;
 const SHORTEST_PAIR: usize = 2;
 const LONGEST_KEY: usize = 2020;
 /// What half a page needs besides a pair and a fence key.
@@ -44,7 +44,7 @@ pub(super) fn config_for(longest: Longest) -> Option<Config> {
     config
         .leaf_page_size(page)
         .cb_max_key_len(key)
-        .cb_min_record_size(SHORTEST_PAIR.max(page / MOST_PAIRS_IN_PAGE))
+        .cb_min_record_size(SHORTEST_PAIR.max(page / MAX_PAIRS_IN_PAGE))
         .cb_max_record_size(longest_pair(page));
     Some(config)
 }

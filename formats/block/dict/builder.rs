@@ -1,7 +1,7 @@
 //! [`RowsBuilder`]: collects entries in order and encodes a body of rows. It compresses each value at once, so it knows how long
 //! the body is.
 
-use super::rows::{FLAG_CODED, FLAG_COMPRESSING, FLAG_ROWS, GROUP, HEADER, MOST};
+use super::rows::{FLAG_CODED, FLAG_COMPRESSING, FLAG_ROWS, GROUP, HEADER, MAX_ROWS};
 use super::values::{Encoder, LONGEST};
 use crate::block_builder::trailer_layout;
 use esker_table::codec::{Compression, varint};
@@ -9,7 +9,7 @@ use esker_table::key::common_len;
 use esker_table::{Trailer, WriteOptions};
 
 /// A block is closed when its keys, each counted whole, have this many bytes. So the offsets of groups fit into 16 bits.
-const MOST_KEY_BYTES: usize = 32 << 10;
+const MAX_KEY_BYTES: usize = 32 << 10;
 
 /// The dictionary takes the first values of a block until it has `.0` bytes, and has at most `.1`.
 const DICTIONARY: (usize, usize) = (192, 1024);
@@ -105,8 +105,8 @@ impl RowsBuilder {
 
     /// Whether the block must be closed before the next entry.
     pub(crate) fn is_full(&self) -> bool {
-        self.trailers.len() == MOST
-            || self.key_bytes >= MOST_KEY_BYTES
+        self.trailers.len() == MAX_ROWS
+            || self.key_bytes >= MAX_KEY_BYTES
             || self.estimate() >= self.block_size.max(STRETCH * self.dictionary().len())
     }
 

@@ -15,7 +15,7 @@ use std::ops::Range;
 /// The length of the header.
 pub(super) const HEADER: usize = 20;
 /// The largest number of entries in a block.
-pub(super) const MOST: usize = 64;
+pub(super) const MAX_ROWS: usize = 64;
 /// The number of entries in a group. The first, its *leader*, shares bytes with the first key of the block.
 pub(super) const GROUP: usize = 8;
 /// The offset of the flags, which is the same in a body of columns.
@@ -108,7 +108,7 @@ impl<'a> Rows<'a> {
         let keys_at = trailers_at + count * width;
         let dictionary_at = keys_at.checked_add(keys)?;
         let dictionary = dictionary_at..dictionary_at.checked_add(dictionary)?;
-        let valid = (1..=MOST).contains(&count)
+        let valid = (1..=MAX_ROWS).contains(&count)
             && width <= 8
             && (shift == 0 || shift == 8)
             && flags & !(FLAG_CODED | FLAG_COMPRESSING) == FLAG_ROWS
@@ -329,7 +329,7 @@ impl<'a> Rows<'a> {
         for i in 0..run.len() {
             total += Coded::parse(self.body, run.value_range(i))?.len;
         }
-        let mut ends = [0; MOST];
+        let mut ends = [0; MAX_ROWS];
         let decoded = Slice::filled(total + SLACK, |out| {
             let mut at = 0;
             for (i, end) in ends.iter_mut().enumerate().take(run.len()) {

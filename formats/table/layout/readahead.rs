@@ -113,11 +113,11 @@ const STREAK: u32 = 3;
 /// A scan counts as long after this many consecutive blocks. A long scan no longer fills the block cache.
 const FAR: u32 = 32;
 
-/// The length of a scan's first prefetch hint, in bytes. Each later hint doubles in length, up to [`MOST`].
+/// The length of a scan's first prefetch hint, in bytes. Each later hint doubles in length, up to [`MAX_HINT`].
 const FIRST: u64 = 16 << 10;
 
 /// The length of the longest prefetch hint, in bytes. It keeps the device busy while the scan decodes earlier blocks.
-const MOST: u64 = 1 << 20;
+const MAX_HINT: u64 = 1 << 20;
 
 /// The number of bytes that a long scan reads at once by position. A value shares the buffer that it was read into,
 /// so holding one value can keep this much memory alive.
@@ -233,7 +233,7 @@ impl Foresight {
             source.advise(Advice::WillNeed, to - len, len);
             self.asked = to - len;
         }
-        self.step = (self.step * 2).min(MOST);
+        self.step = (self.step * 2).min(MAX_HINT);
     }
 }
 

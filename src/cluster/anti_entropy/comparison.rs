@@ -24,7 +24,7 @@ use std::time::Duration;
 /// The largest number of ranges in one request for digests. The answer then has 64 KiB.
 const RANGES: usize = 512;
 /// The least number of leaves (small ranges of keys) whose keys are listed together.
-const LEAST_LEAVES: usize = 16;
+const MIN_LEAVES: usize = 16;
 /// A thorough comparison asks for this many keys although the other side has not listed them. Such a side has no write to give, but
 /// in rare cases a clock that covers the key. If more keys are missing, it has simply been away.
 const UNLISTED_KEYS: usize = 256;
@@ -315,7 +315,7 @@ impl Comparison {
             return Progress::Waiting;
         };
         // Each leaf has at least one key that differs.
-        let count = wanted.clamp(LEAST_LEAVES, RANGES_MAX).min(self.leaves.len());
+        let count = wanted.clamp(MIN_LEAVES, RANGES_MAX).min(self.leaves.len());
         let leaves = self.leaves[..count].to_vec();
         let operation =
             StoreOperation::ListKeys { keyspace, leaves: leaves.clone(), from, limit: LISTED_KEYS };

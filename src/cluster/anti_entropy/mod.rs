@@ -12,7 +12,7 @@
 //! gets. A node examines a leaf in three cases:
 //!
 //! - The leaf differs by the same amount in two consecutive rounds, and the other node did not examine it in between.
-//! - The leaf differs in `MOST_ROUNDS` consecutive rounds.
+//! - The leaf differs in `MAX_ROUNDS` consecutive rounds.
 //! - The leaf differs during a repair that an operator requested.
 //!
 //! If the lists are equal, one of the digests may be wrong, for example after damage. This node then computes its digest
@@ -57,7 +57,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(5);
 const REQUESTED_PAUSE: Duration = Duration::from_secs(1);
 /// A leaf that differed in this many rounds in a row is examined, even if the difference changed each time or the other node
 /// examined it.
-const MOST_ROUNDS: u8 = 5;
+const MAX_ROUNDS: u8 = 5;
 /// The pause between two [`StoreOperation::RemoveEnded`] operations, so that other work continues.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(10);
 /// Recomputing digests takes at most 1/`RECOUNT_SHARE` of the node's time, so that other work continues.
@@ -539,7 +539,7 @@ fn judge(suspects: &mut BTreeMap<u16, Suspect>, found: BTreeMap<u16, u64>) -> Ve
         let rounds = earlier.map_or(1, |earlier| earlier.rounds.saturating_add(1));
         let stays = earlier.is_some_and(|earlier| earlier.difference == difference);
         let is_postponed = earlier.is_some_and(|earlier| earlier.postponed);
-        if (stays && !is_postponed) || rounds >= MOST_ROUNDS {
+        if (stays && !is_postponed) || rounds >= MAX_ROUNDS {
             examined.push(leaf);
         } else {
             suspects.insert(leaf, Suspect { difference, rounds, postponed: false });
@@ -578,7 +578,7 @@ mod tests {
         assert!(judge(&mut suspects, [(1, 10), (2, 20), (3, 30)].into()).is_empty());
         assert_eq!(judge(&mut suspects, [(1, 10), (2, 21)].into()), [1]);
         assert_eq!(suspects.keys().collect::<Vec<_>>(), [&2], "leaf 3 is equal again");
-        for difference in 22..MOST_ROUNDS as u64 + 19 {
+        for difference in 22..MAX_ROUNDS as u64 + 19 {
             assert!(judge(&mut suspects, [(2, difference)].into()).is_empty(), "{difference}");
         }
         assert_eq!(judge(&mut suspects, [(2, 99)].into()), [2]);
@@ -597,7 +597,7 @@ mod tests {
         assert_eq!(judged(&mut anti_entropy), [8]);
         assert_eq!(judged(&mut anti_entropy), [7]);
         // If the other node keeps examining a leaf without fixing it, this node eventually examines the leaf itself.
-        let found: Vec<usize> = (0..2 * MOST_ROUNDS)
+        let found: Vec<usize> = (0..2 * MAX_ROUNDS)
             .map(|_| {
                 anti_entropy.examined_by(peer, keyspace, &[7, 8]);
                 judged(&mut anti_entropy).len()

@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The bounds on the number of keys that are exchanged at the same time.
-const LEAST_EXCHANGED: usize = 32;
-const MOST_EXCHANGED: usize = 1024;
+const MIN_EXCHANGED: usize = 32;
+const MAX_EXCHANGED: usize = 1024;
 
 /// A transfer of the keys that have one token, to or from the other replica. A token nearly always has just one key.
 ///
@@ -75,7 +75,7 @@ pub(super) struct Transfers {
     fetching: BTreeMap<QuestionId, (Transfer, Duration)>,
     /// Keys that this store sends, and also reads from the other replica, which may have deleted them.
     checking: BTreeMap<QuestionId, Slice>,
-    window: Window<LEAST_EXCHANGED, MOST_EXCHANGED>,
+    window: Window<MIN_EXCHANGED, MAX_EXCHANGED>,
     /// The highest counter of writes that are settled.
     watermark: u64,
     pub(super) unreadable: Vec<DamagedRecord>,

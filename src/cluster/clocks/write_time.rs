@@ -16,11 +16,11 @@ const HOP_MILLIS: u64 = 20;
 const SLOWNESS: u64 = 1000;
 
 /// A counter that leads by more, about 1,100 years, is not followed. So room is left for later ones.
-const MOST_LEAD_MILLIS: u64 = 1 << 45;
+const MAX_LEAD_MILLIS: u64 = 1 << 45;
 
 /// A longer step of the time of day shortens the shift, and does not move the time of writes. Otherwise clocks
 /// that show 1970 after each start would add decades each time.
-const MOST_STEP_MILLIS: u64 = 30 * 24 * 3_600_000;
+const MAX_STEP_MILLIS: u64 = 30 * 24 * 3_600_000;
 
 /// The time of writes. All times are in milliseconds since 1970.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl WriteTime {
     /// The time of writes at the time of day `now`. It is never less than that.
     pub(crate) fn at(&self, now: Moment) -> u64 {
         let (floor, shifted) = (self.floor(now.monotonic), now.wall_millis.saturating_add(self.shift_millis));
-        if shifted.saturating_sub(floor) <= MOST_STEP_MILLIS {
+        if shifted.saturating_sub(floor) <= MAX_STEP_MILLIS {
             shifted.max(floor)
         } else {
             now.wall_millis.max(floor)
@@ -58,7 +58,7 @@ impl WriteTime {
     }
 
     fn raise(&mut self, floor: u64, now: Moment) {
-        if floor > self.floor(now.monotonic) && floor.saturating_sub(now.wall_millis) <= MOST_LEAD_MILLIS {
+        if floor > self.floor(now.monotonic) && floor.saturating_sub(now.wall_millis) <= MAX_LEAD_MILLIS {
             self.raised = Some(Moment { wall_millis: floor, ..now });
         }
     }

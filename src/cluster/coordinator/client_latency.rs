@@ -5,13 +5,13 @@ use std::time::Duration;
 /// The usual latency is the 99th percentile in the last period without a copy. A period is at least this long, and has at least so
 /// many requests.
 const PERIOD: Duration = Duration::from_secs(10);
-const LEAST_REQUESTS: u64 = 200;
+const MIN_REQUESTS: u64 = 200;
 /// A request is late after this many times the usual latency.
 const TOLERANCE: f64 = 1.75;
 /// No request is late before this time. Waiting once for a processor takes as long.
 const NEVER_LATE: Duration = Duration::from_millis(1);
 /// Clients count as delayed if more than one in a hundred requests was late in the last interval. Within these bounds, it
-/// lasts until it has [`LEAST_REQUESTS`], so that a single late one does not count.
+/// lasts until it has [`MIN_REQUESTS`], so that a single late one does not count.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(500);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(3);
 /// A bucket of the histogram has latencies with the same highest bits, so many.
@@ -40,7 +40,7 @@ impl ClientLatency {
 
     /// `is_copying` says whether any member copies data.
     pub(crate) fn tick(&mut self, is_copying: bool, now: Duration) {
-        let has_enough_after = |least| now >= self.since + least && self.requests() >= LEAST_REQUESTS;
+        let has_enough_after = |least| now >= self.since + least && self.requests() >= MIN_REQUESTS;
         if is_copying != self.is_copying {
             (self.is_copying, self.is_raised) = (is_copying, false);
         } else if is_copying && (has_enough_after(SHORTEST_INTERVAL) || now >= self.since + LONGEST_INTERVAL)

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A single node with data takes no other node until it has run this long. It may be a member of another cluster that has lost
 /// its directory, and that cluster needs a moment to say so.
-pub(crate) const LEAST_AGE: Duration = Duration::from_secs(3);
+pub(crate) const MIN_AGE: Duration = Duration::from_secs(3);
 
 /// How long a node that may have missed a change waits before it gives a member's identity back. That member may have left, and then
 /// the others take the sender for a new one. The others may be gone, so the wait ends unless a living one has a later state.

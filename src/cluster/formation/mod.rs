@@ -34,7 +34,7 @@ mod resizing;
 mod shrinking;
 mod state_change;
 
-pub(crate) use join::{Heard, LEAST_AGE};
+pub(crate) use join::{Heard, MIN_AGE};
 pub(crate) use kept::StoredState;
 pub use kept::{Decisions, Promise, keep, kept, kept_decisions};
 pub(crate) use leadership::is_successor;
@@ -508,7 +508,7 @@ impl Formation {
         }
         if matches!(change, StateChange::Found) {
             self.founded_at = Some(out.now.monotonic);
-            self.hold_joins(out.now.monotonic + LEAST_AGE);
+            self.hold_joins(out.now.monotonic + MIN_AGE);
         }
         self.on_promise_stored(promise, losses);
         self.digest = digest_of(&state);

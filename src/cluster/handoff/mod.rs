@@ -27,8 +27,8 @@ use std::time::Duration;
 /// The most hints in a batch.
 const BATCH: usize = 512;
 /// The bounds on the number of hints that are on their way to one target.
-const LEAST_SENT: usize = 32;
-const MOST_SENT: usize = 4096;
+const MIN_SENT: usize = 32;
+const MAX_SENT: usize = 4096;
 /// The pause before hints are listed again, after the list has ended or something has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long to wait for an acknowledgement.
@@ -46,7 +46,7 @@ struct Delivery {
     listing: Option<Ticket>,
     /// The hints that were sent and not acknowledged, oldest first.
     sent: BTreeMap<QuestionId, SentHint>,
-    window: Window<LEAST_SENT, MOST_SENT>,
+    window: Window<MIN_SENT, MAX_SENT>,
     next_try: Duration,
 }
 
@@ -61,7 +61,7 @@ impl Delivery {
     /// The number of hints to list next, if it is worth a batch. A new pass waits for all answers, so that no hint is sent twice.
     fn next_batch(&self) -> Option<usize> {
         let room = self.window.records().saturating_sub(self.sent.len()).min(BATCH);
-        let is_due = self.sent.is_empty() || (self.after.is_some() && room >= LEAST_SENT);
+        let is_due = self.sent.is_empty() || (self.after.is_some() && room >= MIN_SENT);
         (is_due && self.listing.is_none()).then_some(room)
     }
 

@@ -38,7 +38,7 @@ use crate::component::{Component, component_of};
 use crate::config::{NodeConfig, protected};
 use crate::coordinator::{Coordinator, Requester};
 use crate::event::{Effect, Event, Moment, Notice};
-use crate::formation::{Decisions, Formation, LEAST_AGE, OtherStates, StoredState};
+use crate::formation::{Decisions, Formation, MIN_AGE, OtherStates, StoredState};
 use crate::handoff::Handoff;
 use crate::id::NodeId;
 use crate::message::{Envelope, Message, WantedChange};
@@ -139,7 +139,7 @@ impl Node {
         }
         node.apply_state(now, &mut initial);
         if node.cluster.view.members.len() == 1 {
-            node.cluster.formation.hold_joins(now.monotonic + LEAST_AGE);
+            node.cluster.formation.hold_joins(now.monotonic + MIN_AGE);
         }
         let ignored =
             node.cluster.state().into_iter().flat_map(|state| report::ignored_options(&node.seen(), state));

@@ -49,7 +49,7 @@ use crate::id::{Address, NodeId};
 use crate::message::QuestionId;
 use crate::outbox::Outbox;
 use crate::state::ClusterState;
-use crate::store::{COPIED_RECORDS, KeyspaceId, KeyspaceLeaves, LEAVES, MOST_COPIED_RECORDS};
+use crate::store::{COPIED_RECORDS, KeyspaceId, KeyspaceLeaves, LEAVES, MAX_COPIED_RECORDS};
 use crate::tree::CollectTree;
 use crate::window::Window;
 use damage::Damage;
@@ -79,7 +79,7 @@ struct SourceProgress {
     /// The bytes of the keys and values in a page of [`COPIED_RECORDS`].
     usual_page_bytes: usize,
     /// The number of records in a page.
-    window: Window<COPIED_RECORDS, MOST_COPIED_RECORDS>,
+    window: Window<COPIED_RECORDS, MAX_COPIED_RECORDS>,
     /// Whether it waits for the store, for a nearer source to deliver the next leaves, or for its first gossip.
     is_held_back: bool,
     next_try: Duration,

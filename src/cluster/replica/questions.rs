@@ -10,7 +10,7 @@ use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
 use crate::store::{
-    COPIED_RECORDS, Copy, KeyspaceId, LISTED_KEYS, MOST_COPIED_RECORDS, PAGE_BYTES, StoreOperation, Vote,
+    COPIED_RECORDS, Copy, KeyspaceId, LISTED_KEYS, MAX_COPIED_RECORDS, PAGE_BYTES, StoreOperation, Vote,
 };
 
 /// The largest number of records in a page. A page of this size does not delay other messages for long.
@@ -148,7 +148,7 @@ fn work_for(message: Message, wall_millis: u64) -> Option<(QuestionId, (Operatio
         }
         Message::CopyLeaves { question, keyspace, leaves, from, records } => {
             let kind = OperationKind::Page(keyspace, PageReader::Copier);
-            let records = (records as usize).clamp(1, MOST_COPIED_RECORDS);
+            let records = (records as usize).clamp(1, MAX_COPIED_RECORDS);
             let bytes = PAGE_BYTES * records.div_ceil(COPIED_RECORDS);
             (question, (kind, StoreOperation::PageOf { keyspace, leaves, from, records, bytes }))
         }

@@ -89,7 +89,7 @@ pub use operation::{
 pub use replicated::Value;
 pub use replicated::options::options_for;
 pub use replicated::pages::Keys;
-pub(crate) use replicated::pages::{COPIED_RECORDS, MOST_COPIED_RECORDS, PAGE_BYTES};
+pub(crate) use replicated::pages::{COPIED_RECORDS, MAX_COPIED_RECORDS, PAGE_BYTES};
 pub use replicated::size::DataSize;
 pub use single_copy::{KeyVersion, Pair, Seen, Swept, Update};
 pub use store::Store;

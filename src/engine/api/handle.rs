@@ -4,7 +4,7 @@ use crate::background::{self, Pool, Threads};
 use crate::batch::Ops;
 use crate::conflicts::{OutsideWrites, ReadSet};
 use crate::error::{Error, Result};
-use crate::fs::LEAST_FLOOR;
+use crate::fs::MIN_FLOOR;
 use crate::in_memory::Limit;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::VersionEdit;
@@ -267,7 +267,7 @@ fn shorten_log(core: &Core, replayed: usize) {
         // The store opens even if this fails. It can be read, and reports why it cannot be written.
         let _ = core.all_keyspaces().iter().try_for_each(|keyspace| {
             // The segments of earlier openings may have taken the room for this flush, and only it frees them.
-            core.reserve.file.set_floor(LEAST_FLOOR / 2);
+            core.reserve.file.set_floor(MIN_FLOOR / 2);
             background::flush_keyspace(core, keyspace)
         });
         core.note_tables();

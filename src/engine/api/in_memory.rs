@@ -8,7 +8,7 @@ use crate::sync::std_lock;
 use std::sync::Arc;
 
 /// The memory budget of a store with a limit is an eighth of the limit, but at least this.
-const LEAST_BUDGET: u64 = 4 << 20;
+const MIN_BUDGET: u64 = 4 << 20;
 
 /// # Keep a store in memory
 impl Db {
@@ -113,7 +113,7 @@ impl Builder {
             return Err(Error::invalid("max_bytes", "give more than 0, or use `in_memory` for no limit"));
         }
         let limit = Limit::new(max_bytes, eviction, self.settings.key_owner);
-        let budget = usize::try_from((max_bytes / 8).max(LEAST_BUDGET)).unwrap_or(usize::MAX);
+        let budget = usize::try_from((max_bytes / 8).max(MIN_BUDGET)).unwrap_or(usize::MAX);
         self.settings.memory_budget = self.settings.memory_budget.min(budget);
         self.settings.keyspace_defaults = limit.fit(self.settings.keyspace_defaults);
         for options in self.settings.keyspace_options.values_mut() {
@@ -121,7 +121,7 @@ impl Builder {
         }
         let db = self.in_memory_with(Some(Box::new(limit)))?;
         Limit::check(db.options())?;
-        std_lock(&db.core().retention).feed_bytes = Some((max_bytes / 2).max(LEAST_BUDGET));
+        std_lock(&db.core().retention).feed_bytes = Some((max_bytes / 2).max(MIN_BUDGET));
         Ok(db)
     }
 }

@@ -16,7 +16,7 @@ use super::reclaim::{Need, ask_for_space, has_seen_all_writes, reclaim};
 use crate::batch::{Op, Ops};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
-use crate::fs::LEAST_FLOOR;
+use crate::fs::MIN_FLOOR;
 use crate::read::{Bounds, Cursor, ReadOptions};
 use crate::store::{Core, Promise, Space};
 use crate::write::WriteOptions;
@@ -106,7 +106,7 @@ fn removes_much(core: &Core, op: Op<'_>, much: u64) -> Result<bool> {
     let mut cursor = Cursor::at(state, point, Bounds::all(), &ReadOptions::new().fill_cache(false));
     if !cursor.seek_first()? {
         // FIFO frees deleted pairs only this way. A repetition must not take all of the floor.
-        let has_room = core.space().is_some_and(|space| space.free + space.held > LEAST_FLOOR / 2);
+        let has_room = core.space().is_some_and(|space| space.free + space.held > MIN_FLOOR / 2);
         return Ok(op.key.is_empty() && end.is_empty() && has_room);
     }
     let has_first = range.contains(cursor.key());

@@ -18,7 +18,7 @@ use std::time::Duration;
 const BRIEF: Duration = Duration::from_secs(30);
 
 /// A close begins no further compaction after those of this many bytes. One may be larger.
-const MOST_BYTES: u64 = 64 << 20;
+const MAX_BYTES: u64 = 64 << 20;
 
 /// But it begins none that is larger than this.
 const LARGEST: u64 = 2 << 30;
@@ -38,7 +38,7 @@ pub(crate) fn catch_up_before_close(core: &Core) {
     keyspaces.sort_by(|a, b| b.0.total_cmp(&a.0));
     let mut bytes = 0;
     for (_, keyspace) in &keyspaces {
-        if bytes >= MOST_BYTES {
+        if bytes >= MAX_BYTES {
             return;
         }
         // The running ones may be of any size.
@@ -46,7 +46,7 @@ pub(crate) fn catch_up_before_close(core: &Core) {
         let _all = keyspace.claims.claim_all();
         keyspace.stop.store(keyspace.is_dropped(), Ordering::Release);
         while let Some(pick) = due(core, keyspace)
-            && bytes < MOST_BYTES
+            && bytes < MAX_BYTES
         {
             bytes += pick.choice.tables().map(|table| table.size_with_values()).sum::<u64>();
             let threads = pick.choice.most_threads().min(core.committer.workers.load().compaction_threads());

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 /// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and writers may be waiting
 /// for it.
-const MOST_TOGETHER: usize = 256;
+const MAX_TOGETHER: usize = 256;
 
 /// The maximum number of keyspaces whose tables are synced at the same time. Their files stay open until they are synced.
 const SYNCS_AT_ONCE: usize = 16;
@@ -77,7 +77,7 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     }
     let enough = core.committer.limits.memtable_bytes / 2;
     let mut bytes = 0;
-    let together = waiting.iter().take(MOST_TOGETHER).take_while(|keyspace| {
+    let together = waiting.iter().take(MAX_TOGETHER).take_while(|keyspace| {
         let before = bytes;
         bytes += keyspace.sealed().iter().map(|s| s.bytes).sum::<usize>();
         before == 0 || bytes <= enough
@@ -129,7 +129,7 @@ pub(super) fn flush_in_passing(core: &Core, keyspaces: &[Arc<KeyspaceState>]) ->
     for keyspace in keyspaces {
         core.committer.seal(keyspace.id);
     }
-    for some in keyspaces.chunks(MOST_TOGETHER) {
+    for some in keyspaces.chunks(MAX_TOGETHER) {
         // Writers may seal memtables as fast as they are flushed. So the loop must not wait for those.
         let due: Vec<_> = some.iter().map(|one| one.sealed().last().map(|last| last.seqno)).collect();
         while flush_together(core, some)? && some.iter().zip(&due).any(|(one, &due)| has_due(one, due)) {}

@@ -21,7 +21,7 @@ use std::time::Duration;
 const SMALL_BYTES: u64 = 16 << 20;
 
 /// The shortest pause between two purges of a keyspace.
-const LEAST_PAUSE: Duration = Duration::from_millis(500);
+const MIN_PAUSE: Duration = Duration::from_millis(500);
 
 /// A purge adds the keyspace's size divided by this rate to the pause. That limits write amplification: even a small flush may lead
 /// to a compaction with most of the keyspace.
@@ -50,7 +50,7 @@ pub(super) fn purge_due(core: &Core) -> bool {
         } else {
             continue;
         };
-        *purge_at = Some(env.monotonic() + LEAST_PAUSE + Duration::from_secs(bytes / BYTES_PER_SECOND));
+        *purge_at = Some(env.monotonic() + MIN_PAUSE + Duration::from_secs(bytes / BYTES_PER_SECOND));
         has_worked = true;
     }
     has_worked

@@ -29,11 +29,11 @@ use std::time::Duration;
 /// All compactions together may take 1/`SHARE` of the free space. Writers go on with the rest.
 const SHARE: u64 = 3;
 /// Smaller slices would save less than the overhead of their tables takes.
-const LEAST_SLICE: u64 = 128 << 10;
+const MIN_SLICE: u64 = 128 << 10;
 /// What the pieces of one run may waste until the last of them is compacted.
 const WASTE_A_RUN: u64 = 64 << 10;
 /// Beside larger runs than this, that waste does not matter.
-const MOST_JOINED: u64 = 1 << 20;
+const MAX_JOINED: u64 = 1 << 20;
 /// How often a compaction that waits for the reserve looks whether it must give up.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
@@ -87,7 +87,7 @@ fn run_compaction(
     let most = with_pick_context(core, keyspace, largest_compaction);
     let room =
         Room::take(core, keyspace, compaction.bytes().min(most.max(largest)) + compaction.moved_bytes())?;
-    let slice = room.bytes.min(most).max(largest).max(LEAST_SLICE);
+    let slice = room.bytes.min(most).max(largest).max(MIN_SLICE);
     // Without room to split a table, the only hope is that the compaction drops most of its input.
     if compaction.bytes() <= slice || core.space().is_some_and(|space| space.usable < largest) {
         return room.spend(compaction.bytes().min(slice) + compaction.moved_bytes(), || {
@@ -206,7 +206,7 @@ fn join_small_runs(
             Compaction::new(inputs[first..=last].to_vec(), (inputs[last].level, inputs[last].run), u64::MAX)
         };
         let fitting =
-            (first + 1..inputs.len()).map(join).take_while(|join| join.bytes() <= slice.min(MOST_JOINED));
+            (first + 1..inputs.len()).map(join).take_while(|join| join.bytes() <= slice.min(MAX_JOINED));
         if let Some(join) =
             fitting.filter(|join| check(&keyspace.version(), &Choice::Compact(join.clone())).is_ok()).last()
         {

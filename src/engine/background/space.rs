@@ -24,10 +24,10 @@ use std::time::Duration;
 const LOG_IDLE: Duration = Duration::from_secs(30);
 
 /// Deletes that free fewer bytes than this are not worth a flush.
-const LEAST: u64 = 64 << 10;
+const MIN_FREED: u64 = 64 << 10;
 
 /// Memtables are not flushed to remove a log that is shorter than this.
-const LEAST_LOG: u64 = 1 << 20;
+const MIN_LOG: u64 = 1 << 20;
 
 /// Deletes are worth a flush if they delete at least 1/`WORTH` of the tables' bytes. The compactions that follow are then worth it
 /// too.
@@ -42,7 +42,7 @@ const WORTH_LOG: u64 = 8;
 const CHEAPER: u64 = 4;
 
 /// In a keyspace that is not idle, range deletes trigger an early flush only if the tables that they fully cover total at
-/// least `HURRY` times the memtable's size. That size counts as at least [`LEAST_LOG`]. FIFO keyspaces follow this rule even
+/// least `HURRY` times the memtable's size. That size counts as at least [`MIN_LOG`]. FIFO keyspaces follow this rule even
 /// when they are idle.
 const HURRY: u64 = 16;
 
@@ -65,7 +65,7 @@ pub(super) fn seal_for_space(core: &Core) {
     };
     let tables: u64 = keyspaces.iter().map(weight).sum();
     if keyspaces.iter().all(|keyspace| keyspace.activity.idle_for(now) >= LOG_IDLE)
-        && core.committer.log_bytes() >= LEAST_LOG.max(tables / WORTH_LOG)
+        && core.committer.log_bytes() >= MIN_LOG.max(tables / WORTH_LOG)
     {
         let logged = keyspaces.iter().filter(|keyspace| keyspace.options.log);
         logged.for_each(|keyspace| core.committer.seal(keyspace.id));
@@ -110,10 +110,10 @@ pub(crate) fn deletes_much(core: &Core, keyspace: &KeyspaceState, is_idle: bool)
         let below = Below::memtable(&version, &core.caches.tables);
         let ranges = memtable.range_deletes().take(LOOKED_AT);
         let whole: u64 = ranges.map(|(start, end, _)| below.covered_whole(start, end)).sum();
-        return whole >= own.max(LEAST_LOG).saturating_mul(HURRY);
+        return whole >= own.max(MIN_LOG).saturating_mul(HURRY);
     }
     let dead = dead_by_memtable(core, keyspace);
     // Plain overwrites are left to the rule for the log.
     let hidden = if memtable.deletes() > 0 || dead.hidden > own { dead.hidden } else { 0 };
-    hidden + dead.hidden_values + dead.covered >= LEAST.max(version.bytes() / WORTH)
+    hidden + dead.hidden_values + dead.covered >= MIN_FREED.max(version.bytes() / WORTH)
 }

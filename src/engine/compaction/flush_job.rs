@@ -18,9 +18,9 @@ use crate::workers::side_by_side;
 use esker_table::{Fragments, Trailer};
 use std::sync::{Arc, Mutex};
 
-/// A flush looks for older versions of about so many keys, if it has at least `LEAST_SPACING` entries for each.
+/// A flush looks for older versions of about so many keys, if it has at least `MIN_SPACING` entries for each.
 const SAMPLES: u64 = 32;
-const LEAST_SPACING: u64 = 256;
+const MIN_SPACING: u64 = 256;
 
 /// In memory, a part of a flush has at least the size of a table divided by this. Small tables cost syncs, and must be joined later.
 const PARTS_A_TABLE: u64 = 4;
@@ -77,7 +77,7 @@ pub(crate) fn flush(
     if let Some(run) = tables.iter().map(|table| table.run).min() {
         tables.into_iter().for_each(|table| table.run = run);
     }
-    let overwrites = if flush.spacing >= LEAST_SPACING { overwrites(context, &samples) } else { None };
+    let overwrites = if flush.spacing >= MIN_SPACING { overwrites(context, &samples) } else { None };
     Ok(Flushed { added, unsynced, overwrites })
 }
 

@@ -30,13 +30,13 @@ pub(crate) struct OlderRun {
 }
 
 /// In a longer run, neighbouring tables share a range.
-const MOST_RANGES: usize = 1024;
+const MAX_RANGES: usize = 1024;
 
 impl OlderTables {
     /// Takes the tables of the older runs, one list for each run. An empty list means that no older data exists.
     pub(crate) fn tables<'a>(runs: impl Iterator<Item = &'a [Arc<FileMeta>]>) -> OlderTables {
         let run = |tables: &[Arc<FileMeta>]| {
-            let groups = tables.chunks(tables.len() / MOST_RANGES + 1);
+            let groups = tables.chunks(tables.len() / MAX_RANGES + 1);
             OlderRun {
                 ranges: groups.map(|group| group[0].smallest.clone()..group[group.len() - 1].end()).collect(),
                 at: 0,

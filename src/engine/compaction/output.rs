@@ -31,7 +31,7 @@ use std::sync::Arc;
 const ASK_SIZE_EVERY: usize = 16 << 10;
 
 /// A table ends when its range tombstones have more than this many bytes.
-const MOST_TOMBSTONE_BYTES: usize = 4 << 20;
+const MAX_TOMBSTONE_BYTES: usize = 4 << 20;
 
 /// The tables that a job writes. Each has a *share*, its part of the key space; see the head of this file.
 pub(crate) struct Outputs<'a> {
@@ -263,7 +263,7 @@ impl<'a> Outputs<'a> {
         if end.is_some() && self.current.is_some() {
             self.cut(end)?;
             self.tombstone_bytes = 0;
-        } else if self.tombstone_bytes > MOST_TOMBSTONE_BYTES {
+        } else if self.tombstone_bytes > MAX_TOMBSTONE_BYTES {
             self.cut(Some(user_key))?;
             self.tombstone_bytes = 0;
         }
@@ -292,7 +292,7 @@ impl<'a> Outputs<'a> {
         let from = from.map_or(0, |from| all.partition_point(|f| f.start <= *from));
         let to = end.map_or(all.len(), |end| all.partition_point(|f| f.start.as_slice() < end));
         for fragment in all.get(from..to).unwrap_or_default() {
-            if bytes > MOST_TOMBSTONE_BYTES {
+            if bytes > MAX_TOMBSTONE_BYTES {
                 borders.push(fragment.start.clone());
                 bytes = 0;
             }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const BURST: Duration = Duration::from_millis(20);
 
 /// The lowest rate in bytes a second. A lower one is probably in the wrong unit.
-const LEAST_RATE: u64 = 64 << 10;
+const MIN_RATE: u64 = 64 << 10;
 
 /// One limit for the bytes a second that the compactions of several stores write together. Clones are the same limit. The
 /// default is no limit. [`Db::set_compaction_rate`](crate::Db::set_compaction_rate) says what counts.
@@ -65,8 +65,8 @@ impl RateLimit {
     /// `Invalid` below 64 KiB.
     pub fn set(&self, bytes_per_second: Option<u64>) -> Result<()> {
         self.check_origin()?;
-        if bytes_per_second.is_some_and(|rate| rate < LEAST_RATE) {
-            let what = format!("give at least {LEAST_RATE} bytes a second, or no limit");
+        if bytes_per_second.is_some_and(|rate| rate < MIN_RATE) {
+            let what = format!("give at least {MIN_RATE} bytes a second, or no limit");
             return Err(Error::invalid("set_compaction_rate", what));
         }
         let rate = bytes_per_second.unwrap_or(0);

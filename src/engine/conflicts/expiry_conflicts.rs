@@ -29,7 +29,7 @@ use std::ops::Bound::Included;
 const EXACT: usize = 16;
 
 /// When a keyspace has this many notes, neighbours are joined.
-const MOST: usize = 256;
+const MAX_NOTES: usize = 256;
 
 /// Where committed transactions may have found values expired, and their instants.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl ExpiryConflicts {
             let keys = missing.iter().map(|key| Bounds::new(Included(key), Included(key)));
             let spans = summary(keys, missing.len()).chain(summary(ranges.ranges().cloned(), ranges.len()));
             notes.extend(spans.map(|bounds| (bounds, reads.instant)));
-            if notes.len() >= MOST {
+            if notes.len() >= MAX_NOTES {
                 notes.retain(|(_, instant)| *instant > reads.earliest_instant);
                 join_neighbours(notes);
             }
@@ -95,7 +95,7 @@ fn summary(mut ranges: impl DoubleEndedIterator<Item = Bounds>, len: usize) -> i
 /// Halves the number of notes, unless they are few. Joins those whose keys share the longest prefixes, so that notes about one
 /// kind of key do not grow over another kind.
 fn join_neighbours(notes: &mut Vec<(Bounds, u64)>) {
-    if notes.len() < MOST / 2 {
+    if notes.len() < MAX_NOTES / 2 {
         return;
     }
     let shared = |a: &Bounds, b: &Bounds| {

@@ -18,7 +18,7 @@ use std::{fmt, io};
 pub(crate) const DIRECTORY: &str = ":memory:";
 
 /// The minimum size of a file's memory map. Only the pages that are written take memory.
-const LEAST_MAP: usize = 1 << 20;
+const MIN_MAP: usize = 1 << 20;
 
 /// See the head of this file.
 pub(crate) struct MemoryEnv {
@@ -47,7 +47,7 @@ impl Content {
     fn append(&mut self, more: &[u8]) -> io::Result<()> {
         let (start, end) = (self.bytes().len(), self.bytes().len() + more.len());
         if !matches!(self, Content::Growing(map, _) if end <= map.len()) {
-            let mut map = MmapMut::map_anon(end.saturating_mul(4).max(LEAST_MAP))?;
+            let mut map = MmapMut::map_anon(end.saturating_mul(4).max(MIN_MAP))?;
             // With huge pages, the unused end of the map would take memory too.
             #[cfg(all(target_os = "linux", not(miri)))]
             let _ = map.advise(memmap2::Advice::NoHugePage);

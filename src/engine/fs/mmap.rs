@@ -139,11 +139,11 @@ impl MappedFile {
     /// 128 pages.
     #[cfg(target_os = "linux")]
     fn lies_in_memory(&self, start: usize, len: usize) -> bool {
-        const MOST: usize = 128;
+        const MAX_PAGES: usize = 128;
         let first = start / self.pages.size * self.pages.size;
         let pages = (start + len - first).div_ceil(self.pages.size);
-        let mut states = [0; MOST];
-        if pages > MOST {
+        let mut states = [0; MAX_PAGES];
+        if pages > MAX_PAGES {
             return false;
         }
         // SAFETY: the map begins on a page boundary, the range lies within it, and `states` has a byte for each

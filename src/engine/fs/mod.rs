@@ -48,7 +48,7 @@ pub(crate) use lending::LendingEnv;
 pub use local::LocalEnv;
 pub use quota::TableQuota;
 pub(crate) use ready_pages::{LONG_RECORD, ReadyPages, STRETCH};
-pub(crate) use reserve_file::{LEAST_FLOOR, LEAST_PIECE, ReserveFile};
+pub(crate) use reserve_file::{MIN_FLOOR, MIN_PIECE, ReserveFile};
 pub(crate) use system::is_of_damage;
 
 use crate::error::{Error, Result};

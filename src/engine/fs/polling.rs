@@ -17,7 +17,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Reads longer than this never poll. They are not single blocks, and most of them are read-ahead.
-const MOST_BYTES: usize = 16 << 10;
+const MAX_BYTES: usize = 16 << 10;
 /// A read stops polling after this time, because the device is slow.
 const QUICK: Duration = Duration::from_micros(200);
 /// If more time than this passes between two polls, another thread has used the processor, and the read stops polling.
@@ -52,7 +52,7 @@ impl Polling {
     /// Fills `out` from `offset` on. If it returns `false`, the caller must read in the ordinary way; the
     /// content of `out` is then undefined.
     pub(super) fn read(&self, file: &File, offset: u64, out: &mut [u8]) -> bool {
-        if out.len() > MOST_BYTES || !SEATS.is_any() || !self.is_its_turn() {
+        if out.len() > MAX_BYTES || !SEATS.is_any() || !self.is_its_turn() {
             return false;
         }
         match ask(file, offset, out) {
@@ -199,7 +199,7 @@ mod tests {
         assert!(!SEATS.is_any() || (0..1_000_000).any(is_served));
         // The ordinary read handles reads past the end of the file, and reads of more than a block.
         assert!(!polling.read(&file, content.len() as u64, &mut [0; 10]));
-        assert!(!polling.read(&file, 0, &mut vec![0; MOST_BYTES + 1]));
+        assert!(!polling.read(&file, 0, &mut vec![0; MAX_BYTES + 1]));
     }
 
     #[test]

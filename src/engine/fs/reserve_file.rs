@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 /// The floor of an empty store. It writes only a few blocks, but XFS creates no file with less than about 200 KiB free.
-pub(crate) const LEAST_FLOOR: u64 = 320 << 10;
+pub(crate) const MIN_FLOOR: u64 = 320 << 10;
 
-pub(crate) const LEAST_PIECE: u64 = 32 << 10;
+pub(crate) const MIN_PIECE: u64 = 32 << 10;
 const BLOCK: u64 = 4 << 10;
 
 /// A longer file takes this many pieces to double its length.
@@ -23,7 +23,7 @@ const PIECES_TO_DOUBLE: u64 = 64;
 
 /// The size of the piece that has the byte at `offset`. It begins at a multiple of that size.
 fn piece_at(offset: u64) -> u64 {
-    ((1 << offset.max(1).ilog2()) / PIECES_TO_DOUBLE).max(LEAST_PIECE)
+    ((1 << offset.max(1).ilog2()) / PIECES_TO_DOUBLE).max(MIN_PIECE)
 }
 
 fn round_down(len: u64) -> u64 {
@@ -60,7 +60,7 @@ impl ReserveFile {
             dir: dir.to_owned(),
             path: dir.join(RESERVE),
             len: Mutex::new(None),
-            floor: AtomicU64::new(LEAST_FLOOR),
+            floor: AtomicU64::new(MIN_FLOOR),
             allowed: AtomicU64::new(0),
             has_freed: AtomicBool::new(true),
             has_removed: AtomicBool::new(true),

@@ -27,7 +27,7 @@ struct Unreadable {
 
 /// The maximum number of attempts to copy the intact entries of a damaged table. If all fail, the table is removed with all
 /// its entries.
-const MOST_ATTEMPTS: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 
 /// The pause between two attempts. The cause of a failure may be temporary, such as too many open files.
 const PAUSE: Duration = Duration::from_secs(30);
@@ -85,7 +85,7 @@ impl UnreadableTables {
         std_lock(&self.by_number).get_mut(&number).is_some_and(|table| {
             table.attempts += 1;
             table.resume_at = now + PAUSE;
-            table.attempts < MOST_ATTEMPTS
+            table.attempts < MAX_ATTEMPTS
         })
     }
 }

@@ -6,7 +6,7 @@ use crate::scrub::ScrubStats;
 use std::time::Duration;
 
 /// At a shorter interval, the passes over an empty store would keep a core busy.
-const LEAST_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// # Find damage in the background
 impl Db {
@@ -30,7 +30,7 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn set_scrubbing(&self, bytes_per_second: Option<u64>, every: Duration) -> Result<()> {
-        if bytes_per_second.is_some_and(|rate| rate == 0 || every < LEAST_INTERVAL) {
+        if bytes_per_second.is_some_and(|rate| rate == 0 || every < MIN_INTERVAL) {
             let what = "give a rate above 0 and an interval of a second or more, or `None` to switch it off";
             return Err(Error::invalid("set_scrubbing", what));
         }

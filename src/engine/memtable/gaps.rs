@@ -47,7 +47,7 @@ use esker_table::{SeqNo, Trailer};
 use std::sync::Arc;
 
 /// The maximum number of gaps. It is enough for a few dozen queues in a keyspace.
-const MOST: usize = 256;
+const MAX_GAPS: usize = 256;
 
 /// So many of the newest gaps are joined with their neighbours only if [`Gap::joins`] agrees.
 const RECENT: usize = 4;
@@ -91,7 +91,7 @@ impl GapsWriter {
     /// The steps of a refused gap are credited to the next candidate. So gaps that readers need now eventually replace gaps
     /// that saved many steps long ago.
     fn has_room(&mut self, list: &GapList, gap: &mut Gap) -> bool {
-        if list.gaps.len() < MOST {
+        if list.gaps.len() < MAX_GAPS {
             return true;
         }
         gap.steps = gap.steps.saturating_add(self.refused);
@@ -448,7 +448,7 @@ impl GapList {
     }
 
     fn drop_least(&mut self) {
-        while self.gaps.len() > MOST {
+        while self.gaps.len() > MAX_GAPS {
             let least = (0..self.gaps.len()).min_by_key(|&i| (self.gaps[i].steps, self.gaps[i].cuts));
             self.gaps.remove(least.unwrap_or(0));
         }

@@ -66,11 +66,11 @@ fn a_put_cuts_the_gap_around_it_and_many_forget_it() {
 #[test]
 fn the_least_are_forgotten_when_there_are_many() {
     let gaps = Gaps::new();
-    for i in 0..2 * MOST as u64 {
+    for i in 0..2 * MAX_GAPS as u64 {
         keep(&gaps, found(&format!("{i:03}"), &format!("{i:03}x"), 1000 - i, 10));
     }
     let list = gaps.list().unwrap();
-    assert_eq!(list.gaps.len(), MOST);
+    assert_eq!(list.gaps.len(), MAX_GAPS);
     assert!(list.gaps.is_sorted_by_key(|gap| gap.start.clone()));
     assert!(around(&gaps, "000", 10).is_some() && around(&gaps, "300", 10).is_none());
     // A gap that readers find repeatedly is eventually accepted.
@@ -85,7 +85,7 @@ fn the_least_are_forgotten_when_there_are_many() {
 fn what_puts_left_of_a_gap_makes_room_for_others() {
     let gaps = Gaps::new();
     keep(&gaps, found("a", "b", 1_000_000, 10));
-    (0..2 * MOST).for_each(|i| note_put(&gaps, format!("a{i:03}").as_bytes()));
+    (0..2 * MAX_GAPS).for_each(|i| note_put(&gaps, format!("a{i:03}").as_bytes()));
     assert!(around(&gaps, "a999", 10).is_some());
     keep(&gaps, found("x", "y", 20, 10));
     assert!(around(&gaps, "x", 10).is_some());

@@ -58,10 +58,10 @@ use tree::{EntryTree, NewEntry, TreePosition};
 /// besides the entries.
 const MAX_CAPACITY: usize = if usize::BITS > 32 { 15 << 30 } else { 512 << 20 };
 
-/// A memtable gets huge pages once it has 1/`HUGE_SHARE` of its capacity, if that is at least `LEAST_HUGE` bytes. Each area of its arena
+/// A memtable gets huge pages once it has 1/`HUGE_SHARE` of its capacity, if that is at least `MIN_HUGE` bytes. Each area of its arena
 /// then has a page that is only partly used, so small memtables must not get any.
 const HUGE_SHARE: usize = 16;
-const LEAST_HUGE: usize = 4 << 20;
+const MIN_HUGE: usize = 4 << 20;
 
 /// Returns the memory to reserve for an entry: its own bytes, plus an allowance for the index.
 pub(crate) fn entry_bound(key_len: usize, value_len: usize) -> usize {
@@ -126,7 +126,7 @@ impl Memtable {
             written,
             empty,
             capacity,
-            huge_from: if capacity / HUGE_SHARE >= LEAST_HUGE { capacity / HUGE_SHARE } else { usize::MAX }
+            huge_from: if capacity / HUGE_SHARE >= MIN_HUGE { capacity / HUGE_SHARE } else { usize::MAX }
                 .into(),
             gaps_link: OnceLock::new(),
             has_expiring: AtomicBool::new(false),

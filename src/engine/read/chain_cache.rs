@@ -18,7 +18,7 @@ pub(super) const WORTH_KEEPING: usize = 512;
 const SAVING: usize = 2;
 
 /// The room for results of chains in tables, in bytes.
-const LEAST_ROOM: usize = 256 << 10;
+const MIN_ROOM: usize = 256 << 10;
 
 /// The estimated overhead of a result.
 const RESULT_BYTES: usize = 96;
@@ -63,7 +63,7 @@ impl MergedValues {
         value: &Slice,
         memtables: usize,
     ) {
-        let (result, room) = ([(operands.newest(), value.clone())], LEAST_ROOM + memtables / SAVING);
+        let (result, room) = ([(operands.newest(), value.clone())], MIN_ROOM + memtables / SAVING);
         let bytes = bytes_of(key, &result);
         if bytes * SAVING > operands.weight() || bytes > room {
             return;

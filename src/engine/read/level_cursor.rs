@@ -25,7 +25,7 @@ const WANT_FEW: usize = 2;
 const FEW: u64 = 8;
 
 /// How many entries a batch has in a long scan.
-const WANT_MOST: usize = 64;
+const MAX_WANTED: usize = 64;
 
 /// A cursor over tables that do not overlap.
 ///
@@ -61,7 +61,7 @@ impl LevelCursor {
         largest: u64,
     ) -> LevelCursor {
         let first = match (options.sequential, view.entries() < largest / FEW) {
-            (true, _) => WANT_MOST,
+            (true, _) => MAX_WANTED,
             (false, false) => WANT_FIRST,
             (false, true) => WANT_FEW,
         };
@@ -375,7 +375,7 @@ impl LevelCursor {
     }
 
     fn grow(&mut self) {
-        self.want = (self.want * 2).min(WANT_MOST);
+        self.want = (self.want * 2).min(MAX_WANTED);
     }
 
     /// Opens table `i` for a move forwards. Returns `false` if it is damaged and skipped.

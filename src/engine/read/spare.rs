@@ -5,7 +5,7 @@ use esker_table::Run;
 use std::cell::RefCell;
 
 /// The number of batches that a thread keeps, and the largest capacity of one in bytes.
-const MOST: usize = 16;
+const MAX_BATCHES: usize = 16;
 const LARGEST: usize = 16 << 10;
 
 thread_local! {
@@ -22,7 +22,7 @@ pub(super) fn give_back(mut run: Run) {
     // A thread that is ending keeps nothing.
     let _ = RUNS.try_with(|runs| {
         let runs = &mut runs.borrow_mut();
-        if runs.len() < MOST && run.capacity() <= LARGEST {
+        if runs.len() < MAX_BATCHES && run.capacity() <= LARGEST {
             runs.push(run);
         }
     });

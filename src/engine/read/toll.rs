@@ -22,10 +22,10 @@ const BYTES_ON_DEVICE: u64 = 8 << 10;
 /// Writes soon put new runs on top, and need the disk themselves. So each write for a seek adds
 /// `DISCOUNT_FOR_A_WRITE` to the divisor of the price. The limit protects ranges that lie apart from the writes.
 const DISCOUNT_FOR_A_WRITE: u64 = 16;
-const MOST_DISCOUNT: u64 = 8;
+const MAX_DISCOUNT: u64 = 8;
 
 /// A toll ends after so many entries. One long scan must not count as [`SAMPLED`] of them.
-const MOST_ENTRIES: u64 = 128;
+const MAX_ENTRIES: u64 = 128;
 
 /// One in so many gets pays for all, and what each pays to a table that lacks its key.
 pub(super) const SAMPLED_GETS: u64 = 1021;
@@ -35,7 +35,7 @@ const BYTES_FOR_A_PROBE: u64 = 8;
 const KEYS_FOR_A_SEEK: u64 = 64;
 
 /// So many samples choose the lengths of a prefix filter, at least.
-const LEAST_SAMPLES: u64 = 4;
+const MIN_SAMPLES: u64 = 4;
 
 /// Deleted keys pay in lots of so many.
 pub(super) const SAMPLED_DELETES: u64 = 4096;
@@ -48,13 +48,13 @@ const DELETES_FOR_A_FLUSH: u64 = 256 << 10;
 const DEAD_SHARE: u64 = 2;
 
 /// Fewer such entries cannot be what slows the scans.
-const LEAST_DEAD: u64 = 1024;
+const MIN_DEAD: u64 = 1024;
 
 /// Whether scans have paid for the early flush of a memtable, which drops the keys that have ended in it.
 pub(crate) fn is_flush_paid(memtable: &Memtable) -> bool {
     let (entries, dead) = (memtable.entries(), 2 * memtable.later_deletes().ending());
     let cost = DELETES_FOR_A_FLUSH.max(entries * DELETES_FOR_AN_ENTRY);
-    dead >= LEAST_DEAD.max(entries / DEAD_SHARE) && memtable.deletes_passed.load(Ordering::Relaxed) >= cost
+    dead >= MIN_DEAD.max(entries / DEAD_SHARE) && memtable.deletes_passed.load(Ordering::Relaxed) >= cost
 }
 
 /// Pays for a sampled get that has passed `table`.
@@ -65,7 +65,7 @@ pub(super) fn pay_for_probe(table: &TableSlot) {
 /// Pays for a sampled seek that has found no key with a prefix of `len` bytes.
 pub(super) fn pay_for_prefix_filter(table: &TableSlot, len: usize) {
     let samples = table.meta().entries / KEYS_FOR_A_SEEK / SAMPLED;
-    table.note_missed_prefix(len, samples.max(LEAST_SAMPLES));
+    table.note_missed_prefix(len, samples.max(MIN_SAMPLES));
 }
 
 /// The toll of one sampled seek in one run.
@@ -78,7 +78,7 @@ pub(super) struct Toll {
 impl Toll {
     /// `writes` is the number of entries that the keyspace has taken since the last sample.
     pub(super) fn new(writes: u64, is_on_device: bool) -> Toll {
-        let discount = (1 + writes * DISCOUNT_FOR_A_WRITE / SAMPLED).min(MOST_DISCOUNT);
+        let discount = (1 + writes * DISCOUNT_FOR_A_WRITE / SAMPLED).min(MAX_DISCOUNT);
         let for_a_seek = if is_on_device { BYTES_ON_DEVICE } else { BYTES_FOR_A_SEEK / discount };
         Toll { for_an_entry: SAMPLED * for_a_seek / ENTRIES_FOR_A_SEEK, paid_entries: 0 }
     }
@@ -94,6 +94,6 @@ impl Toll {
         let entries = if self.has_begun() { entries as u64 } else { ENTRIES_FOR_A_SEEK };
         table.add_credit(entries * self.for_an_entry);
         let paid_entries = self.paid_entries + entries;
-        (paid_entries < MOST_ENTRIES).then_some(Toll { paid_entries, ..self })
+        (paid_entries < MAX_ENTRIES).then_some(Toll { paid_entries, ..self })
     }
 }

@@ -29,7 +29,7 @@ use std::time::Duration;
 const TICKS: u64 = 32;
 
 /// The buckets follow no clock that has been behind them for less than this.
-const LEAST_BEHIND: Duration = Duration::from_secs(60);
+const MIN_BEHIND: Duration = Duration::from_secs(60);
 
 /// The end of the newest bucket while it takes all further writes. So only the first write of a millisecond changes the buckets.
 const OPEN: SeqNo = SeqNo::MAX;
@@ -281,7 +281,7 @@ impl TtlBuckets {
         let is_behind = latest().max(1) < last;
         let mut buckets = self.write();
         buckets.behind_since = is_behind.then(|| buckets.behind_since.unwrap_or(monotonic));
-        let least = Duration::from_millis(ttl).max(LEAST_BEHIND);
+        let least = Duration::from_millis(ttl).max(MIN_BEHIND);
         buckets.behind_since.is_some_and(|since| monotonic.saturating_sub(since) >= least)
     }
 

@@ -17,7 +17,7 @@ const READ_AHEAD: u64 = 256 << 10;
 /// A read continues an earlier one if it skips no more than this.
 const SMALL_GAP: u64 = 4 << 10;
 /// A shorter read counts as this many bytes, so that the rate also bounds the requests to the device.
-const LEAST_COST: u64 = 16 << 10;
+const MIN_COST: u64 = 16 << 10;
 /// A format may walk through its data, its index and its checksums side by side.
 const KEPT_PIECES: usize = 4;
 
@@ -65,7 +65,7 @@ impl PacedFile {
             self.is_abandoned.store(true, Ordering::Relaxed);
             return Err(io::Error::other("scrubbing has left the table"));
         }
-        self.scrubber.charge(len, len.max(LEAST_COST));
+        self.scrubber.charge(len, len.max(MIN_COST));
         Ok(Piece { start, bytes: self.file.read(start, len as usize)? })
     }
 }

@@ -25,7 +25,7 @@ use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::FileName;
-use crate::fs::{DirLock, Env, LEAST_FLOOR, LendingEnv, LockMode, ReserveFile, foreign};
+use crate::fs::{DirLock, Env, LendingEnv, LockMode, MIN_FLOOR, ReserveFile, foreign};
 use crate::image::Image;
 use crate::key_file;
 use crate::keyspaces::Keyspaces;
@@ -306,7 +306,7 @@ fn explain_full_disk(error: Error) -> Error {
     error.with_remark(format!(
         "; the store has neither a reserve nor obsolete files, so it opens only for reading until about {} KiB \
          are free",
-        LEAST_FLOOR >> 10
+        MIN_FLOOR >> 10
     ))
 }
 
@@ -323,7 +323,7 @@ fn hold_floor(settings: &Settings, reserve: &ReserveFile) {
     if !settings.reserve_space {
         reserve.shrink(0);
     } else if let Some((free, _)) = reserve.free_and_held() {
-        reserve.grow(LEAST_FLOOR, free);
+        reserve.grow(MIN_FLOOR, free);
     }
 }
 

@@ -8,10 +8,10 @@ use super::store_id::{Identity, random};
 use crate::record::text::numbers;
 
 /// An opening skips more counts than this.
-const LEAST_SKIP: u64 = 1_000_000_000;
+const MIN_SKIP: u64 = 1_000_000_000;
 
 /// The first count of an id is 1, or a random multiple of this.
-const FIRST_COUNT_UNIT: u64 = LEAST_SKIP.next_power_of_two();
+const FIRST_COUNT_UNIT: u64 = MIN_SKIP.next_power_of_two();
 
 /// Whether this is the count of the first backup under an id.
 pub(crate) fn is_first_count(count: u64) -> bool {
@@ -35,7 +35,7 @@ pub(super) struct Opening {
 impl Opening {
     /// The count of backups that follow it and cannot save one.
     fn spare_count(&self) -> u64 {
-        self.before.count.saturating_add(LEAST_SKIP)
+        self.before.count.saturating_add(MIN_SKIP)
     }
 
     fn skips(&self, count: u64) -> bool {
@@ -70,8 +70,8 @@ impl Openings {
         // Its count is drawn anew, because a lost past may have used it.
         let unused = self.0.pop_if(|last| last.before == own);
         let seqno = unused.map_or(seqno, |unused| unused.seqno.min(seqno));
-        let drawn = 1 + random() as u64 % LEAST_SKIP;
-        let skip = if own.count == 0 { drawn * FIRST_COUNT_UNIT } else { drawn + LEAST_SKIP };
+        let drawn = 1 + random() as u64 % MIN_SKIP;
+        let skip = if own.count == 0 { drawn * FIRST_COUNT_UNIT } else { drawn + MIN_SKIP };
         self.0.push(Opening { seqno, before: own, next_count: own.count.saturating_add(skip) });
         if self.0.len() > MAX_OPENINGS {
             self.0.remove(0);

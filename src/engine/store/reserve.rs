@@ -20,7 +20,7 @@
 
 use crate::compaction::dead_space::DELETE_BYTES;
 use crate::error::Result;
-use crate::fs::{LEAST_FLOOR, LEAST_PIECE, ReserveFile};
+use crate::fs::{MIN_FLOOR, MIN_PIECE, ReserveFile};
 use crate::manifest::{SortedRun, Version};
 use crate::sync::std_lock;
 use crate::write::committer::Committer;
@@ -31,16 +31,16 @@ use std::time::Duration;
 
 /// A new table takes at most 1/`TABLE_SHARE` of the space that the store can have, so that the reserve stays a small part of it.
 const TABLE_SHARE: u64 = 32;
-const LEAST_TABLE_BYTES: u64 = 256 << 10;
+const MIN_TABLE_BYTES: u64 = 256 << 10;
 /// The margin is 1/`MARGIN_SHARE` of that space, within these bounds.
 const MARGIN_SHARE: u64 = 64;
-const LEAST_MARGIN: u64 = 64 << 10;
-const MOST_MARGIN: u64 = 32 << 20;
+const MIN_MARGIN: u64 = 64 << 10;
+const MAX_MARGIN: u64 = 32 << 20;
 /// With this many spare margins, the disk has enough room.
 const ENOUGH: u64 = 4;
 /// The allowance is a quarter of the memtables, within these bounds.
-const LEAST_ALLOWED: u64 = 32 << 10;
-const MOST_ALLOWED: u64 = 8 << 20;
+const MIN_ALLOWED: u64 = 32 << 10;
+const MAX_ALLOWED: u64 = 8 << 20;
 /// One huge table must not keep the store from using the disk. A compaction gets at most a quarter of it, or this many bytes.
 const HUGE: u64 = 64 << 20;
 /// A disk is *roomy* if it has `ROOMY` times the room for a compaction, and a store is *small* below `SMALL` times that room.
@@ -51,8 +51,8 @@ const SMALL: u64 = 16;
 const RECORD_BYTES: u64 = 128;
 /// The usual unit of space.
 const BLOCK: u64 = 4 << 10;
-/// A compaction in slices splits each of up to `MOST_RUNS` runs, and some of the halves again. Each piece wastes about a block.
-const MOST_RUNS: u64 = 64;
+/// A compaction in slices splits each of up to `MAX_RUNS` runs, and some of the halves again. Each piece wastes about a block.
+const MAX_RUNS: u64 = 64;
 const MORE_PIECES: u64 = 24;
 /// What others have freed on a full disk shows after this time.
 const UPDATE_EVERY: Duration = Duration::from_secs(1);
@@ -135,7 +135,7 @@ impl Space {
     }
 
     fn allowance(&self) -> u64 {
-        (self.unflushed / 4).clamp(LEAST_ALLOWED, MOST_ALLOWED)
+        (self.unflushed / 4).clamp(MIN_ALLOWED, MAX_ALLOWED)
     }
 }
 
@@ -170,7 +170,7 @@ impl Reserve {
         let largest_values = value_tables().map(|table| table.size).max().unwrap_or(0);
         self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
         let most_runs = versions.iter().map(|version| version.runs().count() as u64).max().unwrap_or(0);
-        let for_pieces = if largest == 0 { 0 } else { (most_runs.min(MOST_RUNS) + MORE_PIECES) * BLOCK };
+        let for_pieces = if largest == 0 { 0 } else { (most_runs.min(MAX_RUNS) + MORE_PIECES) * BLOCK };
         self.compaction_bytes.store(largest + largest_values + for_pieces, Relaxed);
         let key_bytes = |run: &SortedRun| run.tables.first().map_or(0, |table| table.largest.len() as u64);
         let deletes = |run: &SortedRun| {
@@ -180,7 +180,7 @@ impl Reserve {
         self.delete_bytes.store(runs().map(deletes).sum(), Relaxed);
         let records = |run: &SortedRun| run.tables.len() as u64 * (RECORD_BYTES + 2 * key_bytes(run));
         let manifest = runs().map(records).sum::<u64>() + value_tables().count() as u64 * RECORD_BYTES;
-        self.file.set_floor(LEAST_FLOOR + 2 * manifest + versions.len() as u64 * 2 * RECORD_BYTES);
+        self.file.set_floor(MIN_FLOOR + 2 * manifest + versions.len() as u64 * 2 * RECORD_BYTES);
 
         self.file.allowed.store(0, Relaxed);
     }
@@ -215,8 +215,8 @@ impl Reserve {
             for_flush,
             unpromised: usable.saturating_sub(for_flush + promised),
             spare: usable.saturating_sub(for_flush + promised.max(for_compaction)),
-            margin: (whole / MARGIN_SHARE).clamp(LEAST_MARGIN, MOST_MARGIN),
-            table_bytes: (whole / TABLE_SHARE).max(LEAST_TABLE_BYTES),
+            margin: (whole / MARGIN_SHARE).clamp(MIN_MARGIN, MAX_MARGIN),
+            table_bytes: (whole / TABLE_SHARE).max(MIN_TABLE_BYTES),
             unflushed,
         })
     }
@@ -233,7 +233,7 @@ impl Reserve {
         let mut is_overstated = false;
         if space.held < wanted {
             // The log keeps the rest of its last loan. Otherwise each of its blocks would need a new one.
-            let free = if bytes > 0 { space.free.saturating_sub(LEAST_PIECE) } else { space.free };
+            let free = if bytes > 0 { space.free.saturating_sub(MIN_PIECE) } else { space.free };
             is_overstated = !self.file.grow(wanted, free);
         } else if space.free < space.held {
             self.file.shrink(wanted);
@@ -259,7 +259,7 @@ impl Reserve {
             to_free = to_free.min(stored / TABLE_SHARE);
         }
         let accepted = if space.leaves(0, bytes) { bytes } else { 0 };
-        let ahead = (2 * space.allowance().max(accepted)).min(space.spare / 4).max(2 * LEAST_ALLOWED);
+        let ahead = (2 * space.allowance().max(accepted)).min(space.spare / 4).max(2 * MIN_ALLOWED);
         self.file.floor() + space.for_flush + to_free + ahead
     }
 
@@ -297,7 +297,7 @@ impl Reserve {
 
     /// Lets writers go on until they may have used half of what is spare beyond so many margins.
     pub(crate) fn allow(&self, committer: &Committer, space: Option<&Space>, margins: u64) {
-        let bytes = space.map_or(MOST_ALLOWED, |space| {
+        let bytes = space.map_or(MAX_ALLOWED, |space| {
             debug_assert!(space.leaves(margins, 0), "an allowance out of the reserve: {space:?}");
             ((space.spare - margins * space.margin) / 4).min(space.allowance())
         });

@@ -33,7 +33,7 @@ pub(crate) use segment::SegmentFormat;
 pub(crate) use segment::SegmentIndex;
 pub use shared_cache::Cache;
 pub(crate) use table::{Table, TableRuns};
-pub(crate) use table_cache::{LEAST_CREDIT, TableCache, TableSlot};
+pub(crate) use table_cache::{MIN_CREDIT, TableCache, TableSlot};
 pub(crate) use table_file::UnlistedFile;
 
 /// The collected property of a table whose newest entries have the sequence number of a range tombstone. An ingest makes such entries,

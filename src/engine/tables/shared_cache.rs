@@ -24,13 +24,13 @@ pub struct Cache {
 }
 
 /// The bookkeeping of a cache is allocated at once.
-const MOST_BYTES: u64 = 1 << 40;
+const MAX_BYTES: u64 = 1 << 40;
 
 impl Cache {
     /// A cache of this many bytes, up to 1 TiB.
     pub fn new(bytes: usize) -> Cache {
         let block_bytes = KeyspaceOptions::default().block_bytes;
-        let blocks = CachedBlocks::new((bytes as u64).min(MOST_BYTES), block_bytes, Arc::default());
+        let blocks = CachedBlocks::new((bytes as u64).min(MAX_BYTES), block_bytes, Arc::default());
         Cache { blocks: Arc::new(blocks), origin: Origin::default() }
     }
 }

@@ -33,7 +33,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 /// Less [credit](TableSlot::credit) than this is not worth the syncs of a compaction.
-pub(crate) const LEAST_CREDIT: u64 = 1 << 20;
+pub(crate) const MIN_CREDIT: u64 = 1 << 20;
 
 /// The tables of one store.
 #[derive(Clone)]
@@ -322,10 +322,10 @@ impl TableSlot {
         self.credit.load(Ordering::Relaxed)
     }
 
-    /// Adds to the credit. From [`LEAST_CREDIT`] on, each doubling wakes the compactions.
+    /// Adds to the credit. From [`MIN_CREDIT`] on, each doubling wakes the compactions.
     pub(crate) fn add_credit(&self, bytes: u64) {
         let before = self.credit.fetch_add(bytes, Ordering::Relaxed);
-        let doublings = |credit: u64| (credit / LEAST_CREDIT).checked_ilog2();
+        let doublings = |credit: u64| (credit / MIN_CREDIT).checked_ilog2();
         if doublings(before.saturating_add(bytes)) > doublings(before) {
             self.shared.wake(Duty::Compaction);
         }

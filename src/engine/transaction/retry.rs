@@ -16,7 +16,7 @@ const FREE_ATTEMPTS: u32 = 4;
 const SLOW: Duration = Duration::from_millis(5);
 
 /// A reservation lasts this long, and four times as long as the longest attempt so far.
-const LEAST_RESERVATION: Duration = Duration::from_secs(1);
+const MIN_RESERVATION: Duration = Duration::from_secs(1);
 
 /// The longest wait before a retry is 2^`LONGEST_WAIT_BITS` microseconds, about a millisecond.
 const LONGEST_WAIT_BITS: u32 = 10;
@@ -188,7 +188,7 @@ impl<'a> Losses<'a> {
         let wants_turn = self.count >= FREE_ATTEMPTS || self.longest >= SLOW;
         let micros = if wants_turn && lost < most && self.outlasted < 2 {
             let turn = before.map_or_else(|| reservations.take_turn(), |(turn, ..)| turn);
-            let end = now + LEAST_RESERVATION + self.longest * 4;
+            let end = now + MIN_RESERVATION + self.longest * 4;
             turn.reserve(reads, lost >= whole_after, end);
             self.turn = Some((turn, end, lost));
             // The writes that are under way should land before a long attempt, and not in it.

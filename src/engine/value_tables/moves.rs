@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// What a compaction does with the values that its inputs point to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Moves {
-    /// The value tables whose values are written anew, until the compaction has moved [enough](MOST_TABLES). All other values stay.
+    /// The value tables whose values are written anew, until the compaction has moved [enough](MAX_TABLES). All other values stay.
     pub(crate) out_of: BTreeSet<u64>,
     /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among them.
     pub(crate) given_up: Arc<BTreeMap<u64, Vec<salvage::Entry>>>,
@@ -21,7 +21,7 @@ pub(crate) struct Moves {
 
 /// A compaction moves at most as many bytes as this many tables have. A table of pointers can stand for hundreds of gigabytes, and writers
 /// would wait for a compaction that moved them all.
-const MOST_TABLES: u64 = 16;
+const MAX_TABLES: u64 = 16;
 
 /// The values that the inputs of a compaction point to.
 pub(crate) struct OldValues {
@@ -38,7 +38,7 @@ impl OldValues {
         OldValues {
             tables,
             moves,
-            most: table_bytes.saturating_mul(MOST_TABLES).max(1),
+            most: table_bytes.saturating_mul(MAX_TABLES).max(1),
             moved: AtomicU64::new(0),
         }
     }

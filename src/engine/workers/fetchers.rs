@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Enough for the queue of a device.
-const MOST_THREADS: usize = 64;
+const MAX_THREADS: usize = 64;
 
 /// A thread ends after this time without a job.
 const LINGER: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ impl Fetchers {
     pub(crate) fn run(self: &Arc<Self>, env: &dyn Env, job: Job) {
         let mut queue = std_lock(&self.queue);
         if queue.jobs.len() >= queue.idle
-            && queue.threads < MOST_THREADS
+            && queue.threads < MAX_THREADS
             && env.background() == Background::Threads
         {
             let this = self.clone();
@@ -78,11 +78,11 @@ mod tests {
 
     #[test]
     fn jobs_wait_side_by_side_on_a_bounded_number_of_threads_that_end() {
-        let (fetchers, barrier) = (Arc::new(Fetchers::default()), Arc::new(Barrier::new(MOST_THREADS + 1)));
-        for barrier in vec![barrier.clone(); 2 * MOST_THREADS] {
+        let (fetchers, barrier) = (Arc::new(Fetchers::default()), Arc::new(Barrier::new(MAX_THREADS + 1)));
+        for barrier in vec![barrier.clone(); 2 * MAX_THREADS] {
             fetchers.run(&LocalEnv, Box::new(move || _ = barrier.wait()));
         }
-        assert_eq!(std_lock(&fetchers.queue).threads, MOST_THREADS);
+        assert_eq!(std_lock(&fetchers.queue).threads, MAX_THREADS);
         barrier.wait();
         barrier.wait();
         while Arc::strong_count(&fetchers) > 1 {

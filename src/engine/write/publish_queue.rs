@@ -7,10 +7,10 @@ use std::sync::{Arc, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Instant;
 
-/// Before it sleeps, a writer polls this often for each entry that is ahead of it, up to `MOST_SPINS`. An insert takes less time
+/// Before it sleeps, a writer polls this often for each entry that is ahead of it, up to `MAX_SPINS`. An insert takes less time
 /// than going to sleep.
 const SPINS_AN_ENTRY: u64 = 256;
-const MOST_SPINS: u64 = if cfg!(loom) { 0 } else { 2048 };
+const MAX_SPINS: u64 = if cfg!(loom) { 0 } else { 2048 };
 
 /// The position of a write in the [`PublishQueue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl PublishQueue {
     fn wait_for_turn(&self, ticket: Ticket, ahead: u64) -> bool {
         // If others have polled in vain, a writer ahead of them has probably lost its core.
         if self.late.load(Ordering::Relaxed) == 0 {
-            for _ in 0..ahead.saturating_mul(SPINS_AN_ENTRY).min(MOST_SPINS) {
+            for _ in 0..ahead.saturating_mul(SPINS_AN_ENTRY).min(MAX_SPINS) {
                 if self.visible() == ticket.after {
                     return true;
                 }

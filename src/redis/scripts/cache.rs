@@ -18,7 +18,7 @@ const KEPT_BYTES: usize = 16 << 20;
 const ENTRY_BYTES: usize = 256;
 
 /// The most long runs at the same time. Each takes a thread, and up to 64 MiB.
-const MOST_LONG: usize = 16;
+const MAX_LONG: usize = 16;
 
 /// A script. It may have syntax errors unless it is in the cache.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Default for Scripts {
     fn default() -> Scripts {
         Scripts {
             kept: Mutex::default(),
-            long_runs: Arc::new(Semaphore::new(MOST_LONG)),
+            long_runs: Arc::new(Semaphore::new(MAX_LONG)),
             kills: AtomicU64::new(0),
         }
     }
@@ -110,7 +110,7 @@ impl Scripts {
         let permit = tokio::time::timeout(patience, self.long_runs.clone().acquire_owned()).await;
         permit.ok().and_then(Result::ok).ok_or_else(|| {
             ErrorReply::new(format!(
-                "BUSY {MOST_LONG} scripts have been running for long; try again later, or stop them with SCRIPT KILL"
+                "BUSY {MAX_LONG} scripts have been running for long; try again later, or stop them with SCRIPT KILL"
             ))
         })
     }
@@ -122,7 +122,7 @@ impl Scripts {
 
     /// Stops all long runs. Returns whether there are any.
     pub(crate) fn kill(&self) -> bool {
-        let are_any = self.long_runs.available_permits() < MOST_LONG;
+        let are_any = self.long_runs.available_permits() < MAX_LONG;
         self.kills.fetch_add(1, Ordering::AcqRel);
         are_any
     }
@@ -149,7 +149,7 @@ mod tests {
         let scripts = Scripts::default();
         assert!(!scripts.kill());
         let mut runs = Vec::new();
-        for _ in 0..MOST_LONG {
+        for _ in 0..MAX_LONG {
             runs.push(scripts.begin_long(Duration::ZERO).await.unwrap());
         }
         assert!(scripts.begin_long(Duration::ZERO).await.is_err());

@@ -173,9 +173,11 @@ impl Running {
     /// with gaps may have far more positions than elements.
     pub(super) fn check_positions(&self, positions: f64) -> mlua::Result<()> {
         // An element takes at least 16 bytes.
-        const MOST: usize = MAX_MEMORY / 16;
-        if positions > MOST as f64 {
-            return Err(self.refuse(format!("the call would visit more than {MOST} positions of a table")));
+        const MAX_COUNT: usize = MAX_MEMORY / 16;
+        if positions > MAX_COUNT as f64 {
+            return Err(
+                self.refuse(format!("the call would visit more than {MAX_COUNT} positions of a table"))
+            );
         }
         if self.is_quick() && positions > QUICK_POSITIONS {
             Err(self.stop(Stopped::Time))
@@ -186,8 +188,12 @@ impl Running {
 
     /// Fails if a function that has `count` results cannot return another. `mlua` holds at most 8000 values.
     pub(super) fn check_results(&self, count: usize) -> mlua::Result<()> {
-        const MOST: usize = 7900;
-        if count < MOST { Ok(()) } else { Err(self.refuse(format!("the call has more than {MOST} results"))) }
+        const MAX_COUNT: usize = 7900;
+        if count < MAX_COUNT {
+            Ok(())
+        } else {
+            Err(self.refuse(format!("the call has more than {MAX_COUNT} results")))
+        }
     }
 
     /// Returns the Lua error of a refusal.

@@ -37,12 +37,12 @@ impl Options {
                 errors.push(wrong(line, &status.message));
             }
         });
-        errors.truncate(MOST_ERRORS);
+        errors.truncate(MAX_ERRORS);
         Status::join(errors).map(|()| (file.store, file.families))
     }
 }
 
-const MOST_ERRORS: usize = 10;
+const MAX_ERRORS: usize = 10;
 
 /// The option whose value has escapes, as the names of families do. Its delimiter may be any text.
 const ESCAPED: &str = "merge_operator";

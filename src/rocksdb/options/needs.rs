@@ -10,13 +10,13 @@ use esker::options::Recovery;
 use std::sync::Arc;
 
 const DEFAULT_CACHE: u64 = 32 << 20;
-const LEAST_BUDGET: usize = 8 << 20;
+const MIN_BUDGET: usize = 8 << 20;
 
 /// RocksDB gives each family its own memtables, but few fill theirs at once. So only this many count for the budget.
 const BUSY_FAMILIES: usize = 4;
 
 /// The least rate of compactions that the engine takes, in bytes a second.
-const LEAST_RATE: u64 = 64 << 10;
+const MIN_RATE: u64 = 64 << 10;
 
 /// The log keeps growing during the flush that frees it, and ends with a segment in use. So a flush begins at this part of its limit.
 const LOG_PARTS: u64 = 3;
@@ -70,8 +70,8 @@ impl<'a> Needs<'a> {
             .saturating_add(number(options, "max_background_compactions"));
         Needs {
             options,
-            budget: possible(cached.saturating_add(memtables)).max(LEAST_BUDGET),
-            memtables: possible(memtables).max(LEAST_BUDGET),
+            budget: possible(cached.saturating_add(memtables)).max(MIN_BUDGET),
+            memtables: possible(memtables).max(MIN_BUDGET),
             cached: possible(cached),
             threads: threads.max(number(options, "max_background_jobs")).clamp(2, 16) as usize,
             caches,
@@ -119,7 +119,7 @@ impl<'a> Needs<'a> {
         let limiter = self.options.rate_limiter.clone().unwrap_or_else(by_name);
         match limiter.bytes() as u64 {
             0 => Ok(None),
-            rate => limiter.share(&[], || RateLimit::new(rate.max(LEAST_RATE))).map(Some),
+            rate => limiter.share(&[], || RateLimit::new(rate.max(MIN_RATE))).map(Some),
         }
     }
 

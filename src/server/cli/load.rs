@@ -90,7 +90,7 @@ const BATCH_PAIRS: usize = 4096;
 /// The most bytes in a batch, unless a single pair is larger.
 const BATCH_BYTES: usize = 256 << 10;
 /// The most files that the summary lists.
-const MOST_FILES_SAID: usize = 20;
+const MAX_FILES_SAID: usize = 20;
 /// The most bytes that a pair takes in a batch in addition to its key and value.
 const PAIR_OVERHEAD: usize = 32;
 /// The most batches in the queue between the thread that reads and the thread that waits for the writes.
@@ -186,7 +186,7 @@ impl Load {
         let description = match &files[..] {
             [file] => file.description.clone(),
             files => {
-                for file in files.iter().take(MOST_FILES_SAID) {
+                for file in files.iter().take(MAX_FILES_SAID) {
                     say_plainly(&format!("{}: {} pairs{}", file.name, file.pairs, file.description));
                 }
                 format!(" from {} files", files.len())

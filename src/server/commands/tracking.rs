@@ -6,7 +6,7 @@ use esker_redis::{Args, CommandContext, CommandResult, Completion, ErrorReply, R
 use std::collections::BTreeSet;
 
 /// Each change is compared with each prefix, so a client may have only so many, and only so many bytes of them.
-const MOST_PREFIXES: usize = 1024;
+const MAX_PREFIXES: usize = 1024;
 const PREFIX_BYTES: usize = 256 << 10;
 
 #[derive(Default)]
@@ -72,9 +72,9 @@ fn mode(options: &Options<'_>, before: Option<Mode>) -> Result<Mode, ErrorReply>
 
 fn check_prefixes(old: &BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), ErrorReply> {
     let all = || old.iter().map(Vec::as_slice).chain(new.iter().copied());
-    if all().count() > MOST_PREFIXES || all().map(<[u8]>::len).sum::<usize>() > PREFIX_BYTES {
+    if all().count() > MAX_PREFIXES || all().map(<[u8]>::len).sum::<usize>() > PREFIX_BYTES {
         return Err(ErrorReply::new(format!(
-            "ERR a client may track at most {MOST_PREFIXES} prefixes, of {PREFIX_BYTES} bytes together"
+            "ERR a client may track at most {MAX_PREFIXES} prefixes, of {PREFIX_BYTES} bytes together"
         )));
     }
     for (at, prefix) in new.iter().enumerate() {

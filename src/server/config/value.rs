@@ -119,7 +119,7 @@ pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValu
 
 /// Parses bytes a second, such as `10MB/s` or `4MiB`, which must be at least `least`. Returns 0 for `off` or 0.
 pub(super) fn rate(text: &str, least: u64) -> Result<u64, InvalidValue> {
-    const MOST: u64 = 1 << 40;
+    const MAX_RATE: u64 = 1 << 40;
     let lower = text.trim().to_ascii_lowercase();
     if boolean(text) == Ok(false) || ["none", "disabled"].contains(&lower.as_str()) {
         return Ok(0);
@@ -128,8 +128,8 @@ pub(super) fn rate(text: &str, least: u64) -> Result<u64, InvalidValue> {
         Some((bytes, time)) if ["s", "sec", "second"].contains(&time.trim()) => bytes.trim(),
         _ => &lower,
     };
-    parse_size(bytes).ok().filter(|rate| *rate == 0 || (least..=MOST).contains(rate)).ok_or_else(|| {
-        let (least, most) = (show_size(least), show_size(MOST));
+    parse_size(bytes).ok().filter(|rate| *rate == 0 || (least..=MAX_RATE).contains(rate)).ok_or_else(|| {
+        let (least, most) = (show_size(least), show_size(MAX_RATE));
         format!("`{text}` is not a rate between {least}/s and {most}/s; write one like 10MB/s, or `off`")
     })
 }

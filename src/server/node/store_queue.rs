@@ -25,7 +25,7 @@ const KEY_THREADS: u32 = 32;
 const RANGE_THREADS: u32 = 4;
 
 /// While this many operations wait with their values, the driver takes no messages.
-const MOST_WAITING: usize = 2048;
+const MAX_WAITING: usize = 2048;
 
 /// What the driver must do next for a ticket.
 pub(super) enum Next {
@@ -110,7 +110,7 @@ impl StoreQueue {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.waiting.len() + self.cold.len() + self.held >= MOST_WAITING
+        self.waiting.len() + self.cold.len() + self.held >= MAX_WAITING
     }
 
     /// Begins waiting jobs, until one needs the driver or must wait longer.

@@ -54,7 +54,7 @@ const BLOCKING_THREADS: usize = 292;
 
 /// A node that copies data gathers 1/`COPY_BUFFER_SHARE` of its memory budget, up to this many bytes. It stores as much meanwhile.
 const COPY_BUFFER_SHARE: u64 = 16;
-const MOST_COPY_BUFFER: u64 = 64 << 20;
+const MAX_COPY_BUFFER: u64 = 64 << 20;
 
 /// Longer than any server runs.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -316,7 +316,7 @@ fn node_config(config: &Config, bound: Addresses) -> NodeConfig {
     node.dc.clone_from(&config.dc);
     node.weight = config.weight;
     node.copy_pause = config.copy_pause;
-    node.copy_buffer_bytes = (config.memory_budget / COPY_BUFFER_SHARE).min(MOST_COPY_BUFFER) as usize;
+    node.copy_buffer_bytes = (config.memory_budget / COPY_BUFFER_SHARE).min(MAX_COPY_BUFFER) as usize;
     node.replicas = u8::try_from(config.replicas).unwrap_or(u8::MAX);
     node.mode = config.conflicts;
     node.max_pair_bytes = usize::try_from(config.max_pair_bytes).unwrap_or(usize::MAX);

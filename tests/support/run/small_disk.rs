@@ -14,7 +14,7 @@ use esker::{CompactionStrategy, MIN_MEMORY_BUDGET};
 const ROOM: usize = 24 * MIN_MEMORY_BUDGET;
 
 /// Smaller tables and segments would fill the disk with thousands of files, which takes long.
-const LEAST_FILE: u64 = 256 << 10;
+const MIN_FILE: u64 = 256 << 10;
 
 const PREFIX: &str = "key/";
 
@@ -78,13 +78,13 @@ impl World {
                 memory: MIN_MEMORY_BUDGET,
                 paused: false,
                 reserves: true,
-                segment: self.store.segment.max(LEAST_FILE),
+                segment: self.store.segment.max(MIN_FILE),
                 ..self.store
             },
             None,
         )?;
         if let CompactionStrategy::Leveled { table_bytes, .. } = &mut choice.compaction {
-            *table_bytes = LEAST_FILE.max(*table_bytes);
+            *table_bytes = MIN_FILE.max(*table_bytes);
         }
         self.set_options(keyspace, choice)?;
         self.held.continuous = None;

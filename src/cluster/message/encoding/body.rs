@@ -4,7 +4,7 @@
 //! A number is never reused for another kind. If a message changes, it gets a new number, or the protocol a new
 //! version.
 
-use super::causal::{DOT_LEN, SET_LEAST, clock, put_clock, put_set, set};
+use super::causal::{DOT_LEN, MIN_SET_BYTES, clock, put_clock, put_set, set};
 use super::cluster::{
     join_answer, member_info, put_join_answer, put_member_info, put_state, put_wanted, state, wanted,
 };
@@ -55,12 +55,12 @@ const PROMISED: u8 = 33;
 const EARLY_PROMISE: u8 = 34;
 
 /// The smallest size of a record: an empty key and an empty set.
-const RECORD_LEAST: usize = 1 + SET_LEAST;
+const MIN_RECORD_BYTES: usize = 1 + MIN_SET_BYTES;
 
 /// The largest size of a sibling without its value: dot, type, expiry, hash, length.
-const SIBLING_MOST: usize = DOT_LEN + 1 + 10 + 8 + 4;
+const MAX_SIBLING_BYTES: usize = DOT_LEN + 1 + 10 + 8 + 4;
 /// The largest size of a version without its value: dot, expiry, length.
-const VERSION_MOST: usize = DOT_LEN + 11 + 4;
+const MAX_VERSION_BYTES: usize = DOT_LEN + 11 + 4;
 
 /// The number of a message's kind.
 pub(super) fn kind(message: &Message) -> u8 {
@@ -112,14 +112,14 @@ pub(super) fn size_hint(message: &Message) -> usize {
             _ => 0,
         },
         Message::ForwardAnswer { response: Response::Found { versions, .. }, .. } => {
-            versions.iter().map(|version| VERSION_MOST + version.value.len()).sum()
+            versions.iter().map(|version| MAX_VERSION_BYTES + version.value.len()).sum()
         }
         _ => 0,
     }
 }
 
 fn set_size(set: &SiblingSet) -> usize {
-    DOT_LEN * set.clock().len() + SIBLING_MOST * set.siblings().len() + set.value_bytes()
+    DOT_LEN * set.clock().len() + MAX_SIBLING_BYTES * set.siblings().len() + set.value_bytes()
 }
 
 pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
@@ -392,7 +392,7 @@ fn put_records(w: &mut Writer<'_>, records: &[Record]) {
 }
 
 fn records(r: &mut Reader<'_>) -> Option<Vec<Record>> {
-    r.list(RECORDS_MAX, RECORD_LEAST, |r| Some(Record { key: key(r)?, set: set(r)? }))
+    r.list(RECORDS_MAX, MIN_RECORD_BYTES, |r| Some(Record { key: key(r)?, set: set(r)? }))
 }
 
 fn page(r: &mut Reader<'_>) -> Option<Page> {

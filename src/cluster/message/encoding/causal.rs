@@ -34,9 +34,9 @@ const EXPIRES: u8 = 0x80;
 /// The size of a dot.
 pub(super) const DOT_LEN: usize = 16;
 /// The smallest size of a sibling.
-const SIBLING_LEAST: usize = DOT_LEN + 1;
+const MIN_SIBLING_BYTES: usize = DOT_LEN + 1;
 /// The smallest size of a set: no actors, no siblings.
-pub(super) const SET_LEAST: usize = 2;
+pub(super) const MIN_SET_BYTES: usize = 2;
 
 /// Appends the encoding of a set, as in messages.
 pub fn encode_set(set: &SiblingSet, out: &mut Vec<u8>) {
@@ -86,7 +86,7 @@ pub(super) fn put_set(w: &mut Writer<'_>, set: &SiblingSet) {
 
 pub(super) fn set(r: &mut Reader<'_>) -> Option<SiblingSet> {
     let clock = clock(r)?;
-    let siblings = r.list(SIBLINGS_MAX, SIBLING_LEAST, sibling)?;
+    let siblings = r.list(SIBLINGS_MAX, MIN_SIBLING_BYTES, sibling)?;
     if !siblings.is_sorted_by(|a, b| a.dot < b.dot) {
         return r.wrong("the siblings of a set are not in order");
     }

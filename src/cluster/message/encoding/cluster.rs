@@ -26,9 +26,9 @@ use crate::store::KeyspaceDefinition;
 const STATE_VERSION: u8 = 1;
 
 /// The smallest size of a member: its id, three empty texts, a weight.
-const MEMBER_LEAST: usize = 8 + 4;
+const MIN_MEMBER_BYTES: usize = 8 + 4;
 /// The smallest size of a keyspace: number, empty name, mode, replicas.
-const KEYSPACE_LEAST: usize = 4;
+const MIN_KEYSPACE_BYTES: usize = 4;
 
 const CAUSAL: u8 = 0;
 const LAST_WRITE_WINS: u8 = 1;
@@ -107,8 +107,8 @@ pub(super) fn state(r: &mut Reader<'_>) -> Option<ClusterState> {
         epoch: r.varint()?,
         replicas: r.u8()?,
         partitions: r.number()?,
-        members: r.list(MEMBERS_MAX, MEMBER_LEAST, member)?,
-        keyspaces: r.list(KEYSPACES_MAX, KEYSPACE_LEAST, definition)?,
+        members: r.list(MEMBERS_MAX, MIN_MEMBER_BYTES, member)?,
+        keyspaces: r.list(KEYSPACES_MAX, MIN_KEYSPACE_BYTES, definition)?,
         ring: None,
         other_ring: None,
         resize: None,

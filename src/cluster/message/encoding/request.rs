@@ -45,9 +45,9 @@ const NOT_READY: u8 = 7;
 const CONFLICT: u8 = 8;
 
 /// The smallest size of a version: a dot, no expiry, an empty value.
-const VERSION_LEAST: usize = DOT_LEN + 2;
+const MIN_VERSION_BYTES: usize = DOT_LEN + 2;
 /// The smallest size of a pair: an empty key and no versions.
-const PAIR_LEAST: usize = 2;
+const MIN_PAIR_BYTES: usize = 2;
 
 pub(super) fn put_request(w: &mut Writer<'_>, request: &Request) {
     w.varint(request.keyspace.0);
@@ -204,7 +204,7 @@ pub(super) fn response(r: &mut Reader<'_>) -> Option<Response> {
         FOUND => Response::Found { versions: versions(r)?, context: context(r)?, replied: r.number()? },
         WRITTEN => Response::Written { context: context(r)?, acks: r.number()?, fallbacks: r.number()? },
         SCANNED => Response::Scanned {
-            pairs: r.list(RECORDS_MAX, PAIR_LEAST, |r| Some((key(r)?, versions(r)?)))?,
+            pairs: r.list(RECORDS_MAX, MIN_PAIR_BYTES, |r| Some((key(r)?, versions(r)?)))?,
             next: r.option(position)?,
         },
         REJECTED => Response::Rejected(rejection(r)?),
@@ -220,7 +220,7 @@ fn put_version(w: &mut Writer<'_>, version: &Version) {
 }
 
 fn versions(r: &mut Reader<'_>) -> Option<Vec<Version>> {
-    r.list(SIBLINGS_MAX, VERSION_LEAST, |r| {
+    r.list(SIBLINGS_MAX, MIN_VERSION_BYTES, |r| {
         Some(Version { dot: dot(r)?, expires_at: r.option(Reader::varint)?, value: r.slice(VALUE_MAX)? })
     })
 }

@@ -16,9 +16,9 @@ use std::slice;
 /// A page for another node ends once it reaches this size, in bytes. So it does not delay other messages for long.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
 /// The usual number of records in a page when one node copies data from another. It may ask for more, up to
-/// `MOST_COPIED_RECORDS`. The limit in bytes then grows with them.
+/// `MAX_COPIED_RECORDS`. The limit in bytes then grows with them.
 pub(crate) const COPIED_RECORDS: usize = 500;
-pub(crate) const MOST_COPIED_RECORDS: usize = 8000;
+pub(crate) const MAX_COPIED_RECORDS: usize = 8000;
 
 /// Reads a page of the records in `leaves`; see [`Store::page_of`](crate::store::Store::page_of).
 pub(crate) fn read(

@@ -20,14 +20,14 @@ use super::leveled::Leveled;
 use super::stack::Stack;
 use super::{Choice, InputRun, Pick, Reason, l0};
 use crate::manifest::Totals;
-use crate::tables::LEAST_CREDIT;
+use crate::tables::MIN_CREDIT;
 use std::cell::Cell;
 
 /// A stack is tiny if its compaction rewrites this many times its size.
 const TINY: u64 = 64;
 
 /// The rent of a dead byte begins at this, so a compaction that nobody reads for runs once half of its input is dead.
-const LEAST_RENT: u64 = 2;
+const MIN_RENT: u64 = 2;
 
 /// It grows by 1 in this time without a new run, up to the strategy's `ratio`.
 const MILLIS_FOR_MORE_RENT: u64 = 10_000;
@@ -44,14 +44,14 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
     let pick = l0::first_of_stacks(leveled, reason.get(), SCORE, |stack| {
         let credit = credit_of(leveled, &stack.inputs);
         // Deeper stacks have a stricter limit for dead bytes alone.
-        if credit < LEAST_CREDIT && stack.level() > 0 {
+        if credit < MIN_CREDIT && stack.level() > 0 {
             return None;
         }
         let next = stack.next_level(version).map(|next| stack.span.totals_in(&version.levels[next]));
         let for_space =
             next.map_or(0, |next| dead_bytes(leveled, stack, next)).saturating_mul(rent(leveled, stack));
         let cost = stack.totals.bytes + next.map_or(0, |next| next.bytes);
-        let pays = credit.saturating_add(for_space) >= cost.max(LEAST_CREDIT);
+        let pays = credit.saturating_add(for_space) >= cost.max(MIN_CREDIT);
         let down = pays.then(|| push_down(leveled, stack)).flatten().filter(|choice| context.can_run(choice));
         reason.set(if down.is_some() && for_space > credit {
             Reason::SpaceAmplification
@@ -70,7 +70,7 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
 fn rent(leveled: &Leveled<'_>, stack: &Stack) -> u64 {
     let newest = stack.tables().map(|table| table.created_millis).max().unwrap_or(0);
     let age = leveled.context.expired.now_millis().abs_diff(newest);
-    (LEAST_RENT + age / MILLIS_FOR_MORE_RENT).min(leveled.ratio)
+    (MIN_RENT + age / MILLIS_FOR_MORE_RENT).min(leveled.ratio)
 }
 
 /// Estimates what a compaction of a stack with the `next` level frees. That level has its share of all that the stack hides.
@@ -105,7 +105,7 @@ fn join_newest(leveled: &Leveled<'_>, stack: &Stack) -> Option<Choice> {
     let (mut credit, mut bytes, mut paid) = (0u64, 0, 0);
     for (newer, run) in stack.inputs.iter().take_while(|run| leveled.context.can_read(run)).enumerate() {
         bytes += run.bytes();
-        if credit >= bytes.max(LEAST_CREDIT) {
+        if credit >= bytes.max(MIN_CREDIT) {
             paid = newer + 1;
         }
         credit = credit.saturating_add(credit_of(leveled, std::slice::from_ref(run)));
@@ -186,8 +186,8 @@ mod tests {
         let mut sketch = Sketch::with_options(leveled(4, 10, 32 * MIB));
         sketch.put(6, 0, table(1, "a", "z").bytes(MIB / 2));
         sketch.put(0, 9, table(9, "m", "n").bytes(1000));
-        assert_eq!(picked(&mut sketch, &[(9, LEAST_CREDIT - 1)]), [0u64; 0]);
-        assert_eq!(picked(&mut sketch, &[(9, LEAST_CREDIT)]), [1, 9]);
+        assert_eq!(picked(&mut sketch, &[(9, MIN_CREDIT - 1)]), [0u64; 0]);
+        assert_eq!(picked(&mut sketch, &[(9, MIN_CREDIT)]), [1, 9]);
         let Choice::Compact(compaction) = sketch.pick().unwrap().choice else { panic!("the tables overlap") };
         assert_eq!(compaction.cuts.borders, [&b"m"[..], b"n\0"]);
     }

@@ -6,7 +6,7 @@ use crate::compaction::Cuts;
 use crate::manifest::Version;
 
 /// Above this many tables in the next level, only some of their borders are used. Each new table then spans many of them anyway.
-const MOST_HINTS: usize = 2048;
+const MAX_HINTS: usize = 2048;
 
 /// Neighbouring stacks grow together until they have 1/`SMALL` of the size of a table. Otherwise each would make every later run
 /// leave a tiny table on it. A stack that has only just begun may well have a tenth.
@@ -64,10 +64,10 @@ fn starts_below(version: &Version, span: &TableSpan, level: usize) -> Vec<Vec<u8
     let Some(next) = span.next_level(version, level) else { return Vec::new() };
     let runs = version.levels[next].runs.iter().map(|run| span.tables_in(run));
     let longest = runs.max_by_key(|tables| tables.len()).unwrap_or_default();
-    if longest.len() > MOST_HINTS {
+    if longest.len() > MAX_HINTS {
         return longest
             .iter()
-            .step_by(longest.len().div_ceil(MOST_HINTS))
+            .step_by(longest.len().div_ceil(MAX_HINTS))
             .map(|table| table.smallest.clone())
             .collect();
     }

@@ -9,7 +9,7 @@ use crate::manifest::SortedRun;
 const PATIENCE: usize = 4;
 
 /// One compaction takes at most this many runs. More pile up only while compactions are paused.
-const MOST_RUNS: usize = 64;
+const MAX_RUNS: usize = 64;
 
 /// Picks a compaction once L0 has enough runs.
 pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
@@ -30,7 +30,7 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
     }
     let stack = stack(leveled)?;
     let choice = if stack.tables().any(|table| (context.is_unreadable)(table)) {
-        leveled.join(runs.iter().take(MOST_RUNS).map(|run| InputRun::whole(0, run)), l0_trigger)?
+        leveled.join(runs.iter().take(MAX_RUNS).map(|run| InputRun::whole(0, run)), l0_trigger)?
     } else if stack.inputs.iter().all(|input| context.is_free(input)) {
         leveled.place(&stack)?
     } else {
@@ -43,7 +43,7 @@ pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Pick> {
 pub(super) fn stack(leveled: &Leveled<'_>) -> Option<Stack> {
     let (mut inputs, mut bytes) = (Vec::new(), 0);
     let most = sizes::largest_compaction(leveled.version, leveled.context);
-    for run in leveled.version.levels[0].runs.iter().rev().take(MOST_RUNS) {
+    for run in leveled.version.levels[0].runs.iter().rev().take(MAX_RUNS) {
         bytes += run.bytes();
         if bytes > most {
             if inputs.is_empty() {
@@ -61,7 +61,7 @@ pub(super) fn stack(leveled: &Leveled<'_>) -> Option<Stack> {
 /// Moves the oldest runs to the last level, as far as they overlap nothing.
 pub(super) fn move_down(leveled: &Leveled<'_>) -> Option<Choice> {
     let (mut inputs, mut to_runs, mut spans) = (Vec::new(), Vec::new(), Vec::<TableSpan>::new());
-    for run in leveled.version.levels[0].runs.iter().rev().take(MOST_RUNS) {
+    for run in leveled.version.levels[0].runs.iter().rev().take(MAX_RUNS) {
         let input = InputRun::whole(0, run);
         let span = input.span()?;
         if spans.iter().any(|moved| moved.meets(&span)) || !leveled.is_movable(&input, LAST) {

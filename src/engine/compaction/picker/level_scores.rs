@@ -2,14 +2,14 @@
 
 use super::leveled::{LAST, Leveled, full_depth, is_dense};
 use super::stack::Stack;
-use super::{Choice, LEAST_COVERED, Pick, Reason, TableSpan, l0};
+use super::{Choice, MIN_COVERED, Pick, Reason, TableSpan, l0};
 use crate::manifest::Totals;
 
 /// The score of a stack that has `l0_trigger` runs while no more are expected. Readers gain from its compaction, but no writer waits for it.
 const FOR_READERS: f64 = 0.9;
 
 /// Dead entries alone make a stack no more urgent than this.
-const MOST_FOR_SPACE: f64 = 1.5;
+const MAX_FOR_SPACE: f64 = 1.5;
 
 /// Deletes go down once they may delete 1/`WORTH` of the entries that they meet.
 const WORTH: u64 = 10;
@@ -44,7 +44,7 @@ impl Leveled<'_> {
         }
         let calm_depth = if context.is_idle { 2 } else { self.l0_trigger.max(2) };
         if by_space >= 1.0 {
-            let most = if context.expects_runs { MOST_FOR_SPACE } else { 1.0 };
+            let most = if context.expects_runs { MAX_FOR_SPACE } else { 1.0 };
             Some((by_space.min(most).max(by_depth), Reason::Size))
         } else if by_depth >= 1.0 {
             Some((by_depth, Reason::Runs))
@@ -127,7 +127,7 @@ impl Leveled<'_> {
     /// Whether the range deletes of a stack free much for what its way to the last level rewrites.
     fn covers_much(&self, stack: &Stack) -> bool {
         let covered = self.context.covered(stack.tables());
-        let least = if stack.level() == 0 && !self.context.is_idle { LEAST_COVERED } else { 0 };
+        let least = if stack.level() == 0 && !self.context.is_idle { MIN_COVERED } else { 0 };
         covered > least
             && covered.saturating_mul(WORTH) >= stack.totals.bytes + stack.below(self.version).bytes
     }

@@ -29,7 +29,7 @@ use std::sync::Arc;
 pub(super) const LAST: usize = MAX_LEVELS - 1;
 
 /// No `ratio` lets a stack collect more runs than this.
-const MOST_DEPTH: u64 = 16;
+const MAX_DEPTH: u64 = 16;
 
 /// A stack is always compacted with what lies below it if that is at most this many times as large. A stop on the way would cost as much.
 const CHEAP: f64 = 2.0;
@@ -38,11 +38,11 @@ const CHEAP: f64 = 2.0;
 const SMALL: u64 = 4;
 
 /// One step divides a stack into at most this many.
-const MOST_PIECES: u64 = 64;
+const MAX_PIECES: u64 = 64;
 
 /// The number of runs that a stack collects while more are expected.
 pub(crate) fn full_depth(ratio: u64) -> u64 {
-    ratio.clamp(2, MOST_DEPTH)
+    ratio.clamp(2, MAX_DEPTH)
 }
 
 /// Whether at least half of the entries are deletes.
@@ -220,7 +220,7 @@ impl<'a> Leveled<'a> {
     /// is, and the result is `None` if that gains little.
     fn narrow(&self, stack: &Stack, below: u64) -> Option<Choice> {
         let usual = sizes::usual_compaction(self.version, self.context);
-        let pieces = (2 * (stack.totals.bytes + below)).div_ceil(usual).min(MOST_PIECES) as usize;
+        let pieces = (2 * (stack.totals.bytes + below)).div_ceil(usual).min(MAX_PIECES) as usize;
         if stack.level() + 1 < LAST {
             return self.make_run(stack, stack.level() + 1, pieces);
         }

@@ -61,7 +61,7 @@ use value_gc::ValueGc;
 const OVERDUE: f64 = 3.0;
 
 /// New range deletes that cover fewer bytes are not worth the syncs of a compaction until the keyspace is idle.
-const LEAST_COVERED: u64 = 64 << 10;
+const MIN_COVERED: u64 = 64 << 10;
 
 /// The inputs of a picker, apart from the version.
 #[derive(Clone)]

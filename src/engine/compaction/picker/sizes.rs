@@ -9,14 +9,14 @@ use crate::options::CompactionStrategy;
 const FEW_TABLES: u64 = 256;
 
 /// A small budget does not make tables smaller than this.
-const LEAST_TABLE_BYTES: u64 = 2 << 20;
+const MIN_TABLE_BYTES: u64 = 2 << 20;
 
-/// From this many tables in a level on, they grow further, up to `MOST_GROWTH` times that size.
+/// From this many tables in a level on, they grow further, up to `MAX_GROWTH` times that size.
 const MANY_TABLES: u64 = 1024;
-const MOST_GROWTH: u64 = 8;
+const MAX_GROWTH: u64 = 8;
 
 /// They stop growing at the size of this many memtables.
-const MOST_MEMTABLES_A_TABLE: u64 = 4;
+const MAX_MEMTABLES_A_TABLE: u64 = 4;
 
 /// The writer of a table keeps a hash of each key, and then builds the filter. A table may reach twice its target size. So this is the
 /// memory for each key of the target. The writers of all threads together get as much as one memtable and a half.
@@ -35,14 +35,14 @@ const MEMTABLES_A_COMPACTION: u64 = 32;
 pub(super) fn table_bytes(level_bytes: u64, version: &Version, context: &PickContext<'_>) -> u64 {
     let (named, usual) = match context.options.compaction {
         CompactionStrategy::Leveled { table_bytes, .. } => {
-            let small = context.memtable_bytes.max(LEAST_TABLE_BYTES).max(level_bytes / FEW_TABLES);
+            let small = context.memtable_bytes.max(MIN_TABLE_BYTES).max(level_bytes / FEW_TABLES);
             (table_bytes, table_bytes.min(small))
         }
         _ => (TIERED_TABLE_BYTES, TIERED_TABLE_BYTES),
     };
     let Totals { bytes, entries, .. } = version.totals();
     let most_keys = context.memtable_bytes * 3 / 2 / context.compaction_threads / MEMORY_A_KEY;
-    let most = named.saturating_mul(MOST_GROWTH).min(context.memtable_bytes * MOST_MEMTABLES_A_TABLE);
+    let most = named.saturating_mul(MAX_GROWTH).min(context.memtable_bytes * MAX_MEMTABLES_A_TABLE);
     let most = most.min(most_keys.saturating_mul(bytes / entries.max(1)));
     (level_bytes / MANY_TABLES).min(most).max(usual).max(1)
 }
@@ -54,7 +54,7 @@ pub(super) fn usual_compaction(version: &Version, context: &PickContext<'_>) -> 
 
 /// The same for a compaction that takes L0. Newer runs cannot leave L0 meanwhile.
 pub(super) fn l0_compaction(context: &PickContext<'_>) -> u64 {
-    context.memtable_bytes.max(LEAST_TABLE_BYTES) * MEMTABLES_A_COMPACTION
+    context.memtable_bytes.max(MIN_TABLE_BYTES) * MEMTABLES_A_COMPACTION
 }
 
 /// A compaction that is larger than this runs in slices.

@@ -17,15 +17,15 @@ const WHILE_WRITTEN: usize = 32;
 const MIN_JOINED: usize = 3;
 
 /// The most tables that one compaction joins.
-const MOST: usize = 1024;
+const MAX_JOINED: usize = 1024;
 
 /// The disk must have room for this many joined tables. It would [divide](crate::compaction::JobContext::max_table_bytes) larger ones.
-const LEAST_ROOM: u64 = 64;
+const MIN_ROOM: u64 = 64;
 
 /// A time to live and a FIFO limit drop whole tables. There, a joined one has at most 1/`DROPPED_SHARE` of the keyspace, or
-/// `LEAST_DROPPED` bytes.
+/// `MIN_DROPPED` bytes.
 const DROPPED_SHARE: u64 = 16;
-const LEAST_DROPPED: u64 = 1 << 20;
+const MIN_DROPPED: u64 = 1 << 20;
 
 const SCORE: f64 = 0.2;
 
@@ -82,7 +82,7 @@ pub(super) fn pick_fifo(version: &Version, context: &PickContext<'_>) -> Option<
 pub(super) fn pick_by_rules(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
     let rules = context.options.fifo_tables?;
-    let count = rules.small_runs.clamp(MIN_JOINED, MOST);
+    let count = rules.small_runs.clamp(MIN_JOINED, MAX_JOINED);
     let full = rules.small_bytes.saturating_mul(count as u64);
     // Joins that are slower than flushes must not put off the limit for ever.
     let is_behind = version.totals().bytes_with_values().saturating_sub(max_bytes) > max_bytes.max(full);
@@ -102,10 +102,10 @@ fn join_runs(runs: &[SortedRun], context: &PickContext<'_>, full: u64, count: us
 /// The most bytes of a joined table.
 fn joined_bytes(version: &Version, context: &PickContext<'_>) -> u64 {
     let full =
-        sizes::table_bytes(version.totals().bytes, version, context).min((context.free_bytes)() / LEAST_ROOM);
+        sizes::table_bytes(version.totals().bytes, version, context).min((context.free_bytes)() / MIN_ROOM);
     let is_fifo = matches!(context.options.compaction, CompactionStrategy::Fifo { .. });
     if is_fifo || context.options.ttl_millis().is_some() {
-        full.min((version.totals().bytes_with_values() / DROPPED_SHARE).max(LEAST_DROPPED))
+        full.min((version.totals().bytes_with_values() / DROPPED_SHARE).max(MIN_DROPPED))
     } else {
         full
     }
@@ -117,7 +117,7 @@ fn first_row<T>(items: &[T], size: impl Fn(&T) -> u64, full: u64, count: usize) 
     let mut rows = Vec::from_iter(rows.filter(|row| row.len() >= count).rev());
     while let Some(row) = rows.pop() {
         let (mut len, mut bytes) = (0, 0);
-        while len < row.len().min(MOST) && bytes + size(&row[len]) <= full {
+        while len < row.len().min(MAX_JOINED) && bytes + size(&row[len]) <= full {
             bytes += size(&row[len]);
             len += 1;
         }

@@ -16,7 +16,7 @@
 //! The output gets the largest id of its inputs. So newer runs of its level stay above it and older runs below.
 
 use super::{
-    Choice, Compaction, InputRun, LEAST_COVERED, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
+    Choice, Compaction, InputRun, MIN_COVERED, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
     same_layout, similar, sizes,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Totals, Version};
@@ -24,8 +24,8 @@ use crate::options::CompactionStrategy;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// If the number of runs exceeds `MOST_RUNS` times the trigger, some adjacent runs are compacted even if their sizes differ.
-const MOST_RUNS: usize = 4;
+/// If the number of runs exceeds `MAX_RUNS` times the trigger, some adjacent runs are compacted even if their sizes differ.
+const MAX_RUNS: usize = 4;
 
 /// See [`super::pick`].
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
@@ -66,7 +66,7 @@ fn inputs_by_age(version: &Version) -> Vec<InputRun> {
 fn deletes_much(version: &Version, context: &PickContext<'_>) -> bool {
     let Totals { deletes, entries, bytes, range_tombstones, .. } = version.totals();
     let by_keys = deletes > 0 && deletes.saturating_mul(3) >= entries;
-    let by_ranges = range_tombstones > 0 && context.covered(version.tables()) > LEAST_COVERED.max(bytes / 2);
+    let by_ranges = range_tombstones > 0 && context.covered(version.tables()) > MIN_COVERED.max(bytes / 2);
     version.runs().count() > 1 && (by_keys || by_ranges)
 }
 
@@ -103,7 +103,7 @@ fn window(
     }
     // No group of similar runs is large enough. But a read searches every run, so their number needs a limit too. Above it, compact
     // just enough neighbours to get back to the limit, and choose those with the fewest bytes.
-    let most = trigger * MOST_RUNS;
+    let most = trigger * MAX_RUNS;
     if count <= most {
         return None;
     }

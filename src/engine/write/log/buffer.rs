@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 pub(crate) const FIRST_BUFFER: usize = 4 << 10;
 
 /// The most segments that wait for a flush to adopt them. Their files stay open.
-const MOST_VALUE_SEGMENTS: usize = 64;
+const MAX_VALUE_SEGMENTS: usize = 64;
 
 /// Records that were appended to the log and not yet written. Belongs to the commit state.
 // The fields that each commit writes come first, next to those of the commit state.
@@ -138,7 +138,7 @@ impl LogBuffer {
             (std::mem::take(&mut self.values), self.since..self.since.max(self.logged + 1));
         self.since = seqnos.end;
         let bytes = values.iter().map(|value| u64::from(value.len)).sum();
-        if ValueSegment::is_dense(bytes, self.offset) && self.value_segments.len() < MOST_VALUE_SEGMENTS {
+        if ValueSegment::is_dense(bytes, self.offset) && self.value_segments.len() < MAX_VALUE_SEGMENTS {
             self.value_segments.push(ValueSegment { number: self.segment, seqnos, values, file: None });
         }
     }

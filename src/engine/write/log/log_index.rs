@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 pub(crate) const SPACING: u64 = 64 << 10;
 
 /// Enough for a segment of the default size.
-const MOST: usize = 1024;
+const MAX_ENTRIES: usize = 1024;
 
 /// The newest entries. Each is a sequence number and a place between two records: all records with this or a later number come
 /// after the place. Writers leave them as the log grows. Feeds leave them where they begin and end, which serves older segments
@@ -19,12 +19,12 @@ pub(crate) struct LogIndex(VecDeque<(SeqNo, LogPlace)>);
 impl LogIndex {
     /// Allocates all memory at once, because a put must not allocate.
     pub(super) fn new() -> LogIndex {
-        LogIndex(VecDeque::with_capacity(MOST))
+        LogIndex(VecDeque::with_capacity(MAX_ENTRIES))
     }
 
     #[cold]
     pub(crate) fn add(&mut self, since: SeqNo, place: LogPlace) {
-        if self.0.len() == MOST {
+        if self.0.len() == MAX_ENTRIES {
             self.0.pop_front();
         }
         self.0.push_back((since, place));

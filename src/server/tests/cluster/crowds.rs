@@ -27,7 +27,7 @@ use tonic::transport::{Channel, Endpoint};
 const CROWD_PATIENCE: Duration = Duration::from_secs(300);
 
 /// The runtime's pool of threads, with room for those of the store.
-const MOST_THREADS: usize = 300;
+const MAX_THREADS: usize = 300;
 
 /// With this limit on pairs, an element of [`ELEMENT_BYTES`] needs a page.
 const FLAGS: [&str; 6] = [
@@ -44,7 +44,7 @@ const ELEMENT_BYTES: usize = 1000;
 /// and `%` for an element.
 type Kind<'a> = (usize, &'a str, &'a str);
 
-/// More than [`MOST_THREADS`].
+/// More than [`MAX_THREADS`].
 const MANY: usize = 400;
 const FEW: usize = 10;
 
@@ -132,7 +132,7 @@ fn check_threads(node: &Process) -> usize {
         return 0;
     }
     let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().count();
-    assert!(threads <= MOST_THREADS, "the node has {threads} threads");
+    assert!(threads <= MAX_THREADS, "the node has {threads} threads");
     threads
 }
 

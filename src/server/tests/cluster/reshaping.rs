@@ -17,11 +17,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// The limit on the data moved, as a multiple of the necessary minimum.
-const MOST_MOVED: f64 = 1.05;
+const MAX_MOVED: f64 = 1.05;
 
 /// The least data that the nodes must report as copied, as a multiple of the necessary minimum. It is below 1, because the test
 /// cannot count what a node sends just before it is killed.
-const LEAST_COPIED: f64 = 0.75;
+const MIN_COPIED: f64 = 0.75;
 
 /// The number of times that the test kills a node.
 const KILLS: usize = 3;
@@ -284,17 +284,17 @@ fn judge_moved(phases: &[Phase]) {
         copied / least,
         (copied + exchanged) / least
     );
-    assert!(copied > LEAST_COPIED * least, "only {copied} bytes were counted instead of {least}");
+    assert!(copied > MIN_COPIED * least, "only {copied} bytes were counted instead of {least}");
     if is_full() {
         let moved = copied + exchanged;
-        return assert!(moved <= MOST_MOVED * least, "{moved} bytes moved instead of {least}");
+        return assert!(moved <= MAX_MOVED * least, "{moved} bytes moved instead of {least}");
     }
     // The short run has so few keys that what is on its way counts. Anti-entropy sends such writes of clients, and after a kill a page of
     // 256 KiB may go again to each of four nodes.
     for Phase { name, least, sent, .. } in phases.iter().skip(1).step_by(2) {
         let again = if name.ends_with("killed") { 4 * (256 << 10) } else { 0 };
         let moved = sent.copied.saturating_sub(again) as f64;
-        assert!(moved <= MOST_MOVED * least, "{name}: {} bytes moved instead of {least}", sent.copied);
+        assert!(moved <= MAX_MOVED * least, "{name}: {} bytes moved instead of {least}", sent.copied);
     }
 }
 

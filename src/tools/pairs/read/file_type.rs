@@ -75,9 +75,9 @@ pub(super) fn unpack<'a>(
     wrapping: &mut Vec<&'static str>,
 ) -> Result<Input<'a>, Unreadable> {
     // A file can be made to decompress to itself.
-    const MOST_LAYERS: usize = 4;
+    const MAX_LAYERS: usize = 4;
     let refuse = |what, advice| Err(Malformed::new(format!("this is {what}; {advice}")).into());
-    while wrapping.len() <= MOST_LAYERS {
+    while wrapping.len() <= MAX_LAYERS {
         let name;
         (name, input) = match of(input.look(|seen| seen.len() >= TAR_MARK.end || seen.contains(&b'\n'))?) {
             FileType::Text => return Ok(input),

@@ -11,7 +11,7 @@ use super::trial::{HEAD_CELL, Trial};
 use super::{Choices, list};
 
 /// The most rows above a header.
-const MOST_TITLES: usize = 20;
+const MAX_TITLES: usize = 20;
 
 /// Which row is the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) fn row_with_names(rows: &[Row], choices: &Choices) -> Option<usize> {
         return None;
     }
     let has = |row: &Row, name: &str| row.cells().any(|cell| cell.len() < HEAD_CELL && is_called(cell, name));
-    let mut rows = rows.iter().take(MOST_TITLES);
+    let mut rows = rows.iter().take(MAX_TITLES);
     if choices.names().next().is_some() {
         return rows.position(|row| choices.names().all(|name| has(row, name)));
     }
