@@ -1,6 +1,7 @@
 //! A FIFO limit keeps the newest entries, and at least three quarters of its size.
 
 use super::{key, noise, ordered_key};
+use esker::options::FifoTables;
 use esker::testing::SimEnv;
 use esker::{ByLevel, CompactionStrategy, Compression, Db, KeyspaceOptions};
 use std::sync::Arc;
@@ -146,5 +147,21 @@ fn nothing_goes_for_a_table_that_shrinks_when_it_is_copied() {
         db.set_options(limited().compression(ByLevel::all(Compression::Lz4))).unwrap();
         assert!(settled(&db) < LIMIT / 10);
         assert_eq!(db.range(..).count(), 2);
+    }
+}
+
+#[test]
+fn a_table_goes_when_it_has_reached_its_age_and_no_sooner() {
+    let minutes = |count: u64| Duration::from_secs(60 * count);
+    let env = Arc::new(SimEnv::new());
+    let rules = FifoTables { max_age: Some(minutes(60)), ..FifoTables::default() };
+    let open = || Db::builder().env(env.clone()).keyspace_defaults(limited().fifo_tables(rules)).open("/db");
+    for (wait, key, expected) in [(0, "a", "a"), (59, "b", "ab"), (2, "c", "bc"), (120, "d", "d")] {
+        env.advance(minutes(wait));
+        let db = open().unwrap();
+        db.put(key, "").unwrap();
+        settled(&db);
+        let kept = Vec::from_iter(db.keys().map(|key| key.unwrap()[0]));
+        assert_eq!(kept, expected.as_bytes());
     }
 }
