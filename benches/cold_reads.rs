@@ -1,11 +1,12 @@
-//! Counts how often a read waits for the device, in a store of eight runs that fits into memory but is not there.
+//! Counts how often a read waits for the device, in a store of eight runs that fits into memory but is not
+//! there.
 //!
 //! ```text
 //! cargo run --release -p esker-benches --bin cold_reads
 //! ```
 //!
-//! It needs Linux, GNU `dd`, and a `TMPDIR` on a disk. A wait is a voluntary context switch of the reading thread.
-//! Filters and indexes are read beforehand.
+//! It needs Linux, GNU `dd`, and a `TMPDIR` on a disk. A wait is a voluntary context switch of the reading
+//! thread. Filters and indexes are read beforehand.
 
 use esker::random::Random;
 use esker::{Db, TableIo};

@@ -1,5 +1,5 @@
-//! Point lookups in a store with half a million entries: existing and missing keys, in the memtable, in mapped blocks, in cached
-//! blocks, or in blocks that each lookup decodes.
+//! Point lookups in a store with half a million entries: existing and missing keys, in the memtable, in
+//! mapped blocks, in cached blocks, or in blocks that each lookup decodes.
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use esker::{Compression, ReadOptions};

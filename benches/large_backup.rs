@@ -1,9 +1,11 @@
-//! Measures the backups of a large store, and kills one of them. Needs four times the size of the store on disk.
+//! Measures the backups of a large store, and kills one of them. Needs four times the size of the store on
+//! disk.
 //!
 //! `cargo run --release -p esker-benches --bin large_backup -- DIR [MEGABYTES]`
 //!
-//! It loads a store of 5,000 MB and backs it up. It then overwrites 1 % of the keys, spread over the whole store, and backs it up
-//! again. A third backup runs in a child process, which is killed while it copies. Everything is removed at the end.
+//! It loads a store of 5,000 MB and backs it up. It then overwrites 1 % of the keys, spread over the whole
+//! store, and backs it up again. A third backup runs in a child process, which is killed while it copies.
+//! Everything is removed at the end.
 
 use esker::{Backups, Db};
 use std::error::Error;

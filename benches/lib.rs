@@ -33,15 +33,15 @@ pub fn value(i: u64) -> [u8; VALUE_LEN] {
     value
 }
 
-/// Repeats the numbers below `n` without end, in steps of 7919 modulo `n`. So the order is the same in every run. `n` must not be
-/// a multiple of 7919.
+/// Repeats the numbers below `n` without end, in steps of 7919 modulo `n`. So the order is the same in every
+/// run. `n` must not be a multiple of 7919.
 pub fn shuffled(n: u64) -> impl Iterator<Item = u64> {
     let step = 7_919;
     (0..).map(move |i: u64| i.wrapping_mul(step) % n)
 }
 
-/// A store in a temporary directory with `entries` entries, all in tables of the lowest level. `cache` says whether its memory
-/// budget is large enough to cache them.
+/// A store in a temporary directory with `entries` entries, all in tables of the lowest level. `cache` says
+/// whether its memory budget is large enough to cache them.
 ///
 /// # Panics
 /// If the store cannot be created.

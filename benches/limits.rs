@@ -1,4 +1,5 @@
-//! Measures basic operations that no storage engine can avoid: a copy, a checksum, a memory access, and an LZ4 block.
+//! Measures basic operations that no storage engine can avoid: a copy, a checksum, a memory access, and an
+//! LZ4 block.
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use esker_benches::value;
@@ -13,8 +14,8 @@ const RECORD: usize = 128;
 /// The size of a block before compression.
 const BLOCK: usize = 4096;
 
-/// The length of an array in which each number is the index of the next one to read. It takes 256 MiB, more than most processor
-/// caches.
+/// The length of an array in which each number is the index of the next one to read. It takes 256 MiB, more
+/// than most processor caches.
 const PLACES: usize = 32 << 20;
 
 fn bytes(c: &mut Criterion) {
@@ -30,8 +31,8 @@ fn bytes(c: &mut Criterion) {
 }
 
 fn memory(c: &mut Criterion) {
-    // One cycle through all numbers (a linear congruential generator with full period), in an order that processors cannot
-    // predict.
+    // One cycle through all numbers (a linear congruential generator with full period), in an order that
+    // processors cannot predict.
     let next: Vec<u64> = (0..PLACES as u64)
         .map(|i| {
             i.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407) % PLACES as u64

@@ -1,9 +1,9 @@
-//! Measures quorum writes and quorum reads on three nodes with their stores, without a network: `node_rate [directory]
-//! [rounds] [put|get]`.
+//! Measures quorum writes and quorum reads on three nodes with their stores, without a network:
+//! `node_rate [directory] [rounds] [put|get]`.
 //!
-//! Messages are encoded and decoded as between machines. Values have 100 bytes, writes are buffered, and there are
-//! 100,000 different keys. Under `valgrind --tool=callgrind` the program counts instructions, which do not depend on
-//! the load of the machine.
+//! Messages are encoded and decoded as between machines. Values have 100 bytes, writes are buffered, and
+//! there are 100,000 different keys. Under `valgrind --tool=callgrind` the program counts instructions, which
+//! do not depend on the load of the machine.
 
 use esker::{Durability, LocalEnv, Slice};
 use esker_cluster::message::encoding::{decode_shared, encode};

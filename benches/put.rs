@@ -1,4 +1,5 @@
-//! Puts of 16-byte keys and 100-byte values: one, two and eight threads, buffered and synced. Also batches of 100 puts.
+//! Puts of 16-byte keys and 100-byte values: one, two and eight threads, buffered and synced. Also batches of
+//! 100 puts.
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use esker::{Durability, WriteBatch, WriteOptions};

@@ -4,7 +4,8 @@
 //! cargo run --release -p esker-benches --bin scan_into_ingest
 //! ```
 //!
-//! Keys have 16 bytes, and values are random. The stores lie in `TMPDIR`. Linux only: the processor time comes from `/proc`.
+//! Keys have 16 bytes, and values are random. The stores lie in `TMPDIR`. Linux only: the processor time
+//! comes from `/proc`.
 
 use esker::random::Random;
 use esker::{Db, Durability, ReadOptions, WriteBatch};

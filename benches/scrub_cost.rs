@@ -1,11 +1,12 @@
-//! Measures what scrubbing at the server's default rate costs clients, and what a whole pass does to the caches.
+//! Measures what scrubbing at the server's default rate costs clients, and what a whole pass does to the
+//! caches.
 //!
 //! ```text
 //! cargo run --release -p esker-benches --bin scrub_cost -- [PAIRS [ROUNDS]]
 //! ```
 //!
-//! The defaults are 8 million pairs and 15 rounds. `TMPDIR` must be on a disk. It needs GNU `dd`, and `fincore` of
-//! util-linux. There is one client for each core, so scrubbing finds none idle.
+//! The defaults are 8 million pairs and 15 rounds. `TMPDIR` must be on a disk. It needs GNU `dd`, and
+//! `fincore` of util-linux. There is one client for each core, so scrubbing finds none idle.
 
 use esker::random::Random;
 use esker::{Db, Durability, WriteOptions};

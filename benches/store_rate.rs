@@ -1,7 +1,8 @@
 //! Measures store operations on one thread and a real directory: `store_rate [directory] [rounds] [keys]`.
 //!
-//! Prints the elapsed time and, where the system reports it, the thread's CPU time. Values have 100 bytes and writes are
-//! buffered. The program first writes every key once (100,000 keys by default). At the end it measures reopening the store.
+//! Prints the elapsed time and, where the system reports it, the thread's CPU time. Values have 100 bytes and
+//! writes are buffered. The program first writes every key once (100,000 keys by default). At the end it
+//! measures reopening the store.
 
 use esker::{Durability, LocalEnv, Slice};
 use esker_cluster::causality::{ConflictMode, SiblingSet};

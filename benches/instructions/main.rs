@@ -1,5 +1,5 @@
-//! Runs single operations of Esker, so that `callgrind` can count their instructions. The script `run` in this directory does
-//! that, and reports when a count has grown.
+//! Runs single operations of Esker, so that `callgrind` can count their instructions. The script `run` in
+//! this directory does that, and reports when a count has grown.
 //!
 //! ```text
 //! esker-instructions build DIR            build the store that is read
@@ -9,8 +9,8 @@
 //! esker-instructions lines                print how many cache lines two threads both write
 //! ```
 //!
-//! Every operation runs in two passes. The first is not counted, because tables verify their blocks at the first read, and caches
-//! fill. The second runs within [`counted`], the function in which callgrind counts.
+//! Every operation runs in two passes. The first is not counted, because tables verify their blocks at the
+//! first read, and caches fill. The second runs within [`counted`], the function in which callgrind counts.
 //!
 //! | file | content |
 //! |---|---|
@@ -40,8 +40,8 @@ const USAGE: &str = "esker-instructions build DIR | list | count NAME DIR | time
 /// The number of passes that are timed. All of their puts fit into one memtable.
 const TIMED_PASSES: usize = 8;
 
-/// Instructions are counted within this function. It takes a trait object, so that the program has only one function of this
-/// name. If a second one were called from the first, its return would stop the counting.
+/// Instructions are counted within this function. It takes a trait object, so that the program has only one
+/// function of this name. If a second one were called from the first, its return would stop the counting.
 #[inline(never)]
 fn counted(pass: &mut dyn FnMut() -> Result<u64>) -> Result<u64> {
     // Something must follow the call. Otherwise it becomes a jump, and callgrind does not see the return.
@@ -57,7 +57,8 @@ fn count(operation: Operation, dir: &Path) -> Result<u64> {
     counted(&mut || stage.run(&second))
 }
 
-/// Runs an operation in several passes. Returns its nanoseconds in the fastest pass, which other programs disturbed least.
+/// Runs an operation in several passes. Returns its nanoseconds in the fastest pass, which other programs
+/// disturbed least.
 fn time(operation: Operation, dir: &Path) -> Result<f64> {
     let stage = operation.stage(dir)?;
     let records = stage.prepare(Pass::Counted);

@@ -1,4 +1,5 @@
-//! [`Operation`]: a measured operation. It has a name and a [`Stage`] on which it runs, and runs many times per pass.
+//! [`Operation`]: a measured operation. It has a name and a [`Stage`] on which it runs, and runs many times
+//! per pass.
 
 use crate::Result;
 use crate::record::{Record, VALUE_LEN, record};
@@ -99,8 +100,8 @@ pub(crate) struct Stage {
 }
 
 impl Stage {
-    /// Creates the records of a pass beforehand, so that this is not counted. Both passes read the same records, and write
-    /// different ones.
+    /// Creates the records of a pass beforehand, so that this is not counted. Both passes read the same
+    /// records, and write different ones.
     pub(crate) fn prepare(&self, pass: Pass) -> Vec<Record> {
         let first = match (self.action, pass) {
             (Action::GetMiss, _) => RECORDS,

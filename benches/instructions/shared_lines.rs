@@ -1,8 +1,8 @@
 //! Counts the cache lines that an operation writes on every thread.
 //!
-//! A child process runs under Valgrind's tool Lackey, which prints each access to memory. Two of its threads take
-//! turns, and store to a [mark](MARKS) before and after each operation. A line is *shared* if each thread writes it
-//! in most of its turns.
+//! A child process runs under Valgrind's tool Lackey, which prints each access to memory. Two of its threads
+//! take turns, and store to a [mark](MARKS) before and after each operation. A line is *shared* if each
+//! thread writes it in most of its turns.
 
 use crate::Result;
 use crate::record::record;

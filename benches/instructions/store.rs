@@ -69,7 +69,8 @@ pub(crate) fn build(dir: &Path) -> Result<()> {
     Ok(Db::open(dir)?.close()?)
 }
 
-/// Opens a keyspace of the store for reads. In read-only mode there are no background threads, and nothing changes.
+/// Opens a keyspace of the store for reads. In read-only mode there are no background threads, and nothing
+/// changes.
 pub(crate) fn open(dir: &Path, layout: Layout) -> Result<Keyspace> {
     let db = Db::builder().read_only(true).open(dir)?;
     if db.stats().memtable_bytes > 0 {

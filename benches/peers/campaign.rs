@@ -36,10 +36,11 @@ pub(crate) struct Outcome {
 }
 
 impl Campaign {
-    /// Runs the measurements. Each result is written at once, so that an interrupted campaign keeps what it has.
+    /// Runs the measurements. Each result is written at once, so that an interrupted campaign keeps what it
+    /// has.
     ///
-    /// If a workload fails on a store, this is reported and counted, and the other measurements continue. A workload that
-    /// a store cannot run is left out.
+    /// If a workload fails on a store, this is reported and counted, and the other measurements continue. A
+    /// workload that a store cannot run is left out.
     ///
     /// # Errors
     /// If the file of pairs cannot be read, or a result cannot be written.
@@ -116,7 +117,8 @@ impl Campaign {
                 dir
             }
         };
-        // Without this, data that earlier processes left in the page cache would be written during the measurement.
+        // Without this, data that earlier processes left in the page cache would be written during the
+        // measurement.
         run("sync", &[])?;
         let line = self.child(Task::Measure, peer, workload, &dir)?;
         Ok(serde_json::from_str(&line)?)

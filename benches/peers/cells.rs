@@ -1,5 +1,5 @@
-//! [`Group`]: measurements with the same data, tree, number of records and memory limit. It has them by workload and by peer (a
-//! compared store), with their medians.
+//! [`Group`]: measurements with the same data, tree, number of records and memory limit. It has them by
+//! workload and by peer (a compared store), with their medians.
 
 use crate::data::Data;
 use crate::measured::Measured;
@@ -28,7 +28,8 @@ pub(crate) struct Kind {
     pub(crate) threads: Option<u64>,
 }
 
-/// All groups, sorted by memory limit, data, number of records, tree and threads. Those without a memory limit come first.
+/// All groups, sorted by memory limit, data, number of records, tree and threads. Those without a memory
+/// limit come first.
 pub(crate) fn groups(measured: &[Measured]) -> Vec<Group<'_>> {
     let mut kinds: BTreeMap<Kind, BTreeMap<(Workload, PeerName), Vec<&Measured>>> = BTreeMap::new();
     for one in measured {

@@ -1,4 +1,5 @@
-//! What a child process does with one store: it runs a workload and measures it, fills the store, or writes to it and aborts.
+//! What a child process does with one store: it runs a workload and measures it, fills the store, or writes
+//! to it and aborts.
 
 use crate::cells::Kind;
 use crate::files;
@@ -28,7 +29,8 @@ pub(crate) fn measure(
     kind: Kind,
 ) -> Result<Measured> {
     let Kind { memory_limit_mib, data, value_bytes, keys, tree, threads } = kind;
-    // With a memory limit, the measurement is about reads from the device, so no file may be in the system's cache.
+    // With a memory limit, the measurement is about reads from the device, so no file may be in the system's
+    // cache.
     let is_cold = memory_limit_mib.is_some() || tree == Tree::Cold;
     if is_cold {
         files::cool(dir)?;
@@ -38,7 +40,8 @@ pub(crate) fn measure(
     let records = scale.dataset()?;
     let before_opening = Spent::now();
     let (store, opened) = open(peer, dir, setup)?;
-    // A scan fills the store's cache and touches its pages, as a long run would have done. LMDB refuses an empty key.
+    // A scan fills the store's cache and touches its pages, as a long run would have done. LMDB refuses an
+    // empty key.
     if !is_cold && workload.needs_records() {
         store.scan(&[0], Order::Forwards, &mut |_, _| true)?;
         if workload.warms_up() {

@@ -48,15 +48,16 @@ pub(crate) struct Size {
     /// The longest time of a workload in seconds, if it has no end of its own.
     #[arg(long, value_name = "S", default_value_t = 20)]
     pub(crate) seconds: u64,
-    /// MiB for cached blocks. Without `--memory-limit`, a cache that does not hold the data favours the stores that map their
-    /// files. [default: enough for all records]
+    /// MiB for cached blocks. Without `--memory-limit`, a cache that does not hold the data favours the
+    /// stores that map their files. [default: enough for all records]
     #[arg(long, value_name = "MIB")]
     pub(crate) cache: Option<usize>,
     /// MiB for data that is not in a table yet.
     #[arg(long, value_name = "MIB", default_value_t = 64)]
     pub(crate) write_buffer: usize,
-    /// MiB of memory for the process of a store, including the system's cache of its files. The cache is emptied before each
-    /// workload. This needs `--cache`, control groups, and usually root. [default: no limit]
+    /// MiB of memory for the process of a store, including the system's cache of its files. The cache is
+    /// emptied before each workload. This needs `--cache`, control groups, and usually root. [default: no
+    /// limit]
     #[arg(long, value_name = "MIB", requires = "cache", value_parser = clap::value_parser!(u64).range(1..1 << 30))]
     pub(crate) memory_limit: Option<u64>,
     /// The pairs for `--data file`: lines of a key, a tab and a value.
@@ -109,8 +110,8 @@ impl Size {
 pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) size: Size,
-    /// Bytes of a value in `db-bench` and `random`. Several sizes give one campaign each. For a later size B there are keys * (16
-    /// + first) / (16 + B) records, which take the same space.
+    /// Bytes of a value in `db-bench` and `random`. Several sizes give one campaign each. For a later size B
+    /// there are keys * (16 + first) / (16 + B) records, which take the same space.
     #[arg(long, value_name = "B", value_delimiter = ',', default_value = "100")]
     pub(crate) value_size: Vec<usize>,
     /// The kinds of keys and values. Each gives one campaign.
@@ -134,7 +135,8 @@ pub(crate) struct Run {
     /// The stores. [default: all that are built in]
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) peers: Vec<PeerName>,
-    /// The workloads. [default: those before longfill; with --threads, puts, batches, gets, ranges and transactions]
+    /// The workloads. [default: those before longfill; with --threads, puts, batches, gets, ranges and
+    /// transactions]
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) workloads: Vec<Workload>,
     /// The file for all measurements, with one line of JSON each.
@@ -224,7 +226,8 @@ pub(crate) struct Large {
     /// End the load with as many skewed overwrites and deletes as there are pairs.
     #[arg(long)]
     pub(crate) churn: bool,
-    /// MiB of memory for the process, including the system's cache of its files. This needs control groups, and usually root.
+    /// MiB of memory for the process, including the system's cache of its files. This needs control groups,
+    /// and usually root.
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..1 << 30))]
     pub(crate) memory_limit: u64,
     /// MiB for the memtables and caches of a store.
@@ -255,17 +258,20 @@ pub(crate) struct Large {
 
 #[derive(Args, Debug)]
 pub(crate) struct Table {
-    /// Files that `run --out` has written. Equal measurements in several files count as rounds of one campaign.
+    /// Files that `run --out` has written. Equal measurements in several files count as rounds of one
+    /// campaign.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Plot {
-    /// Files that `run --out` has written. Equal measurements in several files count as rounds of one campaign.
+    /// Files that `run --out` has written. Equal measurements in several files count as rounds of one
+    /// campaign.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// The directory for the plots: throughput.svg, latency.svg, with longfill over-time.svg, and with --threads threads.svg.
+    /// The directory for the plots: throughput.svg, latency.svg, with longfill over-time.svg, and with
+    /// --threads threads.svg.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: PathBuf,
 }

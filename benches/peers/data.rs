@@ -1,7 +1,8 @@
 //! [`Data`]: the kinds of keys and values.
 //!
-//! Except in `db-bench`, a value ends with four hex digits: a checksum of the record's number, its key and the rest of the value. So
-//! a reader checks a pair in much less time than it would take to make the value again.
+//! Except in `db-bench`, a value ends with four hex digits: a checksum of the record's number, its key and
+//! the rest of the value. So a reader checks a pair in much less time than it would take to make the value
+//! again.
 
 use crate::peer::{Longest, Result};
 use clap::ValueEnum;
@@ -19,7 +20,8 @@ pub(crate) enum Data {
     /// Keys of 16 digits. Values of `--value-size` bytes, half of them compressible.
     #[default]
     DbBench,
-    /// Keys of 63 bytes with several long shared parts, eight for each user. Values are JSON of about 220 bytes.
+    /// Keys of 63 bytes with several long shared parts, eight for each user. Values are JSON of about 220
+    /// bytes.
     Paths,
     /// Random keys of 24 bytes. Random values of `--value-size` bytes.
     Random,

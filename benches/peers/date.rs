@@ -15,8 +15,8 @@ fn text(seconds: u64) -> String {
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-/// Converts days since 1 January 1970 to year, month and day. The calculation starts years in March, so that a leap day is the
-/// last day of a year. Four centuries have 146,097 days.
+/// Converts days since 1 January 1970 to year, month and day. The calculation starts years in March, so that
+/// a leap day is the last day of a year. Four centuries have 146,097 days.
 fn civil(days: u64) -> (u64, u64, u64) {
     // Days since the first of March of the year 0.
     let days = days + 719_468;

@@ -1,4 +1,5 @@
-//! Operations on the files of a store: reads them into the system's cache, removes them from it, or adds up their sizes.
+//! Operations on the files of a store: reads them into the system's cache, removes them from it, or adds up
+//! their sizes.
 
 use crate::peer::Result;
 use std::fs::{self, File, Metadata};
@@ -6,8 +7,8 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Reads the files of a directory into the system's cache, so that measurements do not depend on what it has dropped. Of a sparse
-/// file, reads only as many bytes as it takes on the device, from its beginning.
+/// Reads the files of a directory into the system's cache, so that measurements do not depend on what it has
+/// dropped. Of a sparse file, reads only as many bytes as it takes on the device, from its beginning.
 pub(crate) fn warm(dir: &Path) -> Result<()> {
     for file in files(dir)? {
         let taken = taken_bytes(&fs::metadata(&file)?);
@@ -16,7 +17,8 @@ pub(crate) fn warm(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes the files of a directory from the system's cache. They are synced first, because unwritten data cannot be removed.
+/// Removes the files of a directory from the system's cache. They are synced first, because unwritten data
+/// cannot be removed.
 #[cfg(target_os = "linux")]
 pub(crate) fn cool(dir: &Path) -> Result<()> {
     use rustix::fs::{Advice, fadvise};

@@ -17,7 +17,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// Reads files in this order. A last line without a line end is ignored, because it belongs to an interrupted campaign.
+    /// Reads files in this order. A last line without a line end is ignored, because it belongs to an
+    /// interrupted campaign.
     ///
     /// # Errors
     /// If a file cannot be read, or a line is neither a header nor a measurement.
@@ -43,7 +44,8 @@ impl Lines {
     }
 }
 
-/// The output file, if there is one. Each line is written at once, so that an interrupted campaign keeps what it has.
+/// The output file, if there is one. Each line is written at once, so that an interrupted campaign keeps what
+/// it has.
 pub(crate) struct Out(Option<File>);
 
 impl Out {

@@ -59,8 +59,8 @@ fn kilobytes(text: &str) -> Option<u64> {
     text.strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// The type of the file system of `dir`. The longest matching mount point counts, and among equal ones the last, because it hides
-/// the others.
+/// The type of the file system of `dir`. The longest matching mount point counts, and among equal ones the
+/// last, because it hides the others.
 fn kind_of_filesystem(mounts: &str, dir: &Path) -> Option<String> {
     let mount = |line: &str| {
         let (before, after) = line.split_once(" - ")?;

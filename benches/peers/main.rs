@@ -1,7 +1,8 @@
 //! Compares Esker with similar stores by running the same workloads on all.
 //!
-//! Each pair of a store and a workload runs in its own process. Its directory is empty, or has a store that was filled before. In
-//! each round the stores take turns, and the order changes from round to round. Everything that is read is checked.
+//! Each pair of a store and a workload runs in its own process. Its directory is empty, or has a store that
+//! was filled before. In each round the stores take turns, and the order changes from round to round.
+//! Everything that is read is checked.
 //!
 //! | module | content |
 //! |---|---|

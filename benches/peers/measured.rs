@@ -42,8 +42,8 @@ pub(crate) struct Measured {
     pub(crate) peak_anon_bytes: Option<u64>,
     /// The disk space of the store's directory.
     pub(crate) disk_bytes: u64,
-    /// Bytes written to files for each byte of keys and values. Files that were removed before they reached the device are
-    /// included.
+    /// Bytes written to files for each byte of keys and values. Files that were removed before they reached
+    /// the device are included.
     pub(crate) write_amp: Option<f64>,
     /// Processor time, including background work afterwards.
     pub(crate) cpu_s: Option<f64>,
@@ -66,7 +66,8 @@ pub(crate) struct Paced {
     /// How many writes were due per second.
     pub(crate) due_per_s: f64,
     pub(crate) seconds: f64,
-    /// Latencies since the writes were due. Writes that were not done at the end count with the time that they had waited.
+    /// Latencies since the writes were due. Writes that were not done at the end count with the time that
+    /// they had waited.
     pub(crate) writes: Quantiles,
     /// Writes that were due, but not done at the end.
     pub(crate) missed: u64,

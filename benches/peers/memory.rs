@@ -1,13 +1,16 @@
 //! How much memory the stores get.
 //!
-//! Esker and LMDB read through memory maps, so the system's whole cache is theirs. The other stores need a cache of their own that
-//! holds the data. With a smaller one they would read, verify and decompress blocks while memory lies unused.
+//! Esker and LMDB read through memory maps, so the system's whole cache is theirs. The other stores need a
+//! cache of their own that holds the data. With a smaller one they would read, verify and decompress blocks
+//! while memory lies unused.
 
 use esker_tools::bench::Dataset;
 
-/// The smallest default cache. With two default write buffers, it gives Esker memtables as large as those of the others.
+/// The smallest default cache. With two default write buffers, it gives Esker memtables as large as those of
+/// the others.
 const MIN_CACHE_MIB: usize = 320;
-/// A cache is this many times as large as the records. That leaves room for half-empty pages and for overwritten values.
+/// A cache is this many times as large as the records. That leaves room for half-empty pages and for
+/// overwritten values.
 const ROOM: u64 = 3;
 /// The size of the data is estimated from this many records.
 const SAMPLES: u64 = 1000;

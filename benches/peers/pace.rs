@@ -6,9 +6,9 @@
 //! | paced | two thirds | the writer overwrites random records at 70 % of that rate, and the reader continues |
 //! | idle | a few seconds, after background work is done | only the reader |
 //!
-//! Each paced write has a time at which it is due, and its latency is measured from then. So a write also counts as waiting while
-//! the store stalls on the one before it. If no write is due the thread sleeps, and takes no processor time from the store. This
-//! makes writes late by about a tenth of a millisecond.
+//! Each paced write has a time at which it is due, and its latency is measured from then. So a write also
+//! counts as waiting while the store stalls on the one before it. If no write is due the thread sleeps, and
+//! takes no processor time from the store. This makes writes late by about a tenth of a millisecond.
 
 use crate::latency::Quantiles;
 use crate::measured::Paced;
@@ -42,7 +42,8 @@ pub(crate) struct Long {
 pub(crate) fn longfill(peer: &dyn Peer, scale: Scale<'_>, data: &Dataset) -> Result<(Done, Long)> {
     let (mut writer, mut reader) = (Thread::new(peer, data, 0), Thread::new(peer, data, 1));
     let began = Instant::now();
-    // The reader runs during the fill too. It takes processor time, so without it the measured rate would be too high to sustain.
+    // The reader runs during the fill too. It takes processor time, so without it the measured rate would be
+    // too high to sustain.
     let there = AtomicU64::new(0);
     let ((filled, samples, latencies), reads) =
         beside_reads(&mut reader, &there, began, |stop| fill(&mut writer, began, scale, &there, stop))?;
@@ -91,7 +92,8 @@ impl<'a> Thread<'a> {
     }
 }
 
-/// Runs `write` while another thread reads the first `there` records. If reads fail, the flag that `write` gets is set.
+/// Runs `write` while another thread reads the first `there` records. If reads fail, the flag that `write`
+/// gets is set.
 fn beside_reads<T>(
     reader: &mut Thread<'_>,
     there: &AtomicU64,
@@ -114,8 +116,8 @@ fn beside_reads<T>(
 }
 
 impl Long {
-    /// Measures the same reads on an otherwise idle store. Before that, it reads for half as long without measuring, because the
-    /// last writes have not been read yet.
+    /// Measures the same reads on an otherwise idle store. Before that, it reads for half as long without
+    /// measuring, because the last writes have not been read yet.
     pub(crate) fn read_idle(&mut self, peer: &dyn Peer, scale: Scale<'_>) -> Result<()> {
         let (shortest, longest) = IDLE_SECONDS;
         let time = (scale.time / 6).clamp(Duration::from_secs(shortest), Duration::from_secs(longest));
@@ -131,7 +133,8 @@ impl Long {
     }
 }
 
-/// Writes at full speed for a third of the time, and publishes how many records exist. Returns how many were written.
+/// Writes at full speed for a third of the time, and publishes how many records exist. Returns how many were
+/// written.
 fn fill(
     writer: &mut Thread<'_>,
     began: Instant,
@@ -171,8 +174,9 @@ impl Due {
     }
 }
 
-/// Overwrites random records among the first `first` ones. Each write starts when it is due, or as soon as the one before it is
-/// done. Writes that are not done at the end count with the time that they have waited. Returns how many these are.
+/// Overwrites random records among the first `first` ones. Each write starts when it is due, or as soon as
+/// the one before it is done. Writes that are not done at the end count with the time that they have waited.
+/// Returns how many these are.
 fn write(writer: &mut Thread<'_>, first: u64, due: Due, stop: &AtomicBool) -> Result<(Recorder, u64)> {
     let mut recorder = Recorder::new(due.began)?;
     let (mut number, mut now) = (0, due.began);

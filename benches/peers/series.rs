@@ -69,7 +69,8 @@ impl Recorder {
         Ok(())
     }
 
-    /// Records an operation that is not done, with the time that it has waited. It counts in the total, but in no second.
+    /// Records an operation that is not done, with the time that it has waited. It counts in the total, but
+    /// in no second.
     pub(crate) fn still_waiting(&mut self, latency: Duration) {
         self.whole.saturating_record(nanos(latency));
     }
@@ -93,7 +94,8 @@ impl Recorder {
         Ok(second)
     }
 
-    /// Returns all seconds until now, and the total. A rest of at least half a second counts as a second of its own.
+    /// Returns all seconds until now, and the total. A rest of at least half a second counts as a second of
+    /// its own.
     pub(crate) fn finish(mut self, now: Instant) -> Result<(Vec<Sample>, Histogram<u64>)> {
         while now >= self.ends {
             self.end_second()?;

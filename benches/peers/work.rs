@@ -1,4 +1,5 @@
-//! Says which operation each workload repeats, and runs it on a store. The operations that `esker bench` lacks are here.
+//! Says which operation each workload repeats, and runs it on a store. The operations that `esker bench`
+//! lacks are here.
 
 use crate::data::Data;
 use crate::peer::{Longest, Order, Peer, Result};
@@ -66,7 +67,8 @@ impl Scale<'_> {
     }
 }
 
-/// Runs a workload for a part of its time. Its choices differ from those that are measured, which caches would otherwise know.
+/// Runs a workload for a part of its time. Its choices differ from those that are measured, which caches
+/// would otherwise know.
 pub(crate) fn warm_up(peer: &dyn Peer, workload: Workload, scale: Scale<'_>) -> Result<()> {
     work(peer, workload, Scale { time: scale.time / WARM_UP_PART, ..scale }, &scale.seeded(SEED + 1)?)?;
     Ok(())

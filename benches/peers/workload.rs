@@ -4,7 +4,8 @@ use crate::peer::Extra;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-/// A workload. Unless its description says otherwise, one thread runs one operation at a time on uniformly chosen records.
+/// A workload. Unless its description says otherwise, one thread runs one operation at a time on uniformly
+/// chosen records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Workload {
@@ -18,7 +19,8 @@ pub(crate) enum Workload {
     Fillbatch100,
     /// Writes random records again.
     Overwrite,
-    /// Writes every record three times, in batches of 100. The rate leaves out the background work that follows.
+    /// Writes every record three times, in batches of 100. The rate leaves out the background work that
+    /// follows.
     Overwrite3,
     /// Deletes every record once, in random order.
     Deleterandom,
@@ -62,7 +64,8 @@ pub(crate) enum Workload {
     YcsbF,
     /// Opens a store whose process was killed, with 40 MiB of writes that may be only in its log.
     Reopen,
-    /// Writes at full speed, and then at 70 % of that rate with concurrent reads, second by second. Runs only if it is named.
+    /// Writes at full speed, and then at 70 % of that rate with concurrent reads, second by second. Runs only
+    /// if it is named.
     Longfill,
     /// Adds 1 to random counters by a merge operator. Runs only if it is named, as do all that follow.
     Counters,
@@ -190,7 +193,8 @@ impl Workload {
         matches!(self, Workload::Syncedputs | Workload::Syncedputs8)
     }
 
-    /// Whether it ends only when background work is done. Then its disk space and written bytes are meaningful.
+    /// Whether it ends only when background work is done. Then its disk space and written bytes are
+    /// meaningful.
     pub(crate) fn settles(self) -> bool {
         matches!(self, Workload::Fillrandom | Workload::Overwrite3 | Workload::Longfill)
     }

@@ -14,8 +14,8 @@ pub(crate) async fn write(db: &Db, batch: &WriteBatch) -> Result<(), io::Error> 
     is_done.await.unwrap_or_else(|_| Err(io::Error::other("the store was closed")))
 }
 
-/// Makes a batch visible, and calls `done` once it is on the device or writing it has failed. If this function itself fails, it
-/// does not call `done`.
+/// Makes a batch visible, and calls `done` once it is on the device or writing it has failed. If this
+/// function itself fails, it does not call `done`.
 pub(crate) fn submit(
     db: &Db,
     batch: &WriteBatch,

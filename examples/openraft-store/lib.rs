@@ -9,9 +9,9 @@
 //! | `raft-state` | `d/` and a key; `m/applied`, `m/membership` | the replicated data, and how far the log was applied |
 //! | `raft-snapshot` | `meta`, `data` | the newest snapshot |
 //!
-//! Raft requires that votes and entries are on the device before they are acknowledged. This example *submits* them: they are
-//! visible at once, and a callback runs once they are on the device. So the async runtime never waits for an fsync, and writes
-//! that arrive together share one.
+//! Raft requires that votes and entries are on the device before they are acknowledged. This example
+//! *submits* them: they are visible at once, and a callback runs once they are on the device. So the async
+//! runtime never waits for an fsync, and writes that arrive together share one.
 
 #![allow(clippy::result_large_err, reason = "the size of its error is openraft's choice")]
 #![allow(missing_docs, reason = "the macro that declares the types writes items without documentation")]

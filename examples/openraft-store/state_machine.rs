@@ -19,8 +19,8 @@ const DATA: &str = "d/";
 type Result<T> = std::result::Result<T, StorageError<u64>>;
 type Membership = StoredMembership<u64, BasicNode>;
 
-/// The replicated data in Esker. Each batch of entries is written together with its position in the log, so that after a crash
-/// every entry is applied exactly once.
+/// The replicated data in Esker. Each batch of entries is written together with its position in the log, so
+/// that after a crash every entry is applied exactly once.
 #[derive(Clone, Debug)]
 pub struct StateMachine {
     db: Db,
@@ -130,7 +130,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut batch = WriteBatch::new();
         let mut responses = Vec::new();
-        // What earlier entries of this batch have written. It is not in the store yet, but responses must show it.
+        // What earlier entries of this batch have written. It is not in the store yet, but responses must
+        // show it.
         let mut written: BTreeMap<String, Option<String>> = BTreeMap::new();
         for entry in entries {
             let mut response = Response::default();

@@ -30,8 +30,8 @@ impl Chunk {
     /// Parses the body of the chunk at the file offset `at`.
     ///
     /// # Errors
-    /// `Corruption` if an entry is incomplete or there is no entry. This can only be a mistake of the writer, because the
-    /// checksum was right.
+    /// `Corruption` if an entry is incomplete or there is no entry. This can only be a mistake of the writer,
+    /// because the checksum was right.
     pub(crate) fn parse(body: Slice, at: u64) -> Result<Chunk> {
         let mut entries = Vec::new();
         let mut reader = Reader::new(&body);

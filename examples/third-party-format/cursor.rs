@@ -1,4 +1,5 @@
-//! [`Cursor`]: reads a table in both directions. A run never spans two chunks, because its values must be in one buffer.
+//! [`Cursor`]: reads a table in both directions. A run never spans two chunks, because its values must be in
+//! one buffer.
 
 use crate::chunk::Chunk;
 use crate::reader::Table;
@@ -6,12 +7,12 @@ use esker_table::{ReadOptions, Result, Run, TableCursor, Trailer};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A position between entries: before entry `.1` of chunk `.0`. The end of a chunk is the same position as the beginning of the
-/// next. The end of the table is the beginning of a chunk that does not exist.
+/// A position between entries: before entry `.1` of chunk `.0`. The end of a chunk is the same position as
+/// the beginning of the next. The end of the table is the beginning of a chunk that does not exist.
 type Place = (usize, usize);
 
-/// `from` and `to` are the two ends of the run that the cursor filled last. If that run was empty, both are the beginning or both
-/// are the end of the table.
+/// `from` and `to` are the two ends of the run that the cursor filled last. If that run was empty, both are
+/// the beginning or both are the end of the table.
 pub(crate) struct Cursor {
     table: Arc<Table>,
     options: ReadOptions,

@@ -29,12 +29,14 @@ pub(crate) fn seal(body: &[u8], compression: Compression) -> (Vec<u8>, bool) {
 /// Reads the body of the frame at `place`.
 ///
 /// # Errors
-/// `Corruption` if the frame is invalid, `Unsupported` if its compression is not built in, `Io` if the device failed.
+/// `Corruption` if the frame is invalid, `Unsupported` if its compression is not built in, `Io` if the device
+/// failed.
 pub(crate) fn read(source: &BlockSource, place: &Range<u64>) -> Result<Slice> {
     let damaged = |what: String| TableError::corruption(place.start, what);
     let len = place.end.checked_sub(place.start).and_then(|len| usize::try_from(len).ok());
     let len = len.ok_or_else(|| damaged("a frame ends before it begins".to_owned()))?;
-    // If the device fails, access through a map raises a signal. Reading the pages first gives an error instead.
+    // If the device fails, access through a map raises a signal. Reading the pages first gives an error
+    // instead.
     source.populate(place.start, len)?;
     let frame = source.read(place.start, len)?;
     let Some((&[ref stored @ .., tag], crc)) = frame.split_last_chunk::<4>() else {

@@ -15,8 +15,9 @@
 //!   numbers are little-endian; frames follow each other without a gap, so that lengths give the offsets
 //! ```
 //!
-//! An open table holds its index in memory. A lookup is a search in the index, then one in a chunk. There is no filter,
-//! and every read of a chunk from the file verifies its checksum again. A format may leave out such optimisations.
+//! An open table holds its index in memory. A lookup is a search in the index, then one in a chunk. There is
+//! no filter, and every read of a chunk from the file verifies its checksum again. A format may leave out
+//! such optimisations.
 
 mod chunk;
 mod cursor;
@@ -43,8 +44,8 @@ const VERSION: u32 = 1;
 /// An incompatible feature: chunks may be compressed. Programs that do not know this bit refuse the table.
 const COMPRESSED: u32 = 1;
 
-/// The features that this program knows. A new feature gets a bit in one of the three groups. The group decides what older
-/// programs do with the table.
+/// The features that this program knows. A new feature gets a bit in one of the three groups. The group
+/// decides what older programs do with the table.
 const KNOWN: Features = Features { incompatible: COMPRESSED, read_only_compatible: 0, compatible: 0 };
 
 /// The format. It has no state. What differs between tables is in [`WriteOptions`] and in the file.

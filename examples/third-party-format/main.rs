@@ -1,6 +1,7 @@
 //! Uses a custom table format: registers it, selects it for a keyspace, and then works as usual.
 //!
-//! `third-party-format [DIRECTORY]` creates the store there and keeps it. Without an argument it uses a temporary directory.
+//! `third-party-format [DIRECTORY]` creates the store there and keeps it. Without an argument it uses a
+//! temporary directory.
 
 use esker::{ByLevel, Db, KeyspaceOptions};
 use std::path::Path;
@@ -16,7 +17,8 @@ fn main() -> esker::Result<()> {
     Db::destroy(&dir)
 }
 
-/// The name selects the format for new tables, and the store remembers it. Existing tables are read in their own format.
+/// The name selects the format for new tables, and the store remembers it. Existing tables are read in their
+/// own format.
 fn chunked() -> KeyspaceOptions {
     KeyspaceOptions::new().format(ByLevel::all(NAME.to_owned()))
 }

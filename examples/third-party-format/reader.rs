@@ -88,7 +88,8 @@ impl Table {
         Ok(chunk)
     }
 
-    /// The first entry at or after `(user_key, trailer)`: the number of its chunk, the chunk, and its index there.
+    /// The first entry at or after `(user_key, trailer)`: the number of its chunk, the chunk, and its index
+    /// there.
     pub(crate) fn find(
         &self,
         user_key: &[u8],

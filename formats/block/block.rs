@@ -1,6 +1,7 @@
 //! [`Block`]: searches and reads the body of a block in place. The body stores its entries in columns.
 //!
-//! After the prefix that all keys share, each key is split into a *head* (the next 8 bytes) and a *tail* (the rest).
+//! After the prefix that all keys share, each key is split into a *head* (the next 8 bytes) and a *tail* (the
+//! rest).
 //!
 //! ```text
 //!    0  entries                 u32     n, at least 1
@@ -29,9 +30,10 @@
 //!   key(i) = common prefix ‖ head(i)[..head length(i)] ‖ tail(first of group)[..shared(i)] ‖ stored tail(i)
 //! ```
 //!
-//! In a valid block, `(head, head length, tail)` sorts in the same order as the keys. If two keys have equal padded
-//! heads and one head is shorter than eight bytes, that key is a prefix of the other. Only a key with a full head has
-//! a tail. Every access is checked: a malformed block gives `Corruption` or a wrong answer, but never a panic.
+//! In a valid block, `(head, head length, tail)` sorts in the same order as the keys. If two keys have equal
+//! padded heads and one head is shorter than eight bytes, that key is a prefix of the other. Only a key with
+//! a full head has a tail. Every access is checked: a malformed block gives `Corruption` or a wrong answer,
+//! but never a panic.
 
 use esker_table::key::head;
 use esker_table::{Result, Run, TableError, Trailer};
@@ -80,10 +82,11 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Parses the header of a body of `len` bytes. `front` is the beginning of the body. Returns `None` if the header
-    /// is malformed or inconsistent with `len`.
+    /// Parses the header of a body of `len` bytes. `front` is the beginning of the body. Returns `None` if
+    /// the header is malformed or inconsistent with `len`.
     ///
-    /// Always inlined, because a lookup uses few of the fields and the compiler can then skip computing the rest.
+    /// Always inlined, because a lookup uses few of the fields and the compiler can then skip computing the
+    /// rest.
     #[inline(always)]
     pub(crate) fn parse(front: &[u8], len: usize) -> Option<Layout> {
         let header = front.first_chunk::<HEADER>()?;
@@ -143,15 +146,16 @@ impl Layout {
         })
     }
 
-    /// Returns the offset at which the values begin. The bytes before it suffice to find an entry and locate its value.
+    /// Returns the offset at which the values begin. The bytes before it suffice to find an entry and locate
+    /// its value.
     pub(crate) fn values_at(&self) -> usize {
         self.values_at
     }
 }
 
-/// The body of a block, and its layout. Parsing has checked that every column has one element per entry. The elements
-/// themselves are checked on each access: an accessor returns `None` for a malformed element, and [`Block::ok`] turns
-/// that `None` into an error.
+/// The body of a block, and its layout. Parsing has checked that every column has one element per entry. The
+/// elements themselves are checked on each access: an accessor returns `None` for a malformed element, and
+/// [`Block::ok`] turns that `None` into an error.
 #[derive(Clone, Copy)]
 pub(crate) struct Block<'a> {
     body: &'a [u8],
@@ -174,13 +178,15 @@ impl<'a> Block<'a> {
         }
     }
 
-    /// Creates a block from a body whose `layout` was parsed earlier. Returns `None` if the layout does not fit the body.
+    /// Creates a block from a body whose `layout` was parsed earlier. Returns `None` if the layout does not
+    /// fit the body.
     #[inline(always)]
     pub(crate) fn with_layout(body: &'a [u8], at: u64, layout: Layout) -> Option<Block<'a>> {
         if layout.body_len == body.len() { Block::of_front(body, at, layout) } else { None }
     }
 
-    /// Creates a block from the front of a body, which may be cut off within the values. Returns `None` if it is cut off earlier.
+    /// Creates a block from the front of a body, which may be cut off within the values. Returns `None` if it
+    /// is cut off earlier.
     #[inline(always)]
     pub(crate) fn of_front(body: &'a [u8], at: u64, layout: Layout) -> Option<Block<'a>> {
         if body.len() < layout.values_at {
@@ -216,8 +222,9 @@ impl<'a> Block<'a> {
         bytes
     }
 
-    /// Returns the end offset of the tail or value of entry `i`. `column` is the position of the column of end
-    /// offsets, and `width` the bytes per offset. A width of 0 means that every item is `size` bytes long.
+    /// Returns the end offset of the tail or value of entry `i`. `column` is the position of the column of
+    /// end offsets, and `width` the bytes per offset. A width of 0 means that every item is `size` bytes
+    /// long.
     #[inline]
     fn end(&self, column: usize, width: u8, size: usize, i: usize) -> usize {
         match width {
@@ -308,8 +315,9 @@ impl<'a> Block<'a> {
         entries.saturating_mul(self.prefix.len() + HEAD + shared).saturating_add(tails)
     }
 
-    /// Returns the first entry of the longest run that ends just before entry `to`, starts at `limit` or later, and has at most
-    /// `max_keys` bytes of keys. The run has at least one entry, however long its key is. `to` must be above 0.
+    /// Returns the first entry of the longest run that ends just before entry `to`, starts at `limit` or
+    /// later, and has at most `max_keys` bytes of keys. The run has at least one entry, however long its key
+    /// is. `to` must be above 0.
     pub(crate) fn fitting_backwards(&self, to: usize, limit: usize, max_keys: usize) -> Option<usize> {
         let (mut from, mut bytes) = (to - 1, self.key_len(to - 1)?);
         while from > limit {
@@ -345,8 +353,9 @@ impl<'a> Block<'a> {
         self.body.get(self.value_range(i)?)
     }
 
-    /// Adds the entries `from..limit` to `run`, which must have been started over this body. Stops early if the keys would exceed
-    /// `max_keys` bytes in total, but adds at least one entry. Returns the index of the first entry not added.
+    /// Adds the entries `from..limit` to `run`, which must have been started over this body. Stops early if
+    /// the keys would exceed `max_keys` bytes in total, but adds at least one entry. Returns the index of the
+    /// first entry not added.
     ///
     /// This is the hot loop of a scan. It remembers where the next tail and the next value begin, and joins
     /// short keys in an array of fixed length.
@@ -399,8 +408,8 @@ impl<'a> Block<'a> {
         Some(limit)
     }
 
-    /// Strips the block's common prefix from `user_key`. If the key lacks that prefix, it sorts before or after all
-    /// entries. In that case, returns `Err` with the number of entries before the key: 0 or all.
+    /// Strips the block's common prefix from `user_key`. If the key lacks that prefix, it sorts before or
+    /// after all entries. In that case, returns `Err` with the number of entries before the key: 0 or all.
     #[inline]
     fn rest<'k>(&self, user_key: &'k [u8]) -> Result<&'k [u8], usize> {
         if let Some(rest) = user_key.strip_prefix(self.prefix) {
@@ -411,9 +420,9 @@ impl<'a> Block<'a> {
 
     /// Counts the heads that are less than `bound`, without branching on their values.
     ///
-    /// A binary search waits for memory at each step. So this search stops halving when at most 32 cache lines are
-    /// left. It then reads the last head of each line; these reads are independent, so they can overlap. Finally it
-    /// scans the one line that holds the boundary.
+    /// A binary search waits for memory at each step. So this search stops halving when at most 32 cache
+    /// lines are left. It then reads the last head of each line; these reads are independent, so they can
+    /// overlap. Finally it scans the one line that holds the boundary.
     #[inline]
     fn heads_below(&self, bound: u64) -> usize {
         const LINE: usize = 64 / HEAD;
@@ -432,8 +441,8 @@ impl<'a> Block<'a> {
         low + lines * LINE + rest[..rest.len().min(LINE)].iter().map(below).sum::<usize>()
     }
 
-    /// Compares the user key of entry `i` with a search key that has the same common prefix and the same head. `rest`
-    /// is the search key without the common prefix.
+    /// Compares the user key of entry `i` with a search key that has the same common prefix and the same
+    /// head. `rest` is the search key without the common prefix.
     #[inline]
     fn compare_behind_head(&self, i: usize, rest: &[u8]) -> Option<Ordering> {
         let by_head = self.head_len(i).cmp(&rest.len().min(HEAD));
@@ -449,7 +458,8 @@ impl<'a> Block<'a> {
         Some(shared.cmp(front).then_with(|| own.cmp(back)))
     }
 
-    /// Finds the first entry at or after `(user_key, trailer)`. Returns its index, and whether its user key equals `user_key`.
+    /// Finds the first entry at or after `(user_key, trailer)`. Returns its index, and whether its user key
+    /// equals `user_key`.
     #[inline]
     pub(crate) fn search(&self, user_key: &[u8], trailer: Trailer) -> Option<(usize, bool)> {
         let rest = match self.rest(user_key) {
@@ -514,8 +524,9 @@ impl<'a> Block<'a> {
         Some(if is_key && self.trailer(at) == trailer { at } else { at.saturating_sub(1) })
     }
 
-    /// Checks every entry: its key and value lie in the block, its head is padded with zeros, only a full head
-    /// has a tail, and the first entry of a group shares no bytes. Also checks that no bytes are left over.
+    /// Checks every entry: its key and value lie in the block, its head is padded with zeros, only a full
+    /// head has a tail, and the first entry of a group shares no bytes. Also checks that no bytes are left
+    /// over.
     ///
     /// # Errors
     /// `Corruption` with the number of the entry.

@@ -1,8 +1,8 @@
 //! [`BlockBuilder`]: collects entries in order and encodes the body of a block. See [`crate::block`] for the
 //! layout.
 //!
-//! The output depends only on the entries. Each column uses the smallest width that fits. The column `shared` is
-//! written only when it makes the block smaller.
+//! The output depends only on the entries. Each column uses the smallest width that fits. The column `shared`
+//! is written only when it makes the block smaller.
 
 use crate::block::{FLAG_SHARED, GROUP, HEAD, HEAD_LENGTHS, HEADER};
 use esker_table::Trailer;
@@ -146,8 +146,8 @@ impl BlockBuilder {
         (base, shift, width)
     }
 
-    /// Fills `self.tails` with the stored key tails. Returns the column `shared` and the end offset of each stored
-    /// tail. The column is empty if sharing would not make the block smaller.
+    /// Fills `self.tails` with the stored key tails. Returns the column `shared` and the end offset of each
+    /// stored tail. The column is empty if sharing would not make the block smaller.
     fn share_tails(&mut self) -> (Vec<u8>, Vec<usize>) {
         let n = self.trailers.len();
         let mut tails = std::mem::take(&mut self.tails);
@@ -200,8 +200,8 @@ fn uniform(mut numbers: impl Iterator<Item = u8>) -> Option<u8> {
     numbers.all(|number| number == first).then_some(first)
 }
 
-/// Returns the header fields `(width, size)` for a column of end offsets. If all items have the same length, `width`
-/// is 0 and `size` is that length. Otherwise `size` is the total length.
+/// Returns the header fields `(width, size)` for a column of end offsets. If all items have the same length,
+/// `width` is 0 and `size` is that length. Otherwise `size` is the total length.
 fn ends_layout(ends: &[usize]) -> (u8, u32) {
     let total = ends.last().copied().unwrap_or(0);
     let each = total / ends.len().max(1);

@@ -1,8 +1,10 @@
-//! [`BlockStarts`]: finds where blocks may start in damaged bytes, without computing a checksum from each byte on.
+//! [`BlockStarts`]: finds where blocks may start in damaged bytes, without computing a checksum from each
+//! byte on.
 //!
-//! A CRC register is a polynomial, and each byte multiplies it by x⁸. Let `R(i)` be the register after the first `i` bytes. The
-//! register for the bytes from `start` to `end` alone is then `R(end) ^ !R(start) · x^(8 · (end − start))`. So the checksum that is
-//! `stored` at `end` is right exactly if
+//! A CRC register is a polynomial, and each byte multiplies it by x⁸. Let `R(i)` be the register after the
+//! first `i` bytes. The register for the bytes from `start` to `end` alone is then
+//! `R(end) ^ !R(start) · x^(8 · (end − start))`. So the checksum that is `stored` at `end` is right exactly
+//! if
 //!
 //! ```text
 //!   !R(start) · x^(−8 · start)  =  (R(end) ^ !stored) · x^(−8 · end)
@@ -65,7 +67,8 @@ fn product(mut first: u32, second: u32) -> u32 {
     sum
 }
 
-/// The offsets of a file at which a block may start. They include those of all intact blocks of up to [`SEARCH_LIMIT`] bytes.
+/// The offsets of a file at which a block may start. They include those of all intact blocks of up to
+/// [`SEARCH_LIMIT`] bytes.
 pub(crate) struct BlockStarts<'a> {
     file: &'a [u8],
     /// The search has come this far.

@@ -140,7 +140,8 @@ impl BlockCursor {
         }
     }
 
-    /// Fills the run from `(user_key, trailer)` on. Returns `false` if the block has no such entry, or is damaged and skipped.
+    /// Fills the run from `(user_key, trailer)` on. Returns `false` if the block has no such entry, or is
+    /// damaged and skipped.
     fn seek_in(
         &mut self,
         handle: Handle,
@@ -162,7 +163,8 @@ impl BlockCursor {
     }
 }
 
-/// Runs `$body`, which moves the cursor. Clears the run and the position beforehand, and again if `$body` fails.
+/// Runs `$body`, which moves the cursor. Clears the run and the position beforehand, and again if `$body`
+/// fails.
 macro_rules! moving {
     ($cursor:ident, $run:ident, $body:block) => {{
         $run.clear();

@@ -5,8 +5,8 @@ use crate::dict::{Rows, has_rows};
 use esker_table::{Result, Run, Slice, TableError, Trailer};
 use std::ops::Range;
 
-/// A run ends early if its keys would exceed this many bytes in total. A run holds keys in full, so a small block of
-/// keys with a long common prefix could otherwise expand to a huge run.
+/// A run ends early if its keys would exceed this many bytes in total. A run holds keys in full, so a small
+/// block of keys with a long common prefix could otherwise expand to a huge run.
 const MAX_RUN_KEYS: usize = 256 << 10;
 
 /// A parsed body.
@@ -23,7 +23,8 @@ enum Arranged<'a> {
 }
 
 impl<'a> DataBlock<'a> {
-    /// Parses a body. `at` is the offset of the block in the file, for errors. All methods fail with `Corruption`.
+    /// Parses a body. `at` is the offset of the block in the file, for errors. All methods fail with
+    /// `Corruption`.
     #[inline(always)]
     pub(crate) fn parse(body: &'a Slice, at: u64) -> Result<DataBlock<'a>> {
         let layout = if has_rows(body) {
@@ -63,7 +64,8 @@ impl<'a> DataBlock<'a> {
         DataBlock { may_stay_coded, ..self }
     }
 
-    /// Makes `run` hold up to `want` entries at or after `(user_key, trailer)`, and returns their indexes. Leaves it alone if the block has none.
+    /// Makes `run` hold up to `want` entries at or after `(user_key, trailer)`, and returns their indexes.
+    /// Leaves it alone if the block has none.
     #[inline]
     pub(crate) fn seek(
         &self,
@@ -93,7 +95,8 @@ impl<'a> DataBlock<'a> {
         self.fill(from, limit, run)
     }
 
-    /// Makes `run` hold the entries `from..limit`, or the first of them, at least one. Returns the index after its last entry.
+    /// Makes `run` hold the entries `from..limit`, or the first of them, at least one. Returns the index
+    /// after its last entry.
     #[inline]
     pub(crate) fn fill(&self, from: usize, limit: usize, run: &mut Run) -> Result<usize> {
         match &self.layout {
@@ -108,7 +111,8 @@ impl<'a> DataBlock<'a> {
         }
     }
 
-    /// The first entry, at `limit` or later, from which one run can hold the entries before `to`. `to` must be above `limit`.
+    /// The first entry, at `limit` or later, from which one run can hold the entries before `to`. `to` must
+    /// be above `limit`.
     #[inline]
     pub(crate) fn fitting_backwards(&self, to: usize, limit: usize) -> Result<usize> {
         match &self.layout {

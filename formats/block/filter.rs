@@ -9,8 +9,8 @@ use esker_table::layout::sections::Section;
 use esker_table::layout::verified::Verified;
 use esker_table::{BlockSource, Result, TableError};
 
-/// Writes a built filter, unless it is empty. The section's `extra` field holds the number of lines in its low 32 bits
-/// and the number of probes above them.
+/// Writes a built filter, unless it is empty. The section's `extra` field holds the number of lines in its
+/// low 32 bits and the number of probes above them.
 pub(crate) fn write(built: &[u8], out: &mut Output<'_>) -> Result<Option<Section>> {
     let Some((&probes, lines)) = built.split_last() else { return Ok(None) };
     let extra = (lines.len() / LINE) as u64 | u64::from(probes) << 32;
@@ -53,7 +53,8 @@ impl Filter {
         self.lines.with(line, source, verified, |line| line_may_contain(line, self.probes, hash))
     }
 
-    /// Reads and checks every page, without the cache. Returns a test like `may_contain` that needs no further read.
+    /// Reads and checks every page, without the cache. Returns a test like `may_contain` that needs no
+    /// further read.
     ///
     /// # Errors
     /// `Corruption` or `Io`.

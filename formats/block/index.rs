@@ -1,11 +1,13 @@
 //! The index. It has an entry for each data block: a separator and the block's [`Handle`].
 //!
-//! An index block has the same layout as a data block. The key of an index entry is a *separator*: it is greater than
-//! the last entry of the previous block, and not greater than the first entry of its own block. The separator is:
+//! An index block has the same layout as a data block. The key of an index entry is a *separator*: it is
+//! greater than the last entry of the previous block, and not greater than the first entry of its own block.
+//! The separator is:
 //!
-//! - for the first block: the table's first user key, with `Trailer::FIRST` (which sorts before all other trailers);
-//! - if the block starts a new user key: the shortest prefix of that key that is greater than the previous key, with
-//!   `Trailer::FIRST`;
+//! - for the first block: the table's first user key, with `Trailer::FIRST` (which sorts before all other
+//!   trailers);
+//! - if the block starts a new user key: the shortest prefix of that key that is greater than the previous
+//!   key, with `Trailer::FIRST`;
 //! - if the block continues the versions of a user key: the key and trailer of the block's first entry.
 //!
 //! ```text
@@ -19,7 +21,8 @@ use crate::handle::{HANDLE_LEN, Handle};
 use esker_table::key::common_len;
 use esker_table::{Result, TableError, Trailer};
 
-/// Returns the separator for a block that begins with `(key, trailer)`. `last` is the last user key of the previous block.
+/// Returns the separator for a block that begins with `(key, trailer)`. `last` is the last user key of the
+/// previous block.
 pub(crate) fn separator<'k>(last: Option<&[u8]>, key: &'k [u8], trailer: Trailer) -> (&'k [u8], Trailer) {
     match last {
         None => (key, Trailer::FIRST),

@@ -8,8 +8,8 @@ use esker_table::{ReadOptions, Result, Slice, Trailer};
 
 /// A position in the index, which can move from data block to data block in both directions.
 ///
-/// When a method has returned a handle, `pos` is the index of that handle's entry in `body`. After any other result,
-/// the walk has no position, and only `seek`, `first` and `last` may be called.
+/// When a method has returned a handle, `pos` is the index of that handle's entry in `body`. After any other
+/// result, the walk has no position, and only `seek`, `first` and `last` may be called.
 pub(crate) struct IndexWalk {
     /// The number of the current partition, if there are two levels.
     partition: usize,
@@ -23,8 +23,8 @@ impl IndexWalk {
         IndexWalk { partition: 0, body: Slice::new(), at: 0, pos: 0 }
     }
 
-    /// Moves to the block that may hold the first entry at or after `(user_key, trailer)`. If all entries of that
-    /// block are smaller, the wanted entry is the first one of the next block.
+    /// Moves to the block that may hold the first entry at or after `(user_key, trailer)`. If all entries of
+    /// that block are smaller, the wanted entry is the first one of the next block.
     pub(crate) fn seek(
         &mut self,
         table: &BlockTable,

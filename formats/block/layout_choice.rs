@@ -1,7 +1,9 @@
-//! [`LayoutChoice`]: lets the short values of a `dict` table take the columns of `block`, where those are clearly smaller.
+//! [`LayoutChoice`]: lets the short values of a `dict` table take the columns of `block`, where those are
+//! clearly smaller.
 //!
-//! A row costs about six bytes, and a coded value a few more. LZ4 over a whole block of columns removes most of that. Which is smaller
-//! depends on the data. So from time to time, a *trial* encodes one block in both layouts. Its blocks are not written.
+//! A row costs about six bytes, and a coded value a few more. LZ4 over a whole block of columns removes most
+//! of that. Which is smaller depends on the data. So from time to time, a *trial* encodes one block in both
+//! layouts. Its blocks are not written.
 
 use crate::block_builder::BlockBuilder;
 use crate::dict::RowsBuilder;

@@ -41,8 +41,8 @@ use std::sync::Arc;
 /// The version of the format that this crate writes, and the newest that it reads.
 pub const VERSION: u32 = 1;
 
-/// The incompatible feature bit for a table with a zstd-compressed block. It makes a build without zstd reject the
-/// table on opening, instead of failing later during a scan.
+/// The incompatible feature bit for a table with a zstd-compressed block. It makes a build without zstd
+/// reject the table on opening, instead of failing later during a scan.
 pub const FEATURE_ZSTD: u32 = 1;
 
 /// Returns the format, version and features that this build can open.
@@ -63,8 +63,8 @@ impl BlockFormat {
         BlockFormat(())
     }
 
-    /// Does nothing; kept for compatibility. A hash index does not speed up lookups, so writers never add one, and
-    /// readers skip it in older tables.
+    /// Does nothing; kept for compatibility. A hash index does not speed up lookups, so writers never add
+    /// one, and readers skip it in older tables.
     #[must_use]
     pub const fn with_hash_index(self, _yes: bool) -> BlockFormat {
         self

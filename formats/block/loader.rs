@@ -1,7 +1,7 @@
 //! [`BlockLoader`]: loads the blocks of a table.
 //!
-//! A block comes from the block cache, from the file's memory map, or from a read by position (`pread`). Only the
-//! loader decides which.
+//! A block comes from the block cache, from the file's memory map, or from a read by position (`pread`). Only
+//! the loader decides which.
 //!
 //! | the file | on a cache miss, the loader | the cache holds |
 //! |---|---|---|
@@ -9,13 +9,14 @@
 //! | is mapped, but the tables are larger than memory | reads by position | all blocks; compressed ones stay compressed |
 //! | is not mapped | reads by position | all blocks, decoded |
 //!
-//! If the tables are larger than memory, the cache keeps blocks compressed, because about twice as many then fit. The
-//! extra cache hits save more time than decoding costs. The tables may outgrow memory, or fit again, while a table is
-//! open. So the cache may hold blocks in both forms. Once the tables fit again, the loader replaces a compressed
-//! block with the decoded one when the block is next read.
+//! If the tables are larger than memory, the cache keeps blocks compressed, because about twice as many then
+//! fit. The extra cache hits save more time than decoding costs. The tables may outgrow memory, or fit again,
+//! while a table is open. So the cache may hold blocks in both forms. Once the tables fit again, the loader
+//! replaces a compressed block with the decoded one when the block is next read.
 //!
-//! The loader verifies a mapped block only on its first read, and a block read by position on every read. The cache holds only
-//! verified blocks. With [`Verify::Always`], the loader verifies every block on every read and bypasses the cache.
+//! The loader verifies a mapped block only on its first read, and a block read by position on every read. The
+//! cache holds only verified blocks. With [`Verify::Always`], the loader verifies every block on every read
+//! and bypasses the cache.
 
 use crate::dict::prefetch_front;
 use crate::handle::Handle;
@@ -38,12 +39,13 @@ pub(crate) enum Access<'a> {
 /// Loads the blocks of one table.
 pub(crate) struct BlockLoader {
     source: BlockSource,
-    /// Records which blocks and filter pages have had their checksum verified. Empty if the file is not mapped.
+    /// Records which blocks and filter pages have had their checksum verified. Empty if the file is not
+    /// mapped.
     verified: Verified,
     /// Where the data blocks end.
     data_end: u64,
-    /// Whether the loader always looks for data blocks in the cache. False for a mapped file without compressed
-    /// blocks: for such a file, the loader uses the cache only while it reads by position.
+    /// Whether the loader always looks for data blocks in the cache. False for a mapped file without
+    /// compressed blocks: for such a file, the loader uses the cache only while it reads by position.
     is_always_cached: bool,
     /// Whether a data block is compressed.
     has_compressed: bool,
@@ -80,7 +82,8 @@ impl BlockLoader {
         self.data_end
     }
 
-    /// Borrows the body of a block from the map, if it has been verified there. A borrow writes to no shared memory.
+    /// Borrows the body of a block from the map, if it has been verified there. A borrow writes to no shared
+    /// memory.
     #[inline(always)]
     fn borrow(&self, handle: Handle, options: &ReadOptions, may_be_compressed: bool) -> Option<&[u8]> {
         if options.verify == Verify::Always || !self.verified.get(handle.ordinal) {
@@ -93,7 +96,8 @@ impl BlockLoader {
         (!may_be_compressed || frame[0] == TAG_NONE).then_some(body)
     }
 
-    /// Borrows the body of an index partition from the map. If that fails, call [`partition`](Self::partition).
+    /// Borrows the body of an index partition from the map. If that fails, call
+    /// [`partition`](Self::partition).
     #[inline(always)]
     pub(crate) fn borrow_partition(&self, handle: Handle, options: &ReadOptions) -> Option<&[u8]> {
         self.borrow(handle, options, false)
@@ -106,7 +110,8 @@ impl BlockLoader {
         is_worth.then(|| self.borrow(handle, options, self.has_compressed))?
     }
 
-    /// Starts to load the front of a data block from the map into the processor's cache. That reads nothing, so it cannot fail.
+    /// Starts to load the front of a data block from the map into the processor's cache. That reads nothing,
+    /// so it cannot fail.
     #[inline]
     pub(crate) fn prefetch_data(&self, handle: Handle) {
         if let Some(stored) = self.source.view(handle.offset, handle.len as usize) {
@@ -135,9 +140,10 @@ impl BlockLoader {
         }
     }
 
-    /// Loads an index partition and returns its body. Partitions are never compressed, so the loader uses the map
-    /// even if the tables are larger than memory. If the file is not mapped, the loader offers the partition to the
-    /// cache even when `options.fill_cache` is false, because partitions are small and used often.
+    /// Loads an index partition and returns its body. Partitions are never compressed, so the loader uses the
+    /// map even if the tables are larger than memory. If the file is not mapped, the loader offers the
+    /// partition to the cache even when `options.fill_cache` is false, because partitions are small and used
+    /// often.
     #[inline]
     pub(crate) fn partition(&self, handle: Handle, options: &ReadOptions) -> Result<Slice> {
         if let Some(body) = self.borrow_partition(handle, options) {
@@ -149,8 +155,9 @@ impl BlockLoader {
         self.body(handle, &options.with_fill_cache(true), Access::Single)
     }
 
-    /// Loads a data block. A compressed block comes back decoded only if the cache already holds it decoded, or this call adds it
-    /// to the cache decoded. Otherwise it comes back as stored, because a lookup needs to decompress only a part of it.
+    /// Loads a data block. A compressed block comes back decoded only if the cache already holds it decoded,
+    /// or this call adds it to the cache decoded. Otherwise it comes back as stored, because a lookup needs
+    /// to decompress only a part of it.
     #[inline]
     pub(crate) fn load(
         &self,
@@ -171,8 +178,9 @@ impl BlockLoader {
         self.fetch(handle, options, access, uses_cache)
     }
 
-    /// Handles a cache hit on a compressed block. If the tables fit into memory again and the caller may fill the
-    /// cache, decodes the block and replaces the cached copy. Otherwise returns the block still compressed.
+    /// Handles a cache hit on a compressed block. If the tables fit into memory again and the caller may fill
+    /// the cache, decodes the block and replaces the cached copy. Otherwise returns the block still
+    /// compressed.
     fn decode_if_roomy(&self, handle: Handle, stored: Slice, options: &ReadOptions) -> Result<CachedBlock> {
         if !options.fill_cache || self.source.prefers_positions() {
             return Ok(CachedBlock::Compressed(stored));
@@ -190,8 +198,8 @@ impl BlockLoader {
         access: Access<'_>,
         uses_cache: bool,
     ) -> Result<CachedBlock> {
-        // The "larger than memory" mode applies only to mapped files. An unmapped file is always read by position,
-        // and its blocks are cached decoded.
+        // The "larger than memory" mode applies only to mapped files. An unmapped file is always read by
+        // position, and its blocks are cached decoded.
         let is_larger_than_memory = self.source.is_mapped() && self.source.prefers_positions();
         if is_larger_than_memory
             && uses_cache

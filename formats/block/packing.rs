@@ -1,8 +1,9 @@
 //! [`Packing`]: decides where each data block ends, optionally so that blocks do not cross page boundaries.
 //!
-//! A block that crosses a page boundary costs two pages of device reads and of page cache. Compressed blocks are about half a
-//! page long, so about half of them would cross a boundary. To avoid that in a table that will be read from the device, the
-//! writer estimates the stored length of each block, ends a block before each boundary, and pads the rest of the page with zeros.
+//! A block that crosses a page boundary costs two pages of device reads and of page cache. Compressed blocks
+//! are about half a page long, so about half of them would cross a boundary. To avoid that in a table that
+//! will be read from the device, the writer estimates the stored length of each block, ends a block before
+//! each boundary, and pads the rest of the page with zeros.
 //!
 //! ```text
 //!   page                             page                             page
@@ -11,8 +12,9 @@
 //!   └──────────────┴──────────────┴─┴──────────────┴──────────────┴──┴───
 //! ```
 //!
-//! The padding takes about half the length of an entry per page, and at most an eighth of the page. With long entries, the space
-//! left in a page may exceed that limit. The writer then lets a small block cross the boundary instead of padding.
+//! The padding takes about half the length of an entry per page, and at most an eighth of the page. With long
+//! entries, the space left in a page may exceed that limit. The writer then lets a small block cross the
+//! boundary instead of padding.
 
 use esker_table::layout::gap::{self, MIN_GAP, PAGE};
 use esker_table::layout::stored::FRAME;
@@ -20,8 +22,8 @@ use esker_table::layout::stored::FRAME;
 /// The overhead of a stored compressed block, in bytes: the uncompressed-length field and the frame.
 const AROUND: u64 = FRAME as u64 + 4;
 
-/// The minimum safety margin, in bytes, between a block's planned end and a page boundary. A margin is needed because
-/// the stored length is only an estimate.
+/// The minimum safety margin, in bytes, between a block's planned end and a page boundary. A margin is needed
+/// because the stored length is only an estimate.
 const MARGIN: u64 = 8;
 
 /// The value 1.0 in the fixed-point format of `ratio` and `spread`.
@@ -46,12 +48,12 @@ enum End {
     Below,
     /// Close the block at the entry that brings it nearest to the planned length.
     Near,
-    /// The rest of the page is too short for a normal block, and the planned length is that rest. The number is the
-    /// largest body that safely ends before the page boundary.
+    /// The rest of the page is too short for a normal block, and the planned length is that rest. The number
+    /// is the largest body that safely ends before the page boundary.
     ///
-    /// If the next entry would exceed that number and the block has reached a quarter of the block size, close the
-    /// block. Otherwise let the block cross the boundary. Then close it as soon as it reaches the planned length, or
-    /// before it exceeds 1.5 times the block size.
+    /// If the next entry would exceed that number and the block has reached a quarter of the block size,
+    /// close the block. Otherwise let the block cross the boundary. Then close it as soon as it reaches the
+    /// planned length, or before it exceeds 1.5 times the block size.
     Beyond(u64),
 }
 
@@ -106,8 +108,8 @@ impl Packing {
         self.end = if blocks == 1 { End::Below } else { End::Near };
     }
 
-    /// Returns whether to close the current block before the next entry. `now` is the estimated length of the body,
-    /// and `then` is the estimate with the next entry added.
+    /// Returns whether to close the current block before the next entry. `now` is the estimated length of the
+    /// body, and `then` is the estimate with the next entry added.
     pub(crate) fn is_full(&self, now: usize, then: usize) -> bool {
         let (now, then) = (now as u64, then as u64);
         match self.end {
@@ -120,8 +122,8 @@ impl Packing {
         }
     }
 
-    /// Updates the estimated compression ratio from a finished block. `body` is the estimated length of its body, and
-    /// `stored` its actual length in the file.
+    /// Updates the estimated compression ratio from a finished block. `body` is the estimated length of its
+    /// body, and `stored` its actual length in the file.
     pub(crate) fn learn(&mut self, body: usize, stored: u32) {
         let (body, stored) = (body as u64, u64::from(stored));
         // A block with an unusual length, because of a large value for example, says little about the others.
@@ -135,9 +137,9 @@ impl Packing {
         self.ratio = Some(self.ratio.map_or(seen, |ratio| (ratio * 7 + seen) / 8));
     }
 
-    /// Returns whether a block of `len` bytes, copied from another table, fits the page layout if it is written now.
-    /// The last written block ends at `offset`. `before` is the body length of the unfinished current block, if any,
-    /// which must be written first.
+    /// Returns whether a block of `len` bytes, copied from another table, fits the page layout if it is
+    /// written now. The last written block ends at `offset`. `before` is the body length of the unfinished
+    /// current block, if any, which must be written first.
     pub(crate) fn suits(&self, offset: u64, before: Option<usize>, len: usize) -> bool {
         if !self.fit_pages || len as u64 > PAGE {
             return true;
@@ -145,8 +147,9 @@ impl Packing {
         let behind_gap = |end: u64| end + self.gap(end) as u64;
         let end = before.map_or(offset, |body| behind_gap(offset) + self.stored(body as u64));
         let start = behind_gap(end);
-        // Copying forces the current block to close early. If that block is still short, copying pays off only if the
-        // copied block starts at a page boundary, because the blocks after it can then be copied too.
+        // Copying forces the current block to close early. If that block is still short, copying pays off
+        // only if the copied block starts at a page boundary, because the blocks after it can then be copied
+        // too.
         let is_small = before.is_some_and(|body| (body as u64) < self.block_size / 2);
         start % PAGE + len as u64 <= PAGE && (!is_small || start.is_multiple_of(PAGE))
     }
@@ -188,7 +191,8 @@ mod tests {
         (found, bodies)
     }
 
-    /// Returns the bytes in blocks that cross a page boundary, and the bytes in gaps, each per 1000 stored bytes.
+    /// Returns the bytes in blocks that cross a page boundary, and the bytes in gaps, each per 1000 stored
+    /// bytes.
     fn across(blocks: &[(u64, u64)]) -> (u64, u64) {
         let len = |(start, end): &(u64, u64)| end - start;
         let stored: u64 = blocks.iter().map(len).sum();

@@ -86,7 +86,8 @@ impl BlockTable {
             sections.get(sections::FILTER).map(|section| Filter::open(&section, blocks)).transpose()?;
         let pages = filter.map_or(0, |filter| filter.pages());
         let data = data.unwrap_or_default();
-        // Lookups read data blocks in random order. The advice excludes the index and the filter, because every lookup uses them.
+        // Lookups read data blocks in random order. The advice excludes the index and the filter, because
+        // every lookup uses them.
         source.advise(Advice::Random, 0, data.end());
         let has_compressed = data.extra & sections::SOME_COMPRESSED != 0;
         let may_have_rows =
@@ -143,8 +144,8 @@ impl BlockTable {
         }
     }
 
-    /// Returns the data block that may hold the first entry at or after `(user_key, trailer)`. If all entries of that
-    /// block are smaller, the wanted entry is the first one of the next block.
+    /// Returns the data block that may hold the first entry at or after `(user_key, trailer)`. If all entries
+    /// of that block are smaller, the wanted entry is the first one of the next block.
     #[inline]
     pub(crate) fn locate(
         &self,
@@ -267,8 +268,8 @@ fn look_up_in(
     })
 }
 
-/// Looks `key` up in a body of columns. Returns the trailer, and the range of the value in the body. This is the
-/// hot path of lookups.
+/// Looks `key` up in a body of columns. Returns the trailer, and the range of the value in the body. This is
+/// the hot path of lookups.
 #[inline(always)]
 fn look_up(block: &Block<'_>, key: &LookupKey<'_>) -> Result<Lookup<(Trailer, Range<usize>)>> {
     Ok(match block.ok(block.search(key.user_key, key.trailer()))? {

@@ -1,9 +1,9 @@
 //! Salvage: finds the intact data blocks of a damaged file, without its index.
 //!
-//! A stored block does not contain its own length. The index has the lengths, but the index may be lost. However,
-//! every block ends with its checksum. So the search extends a running checksum byte by byte, until the next four
-//! bytes match it. The next block starts directly after that, or after a gap of zeros. After a damaged block, the
-//! search goes on at the next byte where a block [may start](crate::block_starts).
+//! A stored block does not contain its own length. The index has the lengths, but the index may be lost.
+//! However, every block ends with its checksum. So the search extends a running checksum byte by byte, until
+//! the next four bytes match it. The next block starts directly after that, or after a gap of zeros. After a
+//! damaged block, the search goes on at the next byte where a block [may start](crate::block_starts).
 
 use crate::block_starts::{BlockStarts, SEARCH_LIMIT, crc_with, is_tag};
 use crate::data_block::DataBlock;
@@ -14,8 +14,8 @@ use esker_table::layout::stored::{self, FRAME};
 use esker_table::{BlockSource, EachEntry, Kind, Result, Slice, Trailer};
 use std::ops::Range;
 
-/// At the start of the file and after an intact block, the search looks for the end of the next block within this many
-/// bytes. No data block is longer.
+/// At the start of the file and after an intact block, the search looks for the end of the next block within
+/// this many bytes. No data block is longer.
 const EXPECTED_LIMIT: usize = 80 << 20;
 
 /// Limits the work of a search. It gives up after checksumming `BUDGET.0 × file length + BUDGET.1` bytes.
@@ -45,8 +45,9 @@ pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
     Ok(())
 }
 
-/// Returns the length of the zero padding at the start of `bytes`, or 0 if there is none. `at` is the file offset of `bytes`. No
-/// block begins with as many zeros as the shortest gap, so the zeros cannot be the start of the next block.
+/// Returns the length of the zero padding at the start of `bytes`, or 0 if there is none. `at` is the file
+/// offset of `bytes`. No block begins with as many zeros as the shortest gap, so the zeros cannot be the
+/// start of the next block.
 fn gap_len(bytes: &[u8], at: usize) -> usize {
     let len = gap::after(at as u64);
     let zeros = bytes.iter().take(len).take_while(|&&byte| byte == 0).count();
@@ -70,8 +71,8 @@ fn stored_len(bytes: &[u8], limit: usize, budget: &mut u64) -> Option<usize> {
     None
 }
 
-/// Calls `each` for every entry of the block at `range`, if it is a data block. Returns whether `range` holds a valid
-/// block of any kind.
+/// Calls `each` for every entry of the block at `range`, if it is a data block. Returns whether `range` holds
+/// a valid block of any kind.
 fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool {
     let at = range.start as u64;
     let Ok(body) = stored::body(file.slice(range), at) else { return false };
@@ -92,12 +93,13 @@ fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool 
     true
 }
 
-/// Returns whether the entries `found` come from an index block. Index blocks have the same layout as data blocks, so
-/// this needs a heuristic.
+/// Returns whether the entries `found` come from an index block. Index blocks have the same layout as data
+/// blocks, so this needs a heuristic.
 ///
-/// In an index block, all values are handles, and most keys have `Trailer::FIRST`, which no real entry has. But a
-/// separator between two versions of one key has a real trailer, and an index partition may hold only such
-/// separators. So a block also counts as an index if its handles ascend and at least one points to an intact block.
+/// In an index block, all values are handles, and most keys have `Trailer::FIRST`, which no real entry has.
+/// But a separator between two versions of one key has a real trailer, and an index partition may hold only
+/// such separators. So a block also counts as an index if its handles ascend and at least one points to an
+/// intact block.
 fn is_index(found: &[(Vec<u8>, Trailer, Vec<u8>)], file: &Slice) -> bool {
     let handles: Option<Vec<Handle>> = found.iter().map(|(_, _, value)| Handle::decode(value)).collect();
     let is_block = |handle: &Handle| {
@@ -183,7 +185,8 @@ mod tests {
         }
     }
 
-    /// If one key has many versions, some index partitions hold only separators whose trailers look like those of data entries.
+    /// If one key has many versions, some index partitions hold only separators whose trailers look like
+    /// those of data entries.
     #[test]
     fn the_index_of_many_versions_is_not_taken_for_data() {
         let options = WriteOptions::default().with_block_size(512).with_index_block_size(256);

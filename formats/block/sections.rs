@@ -4,7 +4,8 @@
 pub(crate) const DATA: u32 = 1;
 /// All index partitions, if the index has two levels. Extra: the number of partitions.
 pub(crate) const PARTITIONS: u32 = 2;
-/// The pages of the filter. Extra: the number of 64-byte lines in the low 32 bits, and the number of probes above them.
+/// The pages of the filter. Extra: the number of 64-byte lines in the low 32 bits, and the number of probes
+/// above them.
 pub(crate) const FILTER: u32 = 3;
 /// The block with the range tombstones.
 pub(crate) const TOMBSTONES: u32 = 4;

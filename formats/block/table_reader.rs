@@ -91,8 +91,8 @@ impl TableReader for BlockTable {
                 points.offer(handle.offset, || Ok(walk.separator()?.0))?;
             }
         }
-        // The first separator is the table's first user key. If the versions of that key span several blocks, later
-        // separators repeat the key. Drop them, because that key does not split the table.
+        // The first separator is the table's first user key. If the versions of that key span several blocks,
+        // later separators repeat the key. Drop them, because that key does not split the table.
         let first = root.key_vec(0)?;
         Ok(points.above(&first))
     }
@@ -157,8 +157,8 @@ impl TableReader for BlockTable {
 }
 
 impl BlockTable {
-    /// Continues a lookup in the next block, after all entries of the first block sorted before `key`. The next block
-    /// can hold the entry only if it begins with the same user key.
+    /// Continues a lookup in the next block, after all entries of the first block sorted before `key`. The
+    /// next block can hold the entry only if it begins with the same user key.
     #[cold]
     fn get_behind(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>> {
         let mut walk = IndexWalk::new();

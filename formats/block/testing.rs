@@ -1,8 +1,8 @@
 //! The decoders of a table's parts, for fuzzing. They accept any bytes.
 //!
-//! This module is not part of the format. [`block()`] also calls every accessor, and [`range_tombstones`] also
-//! encodes the result again. Both panic if two results contradict each other. An error is a correct result for
-//! damaged bytes.
+//! This module is not part of the format. [`block()`] also calls every accessor, and [`range_tombstones`]
+//! also encodes the result again. Both panic if two results contradict each other. An error is a correct
+//! result for damaged bytes.
 
 use crate::block::Block;
 use crate::dict::Rows;
@@ -57,7 +57,8 @@ pub fn block(body: &[u8], probe: &[u8]) -> Result<usize> {
     Ok(block.len())
 }
 
-/// Reads a body of rows in every way, and searches for `probe`. Does nothing if the bytes do not begin as such a body.
+/// Reads a body of rows in every way, and searches for `probe`. Does nothing if the bytes do not begin as
+/// such a body.
 pub fn rows(body: &[u8], probe: &[u8]) {
     let Some(rows) = Rows::parse(body) else { return };
     let (shared, mut all, mut one) = (Slice::copy_from(body), Run::new(), Run::new());

@@ -52,7 +52,8 @@ fn check_partitions(table: &BlockTable) -> Result<()> {
     Ok(())
 }
 
-/// Checks all data blocks and counts them in `entries`. Returns where they end. `is_known` asks the filter for a hash.
+/// Checks all data blocks and counts them in `entries`. Returns where they end. `is_known` asks the filter
+/// for a hash.
 fn walk_blocks(table: &BlockTable, is_known: &dyn Fn(u64) -> bool, entries: &mut Entries) -> Result<u64> {
     let options = ReadOptions::default().with_verify(Verify::Always).with_fill_cache(false);
     let mut walk = IndexWalk::new();

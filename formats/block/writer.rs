@@ -5,8 +5,8 @@
 //!   section table │ footer
 //! ```
 //!
-//! The writer keeps in memory: the current block, an index entry for each block, an eight-byte hash of each key for
-//! the filter, and the range tombstones.
+//! The writer keeps in memory: the current block, an index entry for each block, an eight-byte hash of each
+//! key for the filter, and the range tombstones.
 
 use crate::block_builder::BlockBuilder;
 use crate::dict::{Rows, RowsBuilder, has_rows};
@@ -37,7 +37,8 @@ use std::io::Write;
 /// The permitted block sizes. Any other size is changed to the nearest permitted one.
 const BLOCK_SIZES: std::ops::RangeInclusive<usize> = 64..=16 << 20;
 
-/// The writer keeps the versions of a user key in one block, until the block reaches this multiple of the block size.
+/// The writer keeps the versions of a user key in one block, until the block reaches this multiple of the
+/// block size.
 const VERSIONS_STRETCH: usize = 4;
 
 /// A block is closed before a further entry would make its estimated length larger than this. The true length
@@ -45,9 +46,9 @@ const VERSIONS_STRETCH: usize = 4;
 /// always fits. So no block is longer than [`MAX_PLAIN_LEN`].
 const MAX_ESTIMATE: usize = MAX_PLAIN_LEN / 4;
 
-/// The limit on the total length of a block's keys. It is needed because the writer buffers keys in full, even if
-/// they compress well. If the block size is larger, the block size is the limit. When the next entry is another
-/// version of the same user key, the block size is first multiplied by [`VERSIONS_STRETCH`].
+/// The limit on the total length of a block's keys. It is needed because the writer buffers keys in full,
+/// even if they compress well. If the block size is larger, the block size is the limit. When the next entry
+/// is another version of the same user key, the block size is first multiplied by [`VERSIONS_STRETCH`].
 const KEY_BYTES: usize = 256 << 10;
 
 /// The largest number of filter bits for each key. More would hardly reduce false positives.
@@ -62,7 +63,8 @@ pub(crate) struct BlockWriter<'a> {
     filter_bits: u32,
 
     block: BlockBuilder,
-    /// If there is one, it takes all entries but those with long values, unless `choice` prefers columns. It and `block` never both have entries.
+    /// If there is one, it takes all entries but those with long values, unless `choice` prefers columns. It
+    /// and `block` never both have entries.
     rows: Option<RowsBuilder>,
     choice: LayoutChoice,
     packing: Packing,
@@ -343,7 +345,8 @@ impl TableWriter for BlockWriter<'_> {
         if let Some(body) = self.tombstones.encode() {
             records.push(self.out.write_section(sections::TOMBSTONES, &body, 0)?);
         }
-        // Write the root after the filter, so that one read of the end of the file gets everything needed to open the table.
+        // Write the root after the filter, so that one read of the end of the file gets everything needed to
+        // open the table.
         if !root.is_empty() {
             records.push(self.out.write_section(sections::ROOT, &root, levels)?);
         }

@@ -7,10 +7,11 @@
 //! esker_table_conformance::conformance!(plain, MyFormat, WriteOptions::default());
 //! ```
 //!
-//! The suite writes only what the format can hold according to its [`Capabilities`](esker_table::Capabilities),
-//! and checks that the writer refuses the rest. The format must have `write`, because the suite writes its own
-//! tables. A broken promise causes a panic that names the failed check. All data come from fixed seeds.
-//! `examples/third-party-format` in Esker's repository is a complete format that uses the suite.
+//! The suite writes only what the format can hold according to its
+//! [`Capabilities`](esker_table::Capabilities), and checks that the writer refuses the rest. The format must
+//! have `write`, because the suite writes its own tables. A broken promise causes a panic that names the
+//! failed check. All data come from fixed seeds. `examples/third-party-format` in Esker's repository is a
+//! complete format that uses the suite.
 
 mod model;
 mod promises;
@@ -126,8 +127,8 @@ pub fn no_other_file_is_recognized(subject: &Subject<'_>) {
     promises::damage::foreign(subject);
 }
 
-/// If the format supports salvage, it recovers every entry of an intact file. From a damaged file, it returns only
-/// entries that were really written.
+/// If the format supports salvage, it recovers every entry of an intact file. From a damaged file, it returns
+/// only entries that were really written.
 ///
 /// # Panics
 /// If the format breaks the promise.
@@ -151,7 +152,8 @@ pub fn a_full_disk_is_told(subject: &Subject<'_>) {
     promises::device_failures::writing(subject);
 }
 
-/// Estimated offsets and sizes are close to the true ones, and a greater key never gets a smaller estimated offset.
+/// Estimated offsets and sizes are close to the true ones, and a greater key never gets a smaller estimated
+/// offset.
 ///
 /// # Panics
 /// If the format breaks the promise.

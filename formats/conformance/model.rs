@@ -1,4 +1,5 @@
-//! The reference model: a sorted list of entries. The functions here query a reader and compare its answers with the model.
+//! The reference model: a sorted list of entries. The functions here query a reader and compare its answers
+//! with the model.
 
 use crate::subject::{Content, Entry};
 use esker_table::key;
@@ -152,8 +153,8 @@ pub(crate) fn ask_everything(
     ask_each(reader, content, options, collected, &mut |answer| answer)
 }
 
-/// Runs the checks of [`ask_everything`] one by one, and passes each result to `told`. Stops when `told` returns an
-/// error. Lookups run first, so that they cannot rely on blocks that a scan has loaded.
+/// Runs the checks of [`ask_everything`] one by one, and passes each result to `told`. Stops when `told`
+/// returns an error. Lookups run first, so that they cannot rely on blocks that a scan has loaded.
 ///
 /// # Errors
 /// Returns the first error from `told`. Panics on a wrong answer.

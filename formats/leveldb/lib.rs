@@ -25,7 +25,8 @@ pub const MAGIC: u64 = 0xdb47_7524_8b80_fb57;
 /// The length of the footer: the handles of the metaindex and the index, zeros, and [`MAGIC`].
 pub const FOOTER_LEN: usize = 48;
 
-/// The name of the filter in the metaindex. Its predecessor without the `2` hashed differently on different processors.
+/// The name of the filter in the metaindex. Its predecessor without the `2` hashed differently on different
+/// processors.
 const FILTER: &str = "filter.leveldb.BuiltinBloomFilter2";
 
 const SNAPPY: u8 = 1;

@@ -1,5 +1,5 @@
-//! [`PlainCursor`]: ordered iteration. Each movement fills a [`Run`], a batch of neighbouring entries. Its keys and values are
-//! borrowed from the data.
+//! [`PlainCursor`]: ordered iteration. Each movement fills a [`Run`], a batch of neighbouring entries. Its
+//! keys and values are borrowed from the data.
 
 use crate::data::Reads;
 use crate::entry::UNIT;
@@ -11,7 +11,8 @@ use esker_table::{ReadOptions, Result, Run, TableCursor, TableError, Trailer};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A run covers at most this many bytes of data, because it stores positions in 32 bits. A multiple of [`UNIT`].
+/// A run covers at most this many bytes of data, because it stores positions in 32 bits. A multiple of
+/// [`UNIT`].
 const MAX_RUN_BYTES: u64 = 256 << 20;
 
 /// When the cursor moves backwards, one run combines groups of the ordered index up to this many bytes.
@@ -24,8 +25,8 @@ pub(crate) struct PlainCursor {
     window: Window,
     /// The cursor's position. The range holds the data offsets of the current run's entries.
     position: Position<Range<u64>>,
-    /// Where to start searching the ordered index when moving backwards: the last group that begins before the
-    /// current run, or any later group. `None` if unknown.
+    /// Where to start searching the ordered index when moving backwards: the last group that begins before
+    /// the current run, or any later group. `None` if unknown.
     hint: Option<u32>,
 }
 
@@ -45,8 +46,8 @@ impl PlainCursor {
         PlainCursor { table, options: *options, window, position: Position::Nowhere, hint: None }
     }
 
-    /// Runs `movement`, which moves the cursor. If it fails, clears the run and the position. If the table has no
-    /// entries, only sets the position to `empty`.
+    /// Runs `movement`, which moves the cursor. If it fails, clears the run and the position. If the table
+    /// has no entries, only sets the position to `empty`.
     fn walk(
         &mut self,
         run: &mut Run,
@@ -72,7 +73,8 @@ impl PlainCursor {
 }
 
 impl Walk<'_> {
-    /// Fills the run with up to `want` entries, starting at data offset `from`. If there are none, moves to `Position::End`.
+    /// Fills the run with up to `want` entries, starting at data offset `from`. If there are none, moves to
+    /// `Position::End`.
     fn forwards(&mut self, from: u64, run: &mut Run, want: usize) -> Result<()> {
         let data = &self.body.data;
         if from >= data.len() {
@@ -96,7 +98,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Fills the run with up to `want` entries that end at data offset `to`. If there are none, moves to `Position::Begin`.
+    /// Fills the run with up to `want` entries that end at data offset `to`. If there are none, moves to
+    /// `Position::Begin`.
     fn backwards(&mut self, to: u64, run: &mut Run, want: usize) -> Result<()> {
         if to == 0 {
             *self.position = Position::Begin;
@@ -111,7 +114,8 @@ impl Walk<'_> {
             from = self.table.group(self.body, group)?.1;
         }
         self.fill_between(from, to, run)?;
-        // The run was filled with whole groups, so it may hold more than `want` entries. Drop the extra ones from the front.
+        // The run was filled with whole groups, so it may hold more than `want` entries. Drop the extra ones
+        // from the front.
         let surplus = run.len().saturating_sub(want);
         if surplus > 0 {
             from += run.value_range(surplus - 1).end.next_multiple_of(UNIT) as u64;
@@ -123,8 +127,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Fills the run with the entries from offset `from` to offset `to`. Both must be boundaries of entries, and
-    /// there must be at least one entry.
+    /// Fills the run with the entries from offset `from` to offset `to`. Both must be boundaries of entries,
+    /// and there must be at least one entry.
     fn fill_between(&mut self, from: u64, to: u64, run: &mut Run) -> Result<()> {
         let astray = || TableError::corruption(from, "the index does not lead to the entries");
         // With an intact index, the range always fits into a run, because a group has at most one long entry.

@@ -23,7 +23,8 @@ pub(crate) const PAGE: usize = 4096;
 /// The number of checksums in a line.
 pub(crate) const LINE_SUMS: usize = LINE / 4;
 
-/// A read of more pages than this bypasses the cache. Such a read comes from a long value or a sequential scan.
+/// A read of more pages than this bypasses the cache. Such a read comes from a long value or a sequential
+/// scan.
 const CACHED_PAGES: u64 = 16;
 
 /// The section of an open table that holds the entries. Page `n` of the data uses bit `n` of [`Verified`].
@@ -65,8 +66,8 @@ impl Data {
         start..self.len.min(start + PAGE as u64)
     }
 
-    /// Verifies the pages of a mapped file that overlap `range`. Skips pages that are already verified, except with
-    /// `Verify::Always`.
+    /// Verifies the pages of a mapped file that overlap `range`. Skips pages that are already verified,
+    /// except with `Verify::Always`.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -109,8 +110,8 @@ impl Data {
         Err(TableError::corruption(page * PAGE as u64, what))
     }
 
-    /// Loads and verifies the pages that cover `range`, from the memory map, the cache or the file. Returns the
-    /// offset of the first page, and the bytes.
+    /// Loads and verifies the pages that cover `range`, from the memory map, the cache or the file. Returns
+    /// the offset of the first page, and the bytes.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -156,8 +157,8 @@ impl Data {
         Ok(bytes)
     }
 
-    /// Loads the entry at offset `at`. Returns its layout, the file offset of a verified buffer that holds the whole
-    /// entry, and that buffer. The positions in the layout are relative to the buffer.
+    /// Loads the entry at offset `at`. Returns its layout, the file offset of a verified buffer that holds
+    /// the whole entry, and that buffer. The positions in the layout are relative to the buffer.
     ///
     /// # Errors
     /// `Corruption` or `Io`.

@@ -23,8 +23,8 @@ const MIN_LEN: usize = 12;
 /// An upper bound for the number of bytes before an entry's key.
 pub(crate) const MAX_HEADER: usize = 2 * varint::MAX_LEN + 8;
 
-/// The trailer of an entry, and the positions of its key and value. Positions are relative to the buffer that the
-/// entry was decoded from.
+/// The trailer of an entry, and the positions of its key and value. Positions are relative to the buffer that
+/// the entry was decoded from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryLayout {
     pub(crate) trailer: Trailer,
@@ -36,9 +36,9 @@ pub(crate) struct EntryLayout {
 }
 
 impl EntryLayout {
-    /// Decodes the lengths and the trailer of the entry at `at`. The key and the value may extend beyond `bytes`.
-    /// Returns `None` if `bytes` ends before the key starts, or if a length exceeds its limit. These limits keep the
-    /// sums in this function from overflowing.
+    /// Decodes the lengths and the trailer of the entry at `at`. The key and the value may extend beyond
+    /// `bytes`. Returns `None` if `bytes` ends before the key starts, or if a length exceeds its limit. These
+    /// limits keep the sums in this function from overflowing.
     #[inline]
     pub(crate) fn decode(bytes: &[u8], at: usize) -> Option<EntryLayout> {
         let rest = bytes.get(at..)?;
@@ -62,8 +62,8 @@ impl EntryLayout {
         Some(EntryLayout { trailer: Trailer(trailer), key_start, key_len, value_len, end })
     }
 
-    /// The slow path of `decode`, for lengths with longer varints. Returns the key length, the value length, the
-    /// combined size of the two varints, and the trailer.
+    /// The slow path of `decode`, for lengths with longer varints. Returns the key length, the value length,
+    /// the combined size of the two varints, and the trailer.
     #[inline(never)]
     fn decode_long(rest: &[u8]) -> Option<(usize, usize, usize, u64)> {
         let mut reader = varint::Reader::new(rest);
@@ -73,7 +73,8 @@ impl EntryLayout {
         Some((key_len, value_len, header, reader.u64()?))
     }
 
-    /// Appends an entry to `out`. For the padding to be right, `out` must start at a data offset that is a multiple of [`UNIT`].
+    /// Appends an entry to `out`. For the padding to be right, `out` must start at a data offset that is a
+    /// multiple of [`UNIT`].
     pub(crate) fn encode(user_key: &[u8], trailer: Trailer, value: &[u8], out: &mut Vec<u8>) {
         varint::put(out, user_key.len() as u64);
         varint::put(out, value.len() as u64);

@@ -1,5 +1,5 @@
-//! The hash index. It maps a user key to its newest entry, and also serves as the table's filter. The index is an
-//! array of 64-byte *lines* (buckets), each with ten *places* (slots).
+//! The hash index. It maps a user key to its newest entry, and also serves as the table's filter. The index
+//! is an array of 64-byte *lines* (buckets), each with ten *places* (slots).
 //!
 //! ```text
 //!   a line     0  tags           10 × u16   the low 16 bits of the hash

@@ -1,8 +1,8 @@
 //! The ordered index: a search tree without pointers.
 //!
-//! Consecutive entries form a *group*. For each group, the index stores the location of the first entry and the
-//! *head* of its key: the eight bytes after the common prefix of all keys. If several groups have the same head as
-//! the search key, the search compares the full key with the first entry of those groups.
+//! Consecutive entries form a *group*. For each group, the index stores the location of the first entry and
+//! the *head* of its key: the eight bytes after the common prefix of all keys. If several groups have the
+//! same head as the search key, the search compares the full key with the first entry of those groups.
 //!
 //! ```text
 //!   a leaf      0  heads        5 × u64   of groups 5n, 5n + 1, ...; beyond the last group: 2^64 − 1
@@ -26,8 +26,9 @@ const CHILDREN: usize = 9;
 
 const LOCATIONS: usize = 8 * LEAF_GROUPS;
 
-/// A group is closed when it has this many entries. With 8, short scans are half as fast, because a seek walks over more entries
-/// that are not in the processor's cache. Fewer than 4 take more space, and are no faster.
+/// A group is closed when it has this many entries. With 8, short scans are half as fast, because a seek
+/// walks over more entries that are not in the processor's cache. Fewer than 4 take more space, and are no
+/// faster.
 pub(crate) const GROUP_ENTRIES: usize = 4;
 /// A group is also closed once its entries take at least this many four-byte units (1 KiB).
 const GROUP_UNITS: u32 = 1024 / crate::entry::UNIT as u32;
@@ -78,16 +79,17 @@ impl Levels {
         (self.starts.len() + self.counts.len()) * size_of::<u32>()
     }
 
-    /// Iterates over the inner levels, starting at the root. Yields each level's first line, and the line count of
-    /// the next level down.
+    /// Iterates over the inner levels, starting at the root. Yields each level's first line, and the line
+    /// count of the next level down.
     #[inline]
     pub(crate) fn inner(&self) -> impl Iterator<Item = (u32, u32)> + '_ {
         self.starts.iter().copied().zip(self.counts.iter().skip(1).copied())
     }
 }
 
-/// Returns the child in which a search for `head` continues, as an index within the next level. `inner` is the
-/// current node, `node` is its index within its level, and `below` is the number of nodes in the next level.
+/// Returns the child in which a search for `head` continues, as an index within the next level. `inner` is
+/// the current node, `node` is its index within its level, and `below` is the number of nodes in the next
+/// level.
 #[inline]
 pub(crate) fn child_of(inner: &[u8; LINE], node: u32, head: u64, below: u32) -> u32 {
     let (heads, _) = inner.as_chunks::<8>();
@@ -122,8 +124,9 @@ struct Group {
 
 /// Collects entries, divides them into groups, and builds the index at the end.
 ///
-/// The common prefix shrinks as keys are added, which changes the heads of earlier groups. The bytes that drop out of the prefix
-/// are the same in all earlier keys. So `build` takes them from the first key, and prepends them to each group's saved head.
+/// The common prefix shrinks as keys are added, which changes the heads of earlier groups. The bytes that
+/// drop out of the prefix are the same in all earlier keys. So `build` takes them from the first key, and
+/// prepends them to each group's saved head.
 #[derive(Debug, Default)]
 pub(crate) struct IndexBuilder {
     groups: Vec<Group>,
@@ -178,7 +181,8 @@ impl IndexBuilder {
         let levels = Levels::of(groups.len() as u32);
         let mut out = Vec::with_capacity(levels.lines() as usize * LINE);
         for height in (0..levels.counts.len() as u32 - 1).rev() {
-            // The head of the first group under each line of the level below, which is `height` levels above the leaves.
+            // The head of the first group under each line of the level below, which is `height` levels above
+            // the leaves.
             let under_each = LEAF_GROUPS * CHILDREN.pow(height);
             let children: Vec<u64> = groups.iter().step_by(under_each).map(|group| group.0).collect();
             for line in children.chunks(CHILDREN) {

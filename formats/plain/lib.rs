@@ -33,8 +33,8 @@ fn expected() -> Expected {
     Expected { format: FormatId::PLAIN, name: "plain", version: VERSION, features: Features::default() }
 }
 
-/// The `plain` format, which does not compress. The only write option that it uses is `filter_bits`. If that is 0,
-/// the table has no hash index, and lookups use the ordered index.
+/// The `plain` format, which does not compress. The only write option that it uses is `filter_bits`. If that
+/// is 0, the table has no hash index, and lookups use the ordered index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlainFormat;
 

@@ -1,8 +1,9 @@
 //! [`PlainTable`]: an open table.
 //!
-//! A reader keeps in memory: the section table, the properties, the common prefix of all keys, the range tombstones once they are
-//! read, and for a mapped file a bit for each page. A lookup through the hash index usually reads one cache line of the index,
-//! and the entry. A lookup through the ordered index reads one cache line per level, and a group of consecutive entries.
+//! A reader keeps in memory: the section table, the properties, the common prefix of all keys, the range
+//! tombstones once they are read, and for a mapped file a bit for each page. A lookup through the hash index
+//! usually reads one cache line of the index, and the entry. A lookup through the ordered index reads one
+//! cache line per level, and a group of consecutive entries.
 
 use crate::data::{Data, LINE_SUMS, Reads, no_entry, pages_of};
 use crate::entry::{EntryLayout, MAX_HEADER, UNIT};
@@ -23,7 +24,8 @@ use esker_table::{
 };
 use std::cmp::Ordering;
 
-/// A hash lookup skips at most this many versions that are too new for its snapshot. Then it switches to the ordered index.
+/// A hash lookup skips at most this many versions that are too new for its snapshot. Then it switches to the
+/// ordered index.
 const PATIENCE: usize = 8;
 
 /// An open table.
@@ -62,7 +64,8 @@ impl PlainTable {
             return Err(TableError::corruption(tail.sections.at, "the sections contradict the properties"));
         }
         let pages = if source.is_mapped() { body.as_ref().map_or(0, Body::pages) } else { 0 };
-        // Lookups read the data in random order. The advice excludes the indexes, because every lookup uses them.
+        // Lookups read the data in random order. The advice excludes the indexes, because every lookup uses
+        // them.
         source.advise(Advice::Random, 0, body.as_ref().map_or(0, |body| body.data.len()));
         Ok(PlainTable {
             source,
@@ -81,7 +84,8 @@ impl PlainTable {
         Reads::new(&self.source, &self.verified, options)
     }
 
-    /// Looks up group `number` in the ordered index. Returns the head of its first key, and its byte offset in the data.
+    /// Looks up group `number` in the ordered index. Returns the head of its first key, and its byte offset
+    /// in the data.
     #[inline]
     pub(crate) fn group(&self, body: &Body, number: u32) -> Result<(u64, u64)> {
         let (leaf, place) = (number / LEAF_GROUPS as u32, number as usize % LEAF_GROUPS);
@@ -154,7 +158,8 @@ impl PlainTable {
         Ok((node * LEAF_GROUPS as u32 + before).min(body.groups))
     }
 
-    /// Compares the entry at `at` with `(user_key, trailer)`. It does not use a window, which would read ahead at every probe.
+    /// Compares the entry at `at` with `(user_key, trailer)`. It does not use a window, which would read
+    /// ahead at every probe.
     #[inline]
     fn compare_at(
         &self,
@@ -196,8 +201,8 @@ impl PlainTable {
         Ok((at, group))
     }
 
-    /// Returns the last group that begins before offset `at`, which must be above 0. If given, `hint` must be that
-    /// group or a later one; the search walks backwards from it.
+    /// Returns the last group that begins before offset `at`, which must be above 0. If given, `hint` must be
+    /// that group or a later one; the search walks backwards from it.
     pub(crate) fn group_before(&self, body: &Body, at: u64, hint: Option<u32>) -> Result<u32> {
         if let Some(hint) = hint {
             let mut group = hint.min(body.groups - 1);
@@ -218,8 +223,8 @@ impl PlainTable {
         Ok(low.saturating_sub(1))
     }
 
-    /// Searches for the newest version of `key` that its snapshot sees, starting with the entry at offset `at`. Gives
-    /// up after [`PATIENCE`] entries and returns `At::Newer`.
+    /// Searches for the newest version of `key` that its snapshot sees, starting with the entry at offset
+    /// `at`. Gives up after [`PATIENCE`] entries and returns `At::Newer`.
     #[inline]
     fn newest_at(&self, body: &Body, at: u64, key: &LookupKey<'_>, reads: &Reads<'_>) -> Result<At> {
         let mut at = at;

@@ -1,11 +1,13 @@
 //! Salvage: reads the intact parts of a damaged file.
 //!
-//! Pages have checksums, entries do not. An entry is intact if all its pages are. After a damaged page nothing in the
-//! data says where the next entry begins, so the search continues at the next group of the ordered index.
+//! Pages have checksums, entries do not. An entry is intact if all its pages are. After a damaged page
+//! nothing in the data says where the next entry begins, so the search continues at the next group of the
+//! ordered index.
 //!
-//! If the end of the file is lost, so is the section table that locates the checksums. Salvage then searches for
-//! them: they begin at a multiple of 64 bytes, and must match some pages of data. The data ends before the
-//! checksums. The leaves of the ordered index come after the checksums, and can be recognised by their content.
+//! If the end of the file is lost, so is the section table that locates the checksums. Salvage then searches
+//! for them: they begin at a multiple of 64 bytes, and must match some pages of data. The data ends before
+//! the checksums. The leaves of the ordered index come after the checksums, and can be recognised by their
+//! content.
 
 use crate::data::{LINE_SUMS, PAGE};
 use crate::entry::{EntryLayout, UNIT};
@@ -17,10 +19,12 @@ use esker_table::layout::tail::Tail;
 use esker_table::{BlockSource, EachEntry, Kind, Result, TableError};
 use std::ops::Range;
 
-/// The search for the checksums tries pages from about this many places, because the first ones may be damaged too.
+/// The search for the checksums tries pages from about this many places, because the first ones may be
+/// damaged too.
 const SAMPLES: usize = 16;
 
-/// Calls `each` for every entry in intact pages. After a damaged page, skips entries up to the start of the next group.
+/// Calls `each` for every entry in intact pages. After a damaged page, skips entries up to the start of the
+/// next group.
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
     let len = source.len();
     source.populate(0, usize::try_from(len).unwrap_or(usize::MAX))?;
@@ -43,7 +47,8 @@ pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
 fn whole_entry(data: &[u8], at: usize, intact: &[bool]) -> Option<EntryLayout> {
     let is_intact =
         |from: usize, to: usize| (from / PAGE..to.div_ceil(PAGE)).all(|page| intact.get(page) == Some(&true));
-    // Check the first page before decoding the header. The header may extend into the next page, which is checked below.
+    // Check the first page before decoding the header. The header may extend into the next page, which is
+    // checked below.
     if !is_intact(at, at + 1) {
         return None;
     }
@@ -83,7 +88,8 @@ impl Layout {
         Ok(Some(Layout::new(file, data.end, sums.start, index)))
     }
 
-    /// Reconstructs the layout of a file whose footer or section table is lost, by searching for the page checksums.
+    /// Reconstructs the layout of a file whose footer or section table is lost, by searching for the page
+    /// checksums.
     fn searched(file: &[u8]) -> Option<Layout> {
         let pages = file.len().div_ceil(PAGE);
         let sums =
@@ -108,7 +114,8 @@ impl Layout {
 fn find_sums(file: &[u8], first: usize) -> Option<usize> {
     let sample: Vec<u32> = file.chunks_exact(PAGE).skip(first).take(LINE_SUMS).map(crc32c).collect();
     (first * PAGE + LINE..file.len()).step_by(LINE).find(|&at| {
-        // At least half of the pages must match. A single match may be chance, and some of the pages may be damaged.
+        // At least half of the pages must match. A single match may be chance, and some of the pages may be
+        // damaged.
         let whole = sample.len().min(at / PAGE - first);
         let right = (0..whole).filter(|&page| sum_in(file, at, first + page) == Some(sample[page])).count();
         // In a small table, a match of the last, partial page is enough. That page may be the only one.
@@ -117,16 +124,17 @@ fn find_sums(file: &[u8], first: usize) -> Option<usize> {
     })
 }
 
-/// Reads the stored checksum of data page `page`, from the checksum section at offset `sums`. The section itself need
-/// not be verified: if a stored checksum matches its page, both are intact.
+/// Reads the stored checksum of data page `page`, from the checksum section at offset `sums`. The section
+/// itself need not be verified: if a stored checksum matches its page, both are intact.
 fn sum_in(file: &[u8], sums: usize, page: usize) -> Option<u32> {
     let line = page / LINE_SUMS;
     let at = sums + line / PAGE_LINES * LINES_PAGE + line % PAGE_LINES * LINE + page % LINE_SUMS * 4;
     file.get(at..)?.first_chunk().map(|bytes| u32::from_le_bytes(*bytes))
 }
 
-/// Returns the end offset of the data, given that the checksums begin at `sums`. Fewer than `padding` zeros lie between the two.
-/// So this function tries each possible end until the last page matches its checksum. Returns `None` if the last page is damaged.
+/// Returns the end offset of the data, given that the checksums begin at `sums`. Fewer than `padding` zeros
+/// lie between the two. So this function tries each possible end until the last page matches its checksum.
+/// Returns `None` if the last page is damaged.
 fn end_of_data(file: &[u8], sums: usize, padding: usize) -> Option<usize> {
     let ends = sums.saturating_sub(padding) / UNIT + 1..=sums / UNIT;
     ends.rev().map(|units| units * UNIT).find(|&end| {
@@ -135,8 +143,8 @@ fn end_of_data(file: &[u8], sums: usize, padding: usize) -> Option<usize> {
     })
 }
 
-/// Finds the intact leaves of the ordered index in `bytes`, and returns the data offsets of their groups in ascending
-/// order. `bytes` must start at a 64-byte line boundary.
+/// Finds the intact leaves of the ordered index in `bytes`, and returns the data offsets of their groups in
+/// ascending order. `bytes` must start at a 64-byte line boundary.
 fn groups_in(bytes: &[u8]) -> Vec<usize> {
     let (mut lines, _) = bytes.as_chunks::<LINE>();
     let mut groups = Vec::new();
@@ -149,8 +157,8 @@ fn groups_in(bytes: &[u8]) -> Vec<usize> {
     groups
 }
 
-/// Returns the lines of the first page in `lines`, if that page is intact. A page ends at the first line that holds
-/// only a checksum and zeros.
+/// Returns the lines of the first page in `lines`, if that page is intact. A page ends at the first line that
+/// holds only a checksum and zeros.
 fn page_of_lines(lines: &[[u8; LINE]]) -> Option<&[[u8; LINE]]> {
     let is_last = |line: &[u8; LINE]| line[..4] != [0; 4] && line[4..].iter().all(|&byte| byte == 0);
     let count = lines.iter().take(PAGE_LINES + 1).position(is_last)?;
@@ -160,9 +168,9 @@ fn page_of_lines(lines: &[[u8; LINE]]) -> Option<&[[u8; LINE]]> {
 
 /// Returns the group locations in `line`, if it is a leaf of the ordered index.
 ///
-/// A leaf has ascending locations and ends with four zero bytes. Other lines fail this test. If an inner line ends
-/// with four zero bytes, all its heads are below 2^32, so every second 32-bit word is zero and the words do not
-/// ascend. If a line of the hash index ends with four zero bytes, it is empty.
+/// A leaf has ascending locations and ends with four zero bytes. Other lines fail this test. If an inner line
+/// ends with four zero bytes, all its heads are below 2^32, so every second 32-bit word is zero and the words
+/// do not ascend. If a line of the hash index ends with four zero bytes, it is empty.
 fn locations_in(line: &[u8; LINE]) -> Option<impl Iterator<Item = u32> + use<>> {
     let locations: [u32; LEAF_GROUPS] = std::array::from_fn(|place| index::group_in(line, place).1);
     let count = locations.iter().position(|&location| location == u32::MAX).unwrap_or(LEAF_GROUPS);
@@ -245,8 +253,8 @@ mod tests {
             self.sums + 4 * self.data_len().div_ceil(PAGE)
         }
 
-        /// Returns the entries that salvage should recover if the bytes in `damaged` are corrupt. A damaged entry is
-        /// lost, and so is the rest of its group.
+        /// Returns the entries that salvage should recover if the bytes in `damaged` are corrupt. A damaged
+        /// entry is lost, and so is the rest of its group.
         fn left_without(&self, damaged: &Range<usize>) -> Vec<Entry> {
             let mut broken = None;
             let mut left = Vec::new();
@@ -347,8 +355,8 @@ mod tests {
                     assert!(salvaged(&bad) == table.entries, "{len} of {} are lost", table.file.len());
                 }
             }
-            // A file cut off right after the last checksum still yields all entries. Walking the entries needs no
-            // index, and a checksum that matches its page needs no verification of its own.
+            // A file cut off right after the last checksum still yields all entries. Walking the entries
+            // needs no index, and a checksum that matches its page needs no verification of its own.
             assert!(salvaged(&table.file[..table.sums_end()]) == table.entries);
         }
     }

@@ -18,8 +18,8 @@ const CHUNK: usize = 64 * PAGE;
 
 /// Verifies every meaningful byte of the table. See [`TableReader::verify`].
 ///
-/// Checksums, indexes and properties are all derived from the data. So this function rebuilds them and compares them
-/// with the stored ones.
+/// Checksums, indexes and properties are all derived from the data. So this function rebuilds them and
+/// compares them with the stored ones.
 pub(crate) fn verify(table: &PlainTable) -> Result<()> {
     let source = &table.source;
     check_tiling(source, &table.sections, |kind| {

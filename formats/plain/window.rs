@@ -1,8 +1,8 @@
 //! [`Window`]: the part of the data that a cursor or a search has in memory.
 //!
-//! If the whole file is mapped in one piece, the window covers all of the data, and `ready` is the part that is verified.
-//! Otherwise the window is a part that was read from the file. It is replaced when an entry lies outside of it. The
-//! longer a scan is, the more it reads at once.
+//! If the whole file is mapped in one piece, the window covers all of the data, and `ready` is the part that
+//! is verified. Otherwise the window is a part that was read from the file. It is replaced when an entry lies
+//! outside of it. The longer a scan is, the more it reads at once.
 
 use crate::data::{Data, PAGE, Reads};
 use crate::entry::{EntryLayout, MAX_HEADER};
@@ -10,7 +10,8 @@ use esker_table::layout::readahead::{Foresight, Readahead};
 use esker_table::{Result, Run, Slice};
 use std::ops::Range;
 
-/// The maximum size of one read, in bytes: `.0` for an ordinary cursor, `.1` for a sequential cursor that reads the whole table.
+/// The maximum size of one read, in bytes: `.0` for an ordinary cursor, `.1` for a sequential cursor that
+/// reads the whole table.
 const MAX_READ: (u64, u64) = (64 << 10, 256 << 10);
 
 /// The part of the data that is in memory, and how much to read next.
@@ -38,8 +39,8 @@ impl Window {
         Window { start: 0, bytes: Slice::new(), is_whole: false, ready: 0..0, step, ahead, foresight }
     }
 
-    /// Prepares for a seek. Resets the read size, unless the cursor is sequential. With `Verify::Always`, also marks
-    /// the window as unverified.
+    /// Prepares for a seek. Resets the read size, unless the cursor is sequential. With `Verify::Always`,
+    /// also marks the window as unverified.
     pub(crate) fn rewind(&mut self, reads: &Reads<'_>) {
         if reads.always() {
             self.ready = 0..0;
@@ -94,11 +95,12 @@ impl Window {
         data.decode(&self.bytes, at, self.start)
     }
 
-    /// Adds entries to `run`, starting with the entry at offset `at`. The run's buffer begins at offset `run_start`. Stops when
-    /// the run has `want` entries, at offset `limit`, or at the end of the verified data. Returns the offset of the next entry.
+    /// Adds entries to `run`, starting with the entry at offset `at`. The run's buffer begins at offset
+    /// `run_start`. Stops when the run has `want` entries, at offset `limit`, or at the end of the verified
+    /// data. Returns the offset of the next entry.
     ///
-    /// This is the hot loop of a scan. `run_start` and `at` must lie in verified data, and `limit` must be a multiple
-    /// of [`UNIT`](crate::entry::UNIT).
+    /// This is the hot loop of a scan. `run_start` and `at` must lie in verified data, and `limit` must be a
+    /// multiple of [`UNIT`](crate::entry::UNIT).
     pub(crate) fn fill(&self, run: &mut Run, run_start: u64, at: u64, limit: u64, want: usize) -> u64 {
         let ready = (run_start - self.start) as usize..(self.ready.end.min(limit) - self.start) as usize;
         let bytes = &self.bytes[ready];
@@ -115,7 +117,8 @@ impl Window {
         run_start + next as u64
     }
 
-    /// Reads `wanted` and verifies it. Also reads some of the data after it, unless the window already has that.
+    /// Reads `wanted` and verifies it. Also reads some of the data after it, unless the window already has
+    /// that.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -124,8 +127,8 @@ impl Window {
             return Ok(());
         }
         let page = PAGE as u64;
-        // If the window covers the whole map, extend the verified range `ready` instead of replacing it. That avoids
-        // verifying it again, whether it lies before or after `wanted`.
+        // If the window covers the whole map, extend the verified range `ready` instead of replacing it. That
+        // avoids verifying it again, whether it lies before or after `wanted`.
         let (follows, precedes) = (
             self.ready.contains(&wanted.start) || self.ready.end == wanted.start,
             self.ready.contains(&wanted.end) || self.ready.start == wanted.end,

@@ -4,8 +4,8 @@
 //!   data │ checksums │ hash index │ ordered index │ prefix │ range tombstones │ properties │ section table │ footer
 //! ```
 //!
-//! Until the table is finished, the writer keeps in memory: 16 bytes per user key if there is a hash index, 16 bytes
-//! per group of entries, 4 bytes per page, and the range tombstones.
+//! Until the table is finished, the writer keeps in memory: 16 bytes per user key if there is a hash index,
+//! 16 bytes per group of entries, 4 bytes per page, and the range tombstones.
 
 use crate::data::{LINE_SUMS, PAGE, pages_of, sum_lines};
 use crate::entry::{EntryLayout, UNIT};

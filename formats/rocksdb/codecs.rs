@@ -1,7 +1,7 @@
 //! [`Codecs`]: how RocksDB compresses blocks and blobs.
 //!
-//! A payload begins with its plain length as a varint. Snappy has such a length anyway. Before version 2 of the format, zlib and bzip2
-//! had none, and LZ4 had eight bytes.
+//! A payload begins with its plain length as a varint. Snappy has such a length anyway. Before version 2 of
+//! the format, zlib and bzip2 had none, and LZ4 had eight bytes.
 
 use esker_format_leveldb::block_based::codecs::{self, damaged, plausible};
 use esker_table::Slice;

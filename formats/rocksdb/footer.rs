@@ -6,8 +6,8 @@
 //!   versions 6, 7    the same, but the 40 bytes are:  3e 00 7a 00 │ u32 checksum │ u32 salt │ u32 length of the metaindex │ zeros
 //! ```
 //!
-//! From version 6 on, the metaindex lies directly before the footer and names the index. Each checksum also depends on the salt and
-//! on its block's offset.
+//! From version 6 on, the metaindex lies directly before the footer and names the index. Each checksum also
+//! depends on the salt and on its block's offset.
 
 use esker_format_leveldb::block_based::{self, Handle, masked_crc};
 use esker_format_leveldb::{FOOTER_LEN as OLD_LEN, MAGIC as OLD_MAGIC};
@@ -22,7 +22,8 @@ const LEN: usize = 53;
 const VERSION_AT: usize = 41;
 const NEWEST: u32 = 7;
 
-/// The version that the writer uses: the oldest that RocksDB 11 still reads. The writer needs nothing of the later ones.
+/// The version that the writer uses: the oldest that RocksDB 11 still reads. The writer needs nothing of the
+/// later ones.
 pub(crate) const WRITTEN: u32 = 2;
 
 const CRC32C: u8 = 1;

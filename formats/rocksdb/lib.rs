@@ -52,12 +52,14 @@ pub struct RocksDbFormat {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Purpose {
-    /// A store of Esker. They take no operands, because the format cannot hold all that the engine makes of them.
+    /// A store of Esker. They take no operands, because the format cannot hold all that the engine makes of
+    /// them.
     #[default]
     Store,
     /// A store of RocksDB. They take plain operands too.
     Export,
-    /// The same, for RocksDB to ingest. Each key must have one entry, with the sequence number [`SEQNO_SHIFT`].
+    /// The same, for RocksDB to ingest. Each key must have one entry, with the sequence number
+    /// [`SEQNO_SHIFT`].
     Ingest,
 }
 

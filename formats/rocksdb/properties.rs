@@ -1,4 +1,5 @@
-//! [`TableProperties`]: the block in which RocksDB describes a table, as pairs of a name and a varint, a text or a fixed-width number.
+//! [`TableProperties`]: the block in which RocksDB describes a table, as pairs of a name and a varint, a text
+//! or a fixed-width number.
 
 use esker_format_leveldb::block_based::{Block, BlockFile, IndexShape, Parts, u32_at};
 use esker_table::codec::varint::Reader;
@@ -11,7 +12,8 @@ pub(crate) const BLOCK: &str = "rocksdb.properties";
 /// The name of the order by bytes.
 pub const BYTEWISE: &str = "leveldb.BytewiseComparator";
 
-/// RocksDB may write this property into a finished file when it ingests it, and leaves the block's checksum as it was.
+/// RocksDB may write this property into a finished file when it ingests it, and leaves the block's checksum
+/// as it was.
 const GLOBAL_SEQNO: &[u8] = b"rocksdb.external_sst_file.global_seqno";
 
 /// Refuses every order of keys but that by bytes.
@@ -73,7 +75,8 @@ impl TableProperties {
             .map(|name| String::from_utf8_lossy(name).into())
     }
 
-    /// Whether the table was made to be ingested. All its entries then have the sequence number that the store's MANIFEST records.
+    /// Whether the table was made to be ingested. All its entries then have the sequence number that the
+    /// store's MANIFEST records.
     pub fn is_ingested(&self) -> bool {
         self.bytes("external_sst_file.version").is_some()
     }

@@ -5,7 +5,8 @@ use crate::{ReadOptions, Result, Run, TableReader};
 use std::sync::Arc;
 
 impl Properties {
-    /// Returns the properties of a table. If they are [partial](Properties::is_partial), it reads all entries to complete them.
+    /// Returns the properties of a table. If they are [partial](Properties::is_partial), it reads all entries
+    /// to complete them.
     ///
     /// # Errors
     /// Those of the table's cursor.

@@ -1,8 +1,8 @@
 //! [`TableCursor`] and [`Run`]: ordered iteration in batches, so that one dynamic call returns many entries.
 //!
-//! A *run* is a batch of consecutive entries from one block. A cursor fills a run, and the caller reads the entries
-//! from it without a dynamic call. When the caller moves past either end of the run, it asks the cursor for the next
-//! or the previous run. Changing direction inside a run costs nothing.
+//! A *run* is a batch of consecutive entries from one block. A cursor fills a run, and the caller reads the
+//! entries from it without a dynamic call. When the caller moves past either end of the run, it asks the
+//! cursor for the next or the previous run. Changing direction inside a run costs nothing.
 //!
 //! ```text
 //!   table   a a b c d | e f g h | i j k          | = block boundary
@@ -16,17 +16,18 @@ use std::ops::Range;
 /// Ordered iteration over a table's entries.
 ///
 /// Every method clears `run` and fills it with up to `want` entries. They are in ascending order of their
-/// internal keys, whatever the direction. The run is empty only if there is no entry in that direction. `want`
-/// is the number of entries that the caller expects to use: few after a seek, more during a scan.
+/// internal keys, whatever the direction. The run is empty only if there is no entry in that direction.
+/// `want` is the number of entries that the caller expects to use: few after a seek, more during a scan.
 ///
 /// After an error the cursor has no position, and the caller must position it again.
 pub trait TableCursor: Send + Sync {
-    /// Lets the cursor leave the values of later runs [coded](Run::is_coded), so that only those are decoded that the caller reads.
-    /// A cursor that wraps another may pass this on only if it reads no values itself.
+    /// Lets the cursor leave the values of later runs [coded](Run::is_coded), so that only those are decoded
+    /// that the caller reads. A cursor that wraps another may pass this on only if it reads no values itself.
     fn allow_coded_values(&mut self) {}
 
-    /// Announces a [`seek`](TableCursor::seek) or [`seek_before`](TableCursor::seek_before) with these arguments as the next call. The
-    /// cursor may start to load what that needs, so that the cursors of several tables wait for memory together. It loses its position.
+    /// Announces a [`seek`](TableCursor::seek) or [`seek_before`](TableCursor::seek_before) with these
+    /// arguments as the next call. The cursor may start to load what that needs, so that the cursors of
+    /// several tables wait for memory together. It loses its position.
     fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
         let _ = (user_key, trailer);
     }
@@ -55,28 +56,30 @@ pub trait TableCursor: Send + Sync {
     /// As [`seek`](TableCursor::seek).
     fn last(&mut self, run: &mut Run, want: usize) -> Result<()>;
 
-    /// Fills `run` with the entries that follow the most recent run. If the cursor is past the last entry of the
-    /// table, `run` is left empty. If the cursor is before the first entry, `run` gets the first entries.
+    /// Fills `run` with the entries that follow the most recent run. If the cursor is past the last entry of
+    /// the table, `run` is left empty. If the cursor is before the first entry, `run` gets the first entries.
     ///
     /// # Errors
     /// As [`seek`](TableCursor::seek).
     fn next(&mut self, run: &mut Run, want: usize) -> Result<()>;
 
-    /// Fills `run` with the entries that precede the most recent run. If the cursor is before the first entry of the
-    /// table, `run` is left empty. If the cursor is past the last entry, `run` gets the last entries.
+    /// Fills `run` with the entries that precede the most recent run. If the cursor is before the first entry
+    /// of the table, `run` is left empty. If the cursor is past the last entry, `run` gets the last entries.
     ///
     /// # Errors
     /// As [`seek`](TableCursor::seek).
     fn prev(&mut self, run: &mut Run, want: usize) -> Result<()>;
 }
 
-/// A batch of consecutive entries from one block. Values are borrowed from the block. Keys are either borrowed or copied.
+/// A batch of consecutive entries from one block. Values are borrowed from the block. Keys are either
+/// borrowed or copied.
 ///
 /// The caller owns the run and the format fills it. A run keeps its buffers, so a scan allocates no memory
 /// once they are large enough.
 #[derive(Debug, Default)]
 pub struct Run {
-    /// The first `key_bytes` bytes are keys. The rest is room for copies of a fixed length, which need no call.
+    /// The first `key_bytes` bytes are keys. The rest is room for copies of a fixed length, which need no
+    /// call.
     keys: Vec<u8>,
     key_bytes: usize,
     entries: Vec<RunEntry>,
@@ -94,7 +97,8 @@ pub struct Run {
 /// Where a [`Coding`] writes a value. Values are shorter, because decoders write beyond their end.
 pub type DecodeBuffer = [u8; (4 << 10) + 256];
 
-/// Gets the block, the dictionary, and the place of a coded value. Returns the length of the value, or `None` if it is malformed.
+/// Gets the block, the dictionary, and the place of a coded value. Returns the length of the value, or `None`
+/// if it is malformed.
 pub type Decode = fn(&[u8], &Range<usize>, Range<usize>, &mut DecodeBuffer) -> Option<usize>;
 
 /// How the values of a run are decoded, if the caller [allows coded values](TableCursor::allow_coded_values).
@@ -108,7 +112,8 @@ pub struct Coding {
     pub at: u64,
 }
 
-/// The bytes that a key shares with the one before, and the bytes that follow, are copied in pieces of these lengths.
+/// The bytes that a key shares with the one before, and the bytes that follow, are copied in pieces of these
+/// lengths.
 const SHARED_PIECE: usize = 64;
 const SUFFIX_PIECE: usize = 16;
 
@@ -147,7 +152,8 @@ impl Run {
         &bytes[e.key_start as usize..e.key_start as usize + e.key_len as usize]
     }
 
-    /// Returns the total length of the keys copied into this run. A format ends a run early if the total grows large.
+    /// Returns the total length of the keys copied into this run. A format ends a run early if the total
+    /// grows large.
     #[inline]
     pub fn key_bytes(&self) -> usize {
         self.key_bytes
@@ -198,14 +204,15 @@ impl Run {
         Ok(())
     }
 
-    /// For formats: says that the values follow each other in the block, and were not touched while the run was filled.
+    /// For formats: says that the values follow each other in the block, and were not touched while the run
+    /// was filled.
     #[inline]
     pub fn set_cold_values(&mut self) {
         self.has_cold_values = true;
     }
 
-    /// Starts to load [cold](Run::set_cold_values) values into the processor's cache. Call it before a value is read.
-    /// Of the runs that a seek fills, most never get so far.
+    /// Starts to load [cold](Run::set_cold_values) values into the processor's cache. Call it before a value
+    /// is read. Of the runs that a seek fills, most never get so far.
     #[inline(always)]
     pub fn prefetch_values(&mut self) {
         if self.has_cold_values {
@@ -279,8 +286,9 @@ impl Run {
         self.keys.resize(len.max(2 * self.keys.len()), 0);
     }
 
-    /// For formats whose blocks store keys in full: starts a run that borrows its keys from `block`. Each key must
-    /// lie in `block`, directly followed by its value. Add entries with [`push_borrowed`](Run::push_borrowed) only.
+    /// For formats whose blocks store keys in full: starts a run that borrows its keys from `block`. Each key
+    /// must lie in `block`, directly followed by its value. Add entries with
+    /// [`push_borrowed`](Run::push_borrowed) only.
     pub fn begin_borrowed(&mut self, block: Slice) {
         self.begin(block);
         self.borrowed = true;
@@ -327,8 +335,9 @@ impl Run {
         self.push_entry(key_len, trailer, value_start, value_len);
     }
 
-    /// Like [`push`](Run::push), but faster for a short key. The key is the first `key_len` bytes of `key`. Copying a
-    /// fixed-size array takes a few instructions, whereas a variable-length copy needs a function call.
+    /// Like [`push`](Run::push), but faster for a short key. The key is the first `key_len` bytes of `key`.
+    /// Copying a fixed-size array takes a few instructions, whereas a variable-length copy needs a function
+    /// call.
     ///
     /// # Panics
     /// If the value does not lie within the block, or the key is longer than the array.
@@ -348,7 +357,8 @@ impl Run {
         self.push_entry(key_len, trailer, value_start, value_len);
     }
 
-    /// Like [`push`](Run::push), for a key in three parts. Each part is given as an array and the number of bytes to use from it.
+    /// Like [`push`](Run::push), for a key in three parts. Each part is given as an array and the number of
+    /// bytes to use from it.
     ///
     /// # Panics
     /// If the value does not lie within the block.
@@ -364,8 +374,9 @@ impl Run {
         self.push(parts, trailer, value_start, value_len);
     }
 
-    /// Like [`push`](Run::push), for a key that is the first `shared` bytes of the last key, and then `suffix`. Returns `None` if
-    /// there is no such key, or it is shorter, or the value does not lie within the block.
+    /// Like [`push`](Run::push), for a key that is the first `shared` bytes of the last key, and then
+    /// `suffix`. Returns `None` if there is no such key, or it is shorter, or the value does not lie within
+    /// the block.
     #[inline]
     pub fn push_sharing(
         &mut self,
@@ -377,7 +388,8 @@ impl Run {
         self.push_sharing_padded(shared, (suffix, suffix.len()), trailer, value)
     }
 
-    /// Like [`push_sharing`](Run::push_sharing). The suffix is the first `suffix_len` bytes of `padded`. This is faster if more bytes follow.
+    /// Like [`push_sharing`](Run::push_sharing). The suffix is the first `suffix_len` bytes of `padded`. This
+    /// is faster if more bytes follow.
     #[inline(always)]
     pub fn push_sharing_padded(
         &mut self,
@@ -410,8 +422,8 @@ impl Run {
         self.keys[suffix_at..suffix_at + suffix.len()].copy_from_slice(suffix);
     }
 
-    /// For formats that decode values: replaces the block with one that has the values one after the other. `ends` has the end of
-    /// each.
+    /// For formats that decode values: replaces the block with one that has the values one after the other.
+    /// `ends` has the end of each.
     ///
     /// # Panics
     /// If the run borrows its keys, or `ends` lacks an ascending offset within the block for each entry.
@@ -439,8 +451,8 @@ impl Run {
         self.key_bytes += key_len;
     }
 
-    /// Sets the sequence number of every entry to `seqno`. This is for ingested tables, whose entries all share one
-    /// sequence number, stored in the MANIFEST.
+    /// Sets the sequence number of every entry to `seqno`. This is for ingested tables, whose entries all
+    /// share one sequence number, stored in the MANIFEST.
     pub fn override_seqno(&mut self, seqno: SeqNo) {
         for entry in &mut self.entries {
             entry.trailer = entry.trailer.with_seqno(seqno);

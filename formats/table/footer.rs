@@ -44,7 +44,8 @@ pub struct Features {
 }
 
 impl Features {
-    /// Checks a file's features against the `known` features. Returns `true` if the file may be read but not written.
+    /// Checks a file's features against the `known` features. Returns `true` if the file may be read but not
+    /// written.
     ///
     /// # Errors
     /// `Unsupported` if the file has an unknown incompatible feature. The message lists the unknown bits.

@@ -7,8 +7,8 @@ use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
 
-/// Describes what a format can store and do. Data that a format cannot store is either stored elsewhere by the
-/// engine, or rejected. The tables of a keyspace need a format with `write`, `deletes` and `versions`.
+/// Describes what a format can store and do. Data that a format cannot store is either stored elsewhere by
+/// the engine, or rejected. The tables of a keyspace need a format with `write`, `deletes` and `versions`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Capabilities {
@@ -21,14 +21,14 @@ pub struct Capabilities {
     /// A table can hold range tombstones. If not, the MANIFEST holds them. If the MANIFEST is lost, a repair
     /// cannot restore them.
     pub range_tombstones: bool,
-    /// A table can hold [`crate::Properties`], including the output of collectors (engine hooks that see each entry
-    /// of a new table). If false, the MANIFEST holds the properties, and readers may return empty ones. Either way,
-    /// the writer's [`crate::TableSummary`] has the counts and the key bounds.
+    /// A table can hold [`crate::Properties`], including the output of collectors (engine hooks that see each
+    /// entry of a new table). If false, the MANIFEST holds the properties, and readers may return empty ones.
+    /// Either way, the writer's [`crate::TableSummary`] has the counts and the key bounds.
     pub properties: bool,
     /// [`TableWriter::add_raw_block`] and [`TableReader::raw_block_at`] work.
     pub block_copy: bool,
-    /// A table can hold entries of the kinds `Merge`, `Combined` and `PutExpiry`, stored like puts. If false, the
-    /// engine uses the `block` format for any table that may contain such entries.
+    /// A table can hold entries of the kinds `Merge`, `Combined` and `PutExpiry`, stored like puts. If false,
+    /// the engine uses the `block` format for any table that may contain such entries.
     pub all_kinds: bool,
 }
 
@@ -43,8 +43,8 @@ impl Capabilities {
         block_copy: true,
         all_kinds: true,
     };
-    /// No capabilities: the format is read-only, and its tables hold only one put per user key. Start from this value
-    /// and add capabilities, so that your code still compiles when later versions define more.
+    /// No capabilities: the format is read-only, and its tables hold only one put per user key. Start from
+    /// this value and add capabilities, so that your code still compiles when later versions define more.
     pub const NONE: Capabilities = Capabilities {
         write: false,
         deletes: false,
@@ -118,9 +118,9 @@ pub struct WriteOptions {
     /// An index block is closed when it reaches this size in bytes. A table that needs several index blocks
     /// gets a second index level. Default 4096.
     pub index_block_size: usize,
-    /// Whether the writer tries to keep each data block within one page of the OS page cache. Use this for a table
-    /// that is mostly read from the device. Most blocks are then 0.75 to 1.5 times `block_size`. Padding makes the
-    /// table a few per cent larger, 12.5 % at most. Default false.
+    /// Whether the writer tries to keep each data block within one page of the OS page cache. Use this for a
+    /// table that is mostly read from the device. Most blocks are then 0.75 to 1.5 times `block_size`.
+    /// Padding makes the table a few per cent larger, 12.5 % at most. Default false.
     pub fit_pages: bool,
 }
 
@@ -214,9 +214,9 @@ pub trait TableFormat: Send + Sync + fmt::Debug {
     /// - `Io` if the device failed.
     fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>>;
 
-    /// Reads what it can from a damaged file, even if [`open`](TableFormat::open) rejects the file. Repair uses this.
-    /// Calls `each` for every entry in the parts that are known to be intact. Returns `false` if the format does not
-    /// support salvage, which is the default.
+    /// Reads what it can from a damaged file, even if [`open`](TableFormat::open) rejects the file. Repair
+    /// uses this. Calls `each` for every entry in the parts that are known to be intact. Returns `false` if
+    /// the format does not support salvage, which is the default.
     ///
     /// # Errors
     /// `Io` if the device failed.

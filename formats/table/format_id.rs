@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// The number that identifies a table format. The MANIFEST stores it for every table. The common [`crate::footer`]
-/// stores it too, in tables that use that footer.
+/// The number that identifies a table format. The MANIFEST stores it for every table. The common
+/// [`crate::footer`] stores it too, in tables that use that footer.
 ///
 /// Numbers below 1000 are reserved for Esker. Third-party formats choose a random larger number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -22,7 +22,8 @@ impl FormatId {
     pub const DICT: FormatId = FormatId(5);
     /// `segment`, a segment of the engine's log that has become a table of long values.
     pub const SEGMENT: FormatId = FormatId(6);
-    /// No format of its own: the footer of an encrypted table has this number. The table inside it may have any format.
+    /// No format of its own: the footer of an encrypted table has this number. The table inside it may have
+    /// any format.
     pub const ENCRYPTED: FormatId = FormatId(7);
 }
 

@@ -35,10 +35,11 @@ pub enum Kind {
     Merge = 2,
     /// A value, followed by the time at which it expires: a little-endian `u64` in milliseconds since 1970.
     PutExpiry = 3,
-    /// A pointer to a value that another table holds. The engine defines its bytes. Only tables have such entries.
+    /// A pointer to a value that another table holds. The engine defines its bytes. Only tables have such
+    /// entries.
     ValuePointer = 4,
-    /// A merge operand that combines several others. It is followed by the sequence number of the oldest combined
-    /// operand, as a little-endian `u64`. Only tables have such entries.
+    /// A merge operand that combines several others. It is followed by the sequence number of the oldest
+    /// combined operand, as a little-endian `u64`. Only tables have such entries.
     Combined = 5,
     /// Every key from the entry's key (inclusive) to its value (exclusive) is deleted. Only logs and
     /// memtables have such entries. In tables a range delete is a [`crate::RangeTombstone`].
@@ -85,8 +86,8 @@ impl Trailer {
         Trailer(seqno << 8 | kind as u64)
     }
 
-    /// Returns the seek target for a lookup at `snapshot`. Among the entries of one user key, it sorts after those
-    /// that are too new for the snapshot, and before those that the snapshot sees.
+    /// Returns the seek target for a lookup at `snapshot`. Among the entries of one user key, it sorts after
+    /// those that are too new for the snapshot, and before those that the snapshot sees.
     #[inline]
     pub fn lookup(snapshot: SeqNo) -> Trailer {
         Trailer(snapshot << 8 | 0xff)
@@ -132,7 +133,8 @@ pub fn compare(a_key: &[u8], a: Trailer, b_key: &[u8], b: Trailer) -> Ordering {
     compare_bytes(a_key, b_key).then_with(|| b.cmp(&a))
 }
 
-/// Compares two user keys, like `a.cmp(b)`. It is faster for keys of a few words, because it calls no `memcmp`.
+/// Compares two user keys, like `a.cmp(b)`. It is faster for keys of a few words, because it calls no
+/// `memcmp`.
 #[inline(always)]
 pub fn compare_bytes(a: &[u8], b: &[u8]) -> Ordering {
     const WORD: usize = size_of::<u64>();
@@ -183,7 +185,8 @@ pub fn filter_hash(user_key: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(user_key)
 }
 
-/// A user key to look up. Its head (first eight bytes) and its hash are computed once and reused for every table.
+/// A user key to look up. Its head (first eight bytes) and its hash are computed once and reused for every
+/// table.
 #[derive(Clone, Copy, Debug)]
 pub struct LookupKey<'a> {
     /// The key that is looked up.

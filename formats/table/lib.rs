@@ -17,8 +17,9 @@
 //! | [`codec`], [`filter`] | varints, checksums, compression; Bloom filters |
 //! | [`layout`] | parts that Esker's own formats share |
 //!
-//! A new format needs about twenty lines of test code to run the conformance suite (crate `esker-table-conformance`).
-//! The package `examples/third-party-format` in Esker's repository is a complete format, written as an example.
+//! A new format needs about twenty lines of test code to run the conformance suite (crate
+//! `esker-table-conformance`). The package `examples/third-party-format` in Esker's repository is a complete
+//! format, written as an example.
 
 pub mod codec;
 mod counted;

@@ -36,19 +36,22 @@ pub struct Properties {
     pub smallest: Vec<u8>,
     /// The largest user key of an entry or end of a range tombstone.
     pub largest: Vec<u8>,
-    /// Whether `largest` is only the end of a range tombstone. Such an end is exclusive, and no entry has that key.
+    /// Whether `largest` is only the end of a range tombstone. Such an end is exclusive, and no entry has
+    /// that key.
     pub largest_exclusive: bool,
     /// The length of all stored data blocks, in bytes.
     pub data_bytes: u64,
     /// The number of data blocks.
     pub data_blocks: u64,
-    /// The bytes that collectors stored, by name. A collector is a hook of the engine that sees each entry of a new table.
+    /// The bytes that collectors stored, by name. A collector is a hook of the engine that sees each entry of
+    /// a new table.
     pub collected: Vec<(String, Vec<u8>)>,
     /// Whether the table uses a feature that this version can read but not write. The engine reads such a
     /// table and does not compact it. Not stored.
     pub read_only: bool,
-    /// Whether the table does not record all this, because another engine has written it. Then it has no bounds and no sequence numbers
-    /// here, and its counts are estimates. [`counted`](Properties::counted) finds them. Not stored.
+    /// Whether the table does not record all this, because another engine has written it. Then it has no
+    /// bounds and no sequence numbers here, and its counts are estimates. [`counted`](Properties::counted)
+    /// finds them. Not stored.
     pub is_partial: bool,
 }
 
@@ -83,8 +86,8 @@ impl Properties {
         self.entries == 0 && self.range_tombstones == 0
     }
 
-    /// For writers: counts an entry. `new_key` says whether the previous entry had another user key. Does not change
-    /// the bounds: call [`widen`](Properties::widen).
+    /// For writers: counts an entry. `new_key` says whether the previous entry had another user key. Does not
+    /// change the bounds: call [`widen`](Properties::widen).
     pub fn count(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8], new_key: bool) {
         self.count_seqno(trailer.seqno());
         self.entries += 1;
@@ -101,8 +104,8 @@ impl Properties {
         self.range_tombstones += 1;
     }
 
-    /// For writers: adds the entry counts of `part`, and extends the range of sequence numbers to cover it. Does not
-    /// change the key bounds.
+    /// For writers: adds the entry counts of `part`, and extends the range of sequence numbers to cover it.
+    /// Does not change the key bounds.
     pub fn count_part(&mut self, part: &Properties) {
         if part.entries == 0 {
             return;
@@ -139,8 +142,9 @@ impl Properties {
         Ok(())
     }
 
-    /// For writers: extends the key bounds to cover the range from `smallest` to `largest`. If `exclusive` is true, `largest`
-    /// itself is not part of the range. The first call sets both bounds, and must come before any entry is counted.
+    /// For writers: extends the key bounds to cover the range from `smallest` to `largest`. If `exclusive` is
+    /// true, `largest` itself is not part of the range. The first call sets both bounds, and must come before
+    /// any entry is counted.
     pub fn widen(&mut self, smallest: &[u8], largest: &[u8], exclusive: bool) {
         let unbounded =
             self.smallest.is_empty() && self.largest.is_empty() && !self.largest_exclusive && self.is_empty();

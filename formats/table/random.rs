@@ -1,6 +1,8 @@
-//! [`Random`]: the seeded generator of Esker's crates and their tests. It is no part of the contract with table formats.
+//! [`Random`]: the seeded generator of Esker's crates and their tests. It is no part of the contract with
+//! table formats.
 //!
-//! The numbers of a seed must never change: `esker_cluster::Random` and the simulated power losses hand them on to programs.
+//! The numbers of a seed must never change: `esker_cluster::Random` and the simulated power losses hand them
+//! on to programs.
 
 /// SplitMix64, by Steele, Lea and Flood (2014). It is not suitable for secrets.
 #[derive(Clone, Debug, Default)]

@@ -61,23 +61,25 @@ pub struct Span<'a> {
 }
 
 impl Fragments {
-    /// Cuts tombstones into fragments. The tombstones may come in any order. Empty and inverted ranges are ignored.
+    /// Cuts tombstones into fragments. The tombstones may come in any order. Empty and inverted ranges are
+    /// ignored.
     ///
-    /// Keeps every sequence number, so n tombstones that all overlap become fragments with up to n² numbers in total.
-    /// If you know the readers' snapshots, [`seen_by`](Fragments::seen_by) keeps fewer numbers.
+    /// Keeps every sequence number, so n tombstones that all overlap become fragments with up to n² numbers
+    /// in total. If you know the readers' snapshots, [`seen_by`](Fragments::seen_by) keeps fewer numbers.
     pub fn new(tombstones: impl IntoIterator<Item = RangeTombstone>) -> Fragments {
         let tombstones: Vec<RangeTombstone> = tombstones.into_iter().collect();
         cut(tombstones.iter().map(|t| (t.start.as_slice(), t.end.as_slice(), t.seqno)), &[], false)
     }
 
-    /// Cuts ranges (start, end, sequence number) into fragments, and drops the sequence numbers that no reader needs.
-    /// The ranges may come in any order. Joins neighbouring fragments that have the same sequence numbers.
+    /// Cuts ranges (start, end, sequence number) into fragments, and drops the sequence numbers that no
+    /// reader needs. The ranges may come in any order. Joins neighbouring fragments that have the same
+    /// sequence numbers.
     ///
-    /// `readers` lists the readers' snapshots in ascending order. For each snapshot, a fragment keeps the newest
-    /// sequence number that the snapshot sees.
+    /// `readers` lists the readers' snapshots in ascending order. For each snapshot, a fragment keeps the
+    /// newest sequence number that the snapshot sees.
     ///
-    /// Sequence numbers above the last snapshot are all kept, as by [`new`](Fragments::new), because any of them may
-    /// be a reader's snapshot too. Takes O(n log n) time and O(n) memory for each reader.
+    /// Sequence numbers above the last snapshot are all kept, as by [`new`](Fragments::new), because any of
+    /// them may be a reader's snapshot too. Takes O(n log n) time and O(n) memory for each reader.
     pub fn seen_by<'a>(
         ranges: impl IntoIterator<Item = (&'a [u8], &'a [u8], SeqNo)>,
         readers: &[SeqNo],
@@ -85,8 +87,8 @@ impl Fragments {
         cut(ranges, readers, true)
     }
 
-    /// Wraps fragments that are already sorted. Returns `None` if they overlap or are out of order, or if a fragment
-    /// has an empty range, no sequence numbers, or sequence numbers that do not descend.
+    /// Wraps fragments that are already sorted. Returns `None` if they overlap or are out of order, or if a
+    /// fragment has an empty range, no sequence numbers, or sequence numbers that do not descend.
     pub fn from_sorted(fragments: Vec<Fragment>) -> Option<Fragments> {
         let whole =
             |f: &Fragment| f.start < f.end && !f.seqnos.is_empty() && f.seqnos.is_sorted_by(|a, b| a > b);
@@ -110,7 +112,8 @@ impl Fragments {
         &self.fragments
     }
 
-    /// Yields one tombstone for each sequence number of each fragment, ordered by start key and then newest first.
+    /// Yields one tombstone for each sequence number of each fragment, ordered by start key and then newest
+    /// first.
     pub fn iter(&self) -> impl Iterator<Item = RangeTombstone> + '_ {
         self.fragments.iter().flat_map(|f| {
             f.seqnos.iter().map(|&seqno| RangeTombstone { start: f.start.clone(), end: f.end.clone(), seqno })
@@ -148,8 +151,8 @@ impl Fragments {
         }
     }
 
-    /// Returns a copy in which each fragment has only the sequence numbers that `keep` returns for it. `keep` must
-    /// return them newest first. Omits a fragment if `keep` returns none.
+    /// Returns a copy in which each fragment has only the sequence numbers that `keep` returns for it. `keep`
+    /// must return them newest first. Omits a fragment if `keep` returns none.
     pub fn thinned(&self, mut keep: impl FnMut(&Fragment) -> Vec<SeqNo>) -> Fragments {
         let thin = |f: &Fragment| {
             let seqnos = keep(f);
@@ -193,7 +196,8 @@ fn cut<'a>(
     }
     sides.sort_unstable_by_key(|side| side.0);
     let mut fragments: Vec<Fragment> = Vec::new();
-    // The sequence numbers of the ranges that cover the current key, each with the count of ranges that have it.
+    // The sequence numbers of the ranges that cover the current key, each with the count of ranges that have
+    // it.
     let mut active: BTreeMap<SeqNo, usize> = BTreeMap::new();
     let mut at = 0;
     while let Some(&(start, ..)) = sides.get(at) {
@@ -225,7 +229,8 @@ fn told_apart(active: &BTreeMap<SeqNo, usize>, readers: &[SeqNo]) -> Vec<SeqNo> 
     let mut unseen = Some(SeqNo::MAX);
     while let Some((&seqno, _)) = unseen.and_then(|most| active.range(..=most).next_back()) {
         seqnos.push(seqno);
-        // Continue with the newest snapshot that cannot see `seqno`. Above the last of `readers`, any number may be a snapshot.
+        // Continue with the newest snapshot that cannot see `seqno`. Above the last of `readers`, any number
+        // may be a snapshot.
         unseen = if readers.last().is_none_or(|&last| last < seqno) {
             seqno.checked_sub(1)
         } else {
@@ -268,8 +273,8 @@ mod tests {
         let nested = || (1..=n as usize).map(|i| (&keys[0][..], &keys[i][..], i as SeqNo));
         let numbers = |readers: &[SeqNo]| Fragments::seen_by(nested(), readers).ranges().count();
         assert_eq!(numbers(&[u64::from(n)]), 1);
-        // The first part keeps a sequence number for each of the three readers, the middle part for two of them, and
-        // the last part for one.
+        // The first part keeps a sequence number for each of the three readers, the middle part for two of
+        // them, and the last part for one.
         assert_eq!(numbers(&[1000, 30_000, u64::from(n)]), 3 + 2 + 1);
         let from_each = (1..=n as usize).map(|i| (&keys[i - 1][..], &keys[n as usize][..], i as SeqNo));
         assert_eq!(Fragments::seen_by(from_each, &[u64::from(n)]).ranges().count(), n as usize);

@@ -8,12 +8,13 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Verify {
-    /// A block in a memory map is verified the first time it is read. A block read by position (`pread`) is verified
-    /// on every read. The cache holds only verified blocks.
+    /// A block in a memory map is verified the first time it is read. A block read by position (`pread`) is
+    /// verified on every read. The cache holds only verified blocks.
     #[default]
     FirstTouch,
-    /// A block is verified every time it is loaded, and it is always loaded from the file instead of the cache.
-    /// Filters, and the indexes of the `plain` format, are still verified as with [`FirstTouch`](Verify::FirstTouch).
+    /// A block is verified every time it is loaded, and it is always loaded from the file instead of the
+    /// cache. Filters, and the indexes of the `plain` format, are still verified as with
+    /// [`FirstTouch`](Verify::FirstTouch).
     Always,
 }
 
@@ -29,7 +30,8 @@ pub struct ReadOptions {
     /// Whether the caller will read the table from front to back. The reader then reads ahead, and releases
     /// the memory of what was read.
     pub sequential: bool,
-    /// Whether cursors that move forwards skip damaged blocks, if the format can. Otherwise they return an error.
+    /// Whether cursors that move forwards skip damaged blocks, if the format can. Otherwise they return an
+    /// error.
     pub skip_damaged: bool,
 }
 
@@ -86,14 +88,15 @@ pub trait TableReader: Send + Sync {
     /// The table's properties. The reader has them in memory.
     fn properties(&self) -> &Properties;
 
-    /// Returns the newest entry for `key` that is visible at `key.snapshot`. The entry may be a delete. Checks the
-    /// filter first. Does not apply range tombstones.
+    /// Returns the newest entry for `key` that is visible at `key.snapshot`. The entry may be a delete.
+    /// Checks the filter first. Does not apply range tombstones.
     ///
     /// # Errors
     /// `Corruption` or `Io`. `Unsupported` if this build cannot decompress a block.
     fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>>;
 
-    /// Like [`get`](TableReader::get), but may skip the filter. Use it after calling [`may_contain`](TableReader::may_contain).
+    /// Like [`get`](TableReader::get), but may skip the filter. Use it after calling
+    /// [`may_contain`](TableReader::may_contain).
     ///
     /// # Errors
     /// As [`get`](TableReader::get).
@@ -101,8 +104,9 @@ pub trait TableReader: Send + Sync {
         self.get(key, options)
     }
 
-    /// Asks the device for the data that a lookup of `key` will read, and does not wait for it. If tables are not in memory,
-    /// a caller with many keys calls this for each before the first lookup, so that their waits overlap. Does nothing by default.
+    /// Asks the device for the data that a lookup of `key` will read, and does not wait for it. If tables are
+    /// not in memory, a caller with many keys calls this for each before the first lookup, so that their
+    /// waits overlap. Does nothing by default.
     fn prefetch(&self, key: &LookupKey<'_>, options: &ReadOptions) {
         let _ = (key, options);
     }
@@ -114,12 +118,13 @@ pub trait TableReader: Send + Sync {
     /// `Corruption` or `Io` if the filter cannot be read.
     fn may_contain(&self, hash: u64) -> Result<bool>;
 
-    /// A cursor over all entries. It has no position yet: the caller must first seek, or go to the first or last entry.
+    /// A cursor over all entries. It has no position yet: the caller must first seek, or go to the first or
+    /// last entry.
     fn cursor(self: Arc<Self>, options: &ReadOptions) -> Box<dyn TableCursor>;
 
-    /// Returns a function that does what [`cursor`](TableReader::cursor) does. The engine asks for one for each
-    /// [stripe](crate::stripes). If its cursors hold a [`Share`](crate::stripes::Share) of the table, scans on different
-    /// cores write no common reference count. The default is `None`.
+    /// Returns a function that does what [`cursor`](TableReader::cursor) does. The engine asks for one for
+    /// each [stripe](crate::stripes). If its cursors hold a [`Share`](crate::stripes::Share) of the table,
+    /// scans on different cores write no common reference count. The default is `None`.
     fn cursor_maker(self: Arc<Self>) -> Option<CursorMaker> {
         None
     }
@@ -130,8 +135,8 @@ pub trait TableReader: Send + Sync {
     /// As [`get`](TableReader::get).
     fn range_tombstones(&self) -> Result<Arc<Fragments>>;
 
-    /// Estimates the number of bytes in the file before the first entry of `user_key`. A greater key never gets a
-    /// smaller estimate.
+    /// Estimates the number of bytes in the file before the first entry of `user_key`. A greater key never
+    /// gets a smaller estimate.
     fn estimated_offset(&self, user_key: &[u8]) -> u64;
 
     /// Up to `parts - 1` user keys that divide the table into parts of similar size. They are strictly
@@ -141,9 +146,9 @@ pub trait TableReader: Send + Sync {
     /// As [`get`](TableReader::get).
     fn split_points(&self, parts: usize) -> Result<Vec<Vec<u8>>>;
 
-    /// Finds the first entry at or after `(user_key, trailer)`. If a data block begins with that entry, returns the
-    /// block as stored, for copying into another table. Returns `None` if there is no such entry, if the entry does
-    /// not begin a block, or if the format does not support block copy.
+    /// Finds the first entry at or after `(user_key, trailer)`. If a data block begins with that entry,
+    /// returns the block as stored, for copying into another table. Returns `None` if there is no such entry,
+    /// if the entry does not begin a block, or if the format does not support block copy.
     ///
     /// # Errors
     /// As [`get`](TableReader::get).
@@ -152,8 +157,8 @@ pub trait TableReader: Send + Sync {
         Ok(None)
     }
 
-    /// Verifies the whole table, bypassing all caches. Reads every meaningful byte, and checks the checksums, the
-    /// order, the counts, and that the index and the filter agree with the data.
+    /// Verifies the whole table, bypassing all caches. Reads every meaningful byte, and checks the checksums,
+    /// the order, the counts, and that the index and the filter agree with the data.
     ///
     /// # Errors
     /// `Corruption` for the first damage found. `Io` and `Unsupported` as in [`get`](TableReader::get).

@@ -34,8 +34,8 @@ use std::sync::Arc;
 /// The value that keeps a slice's bytes alive.
 pub type Owner = Arc<dyn Send + Sync>;
 
-/// The reference that keeps a slice's memory alive: an arbitrary owner, or a heap buffer. A heap buffer stores its
-/// reference count directly before its bytes, usually in the same cache line as the first bytes.
+/// The reference that keeps a slice's memory alive: an arbitrary owner, or a heap buffer. A heap buffer
+/// stores its reference count directly before its bytes, usually in the same cache line as the first bytes.
 #[derive(Clone)]
 enum Holder {
     Owner(#[allow(dead_code, reason = "it is held and not looked at")] Owner),
@@ -168,8 +168,8 @@ impl Slice {
     }
 }
 
-/// Starts to load `bytes` into the processor's cache, so that reading them waits for memory once and not line by line. Does
-/// nothing where Rust has no stable intrinsic for it.
+/// Starts to load `bytes` into the processor's cache, so that reading them waits for memory once and not line
+/// by line. Does nothing where Rust has no stable intrinsic for it.
 #[inline(always)]
 pub fn prefetch(bytes: &[u8]) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
@@ -181,7 +181,8 @@ pub fn prefetch(bytes: &[u8]) {
     let _ = bytes;
 }
 
-/// Makes slices by copying. Many short ones share an allocation, which stays until the last of them is dropped.
+/// Makes slices by copying. Many short ones share an allocation, which stays until the last of them is
+/// dropped.
 ///
 /// ```
 /// let mut copier = esker_table::slice::Copier::default();

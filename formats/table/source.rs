@@ -43,22 +43,22 @@ pub trait ByteSource: Send + Sync {
     /// cache. The answer never changes.
     fn is_mapped(&self) -> bool;
 
-    /// Returns the whole file, if it is mapped in one piece. Call [`populate`](ByteSource::populate) on a range
-    /// before you read it.
+    /// Returns the whole file, if it is mapped in one piece. Call [`populate`](ByteSource::populate) on a
+    /// range before you read it.
     fn whole(&self) -> Option<Slice> {
         None
     }
 
-    /// Returns a source that reads the same file by position (`pread`), if that is currently faster than the memory
-    /// map. That is the case when the store's tables are larger than memory. The answer may change at any time.
-    /// Returns `None` for a file that is not mapped.
+    /// Returns a source that reads the same file by position (`pread`), if that is currently faster than the
+    /// memory map. That is the case when the store's tables are larger than memory. The answer may change at
+    /// any time. Returns `None` for a file that is not mapped.
     fn by_position(&self) -> Option<&dyn ByteSource> {
         None
     }
 
-    /// Faults a range of a mapped file into memory, so that a device failure becomes an error instead of a signal.
-    /// Call this before the first read of a range, unless you know that the range is in memory. For a file that is
-    /// not mapped, this method may do nothing.
+    /// Faults a range of a mapped file into memory, so that a device failure becomes an error instead of a
+    /// signal. Call this before the first read of a range, unless you know that the range is in memory. For a
+    /// file that is not mapped, this method may do nothing.
     ///
     /// # Errors
     /// The error of the device.
@@ -105,32 +105,34 @@ pub trait BlockCache: Send + Sync {
         self.get(table, offset).map(CachedBlock::Decoded)
     }
 
-    /// Like [`insert`](BlockCache::insert), but also accepts a compressed block. The default implementation keeps
-    /// only decoded blocks.
+    /// Like [`insert`](BlockCache::insert), but also accepts a compressed block. The default implementation
+    /// keeps only decoded blocks.
     fn insert_block(&self, table: u64, offset: u64, block: CachedBlock) {
         if let CachedBlock::Decoded(block) = block {
             self.insert(table, offset, block);
         }
     }
 
-    /// Whether the cache has this block. Unlike [`get_block`](BlockCache::get_block), it need not count as a use.
+    /// Whether the cache has this block. Unlike [`get_block`](BlockCache::get_block), it need not count as a
+    /// use.
     fn contains(&self, table: u64, offset: u64) -> bool {
         self.get_block(table, offset).is_some()
     }
 
-    /// Returns whether the cache would admit one more block now. A reader calls this once per block, before it
-    /// decodes the block for the cache. If the answer is `true`, the reader inserts that block.
+    /// Returns whether the cache would admit one more block now. A reader calls this once per block, before
+    /// it decodes the block for the cache. If the answer is `true`, the reader inserts that block.
     fn wants(&self) -> bool {
         true
     }
 
-    /// Whether a further block would evict nothing. The answer may be a little behind. The default is `false`.
+    /// Whether a further block would evict nothing. The answer may be a little behind. The default is
+    /// `false`.
     fn has_room(&self) -> bool {
         false
     }
 
-    /// Like [`wants`](BlockCache::wants), for a block that is probably also in the OS page cache. The cache may
-    /// remember each call, and admit a block only if it has been asked about that block before.
+    /// Like [`wants`](BlockCache::wants), for a block that is probably also in the OS page cache. The cache
+    /// may remember each call, and admit a block only if it has been asked about that block before.
     fn wants_too(&self, table: u64, offset: u64) -> bool {
         let _ = (table, offset);
         self.wants()
@@ -151,10 +153,11 @@ impl AsRef<[u8]> for Share {
 #[derive(Clone)]
 pub struct BlockSource {
     bytes: Arc<dyn ByteSource>,
-    /// The whole file, if it is mapped in one piece. Reading from this slice needs no dynamic call, and a borrowed
-    /// [`view`](BlockSource::view) does not touch a reference count.
+    /// The whole file, if it is mapped in one piece. Reading from this slice needs no dynamic call, and a
+    /// borrowed [`view`](BlockSource::view) does not touch a reference count.
     whole: Option<Slice>,
-    /// The slices that readers get are parts of these, which hold `whole`. Each is made when a thread first needs it.
+    /// The slices that readers get are parts of these, which hold `whole`. Each is made when a thread first
+    /// needs it.
     shares: Arc<Stripes<OnceLock<Slice>>>,
     /// Whether the file is mapped, which never changes.
     is_mapped: bool,
@@ -215,7 +218,8 @@ impl BlockSource {
         self.bytes.read(offset, len).map_err(TableError::Io)
     }
 
-    /// Returns whether the file is mapped but currently faster to read by position. See [`ByteSource::by_position`].
+    /// Returns whether the file is mapped but currently faster to read by position. See
+    /// [`ByteSource::by_position`].
     #[inline]
     pub fn prefers_positions(&self) -> bool {
         self.bytes.by_position().is_some()
@@ -228,8 +232,8 @@ impl BlockSource {
     pub fn read_at(&self, offset: u64, len: usize) -> Result<Slice> {
         let Some(file) = self.bytes.by_position() else {
             if self.is_mapped {
-                // The caller expected a read by position, so it has not called `populate`. But the source may have
-                // switched back to the memory map since the caller checked.
+                // The caller expected a read by position, so it has not called `populate`. But the source may
+                // have switched back to the memory map since the caller checked.
                 self.populate(offset, len)?;
             }
             return self.read(offset, len);
@@ -238,8 +242,9 @@ impl BlockSource {
         file.read(offset, len).map_err(TableError::Io)
     }
 
-    /// Borrows `len` bytes at `offset` from the memory map. Returns `None` if the file is not mapped in one piece, or
-    /// if the range lies outside the file. Call [`populate`](BlockSource::populate) on the range before you read it.
+    /// Borrows `len` bytes at `offset` from the memory map. Returns `None` if the file is not mapped in one
+    /// piece, or if the range lies outside the file. Call [`populate`](BlockSource::populate) on the range
+    /// before you read it.
     #[inline]
     pub fn view(&self, offset: u64, len: usize) -> Option<&[u8]> {
         let whole = self.whole.as_ref()?;
@@ -256,7 +261,8 @@ impl BlockSource {
         Some(self.shares.mine().get_or_init(share).slice(start..end))
     }
 
-    /// Clones a slice that all threads use. If it lies in the file's memory, they do not write the same reference count.
+    /// Clones a slice that all threads use. If it lies in the file's memory, they do not write the same
+    /// reference count.
     #[inline]
     pub fn lend_again(&self, part: &Slice) -> Slice {
         let offset =
@@ -314,7 +320,8 @@ impl BlockSource {
         self.cache.as_ref().is_some_and(|cache| cache.wants())
     }
 
-    /// Whether a long scan should keep its blocks too: the file is not mapped, and the cache [has room](BlockCache::has_room).
+    /// Whether a long scan should keep its blocks too: the file is not mapped, and the cache [has
+    /// room](BlockCache::has_room).
     #[inline]
     pub fn keeps_scans(&self) -> bool {
         !self.is_mapped && self.cache.as_ref().is_some_and(|cache| cache.has_room())
@@ -333,9 +340,9 @@ impl BlockSource {
 
     /// Inserts a block that the cache [wants](BlockSource::wants).
     pub fn insert_block(&self, offset: u64, block: CachedBlock) {
-        // Never cache bytes that point into the memory map. They need no caching, and the cache would keep the whole
-        // map alive. This case arises when a reader decides to cache a block, and the source then switches from reads
-        // by position back to the map.
+        // Never cache bytes that point into the memory map. They need no caching, and the cache would keep
+        // the whole map alive. This case arises when a reader decides to cache a block, and the source then
+        // switches from reads by position back to the map.
         let is_mapped = |whole: &Slice| whole.as_ptr_range().contains(&block.bytes().as_ptr());
         if self.whole.as_ref().is_some_and(is_mapped) {
             return;

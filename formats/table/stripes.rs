@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 /// The least and the most stripes. Each open table has that many references to its map.
 const COUNTS: (usize, usize) = (16, 128);
 
-/// Numbers the threads in the order in which they first ask. Counters and slots use it to give each thread a cache line.
+/// Numbers the threads in the order in which they first ask. Counters and slots use it to give each thread a
+/// cache line.
 #[inline]
 pub fn thread_number() -> usize {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
@@ -30,7 +31,8 @@ pub fn count() -> usize {
     COUNT.load(Ordering::Relaxed)
 }
 
-/// One `T` for each stripe. They are neighbours in memory, so each should only point to what its threads write.
+/// One `T` for each stripe. They are neighbours in memory, so each should only point to what its threads
+/// write.
 #[derive(Debug)]
 pub struct Stripes<T>(Box<[T]>);
 
@@ -58,7 +60,8 @@ impl<T> Stripes<T> {
     }
 }
 
-/// A reference to a value, for the threads of one stripe. Its clones are counted in a cache line of their own.
+/// A reference to a value, for the threads of one stripe. Its clones are counted in a cache line of their
+/// own.
 #[derive(Debug)]
 pub struct Share<T>(Arc<Padded<T>>);
 

@@ -24,12 +24,13 @@ pub struct RawBlock {
 pub struct TableSummary {
     /// The length of the file in bytes.
     pub file_size: u64,
-    /// The table's properties. Even a format that does not store properties must compute them, because the engine
-    /// takes the table's bounds, sequence numbers and counts from here.
+    /// The table's properties. Even a format that does not store properties must compute them, because the
+    /// engine takes the table's bounds, sequence numbers and counts from here.
     pub properties: Properties,
 }
 
-/// Writes one table. If the writer is dropped before [`finish`](TableWriter::finish), no format can open the file.
+/// Writes one table. If the writer is dropped before [`finish`](TableWriter::finish), no format can open the
+/// file.
 pub trait TableWriter: Send {
     /// Adds an entry. Entries must come in strictly ascending internal order: user key ascending, trailer
     /// descending.
@@ -48,9 +49,9 @@ pub trait TableWriter: Send {
     /// As [`add`](TableWriter::add); `Unsupported` if the format cannot hold range tombstones.
     fn add_range_tombstone(&mut self, tombstone: &RangeTombstone) -> Result<()>;
 
-    /// Appends a whole block from another table of the same format. Its entries must follow the same order as for
-    /// [`add`](TableWriter::add). Returns `false` if the writer declines the block. In that case nothing has changed,
-    /// and the caller adds the entries one by one.
+    /// Appends a whole block from another table of the same format. Its entries must follow the same order as
+    /// for [`add`](TableWriter::add). Returns `false` if the writer declines the block. In that case nothing
+    /// has changed, and the caller adds the entries one by one.
     ///
     /// # Errors
     /// As [`add`](TableWriter::add).
@@ -69,7 +70,7 @@ pub trait TableWriter: Send {
     /// [`Properties::collected`]. The names must be unique.
     ///
     /// # Errors
-    /// `Io` if writing failed; `Unsupported` if `collected` is not empty and the format cannot store it; `Invalid` if
-    /// two items of `collected` have the same name, or if the items are too long.
+    /// `Io` if writing failed; `Unsupported` if `collected` is not empty and the format cannot store it;
+    /// `Invalid` if two items of `collected` have the same name, or if the items are too long.
     fn finish(self: Box<Self>, collected: Vec<(String, Vec<u8>)>) -> Result<TableSummary>;
 }

@@ -10,8 +10,9 @@ use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// The bit of a *clear digest* that says the sender supports `Message::Clear`, which deletes a whole keyspace. Each node sends a
-/// clear digest in its gossip. The upper bits are a hash of all the clears that the node knows.
+/// The bit of a *clear digest* that says the sender supports `Message::Clear`, which deletes a whole
+/// keyspace. Each node sends a clear digest in its gossip. The upper bits are a hash of all the clears that
+/// the node knows.
 pub(crate) const SUPPORTS_CLEAR: u64 = 1;
 
 /// The state of a member.
@@ -29,11 +30,12 @@ pub(crate) struct MemberView {
     pub(crate) ready: bool,
     /// Whether it reports that it accepts writes.
     pub(crate) writable: bool,
-    /// Whether the member started with an empty directory, joined a cluster with data, and is not rebuilt yet. If so, the cluster
-    /// may have lost data that only this member had.
+    /// Whether the member started with an empty directory, joined a cluster with data, and is not rebuilt
+    /// yet. If so, the cluster may have lost data that only this member had.
     pub(crate) empty: bool,
-    /// The member's progress towards settled periods. A period is settled when all members have all writes from before it. `None`
-    /// if the member has not sent gossip to this node yet, or does not support anti-entropy (0.1.0 does not).
+    /// The member's progress towards settled periods. A period is settled when all members have all writes
+    /// from before it. `None` if the member has not sent gossip to this node yet, or does not support
+    /// anti-entropy (0.1.0 does not).
     pub(crate) periods: Option<PeriodReport>,
 }
 
@@ -42,8 +44,9 @@ pub(crate) struct MemberView {
 pub(crate) struct KeyReplicas {
     /// The key's replicas in the current ring.
     pub(crate) ring: Vec<NodeId>,
-    /// The key's replicas in the previous ring, if they differ from `ring`. Set while keys move between nodes, until a majority
-    /// has stored the end of the move. Meanwhile reads and writes need enough replicas of both rings.
+    /// The key's replicas in the previous ring, if they differ from `ring`. Set while keys move between
+    /// nodes, until a majority has stored the end of the move. Meanwhile reads and writes need enough
+    /// replicas of both rings.
     previous: Option<Vec<NodeId>>,
 }
 
@@ -70,8 +73,8 @@ impl KeyReplicas {
     }
 }
 
-/// A keyspace's number of replicas in each ring. The ring lists the nodes of each partition in a *row*, and a keyspace with n
-/// replicas is stored on the first n nodes of each row.
+/// A keyspace's number of replicas in each ring. The ring lists the nodes of each partition in a *row*, and a
+/// keyspace with n replicas is stored on the first n nodes of each row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Copies {
     /// The number of replicas in the current ring.
@@ -94,30 +97,33 @@ pub(crate) struct ClusterView {
     pub(crate) maybe_restarted: BTreeSet<NodeId>,
     /// The epoch of the state that the ring and the keyspaces come from.
     pub(crate) epoch: u64,
-    /// Whether the cluster has recorded another address for this node. Its data directory may then be a copy of one that is in
-    /// use at that address, so the node does not act as the member.
+    /// Whether the cluster has recorded another address for this node. Its data directory may then be a copy
+    /// of one that is in use at that address, so the node does not act as the member.
     pub(crate) address_mismatch: bool,
-    /// Whether this node creates no new versions, because it is leaving the cluster. The replicas that stay create them.
+    /// Whether this node creates no new versions, because it is leaving the cluster. The replicas that stay
+    /// create them.
     pub(crate) retires: bool,
     pub(crate) ring: Option<Ring>,
     /// See [`ClusterState::other_ring`](crate::ClusterState::other_ring).
     pub(crate) other_ring: Option<Ring>,
-    /// The ring that went out of use when the last move of keys ended or was cancelled. Kept until all members know the resulting
-    /// cluster state.
+    /// The ring that went out of use when the last move of keys ended or was cancelled. Kept until all
+    /// members know the resulting cluster state.
     pub(crate) former_ring: Option<Ring>,
     /// The keyspace whose number of copies was different in `former_ring`, and that earlier number.
     pub(crate) former_replicas: Option<(KeyspaceId, u8)>,
-    /// Whether a majority has stored this epoch. Until then, another member could become leader with the state of the previous
-    /// epoch. So requests also need enough replicas of the former ring.
+    /// Whether a majority has stored this epoch. Until then, another member could become leader with the
+    /// state of the previous epoch. So requests also need enough replicas of the former ring.
     pub(crate) is_decided: bool,
     /// The members that the running change does not wait for; see `node/absence.rs`.
     pub(crate) absent: BTreeSet<NodeId>,
     /// Whether all members know this epoch, except those that are `absent`.
     pub(crate) is_agreed: bool,
-    /// Whether quorums ignore the previous ring, which loses writes while keys move. Set only to test the consistency checkers.
+    /// Whether quorums ignore the previous ring, which loses writes while keys move. Set only to test the
+    /// consistency checkers.
     pub(crate) ignores_previous: bool,
-    /// Whether this node may remove the keys that it no longer stores as a replica. True once all members know this epoch, the
-    /// requests that this node began in earlier epochs have ended, and no hints are left.
+    /// Whether this node may remove the keys that it no longer stores as a replica. True once all members
+    /// know this epoch, the requests that this node began in earlier epochs have ended, and no hints are
+    /// left.
     pub(crate) may_remove: bool,
     /// The member that is [joining](crate::ClusterState::joining).
     pub(crate) joining: Option<NodeId>,
@@ -136,8 +142,8 @@ pub(crate) struct ClusterView {
     pub(crate) settled: Period,
     /// The highest counter of a write from before the settled period.
     pub(crate) watermark: u64,
-    /// Caches the leaves (small key ranges) that this node shares with each other node. The map's key is a keyspace's numbers of
-    /// copies and the other node's id.
+    /// Caches the leaves (small key ranges) that this node shares with each other node. The map's key is a
+    /// keyspace's numbers of copies and the other node's id.
     pub(crate) shared_leaves: BTreeMap<(Copies, NodeId), Vec<Range<u32>>>,
 }
 
@@ -177,7 +183,8 @@ impl ClusterView {
         self.is_reachable(node) && self.members.get(&node).is_some_and(|member| member.ready)
     }
 
-    /// Whether `node` is reachable and has the same cluster state. Only then do both agree on which keys this node stores.
+    /// Whether `node` is reachable and has the same cluster state. Only then do both agree on which keys this
+    /// node stores.
     pub(crate) fn is_in_step(&self, node: NodeId) -> bool {
         self.is_reachable(node)
             && self.members.get(&node).is_some_and(|member| member.epoch == Some(self.epoch))
@@ -221,7 +228,8 @@ impl ClusterView {
         self.replicas_of(partition, copies)
     }
 
-    /// Returns the ring, the partition of `key`, and its numbers of replicas. `None` without a ring, or for an unknown keyspace.
+    /// Returns the ring, the partition of `key`, and its numbers of replicas. `None` without a ring, or for
+    /// an unknown keyspace.
     fn locate(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<(&Ring, Partition, Copies)> {
         let (ring, keyspace) = (self.ring.as_ref()?, self.keyspace(keyspace)?);
         Some((ring, ring.partition_of(Token::of_key(key)), self.copies(keyspace)))
@@ -251,8 +259,8 @@ impl ClusterView {
         KeyReplicas { previous: previous.filter(counts), ring }
     }
 
-    /// Returns the ring that [`Copies::other`] applies to: `other_ring` if there is one. While only a keyspace's number of copies
-    /// changes, there is just one ring, and that ring is returned.
+    /// Returns the ring that [`Copies::other`] applies to: `other_ring` if there is one. While only a
+    /// keyspace's number of copies changes, there is just one ring, and that ring is returned.
     fn changed_ring(&self) -> Option<&Ring> {
         self.other_ring.as_ref().or(self.ring.as_ref())
     }
@@ -280,7 +288,8 @@ impl ClusterView {
         self.update_shared_leaves();
     }
 
-    /// Saves the ring that goes out of use in `former_ring`, if the state `next` ends or cancels a move of keys.
+    /// Saves the ring that goes out of use in `former_ring`, if the state `next` ends or cancels a move of
+    /// keys.
     fn note_former(&mut self, next: &ClusterState) {
         if !self.is_moving() {
             return;
@@ -306,12 +315,14 @@ impl ClusterView {
     pub(crate) fn forget_former(&mut self) {
         let had_former = self.former_ring.take().is_some();
         if self.former_replicas.take().is_some() || had_former {
-            // `shared_leaves` may include the former ring, and the former numbers of copies are part of its keys.
+            // `shared_leaves` may include the former ring, and the former numbers of copies are part of its
+            // keys.
             self.update_shared_leaves();
         }
     }
 
-    /// Returns the departure or resize for which existing members are now copying additional keys, if there is one.
+    /// Returns the departure or resize for which existing members are now copying additional keys, if there
+    /// is one.
     pub(crate) fn copied_change(&self) -> Option<Reshaping> {
         let resizes = self.resize.map(Reshaping::Resizes);
         self.leaving.map(Reshaping::Leaves).or(resizes).filter(|_| self.is_copying)
@@ -322,7 +333,8 @@ impl ClusterView {
         self.copied_change() == Some(Reshaping::Leaves(node))
     }
 
-    /// Returns the leaves (small key ranges) of `keyspace` that both this node and `other` store, in ascending order.
+    /// Returns the leaves (small key ranges) of `keyspace` that both this node and `other` store, in
+    /// ascending order.
     pub(crate) fn shared_leaves(&self, keyspace: KeyspaceId, other: NodeId) -> &[Range<u32>] {
         let copies = self.keyspace(keyspace).map(|keyspace| self.copies(keyspace));
         copies.and_then(|copies| self.shared_leaves.get(&(copies, other))).map_or(&[], Vec::as_slice)
@@ -353,8 +365,8 @@ impl ClusterView {
         self.shared_leaves = shared;
     }
 
-    /// The leaves of a keyspace that this node does not store, as ranges in ascending order. Empty during any change of the ring
-    /// or of a number of copies.
+    /// The leaves of a keyspace that this node does not store, as ranges in ascending order. Empty during any
+    /// change of the ring or of a number of copies.
     pub(crate) fn given_up_leaves(&self, keyspace: &KeyspaceDefinition) -> Vec<Range<u32>> {
         let mut leaves: Vec<Range<u32>> = Vec::new();
         if self.other_ring.is_some() || self.resize.is_some() || self.is_copying {
@@ -381,8 +393,8 @@ impl ClusterView {
             || self.is_moving() && self.changed_ring().is_some_and(|other| has(other, copies.other))
     }
 
-    /// Whether this node serves other nodes' requests for `key`. Just after the key has moved away, this is still true, because
-    /// some nodes may not know of the move yet.
+    /// Whether this node serves other nodes' requests for `key`. Just after the key has moved away, this is
+    /// still true, because some nodes may not know of the move yet.
     pub(crate) fn answers_for(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
         let had = |ring: &Ring| {
             let count = self.keyspace(keyspace).map_or(0, |keyspace| self.copies(keyspace).former);
@@ -391,8 +403,8 @@ impl ClusterView {
         self.is_replica(keyspace, key, self.me) || self.former_ring.as_ref().is_some_and(had)
     }
 
-    /// Returns the nodes that are copying `partition` and will become its replicas. `copies` gives the keyspace's number of
-    /// replicas in each ring.
+    /// Returns the nodes that are copying `partition` and will become its replicas. `copies` gives the
+    /// keyspace's number of replicas in each ring.
     fn copiers(&self, partition: Partition, copies: Copies) -> Vec<NodeId> {
         let Some(ring) = self.ring.as_ref().filter(|_| self.is_copying) else { return Vec::new() };
         if self.joins_all() {
@@ -403,8 +415,8 @@ impl ClusterView {
             .map_or(Vec::new(), |next| next.first_replicas(partition, copies.other).filter(is_new).collect())
     }
 
-    /// Whether a member is joining as a replica of every partition. Such a member counts towards quorums as soon as it has copied
-    /// all data.
+    /// Whether a member is joining as a replica of every partition. Such a member counts towards quorums as
+    /// soon as it has copied all data.
     pub(crate) fn joins_all(&self) -> bool {
         self.joining.is_some() && self.other_ring.is_none()
     }
@@ -423,7 +435,8 @@ impl ClusterView {
         further.chain(ring.fallbacks(partition)).filter(|node| !replicas.contains(node)).collect()
     }
 
-    /// Returns the quota for `level`: how many of `replicas` must answer. While keys move, the quota covers both rings.
+    /// Returns the quota for `level`: how many of `replicas` must answer. While keys move, the quota covers
+    /// both rings.
     pub(crate) fn quota(&self, level: Level, replicas: &KeyReplicas) -> Result<Quota, Impossible> {
         let quota = self.quota_among(level, &replicas.ring)?;
         match &replicas.previous {
@@ -432,8 +445,8 @@ impl ClusterView {
         }
     }
 
-    /// Returns the data centre of `node`. Falls back to the rings, because a permanently lost node is no longer a member but may
-    /// still be in a ring.
+    /// Returns the data centre of `node`. Falls back to the rings, because a permanently lost node is no
+    /// longer a member but may still be in a ring.
     pub(crate) fn dc_of(&self, node: NodeId) -> &str {
         let rings = [&self.ring, &self.other_ring, &self.former_ring];
         let in_ring =
@@ -447,15 +460,15 @@ impl ClusterView {
         Quota::new(level, &with_dc, self.my_dc())
     }
 
-    /// Returns the distinct replica sets among the partitions of `keyspace`. Many partitions have the same set. Empty without a
-    /// ring.
+    /// Returns the distinct replica sets among the partitions of `keyspace`. Many partitions have the same
+    /// set. Empty without a ring.
     pub(crate) fn replica_sets(&self, keyspace: &KeyspaceDefinition) -> Vec<KeyReplicas> {
         let copies = self.copies(keyspace);
         distinct(self.partitions().map(|partition| self.replicas_of(partition, copies)))
     }
 
-    /// Returns the distinct replica lists of `keyspace` that contain this node, for each ring in use. If this node is still
-    /// copying a partition, it is appended to that partition's lists.
+    /// Returns the distinct replica lists of `keyspace` that contain this node, for each ring in use. If this
+    /// node is still copying a partition, it is appended to that partition's lists.
     pub(crate) fn my_replica_lists(&self, keyspace: &KeyspaceDefinition) -> Vec<Vec<NodeId>> {
         let copies = self.copies(keyspace);
         let lists = |partition| {
@@ -485,13 +498,16 @@ impl ClusterView {
         (0..self.ring.as_ref().map_or(0, Ring::partitions)).map(Partition)
     }
 
-    /// Whether the other replicas of a key are sure to have every write that was acknowledged by a quorum that included `node`.
+    /// Whether the other replicas of a key are sure to have every write that was acknowledged by a quorum
+    /// that included `node`.
     ///
-    /// `others` are all replicas of the key except `node`. `is_complete` says whether a replica has all its data, and `is_read`
-    /// whether it was read. At least N − Q + 1 of the N replicas must be complete, where Q is a quorum.
+    /// `others` are all replicas of the key except `node`. `is_complete` says whether a replica has all its
+    /// data, and `is_read` whether it was read. At least N − Q + 1 of the N replicas must be complete, where
+    /// Q is a quorum.
     ///
-    /// LOCAL levels count only one data centre. So the same rule must hold within the data centre of `node`, unless all other
-    /// replicas there were read. If `node` is the only replica there, no other replica took part in such a LOCAL quorum.
+    /// LOCAL levels count only one data centre. So the same rule must hold within the data centre of `node`,
+    /// unless all other replicas there were read. If `node` is the only replica there, no other replica took
+    /// part in such a LOCAL quorum.
     pub(crate) fn have_acknowledged_writes(
         &self,
         others: &[NodeId],

@@ -1,5 +1,5 @@
-//! Numbers that identify questions (requests to other nodes) and store operations. The low bits of a number name the
-//! component of this node that waits for the result.
+//! Numbers that identify questions (requests to other nodes) and store operations. The low bits of a number
+//! name the component of this node that waits for the result.
 
 /// The component of a node that waits for the result of a question or a store operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

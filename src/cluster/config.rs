@@ -12,8 +12,8 @@ pub struct NodeConfig {
     pub resp_address: String,
     /// The address of the HTTP server. Empty if there is none.
     pub http_address: String,
-    /// The peer addresses of a cluster to join. Empty for a node that starts a new cluster. You can also give every node the same
-    /// list of all nodes. Then the node with the smallest address starts the cluster.
+    /// The peer addresses of a cluster to join. Empty for a node that starts a new cluster. You can also give
+    /// every node the same list of all nodes. Then the node with the smallest address starts the cluster.
     pub join: Vec<String>,
     /// How long a new node with no other address in `join` listens before it starts a cluster. If a cluster
     /// has a member at its address and says so in this time, the node joins that one instead. Default 0.
@@ -22,40 +22,44 @@ pub struct NodeConfig {
     pub zone: String,
     /// The data centre of the zone.
     pub dc: String,
-    /// The node's share of the data, relative to other nodes. A node of weight 2 gets twice as much as one of weight 1.
-    /// At least 1.
+    /// The node's share of the data, relative to other nodes. A node of weight 2 gets twice as much as one of
+    /// weight 1. At least 1.
     pub weight: u32,
     /// The replication factor N. Only the node that starts the cluster uses it. Default 3.
     pub replicas: u8,
-    /// The number of partitions of the ring, a power of two. Only the node that starts the cluster uses it. Default
-    /// 4096.
+    /// The number of partitions of the ring, a power of two. Only the node that starts the cluster uses it.
+    /// Default 4096.
     pub partitions: u32,
     /// How the keyspace `default` resolves concurrent writes. Only the node that starts the cluster uses it.
     pub mode: crate::causality::ConflictMode,
     /// The limit on the combined length of a key and its value, in bytes. Default 10 KiB.
     pub max_pair_bytes: usize,
-    /// The largest number of client requests in progress. Further ones are rejected as overload. Default 10,000.
+    /// The largest number of client requests in progress. Further ones are rejected as overload. Default
+    /// 10,000.
     pub max_requests: usize,
-    /// The largest number of requests from other nodes in progress. Further ones are refused as overload. Default
-    /// 50,000. It is above `max_requests`, so that a busy coordinator still gets answers.
+    /// The largest number of requests from other nodes in progress. Further ones are refused as overload.
+    /// Default 50,000. It is above `max_requests`, so that a busy coordinator still gets answers.
     pub max_questions: usize,
     /// The interval between gossip rounds. Default 500 ms.
     pub gossip_interval: Duration,
     /// How long a member's heartbeat may stay the same before this node suspects the member. At least 3 ×
     /// `gossip_interval`, or the node stops. Default 2 s.
     pub suspect_after: Duration,
-    /// The longest time that a restarted node waits for gossip from all other members. The gossip may reveal that the node's
-    /// directory is an older copy. Meanwhile the node neither answers reads nor creates versions as a replica. Default 2 s. The
-    /// node does not wait if it is the only member, or if the cluster has no data.
+    /// The longest time that a restarted node waits for gossip from all other members. The gossip may reveal
+    /// that the node's directory is an older copy. Meanwhile the node neither answers reads nor creates
+    /// versions as a replica. Default 2 s. The node does not wait if it is the only member, or if the cluster
+    /// has no data.
     pub settle_after: Duration,
-    /// How long the remaining replicas may take to acknowledge a write after the client has its answer. A replica that takes
-    /// longer gets a hint. Default 1 s.
+    /// How long the remaining replicas may take to acknowledge a write after the client has its answer. A
+    /// replica that takes longer gets a hint. Default 1 s.
     pub hint_after: Duration,
-    /// How far this node may slow down copying data from other nodes, while any member answers its clients later than before: to 16 MB
-    /// a second, divided by this number. With 0, the node copies at full speed. Default 2.
+    /// How far this node may slow down copying data from other nodes, while any member answers its clients
+    /// later than before: to 16 MB a second, divided by this number. With 0, the node copies at full speed.
+    /// Default 2.
     pub copy_pause: u32,
-    /// About how many bytes of copied records this node gathers, to store them as tables. With more than 0, the driver must call
-    /// [`Node::take_copied`](crate::Node::take_copied). With 0, each record takes a store operation. Default 0.
+    /// About how many bytes of copied records this node gathers, to store them as tables. With more than 0,
+    /// the driver must call [`Node::take_copied`](crate::Node::take_copied). With 0, each record takes a
+    /// store operation. Default 0.
     pub copy_buffer_bytes: usize,
     /// A safety mechanism to switch off. Tests use it to show that the mechanism is needed.
     #[cfg(feature = "testing")]
@@ -68,11 +72,11 @@ pub struct NodeConfig {
 pub enum Protection {
     /// A quorum read brings stale replicas up to date before it is answered.
     ReadRepair,
-    /// A store that may have lost synced writes takes a new actor (the store's id in the ids of writes), and answers no reads
-    /// until it is rebuilt.
+    /// A store that may have lost synced writes takes a new actor (the store's id in the ids of writes), and
+    /// answers no reads until it is rebuilt.
     Incarnations,
-    /// A store is also rebuilt under a new actor if other members remember a higher mark than the store had when it was opened.
-    /// The mark is a number that grows with each write.
+    /// A store is also rebuilt under a new actor if other members remember a higher mark than the store had
+    /// when it was opened. The mark is a number that grows with each write.
     Marks,
     /// A write without a context replaces everything that the coordinating replica has of the key.
     LocalContext,
@@ -84,8 +88,8 @@ pub enum Protection {
     MergedHints,
     /// A store that was repaired answers no reads until it is rebuilt.
     Repairs,
-    /// Replicas accept writes whose counters come from a clock that was days ahead, so that these writes reach all of them.
-    /// The time of writes follows such counters.
+    /// Replicas accept writes whose counters come from a clock that was days ahead, so that these writes
+    /// reach all of them. The time of writes follows such counters.
     WrongClocks,
     /// In tests, a second disk is replaced only after the first node was rebuilt.
     WholeBeforeNext,
@@ -97,11 +101,13 @@ pub enum Protection {
     Verification,
     /// A store rejects a deleted value even after it dropped the tombstone.
     Watermarks,
-    /// When the engine folds two records of a key, the result keeps the `prev` of the older one; see `store/RECORD.md`.
+    /// When the engine folds two records of a key, the result keeps the `prev` of the older one; see
+    /// `store/RECORD.md`.
     OldestPrev,
     /// A node that joins a cluster with data counts towards quorums only after it has copied the data.
     CopyBeforeJoin,
-    /// If a store lacks a write in a partition that it has just gained, it does not assume that the write was replaced.
+    /// If a store lacks a write in a partition that it has just gained, it does not assume that the write was
+    /// replaced.
     GainedLeaves,
     /// A replica of a linearizable keyspace syncs a vote before it answers.
     DurableVotes,

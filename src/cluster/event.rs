@@ -9,8 +9,8 @@
 //!                          │ Effect
 //!            answers, messages, store operations
 //! ```
-//! The server drives one node with sockets and timers. The simulator drives a whole cluster from one seed. Both run the
-//! same code.
+//! The server drives one node with sockets and timers. The simulator drives a whole cluster from one seed.
+//! Both run the same code.
 
 use crate::causality::ConflictMode;
 use crate::id::Address;
@@ -24,7 +24,8 @@ use std::time::Duration;
 pub struct Moment {
     /// The monotonic clock: the time since a fixed moment. Deadlines and timeouts use it.
     pub monotonic: Duration,
-    /// The wall clock, in milliseconds since 1970. It may jump, and it may differ from the clocks of other nodes.
+    /// The wall clock, in milliseconds since 1970. It may jump, and it may differ from the clocks of other
+    /// nodes.
     pub wall_millis: u64,
 }
 
@@ -48,25 +49,26 @@ pub enum Event {
         /// The request.
         request: Request,
     },
-    /// The driver is about to write to the store directly, without a [`Request`](Self::Request). Writing needs a sealed ring
-    /// (keys assigned to nodes), so the node asks the leader to seal the ring.
+    /// The driver is about to write to the store directly, without a [`Request`](Self::Request). Writing
+    /// needs a sealed ring (keys assigned to nodes), so the node asks the leader to seal the ring.
     Seal,
-    /// An operator removes a member. This works if the cluster has no data yet, if the member is still joining, or if it is down
-    /// for good. If the member is leaving, the event cancels the departure instead. [`Node::forget`](crate::Node::forget) takes
-    /// several members, and says why it refuses.
+    /// An operator removes a member. This works if the cluster has no data yet, if the member is still
+    /// joining, or if it is down for good. If the member is leaving, the event cancels the departure instead.
+    /// [`Node::forget`](crate::Node::forget) takes several members, and says why it refuses.
     Forget(crate::id::NodeId),
-    /// An operator lets a node at another address take over this member's identity, even though the node runs on a copy of the
-    /// member's directory.
+    /// An operator lets a node at another address take over this member's identity, even though the node runs
+    /// on a copy of the member's directory.
     AllowMove(crate::id::NodeId),
-    /// An operator lets a new node replace a member that is down. The new node has an empty directory and asks to join.
+    /// An operator lets a new node replace a member that is down. The new node has an empty directory and
+    /// asks to join.
     Replace {
         /// The member.
         member: crate::id::NodeId,
         /// The peer address of the new node. May be empty if exactly one node is asking to join.
         address: String,
     },
-    /// An operator changes a keyspace. Fields that are `None` stay unchanged. Has no effect if the cluster cannot make the change
-    /// now, for example because a member is down or runs 0.1.0.
+    /// An operator changes a keyspace. Fields that are `None` stay unchanged. Has no effect if the cluster
+    /// cannot make the change now, for example because a member is down or runs 0.1.0.
     ChangeKeyspace {
         /// Its name.
         name: String,
@@ -75,30 +77,34 @@ pub enum Event {
         /// The number of copies of each key.
         replicas: Option<u8>,
     },
-    /// An operator tells this node to compare its data with all other replicas now, and to exchange the keys that differ. `None`
-    /// selects all keyspaces.
+    /// An operator tells this node to compare its data with all other replicas now, and to exchange the keys
+    /// that differ. `None` selects all keyspaces.
     Repair(Option<KeyspaceId>),
     /// An operator asks this node to leave the cluster. It first gives its data to the others.
     Drain,
-    /// Like [`Drain`](Self::Drain), but the node stays if leaving [would cost copies](crate::ClusterState::loses_copies_with).
-    /// The node repeats this check while it waits to leave, because other members may leave first.
+    /// Like [`Drain`](Self::Drain), but the node stays if leaving [would cost
+    /// copies](crate::ClusterState::loses_copies_with). The node repeats this check while it waits to leave,
+    /// because other members may leave first.
     DrainKeepingCopies,
-    /// An operator tells the node to stop waiting for what may be lost. This covers data that a rebuild cannot find on other
-    /// nodes. It also covers this node's forgotten [promises](crate::formation::Promise), if the members that remember them are
-    /// down, and records that are damaged on a quorum of their replicas.
+    /// An operator tells the node to stop waiting for what may be lost. This covers data that a rebuild
+    /// cannot find on other nodes. It also covers this node's forgotten
+    /// [promises](crate::formation::Promise), if the members that remember them are down, and records that
+    /// are damaged on a quorum of their replicas.
     AcceptLoss,
     /// A message arrived.
     Received(Envelope),
-    /// A store operation succeeded or failed. If it succeeded, its writes are visible, but they may not be durable yet.
+    /// A store operation succeeded or failed. If it succeeded, its writes are visible, but they may not be
+    /// durable yet.
     Stored {
         /// The operation.
         ticket: Ticket,
         /// Its outcome.
         outcome: StoreOutcome,
     },
-    /// The writes of a store operation have reached the requested durability, or failed to. This event follows the `Stored` event
-    /// of every successful [`StoreOperation::Mint`], [`Join`](StoreOperation::Join), [`Heal`](StoreOperation::Heal),
-    /// [`Clear`](StoreOperation::Clear) and [`KeepMarks`](StoreOperation::KeepMarks).
+    /// The writes of a store operation have reached the requested durability, or failed to. This event
+    /// follows the `Stored` event of every successful [`StoreOperation::Mint`],
+    /// [`Join`](StoreOperation::Join), [`Heal`](StoreOperation::Heal), [`Clear`](StoreOperation::Clear) and
+    /// [`KeepMarks`](StoreOperation::KeepMarks).
     Durable {
         /// The operation.
         ticket: Ticket,
@@ -107,7 +113,8 @@ pub enum Event {
     },
     /// The store was read-only and accepts writes again. All visible writes are durable.
     Recovered,
-    /// The node is about to stop. It tells the other members to send no new requests, and finishes the requests in progress.
+    /// The node is about to stop. It tells the other members to send no new requests, and finishes the
+    /// requests in progress.
     Leave,
     /// A connection to this address was lost or refused. Messages that were sent may not have arrived.
     PeerLost(Address),
@@ -149,7 +156,8 @@ pub enum Effect {
 pub enum Notice {
     /// The node cannot continue. The text says why, and what to do. The driver ends the process.
     Fatal(String),
-    /// This node and `other` have different cluster states for the same epoch. If `other` is the leader, this node stops.
+    /// This node and `other` have different cluster states for the same epoch. If `other` is the leader, this
+    /// node stops.
     Divided {
         /// The epoch.
         epoch: u64,

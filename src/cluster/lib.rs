@@ -1,9 +1,9 @@
-//! A replicated key-value store in the style of Dynamo, built on the Esker engine: consistent hashing, quorums, causal
-//! contexts, hinted handoff.
+//! A replicated key-value store in the style of Dynamo, built on the Esker engine: consistent hashing,
+//! quorums, causal contexts, hinted handoff.
 //!
-//! A [`Node`] performs no I/O. It is a state machine without clock, socket, thread or file: it takes [`Event`]s and returns
-//! [`Effect`]s. A driver supplies time and messages and executes the effects. The server drives one node with sockets and timers.
-//! The simulator drives whole clusters from one seed.
+//! A [`Node`] performs no I/O. It is a state machine without clock, socket, thread or file: it takes
+//! [`Event`]s and returns [`Effect`]s. A driver supplies time and messages and executes the effects. The
+//! server drives one node with sockets and timers. The simulator drives whole clusters from one seed.
 //!
 //! | module | purpose |
 //! |---|---|

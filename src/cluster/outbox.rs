@@ -1,4 +1,5 @@
-//! [`Outbox`]: collects the effects of one step, and numbers the questions (requests to other nodes) and store operations.
+//! [`Outbox`]: collects the effects of one step, and numbers the questions (requests to other nodes) and
+//! store operations.
 
 use crate::component::{Component, with_component};
 use crate::event::{Effect, Moment, Notice, RequestId, Ticket};
@@ -8,8 +9,8 @@ use crate::request::Response;
 use crate::store::StoreOperation;
 use std::collections::VecDeque;
 
-/// The number of low bits in an operation number that count within one generation. The generation is in the bits above. No
-/// generation exhausts this range.
+/// The number of low bits in an operation number that count within one generation. The generation is in the
+/// bits above. No generation exhausts this range.
 const GENERATION_BITS: u32 = 40;
 
 /// This node, as the source of effects: what an [`Outbox`] keeps from step to step.
@@ -101,7 +102,8 @@ impl Outbox<'_> {
         }
     }
 
-    /// Sends a message whose answer goes to `reply_to`. That is another node, if this one only passes the message on.
+    /// Sends a message whose answer goes to `reply_to`. That is another node, if this one only passes the
+    /// message on.
     #[inline]
     pub(crate) fn pass_on(&mut self, to: &Address, reply_to: Address, message: Message) {
         let Sender { cluster, me, .. } = *self.sender;

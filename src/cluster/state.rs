@@ -22,18 +22,19 @@ pub struct MemberRecord {
     pub dc: String,
 }
 
-/// A change of the number of copies of a keyspace, or of its conflict mode to or from linearizable, or of both.
+/// A change of the number of copies of a keyspace, or of its conflict mode to or from linearizable, or of
+/// both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resize {
     /// The keyspace.
     pub keyspace: KeyspaceId,
-    /// The number of copies that is not in the keyspace's definition: the next number while [`is_copying`](Self::is_copying) is
-    /// set, and the previous number afterwards.
+    /// The number of copies that is not in the keyspace's definition: the next number while
+    /// [`is_copying`](Self::is_copying) is set, and the previous number afterwards.
     pub other_replicas: u8,
     /// Whether new replicas are still copying the keyspace. Meanwhile they do not count towards quorums.
     pub is_copying: bool,
-    /// The conflict mode that the keyspace will have when the change ends. If only the mode changes, `other_replicas` equals the
-    /// keyspace's current number of copies.
+    /// The conflict mode that the keyspace will have when the change ends. If only the mode changes,
+    /// `other_replicas` equals the keyspace's current number of copies.
     pub next_mode: Option<ConflictMode>,
 }
 
@@ -44,7 +45,8 @@ impl Resize {
     }
 }
 
-/// A change that may make existing members copy additional keys. A join is not such a change: only the new member copies.
+/// A change that may make existing members copy additional keys. A join is not such a change: only the new
+/// member copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reshaping {
     /// This member leaves, and the others get its partitions.
@@ -53,7 +55,8 @@ pub enum Reshaping {
     Resizes(Resize),
 }
 
-/// The replicas of one partition of one keyspace. The two lists are equal unless a change moves the partition.
+/// The replicas of one partition of one keyspace. The two lists are equal unless a change moves the
+/// partition.
 #[derive(Debug)]
 pub(crate) struct Placement {
     pub(crate) keyspace: KeyspaceId,
@@ -65,21 +68,25 @@ pub(crate) struct Placement {
     has_room: bool,
 }
 
-/// A marker in the last 32 bits of a cluster id. In a marked cluster, Redis commands read the newest of several siblings. Nodes
-/// of 0.1.0 choose the whole id at random and accept any id, so they can join both marked and unmarked clusters.
+/// A marker in the last 32 bits of a cluster id. In a marked cluster, Redis commands read the newest of
+/// several siblings. Nodes of 0.1.0 choose the whole id at random and accept any id, so they can join both
+/// marked and unmarked clusters.
 const SHOWS_NEWEST: u32 = 0x5e1f_0002;
 
-/// What all members of a cluster agree on. One member creates the next epoch, and the others adopt any newer one.
+/// What all members of a cluster agree on. One member creates the next epoch, and the others adopt any newer
+/// one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterState {
-    /// The id of the cluster. It is random, except that the last 32 bits may have [a meaning](Self::shows_newest).
+    /// The id of the cluster. It is random, except that the last 32 bits may have [a
+    /// meaning](Self::shows_newest).
     pub cluster: u128,
-    /// The member that leads: it creates the next epoch. At first this is the founder, the node that started the cluster.
+    /// The member that leads: it creates the next epoch. At first this is the founder, the node that started
+    /// the cluster.
     pub founder: NodeId,
     /// Grows with each change. A new cluster begins at 1.
     pub epoch: u64,
-    /// The highest replication factor N among the keyspaces. While a keyspace's N changes, both its old and its new N are
-    /// considered.
+    /// The highest replication factor N among the keyspaces. While a keyspace's N changes, both its old and
+    /// its new N are considered.
     pub replicas: u8,
     /// The number of partitions of the ring.
     pub partitions: u32,
@@ -89,24 +96,25 @@ pub struct ClusterState {
     pub keyspaces: Vec<KeyspaceDefinition>,
     /// Which nodes own which partitions. Set when the first write seals the ring.
     pub ring: Option<Ring>,
-    /// The second ring while partitions move to a new member or away from a leaving one. While the new replicas
-    /// [copy](Self::is_copying) the partitions, this is the next ring. From then until the move ends, it is the previous ring.
+    /// The second ring while partitions move to a new member or away from a leaving one. While the new
+    /// replicas [copy](Self::is_copying) the partitions, this is the next ring. From then until the move
+    /// ends, it is the previous ring.
     pub other_ring: Option<Ring>,
     /// The keyspace whose number of copies or mode changes.
     pub resize: Option<Resize>,
 }
 
 impl ClusterState {
-    /// Returns the new member that is not in the ring yet. That member copies its future partitions, and also receives new writes
-    /// to them.
+    /// Returns the new member that is not in the ring yet. That member copies its future partitions, and also
+    /// receives new writes to them.
     pub fn joining(&self) -> Option<NodeId> {
         let ring = self.ring.as_ref()?;
         let joins = |member: &&MemberRecord| member.weight > 0 && ring.member(member.id).is_none();
         self.members.iter().find(joins).map(|member| member.id)
     }
 
-    /// Returns the node whose partitions are moving to other nodes. It remains a member meanwhile, unless it is
-    /// [lost](Self::lost). Several lost nodes leave together; this returns the first.
+    /// Returns the node whose partitions are moving to other nodes. It remains a member meanwhile, unless it
+    /// is [lost](Self::lost). Several lost nodes leave together; this returns the first.
     pub fn leaving(&self) -> Option<NodeId> {
         let (ring, other) = (self.ring.as_ref()?, self.other_ring.as_ref()?);
         let leaver = self.members.iter().find(|member| member.weight == 0).map(|member| member.id);
@@ -114,8 +122,8 @@ impl ClusterState {
         leaver.or_else(|| self.all_lost().find(is_in_one_ring))
     }
 
-    /// Returns a former member that is permanently lost but still in a ring. Once no other change is under way, the members copy
-    /// its partitions from the remaining replicas.
+    /// Returns a former member that is permanently lost but still in a ring. Once no other change is under
+    /// way, the members copy its partitions from the remaining replicas.
     pub fn lost(&self) -> Option<NodeId> {
         self.all_lost().next()
     }
@@ -154,8 +162,8 @@ impl ClusterState {
         self.members.iter().map(|member| member.id).filter(move |id| joining != Some(*id))
     }
 
-    /// Whether the ring or a keyspace's number of copies is changing, or the ring must change because it has a
-    /// [lost](Self::lost) node. Only one such change runs at a time.
+    /// Whether the ring or a keyspace's number of copies is changing, or the ring must change because it has
+    /// a [lost](Self::lost) node. Only one such change runs at a time.
     pub fn is_changing(&self) -> bool {
         self.has_running_change() || self.lost().is_some()
     }
@@ -164,7 +172,8 @@ impl ClusterState {
         self.joining().is_some() || self.other_ring.is_some() || self.resize.is_some()
     }
 
-    /// Whether the ring is changing in order to add `node`. Until the change is complete, the node can be removed again.
+    /// Whether the ring is changing in order to add `node`. Until the change is complete, the node can be
+    /// removed again.
     pub fn is_new(&self, node: NodeId) -> bool {
         let is_previous = |ring: &Ring| ring.member(node).is_some();
         match self.joining() {
@@ -174,26 +183,27 @@ impl ClusterState {
         }
     }
 
-    /// Whether `node` can be removed at once: the cluster has no data yet, or `node` is new and its data is also on other
-    /// members.
+    /// Whether `node` can be removed at once: the cluster has no data yet, or `node` is new and its data is
+    /// also on other members.
     pub fn can_remove(&self, node: NodeId) -> bool {
         self.ring.is_none() || self.is_new(node)
     }
 
-    /// Whether keys would have fewer than [`replicas`](Self::replicas) copies if `node` left. The remaining members include a
-    /// joining member, but not a leaving one.
+    /// Whether keys would have fewer than [`replicas`](Self::replicas) copies if `node` left. The remaining
+    /// members include a joining member, but not a leaving one.
     pub fn loses_copies_with(&self, node: NodeId) -> bool {
         let others = self.members.iter().filter(|member| member.id != node && member.weight > 0);
         self.is_member(node) && !self.can_remove(node) && others.count() < usize::from(self.replicas)
     }
 
-    /// Whether the next member to join would take partitions from other members, instead of becoming a replica of every
-    /// partition.
+    /// Whether the next member to join would take partitions from other members, instead of becoming a
+    /// replica of every partition.
     pub fn moves_partitions(&self) -> bool {
         self.ring.as_ref().is_some_and(|ring| ring.members().len() >= usize::from(self.replicas))
     }
 
-    /// Returns the departure or resize in progress, if any. Such a change may make existing members copy additional keys.
+    /// Returns the departure or resize in progress, if any. Such a change may make existing members copy
+    /// additional keys.
     pub fn reshaping(&self) -> Option<Reshaping> {
         self.leaving().map(Reshaping::Leaves).or(self.resize.map(Reshaping::Resizes))
     }
@@ -226,16 +236,16 @@ impl ClusterState {
         self.is_resized(keyspace, replicas) || self.takes_back(keyspace, replicas) || !self.is_changing()
     }
 
-    /// Returns the number of replicas that `keyspace` has in [`ring`](Self::ring) and in [`other_ring`](Self::other_ring). While
-    /// the keyspace is resized there is only one ring, and the second number is the [other one](Resize::other_replicas) of that
-    /// change.
+    /// Returns the number of replicas that `keyspace` has in [`ring`](Self::ring) and in
+    /// [`other_ring`](Self::other_ring). While the keyspace is resized there is only one ring, and the second
+    /// number is the [other one](Resize::other_replicas) of that change.
     pub fn replicas_of(&self, keyspace: &KeyspaceDefinition) -> (u8, u8) {
         let resize = self.resize.filter(|resize| resize.keyspace == keyspace.id);
         (keyspace.replicas, resize.map_or(keyspace.replicas, |resize| resize.other_replicas))
     }
 
-    /// Returns the leaves (small key ranges) that `node` gains in the current [reshaping](Self::reshaping). `before` is the
-    /// node's previous cluster state.
+    /// Returns the leaves (small key ranges) that `node` gains in the current [reshaping](Self::reshaping).
+    /// `before` is the node's previous cluster state.
     ///
     /// If no reshaping is under way, the result is:
     /// - empty, if `before` is `None` or the reshaping in `before` has completed;
@@ -258,8 +268,8 @@ impl ClusterState {
         is_certain.then(|| self.gained_leaves(node))
     }
 
-    /// The leaves that a node gains in a [reshaping](Self::reshaping). Empty for a member that is joining: its store is not in
-    /// use yet.
+    /// The leaves that a node gains in a [reshaping](Self::reshaping). Empty for a member that is joining:
+    /// its store is not in use yet.
     pub fn gained_leaves(&self, node: NodeId) -> KeyspaceLeaves {
         let mut gained = KeyspaceLeaves::new();
         if self.reshaping().is_some() {
@@ -270,8 +280,9 @@ impl ClusterState {
         gained
     }
 
-    /// Returns the leaves (small key ranges) that `node` gains, grouped by the member to copy them from. For a joining node,
-    /// these are all the leaves that it will store. `can_send` says which members are up and have all their data.
+    /// Returns the leaves (small key ranges) that `node` gains, grouped by the member to copy them from. For
+    /// a joining node, these are all the leaves that it will store. `can_send` says which members are up and
+    /// have all their data.
     pub(crate) fn gained_by_source(
         &self,
         node: NodeId,
@@ -314,8 +325,9 @@ impl ClusterState {
         })
     }
 
-    /// Whether the running change can go on while the members `absent` are down. They must keep exactly their partitions, so that
-    /// they have nothing to do. And the others must be a majority of each of those partitions, before the change and after it.
+    /// Whether the running change can go on while the members `absent` are down. They must keep exactly their
+    /// partitions, so that they have nothing to do. And the others must be a majority of each of those
+    /// partitions, before the change and after it.
     pub(crate) fn can_do_without(&self, absent: &BTreeSet<NodeId>) -> bool {
         let is_present = |node: &&NodeId| self.is_member(**node) && !absent.contains(node);
         let has_majority = |row: &[NodeId]| 2 * row.iter().filter(is_present).count() > row.len();
@@ -328,8 +340,8 @@ impl ClusterState {
         absent.is_empty() || self.other_ring.is_some() && self.placements().all(spares)
     }
 
-    /// Whether `node` counts as a replica of keys that it was not even copying in the earlier state `before`. That happens if its
-    /// directory is a copy from before a change of the ring.
+    /// Whether `node` counts as a replica of keys that it was not even copying in the earlier state `before`.
+    /// That happens if its directory is a copy from before a change of the ring.
     pub(crate) fn has_missed_gains(&self, before: &ClusterState, node: NodeId) -> bool {
         let is_same = self.ring == before.ring && self.keyspaces == before.keyspaces;
         if is_same || self.members.len() == 1 || before.joining() == Some(node) {
@@ -353,8 +365,8 @@ impl ClusterState {
         is_in_ring && self.members.len() > 1 && !self.is_changing() && !self.can_shrink()
     }
 
-    /// Whether any member can leave without others copying its data: every member stores all data, and no other change is under
-    /// way.
+    /// Whether any member can leave without others copying its data: every member stores all data, and no
+    /// other change is under way.
     pub fn can_shrink(&self) -> bool {
         let members = self.members.len();
         let has_all = |replicas: u8| usize::from(replicas) >= members;
@@ -369,8 +381,8 @@ impl ClusterState {
         random & !u128::from(u32::MAX) | u128::from(SHOWS_NEWEST)
     }
 
-    /// Whether Redis commands read the newest of several siblings if the node has no setting for this. In clusters that 0.1.0
-    /// started, such a command fails instead.
+    /// Whether Redis commands read the newest of several siblings if the node has no setting for this. In
+    /// clusters that 0.1.0 started, such a command fails instead.
     pub fn shows_newest(&self) -> bool {
         self.cluster as u32 == SHOWS_NEWEST
     }

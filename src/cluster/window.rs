@@ -1,12 +1,13 @@
 //! [`Window`]: how many records may be on their way to another node.
 //!
-//! A far node needs thousands to fill its link. On a near or a slow one, they would only form a queue in front of the clients'
-//! requests. So the window follows the delay, like that of TCP Vegas. It doubles in each round trip
-//! while answers come nearly as fast as the fastest, and shrinks when they do not.
+//! A far node needs thousands to fill its link. On a near or a slow one, they would only form a queue in
+//! front of the clients' requests. So the window follows the delay, like that of TCP Vegas. It doubles in
+//! each round trip while answers come nearly as fast as the fastest, and shrinks when they do not.
 
 use std::time::Duration;
 
-/// The size of the records in a window, in bytes. That leaves room for clients in the queue of messages to the other node.
+/// The size of the records in a window, in bytes. That leaves room for clients in the queue of messages to
+/// the other node.
 const MAX_BYTES: usize = 4 << 20;
 
 /// The size of recent records loses 1/`FADING` with each shorter one.

@@ -13,11 +13,12 @@
 //!   └─────────┴─────────────────┴────────────────┴─────┴──────────────────┴───────┘   the value of a range delete is its end
 //! ```
 //!
-//! `kind` is a [`Kind`]: put, delete, range delete, merge, or put with expiry. The n-th op, counted from 0, has the
-//! sequence number `first seqno + n`. A commit to a keyspace with a time to live has its time before the payload: a zero,
-//! which no sequence number is, and the milliseconds since 1970 as a varint.
+//! `kind` is a [`Kind`]: put, delete, range delete, merge, or put with expiry. The n-th op, counted from 0,
+//! has the sequence number `first seqno + n`. A commit to a keyspace with a time to live has its time before
+//! the payload: a zero, which no sequence number is, and the milliseconds since 1970 as a varint.
 //!
-//! Until its commit, a batch gives a range delete without an end an empty value. See [`crate::write::unbounded_deletes`].
+//! Until its commit, a batch gives a range delete without an end an empty value. See
+//! [`crate::write::unbounded_deletes`].
 
 use crate::entry::Entry;
 use crate::error::{Error, Result};
@@ -30,8 +31,8 @@ use std::cmp::Ordering;
 /// The id of the default keyspace, which every store has.
 pub(crate) const DEFAULT_KEYSPACE: KeyspaceId = 0;
 
-/// The maximum length of a payload's header, which precedes the first op. A sequence number has 56 bits, which take 8 bytes
-/// as a varint.
+/// The maximum length of a payload's header, which precedes the first op. A sequence number has 56 bits,
+/// which take 8 bytes as a varint.
 pub(crate) const MAX_PAYLOAD_HEADER_LEN: usize = 8 + 5;
 
 /// The maximum length of a commit's time.
@@ -42,8 +43,9 @@ const MAX_OP_HEADER_LEN: usize = 1 + 5 + 3;
 
 /// Puts and deletes that are written atomically, in the order in which they were added.
 ///
-/// Later operations win over earlier ones. If any operation exceeds a limit, the write of the batch fails, and nothing
-/// of the batch is written. `put` and `delete` use the default keyspace. [`keyspace`](WriteBatch::keyspace) has all writes, for any keyspace.
+/// Later operations win over earlier ones. If any operation exceeds a limit, the write of the batch fails,
+/// and nothing of the batch is written. `put` and `delete` use the default keyspace.
+/// [`keyspace`](WriteBatch::keyspace) has all writes, for any keyspace.
 ///
 /// ```
 /// use esker::{Db, Durability, Writable, WriteBatch};
@@ -61,7 +63,8 @@ pub struct WriteBatch {
     count: u32,
     /// How many of the operations are not in `ops`, because a transaction has spilled them.
     forgotten: u32,
-    /// The id of the store that the batch's keyspaces belong to. `None` if all operations use the implicit default keyspace.
+    /// The id of the store that the batch's keyspaces belong to. `None` if all operations use the implicit
+    /// default keyspace.
     store: Option<u64>,
     /// The error of the first operation that was refused.
     refused: Option<Error>,
@@ -87,7 +90,8 @@ impl WriteBatch {
         self.add(DEFAULT_KEYSPACE, key.as_ref(), Entry::Delete)
     }
 
-    /// Deletes every key from `start` (inclusive) to `end` (exclusive) in the default keyspace. [Scopes](crate::scope) take a range.
+    /// Deletes every key from `start` (inclusive) to `end` (exclusive) in the default keyspace.
+    /// [Scopes](crate::scope) take a range.
     #[doc(hidden)]
     pub fn delete_range(&mut self, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> &mut WriteBatch {
         // An empty end would stand for no end, so another empty range takes its place.
@@ -108,7 +112,8 @@ impl WriteBatch {
         self.count == 0
     }
 
-    /// An upper bound of the batch's size in the log, in bytes. See [`Db::max_batch_bytes`](crate::Db::max_batch_bytes).
+    /// An upper bound of the batch's size in the log, in bytes. See
+    /// [`Db::max_batch_bytes`](crate::Db::max_batch_bytes).
     pub fn byte_len(&self) -> usize {
         MAX_PAYLOAD_HEADER_LEN + self.ops.len()
     }
@@ -189,7 +194,8 @@ impl WriteBatch {
         }
     }
 
-    /// Adds an operation. Unless `keyspace` is the default one, call [`in_store`](WriteBatch::in_store) first.
+    /// Adds an operation. Unless `keyspace` is the default one, call [`in_store`](WriteBatch::in_store)
+    /// first.
     #[inline(always)]
     pub(crate) fn add(&mut self, keyspace: KeyspaceId, key: &[u8], entry: Entry<&[u8]>) -> &mut WriteBatch {
         let (kind, stored) = entry.encode();
@@ -216,7 +222,8 @@ impl WriteBatch {
     /// The encoded operations.
     ///
     /// # Errors
-    /// The error of the first operation that was refused. `Invalid` if the batch names keyspaces of another store.
+    /// The error of the first operation that was refused. `Invalid` if the batch names keyspaces of another
+    /// store.
     pub(crate) fn checked(&self, store: u64) -> Result<Ops<'_>> {
         if let Some(error) = &self.refused {
             return Err(error.clone());
@@ -335,7 +342,8 @@ impl<'a> Op<'a> {
         front.iter().for_each(|part| out.extend_from_slice(part));
     }
 
-    /// The encoding in four parts. The fields before the key are appended to `head`, and the value's length to `len`.
+    /// The encoding in four parts. The fields before the key are appended to `head`, and the value's length
+    /// to `len`.
     #[inline(always)]
     fn parts<'b, const N: usize>(
         &'b self,
@@ -465,7 +473,8 @@ impl<'a> Iterator for OpIter<'a> {
     }
 }
 
-/// The header of a payload. It has room for the first fields of a single operation, which then need no copy of their own.
+/// The header of a payload. It has room for the first fields of a single operation, which then need no copy
+/// of their own.
 #[derive(Debug)]
 pub(crate) struct PayloadHeader(
     ShortBuffer<{ MAX_TIME_HEADER_LEN + varint::MAX_LEN + 5 + MAX_OP_HEADER_LEN }>,
@@ -511,7 +520,8 @@ pub(crate) fn split_time(payload: &[u8]) -> (Option<u64>, &[u8]) {
     (millis, if millis.is_some() { reader.rest() } else { payload })
 }
 
-/// Decodes a payload into its first sequence number and its operations. `None` if the bytes are not a payload.
+/// Decodes a payload into its first sequence number and its operations. `None` if the bytes are not a
+/// payload.
 pub(crate) fn decode_payload(payload: &[u8]) -> Option<(SeqNo, Ops<'_>)> {
     let mut reader = Reader::new(split_time(payload).1);
     let (first_seqno, count) = (reader.varint()?, u32::try_from(reader.varint()?).ok()?);

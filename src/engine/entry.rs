@@ -1,7 +1,7 @@
 //! [`Entry`]: what a stored entry says about its key.
 //!
-//! Logs, memtables and tables store an entry as a [`Kind`] and some bytes. This file translates between the two forms. The rest of
-//! the engine passes kinds along, but does not look at them.
+//! Logs, memtables and tables store an entry as a [`Kind`] and some bytes. This file translates between the
+//! two forms. The rest of the engine passes kinds along, but does not look at them.
 //!
 //! | kind | stored bytes | entry |
 //! |---|---|---|
@@ -23,8 +23,8 @@ use std::borrow::Cow;
 /// The longest value that can have an expiry.
 pub(crate) const MAX_EXPIRING_LEN: usize = MAX_VALUE_LEN - size_of::<u64>();
 
-/// Where a long value is. The *value table* holds it under the key and the sequence number of the entry that points to it, or under
-/// the sequence number 0 if it was ingested.
+/// Where a long value is. The *value table* holds it under the key and the sequence number of the entry that
+/// points to it, or under the sequence number 0 if it was ingested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValuePlace {
     /// The number of the value table.
@@ -36,15 +36,18 @@ pub(crate) struct ValuePlace {
 /// A decoded entry. `B` holds its bytes: borrowed ones, or a [`Slice`] that shares them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entry<B> {
-    /// The key has this value. From `expires_at` on, in milliseconds since 1970, the entry counts as a delete.
+    /// The key has this value. From `expires_at` on, in milliseconds since 1970, the entry counts as a
+    /// delete.
     Value { bytes: B, expires_at: Option<u64> },
     /// The same for a value that is kept apart. Only tables have such entries.
     Pointer { to: ValuePlace, expires_at: Option<u64> },
-    /// A change of the key's older value. If it combines several writes, `oldest` is the sequence number of the first.
+    /// A change of the key's older value. If it combines several writes, `oldest` is the sequence number of
+    /// the first.
     Operand { bytes: B, oldest: Option<SeqNo> },
     /// The key has no value.
     Delete,
-    /// No key from the entry's key up to `end` (exclusive) has a value. Only logs and memtables have such entries.
+    /// No key from the entry's key up to `end` (exclusive) has a value. Only logs and memtables have such
+    /// entries.
     RangeDelete { end: B },
 }
 
@@ -135,7 +138,8 @@ impl<B> Entry<B> {
     }
 }
 
-/// Whether the stored bytes are the key's value as they are, for ever. Hot paths ask this first, and then need not decode.
+/// Whether the stored bytes are the key's value as they are, for ever. Hot paths ask this first, and then
+/// need not decode.
 #[inline]
 pub(crate) fn is_lasting(trailer: Trailer) -> bool {
     trailer.kind_number() == Kind::Put as u8
@@ -180,7 +184,8 @@ pub(crate) fn range_delete(seqno: SeqNo) -> Trailer {
     Trailer::new(seqno, Kind::RangeDelete)
 }
 
-/// The sequence number of the oldest write that an entry contains. A value or a delete contains all earlier writes of its key.
+/// The sequence number of the oldest write that an entry contains. A value or a delete contains all earlier
+/// writes of its key.
 pub(crate) fn oldest_seqno(trailer: Trailer, stored: &[u8]) -> SeqNo {
     match Entry::decode(trailer, stored) {
         Some(Entry::Operand { oldest, .. }) => oldest.unwrap_or(trailer.seqno()),

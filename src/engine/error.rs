@@ -12,11 +12,12 @@ use std::{fmt, io};
 /// The `action` of an [`Error::Io`] when the error comes from a table format.
 const READ_TABLE: &str = "read or write";
 
-/// What an open store says first if it lacks space. `ReadOnly` cannot get a field for that, because programs match on it.
+/// What an open store says first if it lacks space. `ReadOnly` cannot get a field for that, because programs
+/// match on it.
 pub(crate) const DISK_FULL: &str = "the disk is full";
 
-/// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for the holder, so
-/// `Display` looks it up here.
+/// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for
+/// the holder, so `Display` looks it up here.
 static LOCKED_BY: Mutex<Option<(PathBuf, String)>> = Mutex::new(None);
 
 /// What the latest errors of a full disk say besides. `Io` has no field for it, and a wrapped source would
@@ -59,8 +60,8 @@ pub enum Error {
         /// Why the file is needed.
         what: String,
     },
-    /// The file or store is intact, but needs a newer version of Esker, a table format that is not registered, or a
-    /// feature that is not built in.
+    /// The file or store is intact, but needs a newer version of Esker, a table format that is not
+    /// registered, or a feature that is not built in.
     Unsupported {
         /// The file or directory.
         path: PathBuf,
@@ -77,8 +78,9 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
-    /// The path is occupied. It is a file instead of a directory, or it holds files that do not belong to the store, or it is
-    /// a store of another engine, or a new store or checkpoint cannot be created because the path exists already.
+    /// The path is occupied. It is a file instead of a directory, or it holds files that do not belong to the
+    /// store, or it is a store of another engine, or a new store or checkpoint cannot be created because the
+    /// path exists already.
     NotEmpty {
         /// The file or directory.
         path: PathBuf,
@@ -86,14 +88,14 @@ pub enum Error {
         what: String,
     },
     /// Writing is not possible, because the store was opened read-only or something failed before. Reads
-    /// continue. After a failed write or sync, reopen the store: every synced write is still there. If only the
-    /// disk is full, writing resumes by itself when there is space.
+    /// continue. After a failed write or sync, reopen the store: every synced write is still there. If only
+    /// the disk is full, writing resumes by itself when there is space.
     ReadOnly {
         /// The reason.
         reason: String,
     },
-    /// The store can no longer return all changes from sequence number `since` on. Read the whole store again: see
-    /// [`Db::keep_changes`].
+    /// The store can no longer return all changes from sequence number `since` on. Read the whole store
+    /// again: see [`Db::keep_changes`].
     ///
     /// [`Db::keep_changes`]: crate::Db::keep_changes
     ChangesGone {
@@ -106,8 +108,8 @@ pub enum Error {
     },
     /// The store was closed.
     Closed,
-    /// A table format or the engine itself panicked, and the panic could not reach a caller. The store then accepts no more
-    /// writes.
+    /// A table format or the engine itself panicked, and the panic could not reach a caller. The store then
+    /// accepts no more writes.
     Panicked {
         /// Whose code panicked, or `background work`.
         who: &'static str,
@@ -129,7 +131,8 @@ pub enum Error {
         /// Its length in bytes.
         len: usize,
     },
-    /// A batch with several operations is larger than [`Db::max_batch_bytes`], and cannot be written as a large commit.
+    /// A batch with several operations is larger than [`Db::max_batch_bytes`], and cannot be written as a
+    /// large commit.
     ///
     /// [`Db::max_batch_bytes`]: crate::Db::max_batch_bytes
     BatchTooLarge {
@@ -138,7 +141,8 @@ pub enum Error {
         /// The largest accepted size in bytes.
         max: usize,
     },
-    /// The write would take an in-memory store over its [size limit](crate::Builder::in_memory_limited). Nothing was written.
+    /// The write would take an in-memory store over its [size limit](crate::Builder::in_memory_limited).
+    /// Nothing was written.
     Full {
         /// The size of the write plus the size of all data that cannot be evicted, in bytes.
         needed: u64,
@@ -156,23 +160,24 @@ pub enum Error {
         name: String,
     },
     /// A key has merge operands that cannot be applied: the program lacks the keyspace's
-    /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. A range scan stops at that key.
-    /// [`Range::after`](crate::Range::after) resumes the scan after it.
+    /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. A range scan
+    /// stops at that key. [`Range::after`](crate::Range::after) resumes the scan after it.
     Unmergeable {
         /// The key.
         key: Vec<u8>,
         /// What is wrong, and what to do.
         what: String,
     },
-    /// Another write, or an expiry, changed what a transaction had read. The transaction wrote nothing. Run it again.
+    /// Another write, or an expiry, changed what a transaction had read. The transaction wrote nothing. Run
+    /// it again.
     Conflict {
         /// The name of the keyspace.
         keyspace: String,
         /// A key that was written, or the start of a range that was deleted.
         key: Vec<u8>,
     },
-    /// Waiting for a key lock would deadlock: the lock's holder is waiting for this transaction, directly or through other
-    /// transactions. Drop the transaction so that the others can continue, then run it again.
+    /// Waiting for a key lock would deadlock: the lock's holder is waiting for this transaction, directly or
+    /// through other transactions. Drop the transaction so that the others can continue, then run it again.
     Deadlock {
         /// The key that was not locked.
         key: Vec<u8>,
@@ -205,10 +210,11 @@ pub enum Error {
         /// What is wrong.
         what: String,
     },
-    /// This process has inherited the store or the pool through fork(2), and it still belongs to the parent. Any call can fail with this.
+    /// This process has inherited the store or the pool through fork(2), and it still belongs to the parent.
+    /// Any call can fail with this.
     Forked,
-    /// The key is missing or wrong, or the file with the [encrypted](crate::encryption) store's data keys is. Nothing was changed, and a
-    /// repair would not help.
+    /// The key is missing or wrong, or the file with the [encrypted](crate::encryption) store's data keys is.
+    /// Nothing was changed, and a repair would not help.
     WrongKey {
         /// The store's directory, or the file that no key opens.
         path: PathBuf,
@@ -321,7 +327,8 @@ impl Error {
         }
     }
 
-    /// Whether the disk is full or the user's quota is used up. The message of a write then says what holds the space.
+    /// Whether the disk is full or the user's quota is used up. The message of a write then says what holds
+    /// the space.
     pub fn is_out_of_space(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         match self {
@@ -331,7 +338,8 @@ impl Error {
         }
     }
 
-    /// Whether a removal may have failed only because a reader in another process has the file mapped. Windows refuses it then.
+    /// Whether a removal may have failed only because a reader in another process has the file mapped.
+    /// Windows refuses it then.
     pub(crate) fn may_be_held_by_reader(&self) -> bool {
         cfg!(windows)
             && matches!(self, Error::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
@@ -441,7 +449,8 @@ Error::Panicked { who, what } => write!(f, "{who} panicked: {what}"),
     }
 }
 
-/// As if derived, except that it hides the keys that a message hides: `unwrap` and a `main` that fails print this form.
+/// As if derived, except that it hides the keys that a message hides: `unwrap` and a `main` that fails print
+/// this form.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let holds_key = matches!(
@@ -496,7 +505,8 @@ impl fmt::Debug for Error {
     }
 }
 
-/// Whether this process has opened an encrypted store. An error does not know its store, so this holds for all.
+/// Whether this process has opened an encrypted store. An error does not know its store, so this holds for
+/// all.
 static HIDES_KEYS: AtomicBool = AtomicBool::new(false);
 
 /// Keeps users' keys out of all messages from now on.
@@ -504,7 +514,8 @@ pub(crate) fn hide_keys() {
     HIDES_KEYS.store(true, Ordering::Relaxed);
 }
 
-/// Formats a key for a message: escaped, and truncated to 100 bytes. Beside an encrypted store, only its length is shown.
+/// Formats a key for a message: escaped, and truncated to 100 bytes. Beside an encrypted store, only its
+/// length is shown.
 pub fn shown(key: &[u8]) -> String {
     if HIDES_KEYS.load(Ordering::Relaxed) {
         return format!("<{} bytes>", key.len());

@@ -81,8 +81,8 @@ pub enum Event {
         /// The duration.
         waited: Duration,
     },
-    /// Something went wrong in the background, and the store stays writable. For example, background work failed
-    /// and will be tried again, a hook or a callback panicked, or the store's directory was moved.
+    /// Something went wrong in the background, and the store stays writable. For example, background work
+    /// failed and will be tried again, a hook or a callback panicked, or the store's directory was moved.
     BackgroundError {
         /// What went wrong.
         what: String,

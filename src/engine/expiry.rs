@@ -5,7 +5,8 @@ use esker_table::{Properties, Trailer};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-/// When an entry expires. A [`Duration`] and a [`SystemTime`] convert into it. Both are rounded up to milliseconds.
+/// When an entry expires. A [`Duration`] and a [`SystemTime`] convert into it. Both are rounded up to
+/// milliseconds.
 ///
 /// See [`Keyspace::put_expiring`](crate::Keyspace::put_expiring).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +30,8 @@ impl From<SystemTime> for Expiry {
     }
 }
 
-/// The latest expiry time that can be stored, in milliseconds since 1970. Redis clients may set and read back any time up to this
-/// limit.
+/// The latest expiry time that can be stored, in milliseconds since 1970. Redis clients may set and read back
+/// any time up to this limit.
 const LATEST: u64 = i64::MAX as u64;
 
 /// The end of the year 9999. Every system can represent it.
@@ -54,12 +55,12 @@ pub(crate) fn system_time(millis: u64) -> SystemTime {
     time.unwrap_or_else(|| SystemTime::UNIX_EPOCH + YEAR_9999)
 }
 
-/// The name of the table property ("collected bytes") that holds the table's [`ExpiryTally::half_expired_at`], as a little-endian
-/// `u64`.
+/// The name of the table property ("collected bytes") that holds the table's
+/// [`ExpiryTally::half_expired_at`], as a little-endian `u64`.
 const COLLECTED: &str = "esker.expiry";
 
-/// Rewriting a table is worth it only if at least 1/`WORTH` of its bytes or entries have expired, or if the expired entries may hide
-/// that many bytes in older tables.
+/// Rewriting a table is worth it only if at least 1/`WORTH` of its bytes or entries have expired, or if the
+/// expired entries may hide that many bytes in older tables.
 const WORTH: u64 = 10;
 
 /// A number of bytes, and a number of entries.
@@ -76,8 +77,8 @@ pub(crate) struct ExpiryTally {
     all: Amount,
     /// The sizes of the older runs.
     older: Vec<Amount>,
-    /// Maps a remaining lifetime in milliseconds to what expires after it. TtlBuckets are rounded up to four significant bits, so
-    /// the map has at most about 400 entries.
+    /// Maps a remaining lifetime in milliseconds to what expires after it. TtlBuckets are rounded up to four
+    /// significant bits, so the map has at most about 400 entries.
     expiring: BTreeMap<u64, Amount>,
 }
 
@@ -105,9 +106,10 @@ impl ExpiryTally {
         }
     }
 
-    /// Returns the time at which half of what expires will have done so, and enough to be [`WORTH`] a rewrite. So each
-    /// rewrite halves what is left to expire. Rounding makes the result late by at most an eighth of the remaining lifetime.
-    /// Returns `u64::MAX` if too little ever expires, and `None` if no entry does.
+    /// Returns the time at which half of what expires will have done so, and enough to be [`WORTH`] a
+    /// rewrite. So each rewrite halves what is left to expire. Rounding makes the result late by at most an
+    /// eighth of the remaining lifetime. Returns `u64::MAX` if too little ever expires, and `None` if no
+    /// entry does.
     pub(crate) fn half_expired_at(&self) -> Option<u64> {
         let by = |unit: usize| {
             let (expiring, mut expired) = (self.expiring.values().map(|amount| amount[unit]).sum::<u64>(), 0);
@@ -130,7 +132,8 @@ impl ExpiryTally {
             .unwrap_or(0)
     }
 
-    /// Encodes `half_expired_at` as a property for the table's writer, so that repair can recover it without the MANIFEST.
+    /// Encodes `half_expired_at` as a property for the table's writer, so that repair can recover it without
+    /// the MANIFEST.
     pub(crate) fn collected(&self) -> Option<(String, Vec<u8>)> {
         self.half_expired_at().map(|millis| (COLLECTED.to_owned(), millis.to_le_bytes().to_vec()))
     }

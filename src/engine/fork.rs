@@ -1,11 +1,12 @@
 //! [`Origin`]: tells whether a value was made in this process, or inherited through fork(2).
 //!
-//! A child has a copy of its parent's memory, but only one of its threads. The others may have held any lock, and the files of an open
-//! store are still the parent's. So an inherited store takes no lock and touches no file: calls fail, and drops leave things alone.
-//! Calls that cannot fail need a few locks all the same. Whoever holds one of these [holds off](hold_off) forks.
+//! A child has a copy of its parent's memory, but only one of its threads. The others may have held any lock,
+//! and the files of an open store are still the parent's. So an inherited store takes no lock and touches no
+//! file: calls fail, and drops leave things alone. Calls that cannot fail need a few locks all the same.
+//! Whoever holds one of these [holds off](hold_off) forks.
 //!
-//! This file uses `unsafe` to register handlers with pthread_atfork(3). That is sound because they only use atomics, yield, and close
-//! descriptors whose owners know of that.
+//! This file uses `unsafe` to register handlers with pthread_atfork(3). That is sound because they only use
+//! atomics, yield, and close descriptors whose owners know of that.
 
 #![allow(unsafe_code)]
 
@@ -65,7 +66,8 @@ impl Drop for HeldOff {
 #[cfg(unix)]
 static UNINHERITED: std::sync::Mutex<Vec<std::os::fd::RawFd>> = std::sync::Mutex::new(Vec::new());
 
-/// An open file that a forked child closes at once. A lock on a file lasts as long as any copy of its descriptor.
+/// An open file that a forked child closes at once. A lock on a file lasts as long as any copy of its
+/// descriptor.
 #[derive(Debug)]
 pub(crate) struct Uninherited {
     file: ManuallyDrop<File>,
@@ -109,7 +111,8 @@ impl Drop for Uninherited {
     }
 }
 
-/// [`OnceLock::get_or_init`] for a static. A child that inherited it half done would wait for ever. Several threads may call `make`.
+/// [`OnceLock::get_or_init`] for a static. A child that inherited it half done would wait for ever. Several
+/// threads may call `make`.
 pub(crate) fn get_or_init<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
     cell.get().unwrap_or_else(|| {
         let value = make();

@@ -27,13 +27,13 @@ pub struct CompactionInfo {
 
 /// A hook that can drop or change values during compaction, for example to expire or redact data.
 ///
-/// A compaction calls the filter for the newest version of each key in the tables that it compacts, unless a snapshot needs
-/// that version. It calls the filter at most once for an entry. A filter must depend only on its arguments and on time.
-/// Several threads may call it at once, for different keys.
+/// A compaction calls the filter for the newest version of each key in the tables that it compacts, unless a
+/// snapshot needs that version. It calls the filter at most once for an entry. A filter must depend only on
+/// its arguments and on time. Several threads may call it at once, for different keys.
 ///
-/// A snapshot taken before the compaction began sees unfiltered data. A snapshot taken during the compaction is not protected:
-/// when the compaction ends, an entry that the snapshot saw may disappear or get its new value. Open cursors and ranges do not
-/// change.
+/// A snapshot taken before the compaction began sees unfiltered data. A snapshot taken during the compaction
+/// is not protected: when the compaction ends, an entry that the snapshot saw may disappear or get its new
+/// value. Open cursors and ranges do not change.
 ///
 /// If the filter panics or returns too long a value, the entry stays as it is, and listeners get an
 /// [`Event::BackgroundError`](crate::Event).
@@ -74,24 +74,26 @@ pub trait CompactionFilter: Send + Sync {
         FilterDecision::Keep
     }
 
-    /// Decides about an entry that the compaction writes to `level`, from 0 to 6. The default asks [`filter`](CompactionFilter::filter).
+    /// Decides about an entry that the compaction writes to `level`, from 0 to 6. The default asks
+    /// [`filter`](CompactionFilter::filter).
     fn filter_at(&self, level: usize, user_key: &[u8], value: &[u8]) -> FilterDecision {
         let _ = level;
         self.filter(user_key, value)
     }
 
-    /// Called when a compaction begins. A filter that it returns decides in this one's place, for that compaction alone, and is dropped
-    /// at its end. So it may keep a state, or read the clock once. The default is `None`.
+    /// Called when a compaction begins. A filter that it returns decides in this one's place, for that
+    /// compaction alone, and is dropped at its end. So it may keep a state, or read the clock once. The
+    /// default is `None`.
     fn for_compaction(&self, compaction: &CompactionInfo) -> Option<Box<dyn CompactionFilter>> {
         let _ = compaction;
         None
     }
 
-    /// The age at which a table is rewritten, so that the filter also sees data that no compaction reaches. It counts as at least a
-    /// second. The default is `None`: never.
+    /// The age at which a table is rewritten, so that the filter also sees data that no compaction reaches.
+    /// It counts as at least a second. The default is `None`: never.
     ///
-    /// Background work rewrites one table at a time, oldest first. It does so only while no other compaction is needed, for at most a
-    /// quarter of the time, and not with [`Fifo`](crate::CompactionStrategy::Fifo).
+    /// Background work rewrites one table at a time, oldest first. It does so only while no other compaction
+    /// is needed, for at most a quarter of the time, and not with [`Fifo`](crate::CompactionStrategy::Fifo).
     fn max_table_age(&self) -> Option<Duration> {
         None
     }
@@ -119,17 +121,19 @@ pub enum Folded {
     Value(Vec<u8>),
 }
 
-/// Combines versions of a key. Flushes and compactions call the fold before they drop an older version that a newer version hides
-/// and no snapshot needs. The fold can then move data from the older version into the newer one.
+/// Combines versions of a key. Flushes and compactions call the fold before they drop an older version that a
+/// newer version hides and no snapshot needs. The fold can then move data from the older version into the
+/// newer one.
 ///
-/// **Reads do not fold.** A read returns the newest value as it was written, or as the last flush or compaction left it. Which
-/// versions have been folded by then is unspecified. So a fold suits metadata that readers can do without for a while, such as a
-/// value's origin. It also suits totals over all versions that [collectors](Collector) maintain, such as digests. For counters,
-/// use a [merge operator](crate::operator).
+/// **Reads do not fold.** A read returns the newest value as it was written, or as the last flush or
+/// compaction left it. Which versions have been folded by then is unspecified. So a fold suits metadata that
+/// readers can do without for a while, such as a value's origin. It also suits totals over all versions that
+/// [collectors](Collector) maintain, such as digests. For counters, use a [merge operator](crate::operator).
 ///
-/// Versions are folded in pairs from the newest to the oldest. A fold must be deterministic and associative, because the timing
-/// of compactions decides which versions are folded together. If the fold panics or returns too long a value, the versions stay
-/// apart, and listeners get an [`Event::BackgroundError`](crate::Event).
+/// Versions are folded in pairs from the newest to the oldest. A fold must be deterministic and associative,
+/// because the timing of compactions decides which versions are folded together. If the fold panics or
+/// returns too long a value, the versions stay apart, and listeners get an
+/// [`Event::BackgroundError`](crate::Event).
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -171,23 +175,24 @@ pub trait Fold: Send + Sync {
     /// Combines two versions. If the newer one is a delete, [`Folded::Value`] turns it into a put.
     fn fold(&self, shadow: &Shadow<'_>) -> Folded;
 
-    /// Return `true` if [`fold`](Fold::fold) never turns a delete into a put. Scans can then skip long series of deleted keys
-    /// that an earlier scan has passed, as in a keyspace without a fold. The default is `false`.
+    /// Return `true` if [`fold`](Fold::fold) never turns a delete into a put. Scans can then skip long series
+    /// of deleted keys that an earlier scan has passed, as in a keyspace without a fold. The default is
+    /// `false`.
     fn keeps_deletes(&self) -> bool {
         false
     }
 
-    /// Return `true` to allow range deletes and [`drop_tables`](crate::Keyspace::drop_tables) in the keyspace. The fold does not see
-    /// the entries that they remove. The default is `false`.
+    /// Return `true` to allow range deletes and [`drop_tables`](crate::Keyspace::drop_tables) in the
+    /// keyspace. The fold does not see the entries that they remove. The default is `false`.
     fn allows_range_deletes(&self) -> bool {
         false
     }
 
-    /// Returns whether to drop an entry that has reached the bottom of the LSM tree, where its key has no older version. Called
-    /// for deletes too. The default drops deletes and keeps everything else.
+    /// Returns whether to drop an entry that has reached the bottom of the LSM tree, where its key has no
+    /// older version. Called for deletes too. The default drops deletes and keeps everything else.
     ///
-    /// As with a [`CompactionFilter`], a snapshot taken during a compaction may see a put until the compaction
-    /// ends, and not afterwards.
+    /// As with a [`CompactionFilter`], a snapshot taken during a compaction may see a put until the
+    /// compaction ends, and not afterwards.
     fn drop_at_bottom(&self, user_key: &[u8], value: Option<&[u8]>) -> bool {
         let _ = user_key;
         value.is_none()
@@ -203,11 +208,12 @@ pub trait Collector: Send {
     fn finish(self: Box<Self>) -> Vec<u8>;
 }
 
-/// A function that returns how many entries of one table are droppable right now. See [`CollectorFactory::droppable`].
+/// A function that returns how many entries of one table are droppable right now. See
+/// [`CollectorFactory::droppable`].
 pub type EntryCount = Box<dyn Fn() -> u64 + Send + Sync>;
 
-/// Makes a [`Collector`] for each table of a keyspace. If a collector panics, its table gets no collected bytes, and listeners get
-/// an [`Event::BackgroundError`](crate::Event).
+/// Makes a [`Collector`] for each table of a keyspace. If a collector panics, its table gets no collected
+/// bytes, and listeners get an [`Event::BackgroundError`](crate::Event).
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -254,38 +260,41 @@ pub trait CollectorFactory: Send + Sync {
     /// Makes a collector for one table.
     fn collector(&self) -> Box<dyn Collector>;
 
-    /// Returns whether a table should be rewritten to refresh its collected bytes. Applies to tables that were written before the
-    /// store was opened. `collected` holds the table's collected bytes, or `None` if the table was written without this
-    /// collector. The default returns `false`.
+    /// Returns whether a table should be rewritten to refresh its collected bytes. Applies to tables that
+    /// were written before the store was opened. `collected` holds the table's collected bytes, or `None` if
+    /// the table was written without this collector. The default returns `false`.
     ///
-    /// Background work rewrites such tables slowly, one after another, and each at most once. It skips keyspaces with
-    /// [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo).
+    /// Background work rewrites such tables slowly, one after another, and each at most once. It skips
+    /// keyspaces with [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo).
     fn is_outdated(&self, collected: Option<&[u8]>) -> bool {
         let _ = collected;
         false
     }
 
-    /// Returns a function that counts the entries of a table that are droppable when the function is called. An entry is
-    /// droppable if the keyspace's [fold](Fold) would return `true` for it from [`drop_at_bottom`](Fold::drop_at_bottom).
-    /// `collected` is what the collector stored in the table. The default returns `None`, which means that no entry ever becomes
-    /// droppable.
+    /// Returns a function that counts the entries of a table that are droppable when the function is called.
+    /// An entry is droppable if the keyspace's [fold](Fold) would return `true` for it from
+    /// [`drop_at_bottom`](Fold::drop_at_bottom). `collected` is what the collector stored in the table. The
+    /// default returns `None`, which means that no entry ever becomes droppable.
     ///
-    /// If nobody writes to the keyspace, background work compacts tables from which the fold would drop at least one entry
-    /// in ten. It calls this method once for each table, and the returned function every few seconds.
+    /// If nobody writes to the keyspace, background work compacts tables from which the fold would drop at
+    /// least one entry in ten. It calls this method once for each table, and the returned function every few
+    /// seconds.
     fn droppable(&self, collected: &[u8]) -> Option<EntryCount> {
         let _ = collected;
         None
     }
 
-    /// Compares the collected bytes of a compaction's input tables (`read`) with those of its output tables (`written`).
-    /// If the keyspace's [fold](Fold) preserves a total over all entries, the total must be the same in both. If the totals
-    /// differ, the memory, a device or a program is at fault. The default accepts everything.
+    /// Compares the collected bytes of a compaction's input tables (`read`) with those of its output tables
+    /// (`written`). If the keyspace's [fold](Fold) preserves a total over all entries, the total must be the
+    /// same in both. If the totals differ, the memory, a device or a program is at fault. The default accepts
+    /// everything.
     ///
     /// Return an error that describes the difference. The store then repeats the compaction and emits
-    /// [`Event::BackgroundError`](crate::Event). If the check also fails for the repeated compaction (`is_repeated`), the store
-    /// becomes read-only and keeps the old tables.
+    /// [`Event::BackgroundError`](crate::Event). If the check also fails for the repeated compaction
+    /// (`is_repeated`), the store becomes read-only and keeps the old tables.
     ///
-    /// Not called if range deletes, a filter, a time to live or an expiry may have removed entries, or if a table has no collected bytes.
+    /// Not called if range deletes, a filter, a time to live or an expiry may have removed entries, or if a
+    /// table has no collected bytes.
     fn check(&self, read: &[&[u8]], written: &[&[u8]], is_repeated: bool) -> Result<(), String> {
         let _ = (read, written, is_repeated);
         Ok(())

@@ -1,7 +1,8 @@
-//! The file KEYS, which holds the wrapped data keys of an encrypted store. `encryption/FORMAT.md` specifies it.
+//! The file KEYS, which holds the wrapped data keys of an encrypted store. `encryption/FORMAT.md` specifies
+//! it.
 //!
-//! Without it nothing can be read, so it has a copy. KEYS is replaced first, and that rename is the moment at which a new master key
-//! counts. A data key is used only after both files have it.
+//! Without it nothing can be read, so it has a copy. KEYS is replaced first, and that rename is the moment at
+//! which a new master key counts. A data key is used only after both files have it.
 
 use crate::encryption::{Keyring, Keys, MasterKey, WrappedKeys, hex, needs_key};
 use crate::error::{Error, Result};
@@ -33,7 +34,8 @@ pub(crate) fn create(env: &dyn Env, dir: &Path, master: Option<&MasterKey>) -> R
     save(env, dir, &keys).map(|()| keys)
 }
 
-/// Whether `name` is a file of keys that a store has written, or was writing. Users have files of such a name too.
+/// Whether `name` is a file of keys that a store has written, or was writing. Users have files of such a name
+/// too.
 pub(crate) fn is_of_esker(env: &dyn Env, dir: &Path, name: &str) -> Result<bool> {
     use std::io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied, UnexpectedEof};
     if !KEY_FILES.contains(&name) {
@@ -59,10 +61,12 @@ fn first(dir: &Path, master: &MasterKey, has_plain_files: bool) -> Result<Keys> 
     keyring.map(Keys::of).map_err(|error| Error::io(dir, "make a key for", error))
 }
 
-/// Reads the keys of an existing store. Changes nothing. With `may_be_plain`, a store without keys gets its first ones.
+/// Reads the keys of an existing store. Changes nothing. With `may_be_plain`, a store without keys gets its
+/// first ones.
 ///
 /// # Errors
-/// `WrongKey` unless `master` is the store's key, or both have none. Also if both files are damaged. `Unsupported`, `Io`.
+/// `WrongKey` unless `master` is the store's key, or both have none. Also if both files are damaged.
+/// `Unsupported`, `Io`.
 pub(crate) fn load(
     env: &dyn Env,
     dir: &Path,
@@ -89,8 +93,8 @@ pub(crate) fn load(
     }
 }
 
-/// Refuses the keys of a store that may have plain files, unless the program allows those. Nobody can tell forged plain files from real
-/// ones, and anybody can put back a KEYS that allows them.
+/// Refuses the keys of a store that may have plain files, unless the program allows those. Nobody can tell
+/// forged plain files from real ones, and anybody can put back a KEYS that allows them.
 pub(crate) fn refuse_plain(dir: &Path, keyring: Option<&Keyring>, may_be_plain: bool) -> Result<()> {
     if may_be_plain || !keyring.is_some_and(Keyring::allows_plain) {
         return Ok(());

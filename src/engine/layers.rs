@@ -12,8 +12,9 @@ use crate::write::{Commit, WriteOptions};
 ///
 /// Esker's server and its layer for RocksDB need these. Most programs do not.
 impl Db {
-    /// Leaves `bytes` of the [memory budget](crate::Builder::memory_budget) to your program, for a cache of its own, until the next call.
-    /// The store's cache shrinks by as much, but by at most a quarter of the budget. The cache of a [pool](crate::memory::Pool) keeps its size.
+    /// Leaves `bytes` of the [memory budget](crate::Builder::memory_budget) to your program, for a cache of
+    /// its own, until the next call. The store's cache shrinks by as much, but by at most a quarter of the
+    /// budget. The cache of a [pool](crate::memory::Pool) keeps its size.
     pub fn lend_memory(&self, bytes: usize) {
         let core = self.core();
         if !core.is_inherited() {
@@ -23,13 +24,14 @@ impl Db {
         }
     }
 
-    /// Sleeps for the delay that a write of `bytes` bytes would get while flushes or compactions are behind: at most 10
-    /// milliseconds. Returns at once if writes are stopped completely instead of slowed. Writes with [`WriteOptions::no_stall`]
-    /// are never slowed, so their callers should call this to let background work keep up.
+    /// Sleeps for the delay that a write of `bytes` bytes would get while flushes or compactions are behind:
+    /// at most 10 milliseconds. Returns at once if writes are stopped completely instead of slowed. Writes
+    /// with [`WriteOptions::no_stall`] are never slowed, so their callers should call this to let background
+    /// work keep up.
     ///
     /// # Errors
-    /// None, unless the environment leaves background work to the caller ([`crate::Background::Stepped`]). Then this call does
-    /// a piece of that work instead of waiting, and returns its errors.
+    /// None, unless the environment leaves background work to the caller ([`crate::Background::Stepped`]).
+    /// Then this call does a piece of that work instead of waiting, and returns its errors.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -52,7 +54,8 @@ impl Db {
 ///
 /// Esker's server and its layer for RocksDB need these. Most programs do not.
 impl Keyspace {
-    /// The bytes of the tables that the next compaction takes, if one is due or running. More may be due after it.
+    /// The bytes of the tables that the next compaction takes, if one is due or running. More may be due
+    /// after it.
     pub fn compaction_due(&self) -> Option<u64> {
         if self.core().is_inherited() {
             return None;
@@ -81,13 +84,14 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Like [`Db::submit`], for a batch that rests on keys of this keyspace which a [size limit](Builder::in_memory_limited) may take
-    /// at any time. To write an [owner](Builder::key_owner) of parts, name the owner if you have read it, and the first new part.
-    /// In a store without a limit, and for an empty batch, `needed` has no effect.
+    /// Like [`Db::submit`], for a batch that rests on keys of this keyspace which a [size
+    /// limit](Builder::in_memory_limited) may take at any time. To write an [owner](Builder::key_owner) of
+    /// parts, name the owner if you have read it, and the first new part. In a store without a limit, and for
+    /// an empty batch, `needed` has no effect.
     ///
     /// # Errors
-    /// `Conflict` if one of the `needed` keys is absent, has expired, or is a part whose owner has gone. Nothing is written then. Those
-    /// of [`Db::submit`].
+    /// `Conflict` if one of the `needed` keys is absent, has expired, or is a part whose owner has gone.
+    /// Nothing is written then. Those of [`Db::submit`].
     pub fn submit_if_kept(
         &self,
         batch: &WriteBatch,
@@ -112,13 +116,15 @@ impl Keyspace {
 ///
 /// Esker's server and its layer for RocksDB need these. Most programs do not.
 impl Builder {
-    /// Makes a store with a [size limit](Builder::in_memory_limited) treat several keys as one. `owner_of` returns the key that a key is
-    /// a *part* of, in the same keyspace, or `None` for an ordinary key. A part cannot own parts.
+    /// Makes a store with a [size limit](Builder::in_memory_limited) treat several keys as one. `owner_of`
+    /// returns the key that a key is a *part* of, in the same keyspace, or `None` for an ordinary key. A part
+    /// cannot own parts.
     ///
-    /// A part is never evicted alone, and its use is a use of its owner. Once the owner is evicted, is deleted or has expired, the
-    /// next write deletes its parts. So write the parts first, and then the owner: parts that still wait for one stay. A write fails
-    /// with [`Error::Full`] if an owner and its parts, with all parts that wait, would exceed the limit. Beside other writers, write
-    /// the owner with [`submit_if_kept`](Keyspace::submit_if_kept).
+    /// A part is never evicted alone, and its use is a use of its owner. Once the owner is evicted, is
+    /// deleted or has expired, the next write deletes its parts. So write the parts first, and then the
+    /// owner: parts that still wait for one stay. A write fails with [`Error::Full`] if an owner and its
+    /// parts, with all parts that wait, would exceed the limit. Beside other writers, write the owner with
+    /// [`submit_if_kept`](Keyspace::submit_if_kept).
     ///
     /// ```
     /// use esker::{Db, Eviction};

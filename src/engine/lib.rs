@@ -43,8 +43,8 @@ mod watches;
 mod workers;
 mod write;
 
-// These add methods to `Db` and `Keyspace`. Rustdoc shows them in the order of the modules, which is that of a user's tasks.
-// Blank lines keep rustfmt from sorting them.
+// These add methods to `Db` and `Keyspace`. Rustdoc shows them in the order of the modules, which is that of
+// a user's tasks. Blank lines keep rustfmt from sorting them.
 mod api;
 pub mod typed;
 
@@ -84,8 +84,8 @@ pub mod env {
 
 /// Code that runs in flushes and compactions, and the views of a keyspace that such code needs.
 ///
-/// The engine usually calls hooks on its background threads, which run at a low priority. So a hook should not hold a lock that other
-/// threads wait for.
+/// The engine usually calls hooks on its background threads, which run at a low priority. So a hook should
+/// not hold a lock that other threads wait for.
 pub mod hooks {
     pub use crate::api::{TableInfo, Unflushed, UnflushedEntry, View};
     pub use crate::hook::*;
@@ -110,7 +110,8 @@ pub mod stats {
     pub use crate::wal::TornLog;
 }
 
-/// For `esker-rocksdb`: the table of key locks, and the test for a fork that must come before any lock. Programs use [`Transaction::lock`].
+/// For `esker-rocksdb`: the table of key locks, and the test for a fork that must come before any lock.
+/// Programs use [`Transaction::lock`].
 #[doc(hidden)]
 pub mod locks {
     pub use crate::conflicts::{KeyLocks, LockFailure, LockOwner, LockRequest};

@@ -1,7 +1,8 @@
 //! [`Metrics`]: the counters of the engine, in a group for reads and a group for writes and background work.
 //!
-//! Each thread adds to one of several copies (*stripes*) of the counters, so that concurrent threads rarely write to the same cache
-//! line. A counter's value is the sum of its stripes. A read may miss concurrent additions, but the value never decreases.
+//! Each thread adds to one of several copies (*stripes*) of the counters, so that concurrent threads rarely
+//! write to the same cache line. A counter's value is the sum of its stripes. A read may miss concurrent
+//! additions, but the value never decreases.
 
 use esker_table::source::thread_number;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -60,7 +61,8 @@ thread_local! {
     static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// How many entries, operations and ranges the engine has stepped over on this thread. Always 0 without debug assertions.
+/// How many entries, operations and ranges the engine has stepped over on this thread. Always 0 without debug
+/// assertions.
 #[cfg(any(test, feature = "testing"))]
 #[cfg_attr(
     not(feature = "testing"),
@@ -70,8 +72,8 @@ pub fn steps() -> u64 {
     STEPS.get()
 }
 
-/// Counts one round of a loop over entries, operations or ranges, so that tests can measure cost without a clock. Does nothing
-/// in release builds.
+/// Counts one round of a loop over entries, operations or ranges, so that tests can measure cost without a
+/// clock. Does nothing in release builds.
 #[inline(always)]
 pub(crate) fn step() {
     #[cfg(all(any(test, feature = "testing"), debug_assertions))]

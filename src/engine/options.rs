@@ -28,8 +28,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 #[non_exhaustive]
 pub enum Durability {
-    /// The data was handed to the operating system. It survives the death of the process. A power loss can destroy
-    /// the latest writes, but none that is in a table or was [synced](crate::Db::sync).
+    /// The data was handed to the operating system. It survives the death of the process. A power loss can
+    /// destroy the latest writes, but none that is in a table or was [synced](crate::Db::sync).
     #[default]
     Buffered,
     /// The data is on the device. It survives a power loss.
@@ -40,9 +40,9 @@ pub enum Durability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum TableIo {
-    /// Through memory maps. Reads of uncompressed blocks need no copy. Short log records are copied straight into the
-    /// system's page cache, unless the log is synced often. While the tables are larger than memory, their data blocks
-    /// are read with `pread`.
+    /// Through memory maps. Reads of uncompressed blocks need no copy. Short log records are copied straight
+    /// into the system's page cache, unless the log is synced often. While the tables are larger than memory,
+    /// their data blocks are read with `pread`.
     #[default]
     Mmap,
     /// Without memory maps. Tables are read into the block cache, and the log is written with ordinary write
@@ -54,17 +54,18 @@ pub enum TableIo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Recovery {
-    /// Truncates a torn tail and reports it. A torn tail is damage at the unsynced end of the log. A power loss can cause one. So
-    /// can killing the process in the middle of a write that is not acknowledged yet. Damage before the tail is an error.
+    /// Truncates a torn tail and reports it. A torn tail is damage at the unsynced end of the log. A power
+    /// loss can cause one. So can killing the process in the middle of a write that is not acknowledged yet.
+    /// Damage before the tail is an error.
     #[default]
     TolerateTornTail,
-    /// Treats any damage as an error, including a torn tail. The log is then written by system calls and not through a memory map. That
-    /// is slower, but a kill seldom tears a record.
+    /// Treats any damage as an error, including a torn tail. The log is then written by system calls and not
+    /// through a memory map. That is slower, but a kill seldom tears a record.
     Absolute,
 }
 
-/// When tables are compacted. A *run* is a group of tables that do not overlap and are read as one. L0, the uppermost level,
-/// receives the new tables and may have many runs.
+/// When tables are compacted. A *run* is a group of tables that do not overlap and are read as one. L0, the
+/// uppermost level, receives the new tables and may have many runs.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -79,26 +80,28 @@ pub enum Recovery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CompactionStrategy {
-    /// The last level is one sorted run. Each level above it collects a few runs, which are `ratio` times smaller than those of the next.
-    /// Little space is wasted, and a range that is often scanned ends up in one run. The default.
+    /// The last level is one sorted run. Each level above it collects a few runs, which are `ratio` times
+    /// smaller than those of the next. Little space is wasted, and a range that is often scanned ends up in
+    /// one run. The default.
     Leveled {
-        /// The number of runs in a level that starts a compaction. From a full memtable until a flush or a pause in the
-        /// writes, L0 collects up to four times as many, and the other levels `ratio`, but at most 16. Readers and dead
-        /// space shorten that wait. Default 4.
+        /// The number of runs in a level that starts a compaction. From a full memtable until a flush or a
+        /// pause in the writes, L0 collects up to four times as many, and the other levels `ratio`, but at
+        /// most 16. Readers and dead space shorten that wait. Default 4.
         l0_trigger: usize,
-        /// The size of the runs of a level, divided by that of the level above. A level is compacted down once it hides 1/`ratio` of what
-        /// lies below it, or twice that during that wait. Default 10.
+        /// The size of the runs of a level, divided by that of the level above. A level is compacted down
+        /// once it hides 1/`ratio` of what lies below it, or twice that during that wait. Default 10.
         ratio: u64,
-        /// The usual size of a table, in bytes. Tables are smaller while the keyspace and the budget are small, and up to eight times as
-        /// large in a level of more than a thousand. Default 32 MiB.
+        /// The usual size of a table, in bytes. Tables are smaller while the keyspace and the budget are
+        /// small, and up to eight times as large in a level of more than a thousand. Default 32 MiB.
         table_bytes: u64,
     },
-    /// Runs of similar size are compacted together. This writes fewer bytes than `Leveled`, but reads search more runs.
+    /// Runs of similar size are compacted together. This writes fewer bytes than `Leveled`, but reads search
+    /// more runs.
     Tiered {
         /// The number of similar runs that starts a compaction. Default 4.
         runs: usize,
-        /// All runs are compacted into one when the total size of the newer runs reaches this percentage of the oldest run's size.
-        /// Applies only if there are at least `runs` runs. Default 200.
+        /// All runs are compacted into one when the total size of the newer runs reaches this percentage of
+        /// the oldest run's size. Applies only if there are at least `runs` runs. Default 200.
         max_space_amp_percent: u64,
     },
     /// Tables are not compacted, unless 32 tiny ones follow each other, or [`FifoTables`] asks for it.
@@ -106,9 +109,10 @@ pub enum CompactionStrategy {
     /// a table are older than the keyspace's [time to live](KeyspaceOptions::ttl). A table of which much has
     /// [expired](crate::Keyspace::put_expiring) is rewritten by itself first. For caches and time series.
     Fifo {
-        /// The size of the tables in bytes above which the oldest entries are removed. At least three quarters of it stay, so one very
-        /// long value can keep the keyspace above it. If dropping a whole table would take too much, or newer entries before older ones,
-        /// the table is rewritten without its oldest entries.
+        /// The size of the tables in bytes above which the oldest entries are removed. At least three
+        /// quarters of it stay, so one very long value can keep the keyspace above it. If dropping a whole
+        /// table would take too much, or newer entries before older ones, the table is rewritten without its
+        /// oldest entries.
         max_bytes: u64,
     },
 }
@@ -146,7 +150,8 @@ impl fmt::Display for CompactionStrategy {
     }
 }
 
-/// Further rules for the tables of a keyspace with [`CompactionStrategy::Fifo`], as RocksDB has them. The default has none.
+/// Further rules for the tables of a keyspace with [`CompactionStrategy::Fifo`], as RocksDB has them. The
+/// default has none.
 ///
 /// ```
 /// use esker::{KeyspaceOptions, options::{CompactionStrategy, FifoTables}};
@@ -155,11 +160,13 @@ impl fmt::Display for CompactionStrategy {
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FifoTables {
-    /// A table that was written longer ago is dropped, at the latest after the next flush or manual compaction. Unlike with a
-    /// [time to live](KeyspaceOptions::ttl), its entries can be read until then.
+    /// A table that was written longer ago is dropped, at the latest after the next flush or manual
+    /// compaction. Unlike with a [time to live](KeyspaceOptions::ttl), its entries can be read until then.
+    /// The age is by the system clock, and begins again with each compaction.
     pub max_age: Option<Duration>,
-    /// This many small runs in a row are compacted, so that overwritten values take no part of the limit. Less than 3 counts as 3.
-    /// The limit waits for that, unless the keyspace is above twice the limit, and above it by more than so many small runs.
+    /// This many small runs in a row are compacted, so that overwritten values take no part of the limit.
+    /// Less than 3 counts as 3. The limit waits for that, unless the keyspace is above twice the limit, and
+    /// above it by more than so many small runs.
     pub small_runs: usize,
     /// A run is small if it has fewer bytes than this.
     pub small_bytes: u64,
@@ -175,7 +182,8 @@ pub struct FifoTables {
 #[derive(Clone, Eq)]
 pub struct ByLevel<T> {
     choices: Vec<T>,
-    /// Marks the default format. A program that assigns `dict` to the field has made a choice, and may mean its own format.
+    /// Marks the default format. A program that assigns `dict` to the field has made a choice, and may mean
+    /// its own format.
     pub(crate) is_default: bool,
 }
 
@@ -220,15 +228,16 @@ impl<T> ByLevel<T> {
 
 /// How a keyspace is stored.
 ///
-/// The store records the options when they are set, and uses them at the next opening, whichever program opens
-/// it. Options given at an opening ([`Builder::keyspace_options`](crate::Builder::keyspace_options)) or while
-/// the keyspace is open ([`Keyspace::set_options`](crate::Keyspace::set_options)) replace recorded ones. Options
-/// that are not given stay as they are, so `KeyspaceOptions::new()` changes nothing. Setting an option to its
-/// default counts as giving it. Within one program, what it sets for an open keyspace wins over its builder, in later runs too.
+/// The store records the options when they are set, and uses them at the next opening, whichever program
+/// opens it. Options given at an opening ([`Builder::keyspace_options`](crate::Builder::keyspace_options)) or
+/// while the keyspace is open ([`Keyspace::set_options`](crate::Keyspace::set_options)) replace recorded
+/// ones. Options that are not given stay as they are, so `KeyspaceOptions::new()` changes nothing. Setting an
+/// option to its default counts as giving it. Within one program, what it sets for an open keyspace wins over
+/// its builder, in later runs too.
 ///
 /// Hooks ([`filter`](KeyspaceOptions::filter), [`fold`](KeyspaceOptions::fold),
-/// [`collector`](KeyspaceOptions::collector), [`merge_operator`](KeyspaceOptions::merge_operator)) are code. The store records
-/// only their names, and the program provides them at each opening.
+/// [`collector`](KeyspaceOptions::collector), [`merge_operator`](KeyspaceOptions::merge_operator)) are code.
+/// The store records only their names, and the program provides them at each opening.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -245,22 +254,27 @@ impl<T> ByLevel<T> {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct KeyspaceOptions {
-    /// The name of the table format, by level. Existing tables keep their format until a compaction rewrites them.
+    /// The name of the table format, by level. Existing tables keep their format until a compaction rewrites
+    /// them.
     ///
-    /// - `dict`, the default, compresses each value by itself. A lookup decodes only its value. With zstd, a larger block size,
-    ///   values above that size or a store that is larger than memory, it compresses as `block` does. If all levels have `dict`,
-    ///   values of 8 KiB or more are [kept apart](crate#long-values), with the compression of the last level.
-    /// - `block` compresses whole blocks. It is slower to read, unless the block cache has the block. It is the default of
-    ///   keyspaces that 0.1.0 or 0.1.1 created, and in a program whose own format has the name or the number of `dict`.
-    /// - `plain` is uncompressed. It has the fastest reads from memory, and takes two or three times the space.
+    /// - `dict`, the default, compresses each value by itself. A lookup decodes only its value. With zstd, a
+    ///   larger block size, values above that size or a store that is larger than memory, it compresses as
+    ///   `block` does. If all levels have `dict`, values of 8 KiB or more are [kept
+    ///   apart](crate#long-values), with the compression of the last level.
+    /// - `block` compresses whole blocks. It is slower to read, unless the block cache has the block. It is
+    ///   the default of keyspaces that 0.1.0 or 0.1.1 created, and in a program whose own format has the name
+    ///   or the number of `dict`.
+    /// - `plain` is uncompressed. It has the fastest reads from memory, and takes two or three times the
+    ///   space.
     pub format: ByLevel<String>,
     /// Compression of data blocks, by level. Default: lz4 at every level.
     pub compression: ByLevel<Compression>,
-    /// The size of each table's filter in bits per key, by level. The filter rules out most absent keys. 0 means no filter.
-    /// Default 10.
+    /// The size of each table's filter in bits per key, by level. The filter rules out most absent keys. 0
+    /// means no filter. Default 10.
     pub filter_bits: ByLevel<u32>,
-    /// The size at which a data block is closed, in bytes before the block is compressed. Default 4096. In a store larger
-    /// than memory, blocks usually have between 0.75 and 1.5 times this size, so that they fit into pages.
+    /// The size at which a data block is closed, in bytes before the block is compressed. Default 4096. In a
+    /// store larger than memory, blocks usually have between 0.75 and 1.5 times this size, so that they fit
+    /// into pages.
     pub block_bytes: usize,
     /// When tables are compacted.
     pub compaction: CompactionStrategy,
@@ -269,22 +283,23 @@ pub struct KeyspaceOptions {
     /// would not see expired entries. For entries that must vanish on time, see
     /// [`Keyspace::put_expiring`](crate::Keyspace::put_expiring).
     ///
-    /// An entry expires when it reaches this age, or up to a 32nd of it later. From then on no read finds it, whatever the
-    /// compactions do, and no older version of its key reappears. A snapshot or a transaction judges by the time at which it began.
-    /// The age counts from the write, also while the store is closed. For entries that exist when a keyspace without a time to live
-    /// gets one, it counts from that moment, and from the next opening at the latest after a repair. Without writes, the disk space is
-    /// free after about twice the time to live.
+    /// An entry expires when it reaches this age, or up to a 32nd of it later. From then on no read finds it,
+    /// whatever the compactions do, and no older version of its key reappears. A snapshot or a transaction
+    /// judges by the time at which it began. The age counts from the write, also while the store is closed.
+    /// For entries that exist when a keyspace without a time to live gets one, it counts from that moment,
+    /// and from the next opening at the latest after a repair. Without writes, the disk space is free after
+    /// about twice the time to live.
     ///
-    /// A shorter time to live applies to existing entries at once. A longer one does not bring back entries that have expired.
-    /// The exception is one that the [builder](crate::Builder::keyspace_options) gives: it saves the entries that reached the old
-    /// age after the store was last closed or flushed.
+    /// A shorter time to live applies to existing entries at once. A longer one does not bring back entries
+    /// that have expired. The exception is one that the [builder](crate::Builder::keyspace_options) gives: it
+    /// saves the entries that reached the old age after the store was last closed or flushed.
     ///
-    /// Ages are measured with the system clock. While the clock goes back, entries do not age. If it jumps forward, all entries
-    /// age by the same amount, and entries that become too old are lost.
+    /// Ages are measured with the system clock. While the clock goes back, entries do not age. If it jumps
+    /// forward, all entries age by the same amount, and entries that become too old are lost.
     pub ttl: Option<Duration>,
-    /// Whether writes go to the log. Without the log a crash loses all data that was not flushed, and `Synced`
-    /// writes are refused. This suits bulk loads and caches. A clean close flushes the keyspace and loses
-    /// nothing. Default true. Recorded when the keyspace is created, and fixed afterwards.
+    /// Whether writes go to the log. Without the log a crash loses all data that was not flushed, and
+    /// `Synced` writes are refused. This suits bulk loads and caches. A clean close flushes the keyspace and
+    /// loses nothing. Default true. Recorded when the keyspace is created, and fixed afterwards.
     pub log: bool,
     /// See [`CompactionFilter`]. Recorded by name.
     pub filter: Option<Arc<dyn CompactionFilter>>,
@@ -292,19 +307,21 @@ pub struct KeyspaceOptions {
     pub fold: Option<Arc<dyn Fold>>,
     /// See [`CollectorFactory`]. Recorded by name.
     pub collector: Option<Arc<dyn CollectorFactory>>,
-    /// Applies the operands of [`Keyspace::merge`](crate::Keyspace::merge). Recorded by name, and fixed afterwards. The store
-    /// finds built-in operators by itself. A program that lacks the operator cannot call `merge`, and cannot read or scan past
-    /// keys that still have operands. Compactions keep the operands. Cannot be combined with a fold or a collector, and cannot be
-    /// one of the [defaults](crate::Builder::keyspace_defaults) for all keyspaces.
+    /// Applies the operands of [`Keyspace::merge`](crate::Keyspace::merge). Recorded by name, and fixed
+    /// afterwards. The store finds built-in operators by itself. A program that lacks the operator cannot
+    /// call `merge`, and cannot read or scan past keys that still have operands. Compactions keep the
+    /// operands. Cannot be combined with a fold or a collector, and cannot be one of the
+    /// [defaults](crate::Builder::keyspace_defaults) for all keyspaces.
     pub merge_operator: Option<Arc<dyn MergeOperator>>,
-    /// A label of up to 255 bytes, which a program can use to recognize its own keyspaces. Empty by default. The engine does not
-    /// use it. Recorded when the keyspace is created, and fixed afterwards; see [`Keyspace::kind`](crate::Keyspace::kind).
+    /// A label of up to 255 bytes, which a program can use to recognize its own keyspaces. Empty by default.
+    /// The engine does not use it. Recorded when the keyspace is created, and fixed afterwards; see
+    /// [`Keyspace::kind`](crate::Keyspace::kind).
     pub kind: String,
-    /// Whether the store stays writable if a compaction meets a damaged table of the keyspace. Later compactions then skip the
-    /// table until the caller gives up its damaged entries; see
-    /// [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables). Until then, reads may have more runs to search.
-    /// Meant for keyspaces whose data has copies elsewhere. Default false: the store becomes read-only. Not recorded. It can be
-    /// switched on while the store is open, but not off.
+    /// Whether the store stays writable if a compaction meets a damaged table of the keyspace. Later
+    /// compactions then skip the table until the caller gives up its damaged entries; see
+    /// [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables). Until then, reads may have more
+    /// runs to search. Meant for keyspaces whose data has copies elsewhere. Default false: the store becomes
+    /// read-only. Not recorded. It can be switched on while the store is open, but not off.
     pub keep_unreadable: bool,
     pub(crate) fifo_tables: Option<FifoTables>,
     /// Records which setters were called, even if they set the default value.
@@ -352,8 +369,9 @@ macro_rules! setters {
 }
 
 impl KeyspaceOptions {
-    /// Whether long values go to value tables. Formats that were chosen for other readers get whole values. FIFO never copies a value
-    /// anyway. Hooks read every value in every compaction, and the tree is shaped as if a compaction read only pointers.
+    /// Whether long values go to value tables. Formats that were chosen for other readers get whole values.
+    /// FIFO never copies a value anyway. Hooks read every value in every compaction, and the tree is shaped
+    /// as if a compaction read only pointers.
     pub(crate) fn keeps_values_apart(&self) -> bool {
         let has_hooks = self.filter.is_some() || self.fold.is_some() || self.collector.is_some();
         self.may_separate
@@ -362,7 +380,8 @@ impl KeyspaceOptions {
             && !matches!(self.compaction, CompactionStrategy::Fifo { .. })
     }
 
-    /// Creates options with nothing set. A new keyspace gets the defaults, and an existing one does not change.
+    /// Creates options with nothing set. A new keyspace gets the defaults, and an existing one does not
+    /// change.
     pub fn new() -> KeyspaceOptions {
         KeyspaceOptions::default()
     }
@@ -526,8 +545,8 @@ impl KeyspaceOptions {
     }
 }
 
-/// Prints the options that were set, in one line, such as `format plain, ttl 3600s`. Empty if none were. Leaves out hooks, `log`,
-/// `kind`, `fifo_tables` and `keep_unreadable`.
+/// Prints the options that were set, in one line, such as `format plain, ttl 3600s`. Empty if none were.
+/// Leaves out hooks, `log`, `kind`, `fifo_tables` and `keep_unreadable`.
 ///
 /// ```
 /// use esker::{KeyspaceOptions, options::CompactionStrategy};

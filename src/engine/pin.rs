@@ -16,18 +16,20 @@
 //! The announcement, the writer's swap and the two reads after them are sequentially consistent, so they have
 //! one total order. If the reader's second read comes after the swap, the reader sees that the value was
 //! replaced. Otherwise the swap comes after the announcement, and the writer sees the announcement and waits.
-//! It waits only until the reader has counted its reference, which takes a few instructions, and not as long as
-//! the reader uses the value.
+//! It waits only until the reader has counted its reference, which takes a few instructions, and not as long
+//! as the reader uses the value.
 //!
-//! Counting writes a cache line that all readers share. So a lookup only *borrows* the value: it announces the pointer in a slot
-//! of a second kind, and leaves it there. A writer does not wait for a borrower, who may be reading from a disk. It counts a
-//! reference for the borrower, and marks the slot as *paid*. The borrower drops that reference when it clears the slot.
+//! Counting writes a cache line that all readers share. So a lookup only *borrows* the value: it announces
+//! the pointer in a slot of a second kind, and leaves it there. A writer does not wait for a borrower, who
+//! may be reading from a disk. It counts a reference for the borrower, and marks the slot as *paid*. The
+//! borrower drops that reference when it clears the slot.
 //!
-//! This file uses `unsafe`. Why it is sound: `current` always owns one reference to its value. A reader changes the count of `p`
-//! only after it has seen `current == p` with `p` announced. The writer that replaces `p` releases the reference of `current`
-//! only after the announcement is gone. (`p` may have been replaced and freed, and a new value with the same address stored
-//! before the second read. Then `p` refers to the new value.) Likewise a borrower uses `p` only after it has seen `current == p`
-//! with `p` announced, and the writer releases its reference only after it has paid or has seen the slot cleared.
+//! This file uses `unsafe`. Why it is sound: `current` always owns one reference to its value. A reader
+//! changes the count of `p` only after it has seen `current == p` with `p` announced. The writer that
+//! replaces `p` releases the reference of `current` only after the announcement is gone. (`p` may have been
+//! replaced and freed, and a new value with the same address stored before the second read. Then `p` refers
+//! to the new value.) Likewise a borrower uses `p` only after it has seen `current == p` with `p` announced,
+//! and the writer releases its reference only after it has paid or has seen the slot cleared.
 
 #![allow(unsafe_code)]
 
@@ -43,7 +45,8 @@ const SLOTS: usize = 2;
 /// How many threads can borrow at the same time. A thread whose slot is taken counts a reference instead.
 const LOANS: usize = 2 * SLOTS;
 
-/// Marks the pointer in the slot of a borrower. The value in an `Arc` follows two counters, so this bit of its address is zero.
+/// Marks the pointer in the slot of a borrower. The value in an `Arc` follows two counters, so this bit of
+/// its address is zero.
 const PAID: usize = 1;
 
 /// Each slot has its own cache line, so that readers on different cores do not slow each other down.
@@ -155,7 +158,8 @@ impl<T> Pinned<T> {
             }
         }
         for Slot(loan) in self.loans.iter().filter(|loan| loan.0.load(Ordering::SeqCst) == old) {
-            // SAFETY: the reference that `current` owned keeps the value alive. The new one belongs to the slot, or is dropped.
+            // SAFETY: the reference that `current` owned keeps the value alive. The new one belongs to the
+            // slot, or is dropped.
             unsafe {
                 Arc::increment_strong_count(old);
                 let paid = old.map_addr(|address| address | PAID);
@@ -183,7 +187,8 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Pinned<T> {
     }
 }
 
-/// Returns the slot at which this thread starts to search for a free one. Successive threads start at different slots.
+/// Returns the slot at which this thread starts to search for a free one. Successive threads start at
+/// different slots.
 #[cfg(not(loom))]
 #[inline]
 fn first_slot() -> usize {
@@ -291,8 +296,8 @@ mod loom_tests {
     use loom::thread;
     use std::sync::atomic::AtomicBool;
 
-    /// A value that detects two faults. Loom reports a read of `number` that is not ordered after its write. The drop sets the
-    /// value's flag in `dead`, so a later read or a second drop fails.
+    /// A value that detects two faults. Loom reports a read of `number` that is not ordered after its write.
+    /// The drop sets the value's flag in `dead`, so a later read or a second drop fails.
     struct Value {
         number: UnsafeCell<usize>,
         dead: Arc<[AtomicBool; 3]>,

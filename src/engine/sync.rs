@@ -26,16 +26,16 @@ pub(crate) use std::thread::yield_now;
 #[derive(Debug, Default)]
 pub(crate) struct Apart<T>(pub(crate) T);
 
-/// Does nothing in a normal build, because the accesses around it are sequentially consistent. The model checker `loom`
-/// treats such accesses only as acquire and release, so it needs a fence here.
+/// Does nothing in a normal build, because the accesses around it are sequentially consistent. The model
+/// checker `loom` treats such accesses only as acquire and release, so it needs a fence here.
 #[inline]
 pub(crate) fn order() {
     #[cfg(loom)]
     fence(Ordering::SeqCst);
 }
 
-/// Locks a mutex and ignores poisoning. The data is consistent even if a thread panicked while it held the lock. The engine never
-/// calls user code, or anything else that can panic, while an invariant is broken.
+/// Locks a mutex and ignores poisoning. The data is consistent even if a thread panicked while it held the
+/// lock. The engine never calls user code, or anything else that can panic, while an invariant is broken.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -54,8 +54,9 @@ pub(crate) fn wait<'a, T>(condition: &Condvar, guard: MutexGuard<'a, T>) -> Mute
     condition.wait(guard).unwrap_or_else(PoisonError::into_inner)
 }
 
-/// [`lock`] for the standard library's mutex, in modules that are not model-checked. Do not call model-checked
-/// code under such a lock: the checker could switch there to a thread that waits for the lock, and the test would hang.
+/// [`lock`] for the standard library's mutex, in modules that are not model-checked. Do not call
+/// model-checked code under such a lock: the checker could switch there to a thread that waits for the lock,
+/// and the test would hang.
 pub(crate) fn std_lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,8 @@
 //! Tools for testing a store: a file system that can lose, tear and fail writes at any call, and a clock that
 //! tests set.
 //!
-//! The hidden items are for the engine's own tests, which feed arbitrary bytes to the code that reads logs. They are
-//! not part of the engine's interface and may change at any time.
+//! The hidden items are for the engine's own tests, which feed arbitrary bytes to the code that reads logs.
+//! They are not part of the engine's interface and may change at any time.
 
 pub use crate::encryption::nonces::{Encryptions, encryptions};
 pub use crate::fs::simulated::{Call, CrashMode, Fault, HeldSyncs, Op, PowerLoss, SimEnv};
@@ -44,9 +44,9 @@ mod doors {
         if wal { LogKind::Wal } else { LogKind::Manifest }
     }
 
-    /// Builds the bytes of a log with one record for each of `payloads`. If `synced` is set, each record states that the log was
-    /// synced up to the record's own offset, as if it were synced before each append. Otherwise each record states that nothing
-    /// was synced.
+    /// Builds the bytes of a log with one record for each of `payloads`. If `synced` is set, each record
+    /// states that the log was synced up to the record's own offset, as if it were synced before each append.
+    /// Otherwise each record states that nothing was synced.
     pub fn frame(header: Header, payloads: &[&[u8]], synced: bool) -> Vec<u8> {
         let Header { wal, number, previous, previous_end } = header;
         let mut out = encode_header(&LogHeader { kind: kind(wal), number, previous, previous_end }).to_vec();
@@ -130,8 +130,8 @@ mod doors {
         pub value: Vec<u8>,
     }
 
-    /// Decodes the payload of a record in the write-ahead log. Returns the first sequence number and the operations.
-    /// `None` if the payload is not a batch.
+    /// Decodes the payload of a record in the write-ahead log. Returns the first sequence number and the
+    /// operations. `None` if the payload is not a batch.
     pub fn decode_batch(payload: &[u8]) -> Option<(u64, Vec<BatchOp>)> {
         let (first, ops) = decode_payload(payload)?;
         let decoded = ops.iter().map(|op| BatchOp {

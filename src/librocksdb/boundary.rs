@@ -1,12 +1,15 @@
-//! [`functions!`]: makes a C function of a safe one. It turns pointers into references, and errors and panics into strings.
+//! [`functions!`]: makes a C function of a safe one. It turns pointers into references, and errors and panics
+//! into strings.
 //!
 //! This file has `unsafe` code. It is sound for these reasons:
-//! - Every C function is `unsafe`, and its caller promises what the crate's documentation says. Each conversion here needs only that.
+//! - Every C function is `unsafe`, and its caller promises what the crate's documentation says. Each
+//!   conversion here needs only that.
 //! - The references live no longer than the call, and the bodies are safe code.
-//! - A pointer to a [`Handle`] type always points to that type's `Rust` value, because only [`give`], [`show`] and [`give_plain`] make one. The one
-//!   cast that programs make is provided for: see `Locking`.
+//! - A pointer to a [`Handle`] type always points to that type's `Rust` value, because only [`give`],
+//!   [`show`] and [`give_plain`] make one. The one cast that programs make is provided for: see `Locking`.
 //! - What the caller will `free` comes from `malloc`, and owns nothing.
-//! - A [`Lent`] points into an `Arc`, and never into a handle that a later call may borrow mutably. Safe code cannot follow it.
+//! - A [`Lent`] points into an `Arc`, and never into a handle that a later call may borrow mutably. Safe code
+//!   cannot follow it.
 
 use esker_rocksdb::{Code, Result, Status};
 use std::borrow::Cow;
@@ -36,8 +39,9 @@ macro_rules! handles {
     )*};
 }
 
-/// Declares C functions. With `fails`, a function has a last parameter for an error, and its body gives a `Result`. Without it, a
-/// panic that the body does not [`contain`] aborts the process, as in any `extern "C"` function.
+/// Declares C functions. With `fails`, a function has a last parameter for an error, and its body gives a
+/// `Result`. Without it, a panic that the body does not [`contain`] aborts the process, as in any
+/// `extern "C"` function.
 ///
 /// | parameter | in C | in the body |
 /// |---|---|---|
@@ -173,7 +177,8 @@ macro_rules! setters {
     )*};
 }
 
-/// Declares functions for options that `docs/library/rocksdb-options.md` lists as ignored, and that nothing reads back.
+/// Declares functions for options that `docs/library/rocksdb-options.md` lists as ignored, and that nothing
+/// reads back.
 macro_rules! ignored {
     ($handle:ty: $($name:ident($($kind:ty),*))*) => {$(
         #[cfg_attr(feature = "symbols", unsafe(no_mangle))]
@@ -390,7 +395,8 @@ pub(crate) fn copy_of(bytes: &[u8]) -> *mut c_char {
 
 /// A copy of an array in memory from `malloc`, with some zero bytes after it.
 pub(crate) fn allocated<T: Copy>(items: &[T], zeros: usize) -> *mut T {
-    // SAFETY: The memory is large enough for both writes, and `malloc` aligns it for the pointers and numbers that are stored here.
+    // SAFETY: The memory is large enough for both writes, and `malloc` aligns it for the pointers and numbers
+    // that are stored here.
     unsafe {
         let copy = libc::malloc((size_of_val(items) + zeros).max(1)).cast::<T>();
         if copy.is_null() {
@@ -419,7 +425,8 @@ impl<T> Clone for Lent<T> {
 impl<T> Copy for Lent<T> {}
 
 impl<T> Lent<T> {
-    /// Lends a value that belongs to another handle. The C interface says that the caller uses the loan only while that one lives.
+    /// Lends a value that belongs to another handle. The C interface says that the caller uses the loan only
+    /// while that one lives.
     pub(crate) fn of(value: Option<&Arc<T>>) -> Lent<T> {
         let Some(value) = value else { return Lent { value: std::ptr::null(), is_kept: false } };
         let pointer = Arc::into_raw(value.clone());
@@ -436,7 +443,8 @@ impl<T> Lent<T> {
 
 /// The value of a loan. `None` if the handle is null or lends nothing.
 pub(crate) unsafe fn shared<T, H: Handle<Rust = Lent<T>>>(handle: *const H) -> Option<Arc<T>> {
-    // SAFETY: The pointer comes from `Arc::into_raw`. The caller promises that the lender lives, and that one holds a count.
+    // SAFETY: The pointer comes from `Arc::into_raw`. The caller promises that the lender lives, and that one
+    // holds a count.
     unsafe {
         let value = borrowed(handle).filter(|lent| !lent.value.is_null())?.value;
         Arc::increment_strong_count(value);

@@ -1,10 +1,10 @@
 //! The program's callbacks, as the objects that a store takes.
 //!
 //! This file has `unsafe` code. It is sound for these reasons:
-//! - RocksDB calls operators, prefixes and loggers from any thread, and several at once. So the program has promised that their state
-//!   bears that.
-//! - It has not promised that for compaction filters and their factories, because RocksDB has one thread for compactions by default.
-//!   So each of these is behind a mutex, which is held until the result is copied.
+//! - RocksDB calls operators, prefixes and loggers from any thread, and several at once. So the program has
+//!   promised that their state bears that.
+//! - It has not promised that for compaction filters and their factories, because RocksDB has one thread for
+//!   compactions by default. So each of these is behind a mutex, which is held until the result is copied.
 //! - Each is called with the state that it was given with, and with pointers that live for the call.
 //! - A result is copied before it is freed, or before the next call could change it.
 //! - The destructor runs once, when the last user of the state is gone.
@@ -262,7 +262,8 @@ fn logger(least: c_int, log: Log, state: Owned) -> Logger {
     })
 }
 
-/// Passes the operations of a batch to `each` for as long as that takes them. The C interface has no way to say that it has stopped.
+/// Passes the operations of a batch to `each` for as long as that takes them. The C interface has no way to
+/// say that it has stopped.
 fn walk(
     batch: &Batch,
     (state, log): (State, OnKey),

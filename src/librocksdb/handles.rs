@@ -1,4 +1,5 @@
-//! The types of the C interface, each with what it is here. Those of callbacks, of listeners and of refused calls are with their functions.
+//! The types of the C interface, each with what it is here. Those of callbacks, of listeners and of refused
+//! calls are with their functions.
 
 use crate::boundary::Lent;
 use crate::noted::Noted;
@@ -88,7 +89,8 @@ handles! {
     rocksdb_perfcontext_t => (),
 }
 
-/// The crate `rocksdb` casts this handle to `rocksdb_t`, to drop a family. So it must begin with the value of that one.
+/// The crate `rocksdb` casts this handle to `rocksdb_t`, to drop a family. So it must begin with the value of
+/// that one.
 #[repr(C)]
 pub(crate) struct Locking {
     pub(crate) store: Arc<Store>,
@@ -102,7 +104,8 @@ impl Locking {
     }
 }
 
-/// The snapshot that a transaction has lent out. It stays at its address for as long as the transaction lives.
+/// The snapshot that a transaction has lent out. It stays at its address for as long as the transaction
+/// lives.
 pub(crate) type LentSnapshot = OnceLock<Arc<Snapshot>>;
 
 /// Options, and the names of those among them that are set and refused.

@@ -1,15 +1,16 @@
-//! RocksDB's C interface on Esker. The names and signatures are those of RocksDB 11, and the behaviour is that of [`esker_rocksdb`].
-//! `docs/library/from-rocksdb.md` in Esker's repository says how to use it.
+//! RocksDB's C interface on Esker. The names and signatures are those of RocksDB 11, and the behaviour is
+//! that of [`esker_rocksdb`]. `docs/library/from-rocksdb.md` in Esker's repository says how to use it.
 //!
-//! It has every function of RocksDB 7.8 to 11.12. Those that it does not serve fail with their names. The public modules are the
-//! interfaces of older versions and of forks.
+//! It has every function of RocksDB 7.8 to 11.12. Those that it does not serve fail with their names. The
+//! public modules are the interfaces of older versions and of forks.
 //!
 //! # Safety
-//! Every function has the contract that RocksDB's header gives it: each pointer is to a living object of its type, or to as many
-//! bytes or elements as its length says, and no other thread uses an object that the function changes or destroys.
+//! Every function has the contract that RocksDB's header gives it: each pointer is to a living object of its
+//! type, or to as many bytes or elements as its length says, and no other thread uses an object that the
+//! function changes or destroys.
 //!
-//! No panic leaves a function. It becomes the error of the function, of its iterator or of each of its keys. A function that has
-//! no way to report it ends the process, because any result would be false.
+//! No panic leaves a function. It becomes the error of the function, of its iterator or of each of its keys.
+//! A function that has no way to report it ends the process, because any result would be false.
 #![allow(non_camel_case_types, non_snake_case, non_upper_case_globals, reason = "the names are RocksDB's")]
 #![allow(missing_docs, clippy::missing_safety_doc, reason = "RocksDB's header documents them")]
 

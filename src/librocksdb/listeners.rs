@@ -1,7 +1,7 @@
 //! The program's event listeners.
 //!
-//! This file has `unsafe` code. It is sound for the reasons of `callbacks`. The store and the report that a callback gets live for the
-//! call, and no function takes them mutably.
+//! This file has `unsafe` code. It is sound for the reasons of `callbacks`. The store and the report that a
+//! callback gets live for the call, and no function takes them mutably.
 
 use crate::boundary::{Handle, give, show};
 use crate::callbacks::{Destroy, Owned, State};

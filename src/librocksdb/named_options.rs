@@ -5,7 +5,8 @@ use crate::noted::Word;
 use esker_rocksdb::Options;
 use std::ffi::{c_char, c_int, c_uint};
 
-/// A row has a setter, and perhaps a getter with RocksDB's default. The option has the name that follows `_set_`, unless `as` gives another.
+/// A row has a setter, and perhaps a getter with RocksDB's default. The option has the name that follows
+/// `_set_`, unless `as` gives another.
 macro_rules! by_name {
     ($test:ident, $handle:ty: $($set:ident($kind:ty) $(as $name:ident)? $(, $get:ident -> $result:ty = $default:expr)?;)*) => {
         $(by_name! { @ $handle, &[stringify!($set), $(stringify!($name))?], $set($kind) $($get $result, $default)? })*

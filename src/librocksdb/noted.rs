@@ -92,8 +92,8 @@ impl Word for f64 {
     }
 }
 
-/// Declares the setters and getters of a [`Noted`] handle. A row has both names, the value with RocksDB's default, and
-/// the effect of the setter unless the option is ignored.
+/// Declares the setters and getters of a [`Noted`] handle. A row has both names, the value with RocksDB's
+/// default, and the effect of the setter unless the option is ignored.
 macro_rules! noted {
     ($slots:ident, $handle:ty, $this:ident: $($set:ident, $get:ident($value:ident: $kind:ty = $default:expr) $(=> $effect:expr)?;)*) => {
         enum $slots { $($get),* }

@@ -1,7 +1,7 @@
 //! The functions that Oxigraph's crate `oxrocksdb-sys` adds to RocksDB's.
 //!
-//! This file has `unsafe` code, with the contract of the crate's documentation: each pointer in an ingest's list is to a living object, or to
-//! as many C strings as its length says.
+//! This file has `unsafe` code, with the contract of the crate's documentation: each pointer in an ingest's
+//! list is to a living object, or to as many C strings as its length says.
 
 use crate::boundary::{array, borrowed, give, is_null, path};
 use crate::indexed_batches::get;

@@ -106,7 +106,8 @@ pub(crate) fn lend_result(
     state
 }
 
-/// The answer is exact, unless the lookup fails. As in RocksDB, an absent key gives an empty value. Go's binding relies on that.
+/// The answer is exact, unless the lookup fails. As in RocksDB, an absent key gives an empty value. Go's
+/// binding relies on that.
 fn may_exist(found: Found, value: Out<'_, *mut c_char>, len: Out<'_, usize>, is_given: Out<'_, u8>) -> u8 {
     let given = match &found {
         Ok(bytes) if is_given.is_wanted() && value.is_wanted() => Some(bytes.as_deref().unwrap_or_default()),

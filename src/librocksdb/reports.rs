@@ -50,7 +50,8 @@ fn check_sizes(how: &SizeOptions) -> Result<()> {
     Ok(())
 }
 
-/// `keys_written` is the number of that ticker, which differs between versions. The others that Esker has are at the start, or follow it.
+/// `keys_written` is the number of that ticker, which differs between versions. The others that Esker has are
+/// at the start, or follow it.
 pub(crate) fn ticker_count(options: &Options, number: u32, keys_written: u32) -> u64 {
     let ticker = match (number, number.wrapping_sub(keys_written)) {
         (0, _) => Ticker::CacheMisses,

@@ -1,4 +1,5 @@
-//! The macros that declare what Esker does not serve. A binding links all its functions, whether a program calls them or not.
+//! The macros that declare what Esker does not serve. A binding links all its functions, whether a program
+//! calls them or not.
 //!
 //! This file has `unsafe` code: it stores an error where the caller has promised a place for one.
 
@@ -20,7 +21,8 @@ macro_rules! refused {
     )*};
 }
 
-/// Declares functions that have no way to fail. They end the process with their names, because any result would be false.
+/// Declares functions that have no way to fail. They end the process with their names, because any result
+/// would be false.
 macro_rules! fatal {
     ($($name:ident($($kind:ty),*) $(-> $result:ty)?;)*) => {$(
         #[cfg_attr(feature = "symbols", unsafe(no_mangle))]
@@ -30,7 +32,8 @@ macro_rules! fatal {
     )*};
 }
 
-/// Declares getters of what Esker does not record. They return 0, null or an empty text, as RocksDB does for what it does not know.
+/// Declares getters of what Esker does not record. They return 0, null or an empty text, as RocksDB does for
+/// what it does not know.
 macro_rules! unrecorded {
     ($handle:ty: $($name:ident($($kind:ty),*) -> $result:tt $($to:ident)*;)*) => {$(
         unrecorded! { @ $handle, $name($($kind),*) $result $($to)* }

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 /// An encrypted file begins with a header of this length.
 const ENCRYPTION_HEADER: u64 = 4096;
 
-/// The file in which an import or `esker-rocksdb` records the identity of a store of Esker, and the options of its program.
+/// The file in which an import or `esker-rocksdb` records the identity of a store of Esker, and the options
+/// of its program.
 pub(crate) const PROGRAM_OPTIONS: &str = "OPTIONS";
 
 #[derive(Debug)]
@@ -73,8 +74,8 @@ impl Directory {
         Ok(line.starts_with(b"MANIFEST-") && line.trim_ascii().split(|byte| *byte == b' ').count() == 2)
     }
 
-    /// Refuses a directory that is not [known](Directory::is_known). Programs often keep their store in a folder below the one that
-    /// users know.
+    /// Refuses a directory that is not [known](Directory::is_known). Programs often keep their store in a
+    /// folder below the one that users know.
     pub(crate) fn check(&self) -> Result<()> {
         if self.is_known() {
             return Ok(());

@@ -13,7 +13,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk(Option<Arc<dyn Env>>);
 
-// `SourceOptions` has both traits. Threads share an environment, so it already outlives the panic of a caller.
+// `SourceOptions` has both traits. Threads share an environment, so it already outlives the panic of a
+// caller.
 impl UnwindSafe for Disk {}
 impl RefUnwindSafe for Disk {}
 

@@ -24,14 +24,16 @@ use std::sync::Arc;
 /// The size at which a table ends.
 const TABLE_BYTES: u64 = 32 << 20;
 
-/// Generous estimates of what a table adds to its pairs: bytes for each pair, and one part in so many for the index.
+/// Generous estimates of what a table adds to its pairs: bytes for each pair, and one part in so many for the
+/// index.
 const PAIR_OVERHEAD: u64 = 16;
 const INDEX_SHARE: u64 = 16;
 
 /// The sequence number of the oldest entry of each key.
 const SEQNO: u64 = 1;
 
-/// The numbers of the MANIFEST, of the empty log that some programs need, and of OPTIONS. Tables have the next ones.
+/// The numbers of the MANIFEST, of the empty log that some programs need, and of OPTIONS. Tables have the
+/// next ones.
 const MANIFEST: u64 = 1;
 const LOG: u64 = 2;
 const OPTIONS: u64 = 3;
@@ -97,21 +99,22 @@ impl Export {
         }
     }
 
-    /// Sets the compression. The default is none, because each codec is optional in builds of both engines. LevelDB gets Snappy in
-    /// place of LZ4. LevelDB 1.23 cannot read Zstandard.
+    /// Sets the compression. The default is none, because each codec is optional in builds of both engines.
+    /// LevelDB gets Snappy in place of LZ4. LevelDB 1.23 cannot read Zstandard.
     #[must_use]
     pub fn compression(self, compression: Compression) -> Export {
         Export { compression, ..self }
     }
 
-    /// Sets the `num_levels` of the program that will open it. The tables go into the last level. By default, the options
-    /// that the program has used on Esker decide, or else it is 7.
+    /// Sets the `num_levels` of the program that will open it. The tables go into the last level. By default,
+    /// the options that the program has used on Esker decide, or else it is 7.
     #[must_use]
     pub fn levels(self, levels: u8) -> Export {
         Export { levels: Some(levels), ..self }
     }
 
-    /// Sets the environment that has the stores and gets the export. Call this before [`add`](Export::add). Default: the local file system.
+    /// Sets the environment that has the stores and gets the export. Call this before [`add`](Export::add).
+    /// Default: the local file system.
     #[must_use]
     pub fn env(self, env: Arc<dyn Env>) -> Export {
         Export { disk: Disk::of(env), ..self }
@@ -142,8 +145,9 @@ impl Export {
         Ok(())
     }
 
-    /// Lets RocksDB get the operands whose merge operator this program lacks, so that the program which has it can go on there. Call
-    /// this before [`add`](Export::add). The store must be open read-only, and its reads of such keys are meaningless afterwards.
+    /// Lets RocksDB get the operands whose merge operator this program lacks, so that the program which has
+    /// it can go on there. Call this before [`add`](Export::add). The store must be open read-only, and its
+    /// reads of such keys are meaningless afterwards.
     ///
     /// # Errors
     /// `Invalid` if the store accepts writes. `Closed`.
@@ -170,12 +174,14 @@ impl Export {
         Ok(())
     }
 
-    /// Refuses to write inside this directory. That holds by itself for the directories of the stores that are added.
+    /// Refuses to write inside this directory. That holds by itself for the directories of the stores that
+    /// are added.
     pub fn keep_out_of(&mut self, dir: impl Into<PathBuf>) {
         self.sources.push(dir.into());
     }
 
-    /// The keyspaces that are written, and those with pairs that are not. LevelDB gets the first one that has pairs.
+    /// The keyspaces that are written, and those with pairs that are not. LevelDB gets the first one that has
+    /// pairs.
     fn split(&self) -> Result<[Vec<&(Keyspace, ReadOptions)>; 2]> {
         let mut written = Vec::new();
         for one @ (keyspace, options) in &self.keyspaces {
@@ -191,7 +197,8 @@ impl Export {
         Ok([written, left_out])
     }
 
-    /// Names what the other engine cannot hold, and what reads would miss there. Reads all pairs to find their expiries.
+    /// Names what the other engine cannot hold, and what reads would miss there. Reads all pairs to find
+    /// their expiries.
     ///
     /// # Errors
     /// Those of reads.
@@ -226,7 +233,8 @@ impl Export {
         Ok(losses)
     }
 
-    /// Names what the other engine does not get although it will read the same pairs, and what it needs to read them.
+    /// Names what the other engine does not get although it will read the same pairs, and what it needs to
+    /// read them.
     pub fn notes(&self) -> Vec<String> {
         let note = |(keyspace, _): &(Keyspace, _)| {
             let (name, operator) = (keyspace.name(), keyspace.options().merge_operator.as_ref()?.name());
@@ -254,8 +262,8 @@ impl Export {
         notes
     }
 
-    /// Writes the store, whatever the [losses](Export::losses) are. It appears in `to` when it is complete and durable. `progress` gets the
-    /// number of pairs that are written, and an estimate of all.
+    /// Writes the store, whatever the [losses](Export::losses) are. It appears in `to` when it is complete
+    /// and durable. `progress` gets the number of pairs that are written, and an estimate of all.
     ///
     /// # Errors
     /// `NotEmpty` unless `to` is missing or an empty directory. `Io`. Those of reads.
@@ -361,7 +369,8 @@ impl Export {
         })
     }
 
-    /// Writes the MANIFEST and CURRENT. RocksDB also gets OPTIONS, where its tools look for the column families.
+    /// Writes the MANIFEST and CURRENT. RocksDB also gets OPTIONS, where its tools look for the column
+    /// families.
     fn describe(&self, dir: &Path, edits: &[Edit]) -> Result<()> {
         let manifest = format!("MANIFEST-{MANIFEST:06}");
         let mut files = vec![

@@ -28,11 +28,12 @@ pub enum Mode {
     /// Copies the pairs into tables of Esker. This reads and verifies all of them.
     #[default]
     Rewrite,
-    /// Makes hard links to the tables, or copies of them if the file system allows none. Compactions rewrite them over time. A program
-    /// needs the engine's feature `leveldb` or `rocksdb` until then. Each table is read once first, to find what Esker must refuse.
+    /// Makes hard links to the tables, or copies of them if the file system allows none. Compactions rewrite
+    /// them over time. A program needs the engine's feature `leveldb` or `rocksdb` until then. Each table is
+    /// read once first, to find what Esker must refuse.
     ///
-    /// A column family is rewritten all the same if it has blob files, or operands that the builder has no operator for. All are
-    /// rewritten if the builder has a key.
+    /// A column family is rewritten all the same if it has blob files, or operands that the builder has no
+    /// operator for. All are rewritten if the builder has a key.
     Attach,
 }
 
@@ -54,7 +55,8 @@ pub struct ImportReport {
     pub notes: Vec<String>,
 }
 
-/// Makes a new store in `to` from the store of LevelDB or RocksDB in `from`. [`Source::import`] has the details, and more options.
+/// Makes a new store in `to` from the store of LevelDB or RocksDB in `from`. [`Source::import`] has the
+/// details, and more options.
 ///
 /// # Errors
 /// Those of [`Source::open`] and [`Source::import`].
@@ -67,15 +69,16 @@ fn tables_of(parts: &KeyspaceParts) -> impl Iterator<Item = &TablePart> {
 }
 
 impl Source {
-    /// Makes a new store in `to`, with a keyspace for each column family. `builder` gives the options of the keyspaces, among them the
-    /// merge operators that do not come with RocksDB. `progress` gets the number of pairs that are copied, and an estimate of all.
+    /// Makes a new store in `to`, with a keyspace for each column family. `builder` gives the options of the
+    /// keyspaces, among them the merge operators that do not come with RocksDB. `progress` gets the number of
+    /// pairs that are copied, and an estimate of all.
     ///
-    /// The source does not change. The store is built in a directory whose name ends with `.tmp`, and appears in `to` when it is complete
-    /// and durable. The next attempt replaces what a crash has left there.
+    /// The source does not change. The store is built in a directory whose name ends with `.tmp`, and appears
+    /// in `to` when it is complete and durable. The next attempt replaces what a crash has left there.
     ///
     /// # Errors
-    /// `NotEmpty` unless `to` is missing or an empty directory. `Unsupported` for operands without an operator, and for anything else that
-    /// Esker would misread. `Corruption`. `Io`.
+    /// `NotEmpty` unless `to` is missing or an empty directory. `Unsupported` for operands without an
+    /// operator, and for anything else that Esker would misread. `Corruption`. `Io`.
     pub fn import(
         &self,
         to: impl AsRef<Path>,
@@ -127,7 +130,8 @@ impl Source {
         staging.finish().map(|()| report)
     }
 
-    /// For each keyspace, whether the builder gives it a merge operator. Refuses operands that nothing can apply.
+    /// For each keyspace, whether the builder gives it a merge operator. Refuses operands that nothing can
+    /// apply.
     fn operators_in(&self, builder: &Builder) -> Result<Vec<bool>> {
         let empty =
             Vec::from_iter(self.keyspaces.iter().map(|keyspace| KeyspaceParts::new(&keyspace.parts.name)));
@@ -211,8 +215,8 @@ fn prepare_links(disk: &Disk, tables: &[&TablePart]) -> Result<()> {
     })
 }
 
-/// Reads a table whole. Only that finds damage, wide columns, and keys or values above Esker's limits. Found later, any of them would
-/// end scans, compactions and exports of a store that has new writes by then.
+/// Reads a table whole. Only that finds damage, wide columns, and keys or values above Esker's limits. Found
+/// later, any of them would end scans, compactions and exports of a store that has new writes by then.
 ///
 /// Also makes the table durable: in a store that was just copied, it may not be.
 fn prepare_link(disk: &Disk, TablePart { path, format, .. }: &TablePart) -> Result<()> {

@@ -1,7 +1,8 @@
 //! Puts a new store of Esker into a directory that holds a store of either engine, and perhaps other files.
 //!
-//! The new store is built in the folder [`NEW_STORE`]. Then CURRENT says how far the exchange is. Both engines refuse those words, and
-//! [`finish_replacement`] continues from them. So after a crash, the directory opens as the old store or as the new one.
+//! The new store is built in the folder [`NEW_STORE`]. Then CURRENT says how far the exchange is. Both
+//! engines refuse those words, and [`finish_replacement`] continues from them. So after a crash, the
+//! directory opens as the old store or as the new one.
 //!
 //! | CURRENT | what comes next |
 //! |---|---|
@@ -26,16 +27,18 @@ pub const OLD_STORE: &str = "before-esker";
 /// The folder beside its logs in which RocksDB keeps older ones for `get_updates_since`.
 pub(crate) const ARCHIVE: &str = "archive";
 
-/// The file in [`OLD_STORE`] that records an accepted loss. Each line has the number of a log, and how many of its records were applied.
+/// The file in [`OLD_STORE`] that records an accepted loss. Each line has the number of a log, and how many
+/// of its records were applied.
 pub(crate) const CUT_LOGS: &str = "CUT-LOGS";
 
 const KEEP: &[u8] = b"Esker is moving the old files away; open the store with the same program again\n";
 const REMOVE: &[u8] = b"Esker is removing the old files; open the store with the same program again\n";
 const MOVE_IN: &[u8] = b"Esker is moving the new files in; open the store with the same program again\n";
 
-/// Makes a directory of LevelDB or RocksDB a store of Esker, by [attaching](Mode::Attach) its tables. The old store moves whole into
-/// the folder [`OLD_STORE`]. An earlier one there gets a number. Other files stay. After an error or a crash, call
-/// [`finish_replacement`], and then this again if the directory is still the other engine's.
+/// Makes a directory of LevelDB or RocksDB a store of Esker, by [attaching](Mode::Attach) its tables. The old
+/// store moves whole into the folder [`OLD_STORE`]. An earlier one there gets a number. Other files stay.
+/// After an error or a crash, call [`finish_replacement`], and then this again if the directory is still the
+/// other engine's.
 ///
 /// # Errors
 /// Those of [`Source::open`] and [`Source::import`].
@@ -60,7 +63,8 @@ pub fn take_over(dir: impl AsRef<Path>, options: &SourceOptions, builder: Builde
     Ok(report)
 }
 
-/// Makes the folder [`OLD_STORE`], with copies of the files that cannot be moved there, and with [`CUT_LOGS`].
+/// Makes the folder [`OLD_STORE`], with copies of the files that cannot be moved there, and with
+/// [`CUT_LOGS`].
 fn begin_old_store(dir: &Path, options: &SourceOptions, source: &Source) -> Result<()> {
     let (disk, old) = (&options.disk, dir.join(OLD_STORE));
     // Without a MANIFEST, the folder has only the copies of an attempt that was interrupted.
@@ -94,8 +98,9 @@ fn logs_apart(dir: &Path, options: &SourceOptions) -> Result<Vec<PathBuf>> {
     }
 }
 
-/// Removes the logs in the [directory of logs](SourceOptions::log_dir) that a [`take_over`] has copied to the old store. RocksDB would
-/// replay them over an export. A take-over does this last, so call it after one that was interrupted.
+/// Removes the logs in the [directory of logs](SourceOptions::log_dir) that a [`take_over`] has copied to the
+/// old store. RocksDB would replay them over an export. A take-over does this last, so call it after one that
+/// was interrupted.
 ///
 /// # Errors
 /// `Io`.
@@ -116,7 +121,8 @@ pub fn remove_old_logs(dir: impl AsRef<Path>, options: &SourceOptions) -> Result
     Ok(())
 }
 
-/// Whether [`replace`] or [`remove_store`] would remove files of another engine's store, even of a damaged one.
+/// Whether [`replace`] or [`remove_store`] would remove files of another engine's store, even of a damaged
+/// one.
 ///
 /// # Errors
 /// `Io`.
@@ -131,8 +137,9 @@ pub fn holds_other_store(dir: impl AsRef<Path>) -> Result<bool> {
     Ok(!names.has_own_current()? && (is_whole || names.is_of_rocksdb() || has_logs_or_tables))
 }
 
-/// Replaces the store in `dir`, of either engine or none, by the one that `fill` makes. `fill` gets a directory that does not exist,
-/// and must leave its files durable. Other files stay. After an error or a crash, call [`finish_replacement`].
+/// Replaces the store in `dir`, of either engine or none, by the one that `fill` makes. `fill` gets a
+/// directory that does not exist, and must leave its files durable. Other files stay. After an error or a
+/// crash, call [`finish_replacement`].
 ///
 /// # Errors
 /// `Locked` if the store is open. `Io`. That of `fill`: the old store is unchanged then.
@@ -149,8 +156,8 @@ pub(crate) fn replace_on(disk: &Disk, dir: &Path, fill: impl FnOnce(&Path) -> Re
     exchange(disk, dir)
 }
 
-/// Completes a [`take_over`] or a [`replace`] that was interrupted after its point of no return, or removes what an earlier
-/// interruption has left. Does nothing in any other directory.
+/// Completes a [`take_over`] or a [`replace`] that was interrupted after its point of no return, or removes
+/// what an earlier interruption has left. Does nothing in any other directory.
 ///
 /// # Errors
 /// `Locked` if one is running. `Io`.

@@ -13,8 +13,9 @@ use std::sync::Arc;
 
 type Out<'a> = &'a mut dyn FnMut(Inspected<'_>);
 
-/// Like [`esker::tools::inspect`], but also shows the logs, the MANIFEST and the CURRENT of LevelDB and RocksDB. For one of their
-/// directories, it shows the MANIFEST in force. These are shown only up to the first damage.
+/// Like [`esker::tools::inspect`], but also shows the logs, the MANIFEST and the CURRENT of LevelDB and
+/// RocksDB. For one of their directories, it shows the MANIFEST in force. These are shown only up to the
+/// first damage.
 ///
 /// # Errors
 /// Those of [`esker::tools::inspect`].

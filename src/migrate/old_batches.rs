@@ -10,7 +10,8 @@ use esker::Result;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
-/// The batches in the logs that a [take-over](crate::take_over) has kept, oldest first. It holds one log in memory at a time.
+/// The batches in the logs that a [take-over](crate::take_over) has kept, oldest first. It holds one log in
+/// memory at a time.
 ///
 /// It leaves out the batches that were dropped with an [accepted loss](SourceOptions::accept_loss).
 #[derive(Debug)]
@@ -25,8 +26,8 @@ pub struct OldBatches {
 }
 
 impl OldBatches {
-    /// Begins at the batch with the sequence number `from`, or else at the next one that the logs have. `dir` and `options` are those
-    /// of the take-over.
+    /// Begins at the batch with the sequence number `from`, or else at the next one that the logs have. `dir`
+    /// and `options` are those of the take-over.
     ///
     /// # Errors
     /// `Io`, also if the folder [`OLD_STORE`] was removed. `Corruption`. `Unsupported`.

@@ -1,4 +1,5 @@
-//! [`Operator`]: the merge operators that come with RocksDB, found by their names. Any other is code of the program that wrote the store.
+//! [`Operator`]: the merge operators that come with RocksDB, found by their names. Any other is code of the
+//! program that wrote the store.
 
 use crate::directory::unescape;
 use esker::operator::MergeOperator;
@@ -21,7 +22,8 @@ pub(crate) struct Operator {
     rule: Option<Rule>,
 }
 
-/// The operator that RocksDB makes of this value of its option `merge_operator`, such as `uint64add` or `{id=stringappend;delimiter=:}`.
+/// The operator that RocksDB makes of this value of its option `merge_operator`, such as `uint64add` or
+/// `{id=stringappend;delimiter=:}`.
 pub fn built_in_operator(option: &str) -> Option<std::sync::Arc<dyn MergeOperator>> {
     let mut operator = Operator::of(Some(option), None);
     if matches!(option, "stringappend" | "StringAppendOperator") {
@@ -31,14 +33,16 @@ pub fn built_in_operator(option: &str) -> Option<std::sync::Arc<dyn MergeOperato
 }
 
 impl Operator {
-    /// `option` is the value of `merge_operator` in OPTIONS: a name, or `{id=NAME;...}`. Tables record only the name.
+    /// `option` is the value of `merge_operator` in OPTIONS: a name, or `{id=NAME;...}`. Tables record only
+    /// the name.
     pub(crate) fn of(option: Option<&str>, in_tables: Option<String>) -> Operator {
         let option = option.filter(|option| *option != "nullptr");
         let fields = option.and_then(|option| option.strip_prefix('{')?.strip_suffix('}'));
         let field =
             |name: &str| fields?.split(';').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
         let name = field("id").or(option).map(unescape).or(in_tables);
-        // A delimiter with a semicolon or a brace cannot be told from the syntax around it. One that is no UTF-8 was replaced.
+        // A delimiter with a semicolon or a brace cannot be told from the syntax around it. One that is no
+        // UTF-8 was replaced.
         let is_plain = |fields: &&str| {
             fields.matches(';').count() <= 2 && !fields.contains(['{', '}', char::REPLACEMENT_CHARACTER])
         };

@@ -1,4 +1,5 @@
-//! [`Program`]: what a program for RocksDB needs of an export, by the options that an import or `esker-rocksdb` has recorded for it.
+//! [`Program`]: what a program for RocksDB needs of an export, by the options that an import or
+//! `esker-rocksdb` has recorded for it.
 
 use crate::directory::{Options, PROGRAM_OPTIONS, unescape};
 use crate::disk::Disk;
@@ -14,7 +15,8 @@ pub(crate) const LEVELS: u8 = 7;
 /// The default of `max_table_files_size`.
 const FIFO_BYTES: u64 = 1 << 30;
 
-/// The options of the stores that are exported. Only a store that came from such a program, or was opened by one, has any.
+/// The options of the stores that are exported. Only a store that came from such a program, or was opened by
+/// one, has any.
 #[derive(Debug, Default)]
 pub(crate) struct Program(Vec<(PathBuf, Options)>);
 
@@ -32,7 +34,8 @@ impl Program {
         self.0.iter().find_map(|(_, options)| options.of_family(family, name))
     }
 
-    /// The size in bytes above which RocksDB deletes tables of a family, if that has FIFO compaction. Also the name of that option.
+    /// The size in bytes above which RocksDB deletes tables of a family, if that has FIFO compaction. Also
+    /// the name of that option.
     pub(crate) fn fifo_limit(&self, family: &str) -> Option<(&'static str, u64)> {
         let is_fifo = self.option(family, "compaction_style") == Some(FIFO);
         is_fifo.then(|| fifo_limit(|name| self.option(family, name)))
@@ -68,7 +71,8 @@ impl Program {
     }
 }
 
-/// The section with those of RocksDB's options that a [`Program`] reads for the whole store. Empty if they ask nothing of an export.
+/// The section with those of RocksDB's options that a [`Program`] reads for the whole store. Empty if they
+/// ask nothing of an export.
 pub(crate) fn store_options(theirs: &Options) -> String {
     if !theirs.is_on("track_and_verify_wals") {
         return String::new();

@@ -1,8 +1,8 @@
 //! [`Replay`]: applies the writes that are only in the logs.
 //!
-//! A *gap* is a place where logged writes are damaged or missing, other than the torn end of the last log. It fails the replay, unless
-//! the caller accepts the loss. Then the logged writes after it are dropped too. That gives one point in time, unless a family
-//! [is ahead](Replay::is_ahead).
+//! A *gap* is a place where logged writes are damaged or missing, other than the torn end of the last log. It
+//! fails the replay, unless the caller accepts the loss. Then the logged writes after it are dropped too.
+//! That gives one point in time, unless a family [is ahead](Replay::is_ahead).
 
 use crate::directory::log_number;
 use crate::disk::Disk;
@@ -131,7 +131,8 @@ impl<'a> Replay<'a> {
 
     /// Applies the operations of a record of the log `number`. Returns how many sequence numbers they take.
     fn apply(&mut self, ops: &[Op<'_>], (path, at): (&Path, u64), number: u64) -> Result<u64> {
-        // One record may join the batches of several writers, so it can have several transactions and other writes.
+        // One record may join the batches of several writers, so it can have several transactions and other
+        // writes.
         let (mut writes, mut preparing) = (0, None::<Vec<HeldWrite>>);
         for &op in ops {
             match (op, &mut preparing) {
@@ -197,7 +198,8 @@ impl<'a> Replay<'a> {
         written.map_err(|error| refused(path, error.to_string()))
     }
 
-    /// Whether a family's tables may have writes from after the gap at which the replay has ended. RocksDB refuses such a store.
+    /// Whether a family's tables may have writes from after the gap at which the replay has ended. RocksDB
+    /// refuses such a store.
     pub(crate) fn is_ahead(&self, family: &Family) -> bool {
         self.is_after_gap && Some(family.log) > self.log_of_gap && !family.tables.is_empty()
     }

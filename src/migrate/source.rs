@@ -27,22 +27,24 @@ pub struct SourceOptions {
     pub engine: Option<Engine>,
     /// The directory of the logs, if RocksDB's option `wal_dir` has put them elsewhere.
     pub log_dir: Option<PathBuf>,
-    /// Whether a log that is damaged, shortened or missing is accepted. All logged writes from there on are then dropped, and a
-    /// [note](Source::notes) says so. A family that has flushed later writes keeps them, and another note names it.
-    /// A power loss can leave such logs. Default false.
+    /// Whether a log that is damaged, shortened or missing is accepted. All logged writes from there on are
+    /// then dropped, and a [note](Source::notes) says so. A family that has flushed later writes keeps them,
+    /// and another note names it. A power loss can leave such logs. Default false.
     pub accept_loss: bool,
     pub(crate) disk: Disk,
 }
 
 impl SourceOptions {
-    /// Sets the environment that has the store, and gets what an import or a take-over writes. Default: the local file system.
+    /// Sets the environment that has the store, and gets what an import or a take-over writes. Default: the
+    /// local file system.
     #[must_use]
     pub fn env(self, env: Arc<dyn Env>) -> SourceOptions {
         SourceOptions { disk: Disk::of(env), ..self }
     }
 }
 
-/// A directory of LevelDB or RocksDB, or one table or log of it. Its engine cannot open a directory while this exists.
+/// A directory of LevelDB or RocksDB, or one table or log of it. Its engine cannot open a directory while
+/// this exists.
 ///
 /// It holds the writes that are only in the logs in memory, and a [`db`](Source::db) holds them once more.
 #[derive(Debug)]
@@ -86,7 +88,8 @@ fn keyspace_name(family: &Family) -> String {
 }
 
 impl Source {
-    /// Whether the names in a directory, or the name or the end of a file, look like those of LevelDB or RocksDB.
+    /// Whether the names in a directory, or the name or the end of a file, look like those of LevelDB or
+    /// RocksDB.
     pub fn recognizes(path: impl AsRef<Path>) -> bool {
         let path = path.as_ref();
         if !path.is_file() {
@@ -101,10 +104,12 @@ impl Source {
         RocksDbFormat::new().recognizes(&tail) || (is_named && tail != esker_table::footer::MAGIC)
     }
 
-    /// Reads CURRENT, the MANIFEST and the logs of a directory, and opens each of its tables. Or reads a single table or log.
+    /// Reads CURRENT, the MANIFEST and the logs of a directory, and opens each of its tables. Or reads a
+    /// single table or log.
     ///
     /// # Errors
-    /// `Locked` if the store is in use. `Corruption`. `Io`, also for a missing file. `Unsupported` for anything that Esker would misread.
+    /// `Locked` if the store is in use. `Corruption`. `Io`, also for a missing file. `Unsupported` for
+    /// anything that Esker would misread.
     pub fn open(path: impl AsRef<Path>) -> Result<Source> {
         Source::open_with(path, &SourceOptions::default())
     }
@@ -136,7 +141,8 @@ impl Source {
         Source::of_parts(disk, path, engine, BTreeMap::from([(0, tables)]), replay, &Options::default())
     }
 
-    /// The names of the column families of a directory, in the order of their creation. Reads only the MANIFEST, and takes no lock.
+    /// The names of the column families of a directory, in the order of their creation. Reads only the
+    /// MANIFEST, and takes no lock.
     ///
     /// # Errors
     /// Those of [`open`](Source::open), but never `Locked`.
@@ -274,7 +280,8 @@ impl Source {
         self.engine
     }
 
-    /// The names that its column families get as keyspaces. They may be changed. Two equal ones are refused when the store is read.
+    /// The names that its column families get as keyspaces. They may be changed. Two equal ones are refused
+    /// when the store is read.
     pub fn names_mut(&mut self) -> Vec<&mut String> {
         self.keyspaces.iter_mut().map(|keyspace| &mut keyspace.parts.name).collect()
     }
@@ -289,8 +296,9 @@ impl Source {
         self.log_records
     }
 
-    /// Opens it as a read-only store, whose keyspaces are the column families. `builder` gives the memory budget, and the merge operators
-    /// that do not come with RocksDB. Without its operator, a key with operands cannot be read.
+    /// Opens it as a read-only store, whose keyspaces are the column families. `builder` gives the memory
+    /// budget, and the merge operators that do not come with RocksDB. Without its operator, a key with
+    /// operands cannot be read.
     ///
     /// # Errors
     /// Those of [`Builder::open_assembled`].
@@ -321,8 +329,8 @@ impl Source {
     }
 }
 
-/// A crash can tear the last edit, but then the logs still have its writes. If they do not, and there are tables that no edit names,
-/// the MANIFEST was cut later.
+/// A crash can tear the last edit, but then the logs still have its writes. If they do not, and there are
+/// tables that no edit names, the MANIFEST was cut later.
 fn check_torn_manifest(dir: &Directory, manifest: &Manifest, replay: &Replay<'_>) -> Result<(), String> {
     let named =
         manifest.families.values().flat_map(|family| family.tables.keys()).map(|&(_, number)| number).max();

@@ -33,7 +33,8 @@ fn is_mount_point(path: &Path) -> bool {
 }
 
 impl Staging {
-    /// Prepares a store for `dest`, which must be missing or an empty directory, and not inside any of `sources`.
+    /// Prepares a store for `dest`, which must be missing or an empty directory, and not inside any of
+    /// `sources`.
     pub(crate) fn begin<'a>(
         disk: &Disk,
         dest: &Path,
@@ -82,7 +83,8 @@ impl Staging {
         Ok(staging)
     }
 
-    /// Removes everything but the mark. The sync ensures that no power loss leaves other files without the mark.
+    /// Removes everything but the mark. The sync ensures that no power loss leaves other files without the
+    /// mark.
     fn clear(&self) -> Result<()> {
         for name in self.disk.list(&self.dir)?.iter().filter(|name| *name != MARK) {
             self.disk.remove(&self.dir.join(name))?;
@@ -108,7 +110,8 @@ impl Staging {
         }
         disk.sync_dir(&store)?;
         disk.rename(&store, dest)?;
-        // An interrupted attempt may have created the directories further up. Syncing an older one may be forbidden.
+        // An interrupted attempt may have created the directories further up. Syncing an older one may be
+        // forbidden.
         dest.ancestors().skip(2).for_each(|above| _ = disk.sync_dir(above));
         disk.sync_dir(parent(dest))
     }

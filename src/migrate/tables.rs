@@ -60,8 +60,9 @@ fn check_len(disk: &Disk, path: &Path, recorded: u64) -> Result<()> {
     }
 }
 
-/// Checks that the entries of an ingested table lie within the bounds that the MANIFEST records. RocksDB reads such bounds from the
-/// file, and version 6 can get them wrong if a program writes one table over another.
+/// Checks that the entries of an ingested table lie within the bounds that the MANIFEST records. RocksDB
+/// reads such bounds from the file, and version 6 can get them wrong if a program writes one table over
+/// another.
 fn check_bounds(path: &Path, table: Arc<dyn TableReader>, record: &TableRecord) -> Result<()> {
     let mut cursor = table.cursor(&ReadOptions::default());
     let (mut first, mut last) = (Run::new(), Run::new());
@@ -192,7 +193,8 @@ impl Tables {
         properties.max_seqno = high.saturating_add(shift).max(1);
         properties.min_seqno = low.saturating_add(shift).clamp(1, properties.max_seqno);
         (properties.smallest, properties.largest) = (record.smallest.0.clone(), record.largest.0.clone());
-        // A bound with this sequence number lies before all entries of its key: it is the end of a range tombstone.
+        // A bound with this sequence number lies before all entries of its key: it is the end of a range
+        // tombstone.
         properties.largest_exclusive = record.largest.1.seqno() == MAX_SEQNO;
         if properties.smallest.len().max(properties.largest.len()) > MAX_KEY_LEN {
             return Err(refused(
@@ -215,8 +217,9 @@ impl Tables {
         Ok((!is_empty).then_some(part))
     }
 
-    /// Adds the tables of a level. Each one of L0 is a run. Deeper levels are one run, unless the entries of a key continue in the next
-    /// table. Esker does not allow that in a run, so the next table goes into an older run.
+    /// Adds the tables of a level. Each one of L0 is a run. Deeper levels are one run, unless the entries of
+    /// a key continue in the next table. Esker does not allow that in a run, so the next table goes into an
+    /// older run.
     fn arrange(&mut self, disk: &Disk, level: usize, parts: Vec<TablePart>) -> Result<()> {
         let (first, mut run) = (self.runs.len(), self.runs.len());
         let mut parts = parts.into_iter().peekable();
@@ -237,9 +240,10 @@ impl Tables {
     }
 }
 
-/// Prepares a table whose last key continues in the next table. In Esker, a range tombstone hides everything in older runs. But that
-/// table may have operands that are newer than the tombstone. So if the tombstone hides no entry of the key here, the key becomes a
-/// table of its own, in the same file and without tombstones. The next table has the tombstone too.
+/// Prepares a table whose last key continues in the next table. In Esker, a range tombstone hides everything
+/// in older runs. But that table may have operands that are newer than the tombstone. So if the tombstone
+/// hides no entry of the key here, the key becomes a table of its own, in the same file and without
+/// tombstones. The next table has the tombstone too.
 fn free_last_key(disk: &Disk, mut part: TablePart) -> Result<Vec<TablePart>> {
     let (table, key) = (open(disk, &part.path, part.format)?.0, part.properties.largest.clone());
     let Some(deleted) = table.range_tombstones().map_err(in_file(&part.path))?.covering(&key, MAX_SEQNO)
@@ -264,7 +268,8 @@ mod tests {
     use super::*;
     use esker_table::{Kind, RangeTombstone, Trailer, WriteOptions};
 
-    /// Returns the bounds and the number of tombstones of each part, for a table with `a` and `k` at 8 and a tombstone over both.
+    /// Returns the bounds and the number of tombstones of each part, for a table with `a` and `k` at 8 and a
+    /// tombstone over both.
     fn parts_under_tombstone(seqno: u64) -> Vec<(String, u64)> {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut writer =

@@ -1,4 +1,5 @@
-//! [`Unapplied`]: stands in for a merge operator that only the store's program has, so that an export can pass the operands on.
+//! [`Unapplied`]: stands in for a merge operator that only the store's program has, so that an export can
+//! pass the operands on.
 
 use esker::operator::MergeOperator;
 use esker_table::codec::varint::{self, Reader};

@@ -9,8 +9,8 @@ pub enum ErrorReply {
     Fixed(&'static str),
     /// A text that was made for this command.
     Built(Box<str>),
-    /// Esker refuses a command that Redis would run. A client cannot expect that, so a transaction or script that fails on a
-    /// refusal writes nothing.
+    /// Esker refuses a command that Redis would run. A client cannot expect that, so a transaction or script
+    /// that fails on a refusal writes nothing.
     Refusal(Box<str>),
 }
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 /// Runs the commands of one connection.
 ///
-/// [`call`](Executor::call) runs one command to its end. A server uses [`execute`](Executor::execute) instead, so that the
-/// commands of a pipeline share one write and one wait.
+/// [`call`](Executor::call) runs one command to its end. A server uses [`execute`](Executor::execute)
+/// instead, so that the commands of a pipeline share one write and one wait.
 pub struct Executor<H> {
     /// What all connections share.
     pub redis: Arc<Redis>,
@@ -38,7 +38,8 @@ impl<H: Host> Executor<H> {
         Executor { redis, host, keyspace, session: Session::default() }
     }
 
-    /// Runs a command on a [local](crate::keyspace::Local) keyspace, and returns its encoded reply once its writes are durable.
+    /// Runs a command on a [local](crate::keyspace::Local) keyspace, and returns its encoded reply once its
+    /// writes are durable.
     pub async fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Vec<u8> {
         let (mut args, mut writes, mut output) = (KeptArgs::default(), PipelineWrites::default(), Vec::new());
         words.iter().for_each(|word| args.push(word.as_ref()));
@@ -58,8 +59,9 @@ impl<H: Host> Executor<H> {
         output
     }
 
-    /// Runs a request as far as it gets without waiting, and appends its reply to `output`. `command` is its row, if it has one.
-    /// Also returns whether the reply is an error. Call [`PipelineWrites::confirm`] before you send the output.
+    /// Runs a request as far as it gets without waiting, and appends its reply to `output`. `command` is its
+    /// row, if it has one. Also returns whether the reply is an error. Call [`PipelineWrites::confirm`]
+    /// before you send the output.
     pub fn execute(
         &mut self,
         command: Option<&'static Command>,
@@ -107,8 +109,9 @@ impl<H: Host> Executor<H> {
         (completion, has_failed)
     }
 
-    /// Whether `command` would probably block the thread: the store makes another writer wait, which holds locks meanwhile. A
-    /// server then runs the command, and [flushes](PipelineWrites::flush) its writes, within [`Redis::local_writes`].
+    /// Whether `command` would probably block the thread: the store makes another writer wait, which holds
+    /// locks meanwhile. A server then runs the command, and [flushes](PipelineWrites::flush) its writes,
+    /// within [`Redis::local_writes`].
     #[inline]
     pub fn would_stall(&self, command: &Command, args: Args<'_>) -> bool {
         if !is_any_write_stalled() || matches!(self.keyspace.reach(), Reach::Remote(_)) {
@@ -140,8 +143,8 @@ impl<H: Host> Executor<H> {
             && batch.add(command, args)
     }
 
-    /// Runs the deferred requests, appends their replies, and [counts](Host::count_calls) them. If it returns `false`, nothing was
-    /// done, and they must be [executed](Executor::execute) one by one.
+    /// Runs the deferred requests, appends their replies, and [counts](Host::count_calls) them. If it returns
+    /// `false`, nothing was done, and they must be [executed](Executor::execute) one by one.
     #[must_use]
     pub fn finish(&mut self, batch: &mut Batch, writes: &mut PipelineWrites, output: &mut Vec<u8>) -> bool {
         let Executor { redis, host, keyspace, session } = self;
@@ -152,8 +155,9 @@ impl<H: Host> Executor<H> {
         is_done
     }
 
-    /// Takes the result that a [pending](Completion::Pending) command has waited for. Returns `None` if the command must be
-    /// executed again. Otherwise appends its reply to `output`, and returns whether that is an error.
+    /// Takes the result that a [pending](Completion::Pending) command has waited for. Returns `None` if the
+    /// command must be executed again. Otherwise appends its reply to `output`, and returns whether that is
+    /// an error.
     pub fn resume(
         &mut self,
         result: Result<Resume, ErrorReply>,
@@ -217,7 +221,8 @@ fn run_once(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     (context.command.run)(context, args)
 }
 
-/// Tries a blocking command once. If it finds nothing and the timeout has not passed, makes the connection wait.
+/// Tries a blocking command once. If it finds nothing and the timeout has not passed, makes the connection
+/// wait.
 fn run_blocking(context: &mut CommandContext<'_>, args: Args<'_>, timeout: Duration) -> CommandResult {
     let (command, database) = (context.command, context.session.database);
     let wait = context.session.wait.get_or_insert_with(|| {

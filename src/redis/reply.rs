@@ -1,7 +1,7 @@
 //! [`Reply`]: encodes a reply in the protocol version of the connection, and appends it to the output.
 //!
-//! Types that only RESP3 has are encoded in RESP2 as in Redis: a map as a flat array, a set as an array, verbatim text as a bulk
-//! string.
+//! Types that only RESP3 has are encoded in RESP2 as in Redis: a map as a flat array, a set as an array,
+//! verbatim text as a bulk string.
 
 use crate::error_reply::ErrorReply;
 use crate::numbers::general;
@@ -88,7 +88,8 @@ impl<'a> Reply<'a> {
         self.line(b'+', word.as_bytes());
     }
 
-    /// An error: a code in capitals, and a sentence. Line ends in it become spaces, because they would end the reply.
+    /// An error: a code in capitals, and a sentence. Line ends in it become spaces, because they would end
+    /// the reply.
     pub fn error(&mut self, sentence: &str) {
         self.line(b'-', sentence.as_bytes());
     }
@@ -120,7 +121,8 @@ impl<'a> Reply<'a> {
         self.count(b':', count);
     }
 
-    /// Writes the integer 1 or 0, in both RESP2 and RESP3. Commands that are older than RESP3 use it instead of a boolean.
+    /// Writes the integer 1 or 0, in both RESP2 and RESP3. Commands that are older than RESP3 use it instead
+    /// of a boolean.
     pub(crate) fn flag(&mut self, yes: bool) {
         self.integer(i64::from(yes));
     }

@@ -1,7 +1,8 @@
 //! [`Assumed`]: what one attempt on a linearizable keyspace takes its keys to hold, and its changes.
 //!
-//! Keys are added as they are used, so a script need not declare them. A value comes from the earlier commands of the same round,
-//! from the answer to the last round, or from this node's store. Only the second is more than a guess.
+//! Keys are added as they are used, so a script need not declare them. A value comes from the earlier
+//! commands of the same round, from the answer to the last round, or from this node's store. Only the second
+//! is more than a guess.
 
 use crate::connection::Connection;
 use crate::fetched::{Fetched, Slot, Version};
@@ -28,7 +29,8 @@ pub(crate) fn too_many_keys(count: usize) -> ErrorReply {
     ))
 }
 
-/// An attempt with more bytes of values, or with a longer hash tag, gets no receipt. That could take it past a limit of the cluster.
+/// An attempt with more bytes of values, or with a longer hash tag, gets no receipt. That could take it past
+/// a limit of the cluster.
 const RECEIPT_VALUE_BYTES: usize = 4 << 20;
 const RECEIPT_KEY_BYTES: usize = 32 << 10;
 
@@ -104,8 +106,8 @@ impl<C: Connection> Keys<C> {
         })
     }
 
-    /// Adds a receipt if the attempt changes a collection. Beside a single key it costs two more rounds of consensus, which only a
-    /// pop is worth.
+    /// Adds a receipt if the attempt changes a collection. Beside a single key it costs two more rounds of
+    /// consensus, which only a pop is worth.
     pub(crate) fn add_receipt(&mut self, pops: bool) -> Option<RoundReceipt> {
         let changed = self.entries.values().filter(|entry| entry.change.is_some());
         let bytes: usize = self.entries.values().flat_map(Entry::values).map(|value| value.len()).sum();

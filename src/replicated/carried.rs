@@ -1,18 +1,22 @@
-//! The [receipts](crate::receipt) of a collection without a hash tag. Only one key can change at a time, so its value carries them.
+//! The [receipts](crate::receipt) of a collection without a hash tag. Only one key can change at a time, so
+//! its value carries them.
 //!
-//! A round that pops adds its receipt to the header. Every write keeps the receipts of other processes. If the answer is lost, the
-//! server reads the key, and finds its receipt there or not. Two rules cover the end of a collection:
+//! A round that pops adds its receipt to the header. Every write keeps the receipts of other processes. If
+//! the answer is lost, the server reads the key, and finds its receipt there or not. Two rules cover the end
+//! of a collection:
 //!
 //! - Before a write drops another process's receipt, it *files* that receipt in a hidden key.
-//! - A round that pops the last element cannot leave a receipt in a deleted key. So it first *dooms* the header: it adds its receipt,
-//!   and keeps the elements. Then it deletes the key, and replies. Readers see the elements until then. Any writer that meets a doomed
-//!   header deletes it first, so nobody waits for a node that has died.
+//! - A round that pops the last element cannot leave a receipt in a deleted key. So it first *dooms* the
+//!   header: it adds its receipt, and keeps the elements. Then it deletes the key, and replies. Readers see
+//!   the elements until then. Any writer that meets a doomed header deletes it first, so nobody waits for a
+//!   node that has died.
 //!
 //! ```text
 //!   [a b] ──pop──► [b] A:7 ──pop──► [b] A:7 B:3 doomed ──file A:7──► ──delete──► nothing
 //! ```
 //!
-//! A blind write, such as `SET`, drops receipts without filing them. A round that is in doubt then stays unknown.
+//! A blind write, such as `SET`, drops receipts without filing them. A round that is in doubt then stays
+//! unknown.
 
 use crate::env::Env;
 use crate::receipt::{LIFETIME_MS, PAUSE};
@@ -30,7 +34,8 @@ const MAX_RECEIPTS: usize = 16;
 /// A key without a hash tag, which holds a collection and is about to change.
 pub(crate) struct Carrier<'a, E> {
     env: &'a E,
-    /// That of this process's receipts, if the round has the key's lock. Its earlier rounds have then learnt their outcome.
+    /// That of this process's receipts, if the round has the key's lock. Its earlier rounds have then learnt
+    /// their outcome.
     writer: Option<u64>,
     keyspace: KeyspaceId,
     key: &'a Slice,
@@ -86,7 +91,8 @@ impl<'a, E: Env> Carrier<'a, E> {
         Carrier { env, writer, keyspace, key, deadline: E::now() + env.timeout() }
     }
 
-    /// Makes `change` if the key holds `held`. With a receipt of its `own`, it finds out what has become of a lost answer.
+    /// Makes `change` if the key holds `held`. With a receipt of its `own`, it finds out what has become of a
+    /// lost answer.
     pub(crate) async fn write(
         mut self,
         held: &Version,
@@ -102,8 +108,8 @@ impl<'a, E: Env> Carrier<'a, E> {
         let dooms = own.is_some() && change == Change::Delete;
         let (change, dropped) = carry(held, change, own);
         if dropped.iter().any(|receipt| self.is_foreign(receipt)) {
-            // A receipt in a value that was never chosen must not be filed. This delete changes nothing, and returns the value.
-            // Unlike a read, it keeps the turn for the write.
+            // A receipt in a value that was never chosen must not be filed. This delete changes nothing, and
+            // returns the value. Unlike a read, it keeps the turn for the write.
             match self.insist(self.key, holds(None), Some(Change::Delete), losses.max(1)).await {
                 Ok(read) if holds(value_in(&read).as_ref()) == holds(Some(held)) => {}
                 other => return other.map_or_else(unsent, |response| self.as_read(response)),
@@ -136,7 +142,8 @@ impl<'a, E: Env> Carrier<'a, E> {
         response
     }
 
-    /// Returns what the key holds, once that is no longer the header that the round with `receipt` has doomed.
+    /// Returns what the key holds, once that is no longer the header that the round with `receipt` has
+    /// doomed.
     async fn delete_doomed(&mut self, receipt: Option<&Receipt>) -> Result<Response, Response> {
         let mut response = self.insist(self.key, Condition::Any, None, 0).await?;
         let mut are_filed = false;
@@ -153,7 +160,8 @@ impl<'a, E: Env> Carrier<'a, E> {
         Ok(self.as_read(response))
     }
 
-    /// Turns the response to a successful delete into that of a read. The next attempt then need not trust this node's store.
+    /// Turns the response to a successful delete into that of a read. The next attempt then need not trust
+    /// this node's store.
     fn as_read(&self, response: Response) -> Response {
         match response {
             Response::Written { .. } => {
@@ -169,7 +177,8 @@ impl<'a, E: Env> Carrier<'a, E> {
 
     /// Files those of `receipts` that other processes may still ask for. They must come from a chosen value.
     ///
-    /// Each is a step with its own time. A new attempt asks for all again, so on slow links one timeout would never do.
+    /// Each is a step with its own time. A new attempt asks for all again, so on slow links one timeout would
+    /// never do.
     async fn file(&mut self, receipts: &[Receipt]) -> Result<(), Response> {
         for receipt in receipts {
             let Some(key) = self.file_of(receipt.writer).filter(|_| self.is_foreign(receipt)) else {
@@ -190,14 +199,15 @@ impl<'a, E: Env> Carrier<'a, E> {
         Ok(())
     }
 
-    /// The hidden key for the receipts of `writer`. Zero bytes do not change the CRC of a hash tag, so it has the key's replicas.
+    /// The hidden key for the receipts of `writer`. Zero bytes do not change the CRC of a hash tag, so it has
+    /// the key's replicas.
     fn file_of(&self, writer: u64) -> Option<Slice> {
         // A key with a brace shares the tag with others.
         Group::of(&[b"{\0\0", &self.key[..], b"}"].concat()).receipt(writer ^ Token::of_key(self.key).0)
     }
 
-    /// Whether the round was done that replaces `earlier` and has the receipt `own`. If not, it never will be. `None` if the
-    /// cluster cannot tell.
+    /// Whether the round was done that replaces `earlier` and has the receipt `own`. If not, it never will
+    /// be. `None` if the cluster cannot tell.
     async fn was_done(&self, own: Receipt, earlier: &Version) -> Option<bool> {
         let mut now = value_in(&self.insist(self.key, Condition::Any, None, 0).await.ok()?);
         loop {
@@ -227,7 +237,8 @@ impl<'a, E: Env> Carrier<'a, E> {
         (has_earlier_receipt || now.is_some_and(is_unchanged)).then_some(false)
     }
 
-    /// Repeats a request on one key until it is answered with `Written` or `Scanned`. The error is the last response.
+    /// Repeats a request on one key until it is answered with `Written` or `Scanned`. The error is the last
+    /// response.
     async fn insist(
         &self,
         key: &Slice,

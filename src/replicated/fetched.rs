@@ -1,5 +1,5 @@
-//! [`Fetched`]: a transaction whose keys were read in advance. It collects the changes, and each kind of keyspace commits them in
-//! its own way.
+//! [`Fetched`]: a transaction whose keys were read in advance. It collects the changes, and each kind of
+//! keyspace commits them in its own way.
 
 use esker::Slice;
 use esker_cluster::causality::Dot;
@@ -17,7 +17,8 @@ pub enum Version {
     Unknown,
     /// In this node's store. The id is `None` if the keyspace does not exist yet.
     Stored(Option<KeyspaceId>, KeyVersion),
-    /// In a linearizable keyspace: the dot (identifier) of the write that produced the value, or `None` if there is no value.
+    /// In a linearizable keyspace: the dot (identifier) of the write that produced the value, or `None` if
+    /// there is no value.
     Agreed(Option<Dot>),
 }
 

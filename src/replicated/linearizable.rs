@@ -2,7 +2,8 @@
 //!
 //! The first attempt guesses what the keys hold. Its changes go to the cluster as a compare-and-set, in a
 //! round with those of this node's other clients. If a key holds something else, the cluster returns the
-//! current values, which are those of the next attempt. The proposer holds back the writes of other nodes until then.
+//! current values, which are those of the next attempt. The proposer holds back the writes of other nodes
+//! until then.
 
 use crate::assumed::{Assumed, CROSS_SLOT, too_many_keys};
 use crate::claims;
@@ -20,8 +21,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
-/// A command's deadline moves by the time of its long runs, until it has lost this many. Other nodes wait for a kept turn only until
-/// they try another proposer. So beside a steady writer, a run of several seconds would lose for ever.
+/// A command's deadline moves by the time of its long runs, until it has lost this many. Other nodes wait for
+/// a kept turn only until they try another proposer. So beside a steady writer, a run of several seconds
+/// would lose for ever.
 const LONG_LOSSES: u8 = 3;
 
 /// What a command keeps from one attempt to the next.
@@ -33,7 +35,8 @@ struct Course<C> {
     pops: bool,
     /// Whether it needs a round of its own.
     is_alone: bool,
-    /// How many losses the request claims. The more it has, the longer the proposer waits for the next attempt.
+    /// How many losses the request claims. The more it has, the longer the proposer waits for the next
+    /// attempt.
     losses: u8,
     /// How many long runs it has lost.
     long_losses: u8,
@@ -52,7 +55,8 @@ pub fn may_pop(table: &Table, command: &str) -> bool {
     table.find(command.as_bytes()).is_some_and(|(_, command)| command.has_role(Role::MayPop))
 }
 
-/// Prepares the first attempt. Unless the command may write, it asks the cluster for the values. `pops` is from [`may_pop`].
+/// Prepares the first attempt. Unless the command may write, it asks the cluster for the values. `pops` is
+/// from [`may_pop`].
 pub async fn begin<C: Connection>(
     connection: C,
     keys: Vec<Slice>,
@@ -85,7 +89,8 @@ pub async fn begin<C: Connection>(
 }
 
 impl<C: Connection> Course<C> {
-    /// Waits for the round of the next attempt. A command that only reads, or knows no key yet, gets a private one.
+    /// Waits for the round of the next attempt. A command that only reads, or knows no key yet, gets a
+    /// private one.
     async fn attempt(
         self,
         answer: Option<Known>,
@@ -201,7 +206,8 @@ impl<C: Connection> Attempt for CompareAndSet<C> {
         self.assumed.keys().is_confirmed
     }
 
-    /// The proposer keeps the turn only after a write that has lost. So the attempt writes the header as it is.
+    /// The proposer keeps the turn only after a write that has lost. So the attempt writes the header as it
+    /// is.
     fn missed_page(&mut self) {
         if self.course.may_write {
             self.assumed.keys().rewrite_a_header();

@@ -1,7 +1,8 @@
 //! The pages of collections in a replicated keyspace.
 //!
-//! On several nodes, the pages of a collection are a group of their own on the replicas of its header. They are written by
-//! consensus, but without conditions. A page never changes, so a read may take it from this node's store.
+//! On several nodes, the pages of a collection are a group of their own on the replicas of its header. They
+//! are written by consensus, but without conditions. A page never changes, so a read may take it from this
+//! node's store.
 
 use crate::connection::Connection;
 use crate::responses::{failed, found, unexpected, written};
@@ -14,7 +15,8 @@ use esker_redis::keyspace::{PageList, by_collection, is_claim, wait_for};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A replaced page stays this long, for commands that have read the old header. That is time for a reply of some hundred megabytes.
+/// A replaced page stays this long, for commands that have read the old header. That is time for a reply of
+/// some hundred megabytes.
 const GRACE: Duration = Duration::from_secs(20);
 
 /// The most bytes of several pages in one request.
@@ -45,7 +47,8 @@ pub fn read(
     }
 }
 
-/// Like [`read`], for pages of one collection in a linearizable keyspace. Those that this node lacks are fetched together.
+/// Like [`read`], for pages of one collection in a linearizable keyspace. Those that this node lacks are
+/// fetched together.
 pub fn read_all(connection: &impl Connection, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
     let id = connection.keyspace_id()?;
     let here = |key: &Vec<u8>| Some(connection.store().get(id, key, connection.now_ms()).ok()??.0);

@@ -1,16 +1,19 @@
 //! [`Receipts`]: how a server finds out what has become of a round whose answer is lost.
 //!
-//! A client can repeat a push with an unknown outcome. It cannot repeat a pop, because the element may be gone. So such a round
-//! also writes a *receipt*: a new number, in a hidden key of the group that only this process writes. The round's changes take
-//! effect together with the receipt, and only if that key is unchanged.
+//! A client can repeat a push with an unknown outcome. It cannot repeat a pop, because the element may be
+//! gone. So such a round also writes a *receipt*: a new number, in a hidden key of the group that only this
+//! process writes. The round's changes take effect together with the receipt, and only if that key is
+//! unchanged.
 //!
-//! If the answer is lost, the server tries to overwrite the key. Either it finds the round's number there, and the round was done.
-//! Or the write succeeds, and the round can never be done. The round's lock is held meanwhile, so no later number hides this one.
+//! If the answer is lost, the server tries to overwrite the key. Either it finds the round's number there,
+//! and the round was done. Or the write succeeds, and the round can never be done. The round's lock is held
+//! meanwhile, so no later number hides this one.
 //!
-//! Receipts expire, and a clock may be wrong. So an absent receipt proves nothing, and a round that has expected none can only be
-//! found done.
+//! Receipts expire, and a clock may be wrong. So an absent receipt proves nothing, and a round that has
+//! expected none can only be found done.
 //!
-//! No other key can change together with one that has no hash tag. Its receipts are [carried](crate::carried) in its value.
+//! No other key can change together with one that has no hash tag. Its receipts are [carried](crate::carried)
+//! in its value.
 
 use crate::env::Env;
 use esker::Slice;
@@ -44,15 +47,16 @@ impl Receipts {
         Receipt { writer: self.writer, number: self.issued.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// The key and the write of a new receipt. `None` for a key without a hash tag: no other key can change with it.
+    /// The key and the write of a new receipt. `None` for a key without a hash tag: no other key can change
+    /// with it.
     pub(crate) fn issue(&self, group: &Group, now_ms: u64) -> Option<(Slice, Change)> {
         let value = Slice::copy_from(&self.next().number.to_le_bytes());
         Some((group.receipt(self.writer)?, Change::Put { value, expires_at: Some(now_ms + LIFETIME_MS) }))
     }
 }
 
-/// Whether the round was done that replaces the receipt `earlier` by `receipt`. If not, it never will be. `None` if the cluster
-/// cannot tell within the timeout of a request.
+/// Whether the round was done that replaces the receipt `earlier` by `receipt`. If not, it never will be.
+/// `None` if the cluster cannot tell within the timeout of a request.
 pub(crate) async fn was_done<E: Env>(
     mut receipt: AtomicKey,
     earlier: Option<&Slice>,

@@ -76,8 +76,8 @@ pub fn written(response: Response) -> Result<u32, ErrorReply> {
     }
 }
 
-/// Sums up the responses to the writes of one command: how many were done, and the fewest replicas that acknowledged one. If some
-/// have failed, returns the first error. `verb` says what the others have done.
+/// Sums up the responses to the writes of one command: how many were done, and the fewest replicas that
+/// acknowledged one. If some have failed, returns the first error. `verb` says what the others have done.
 pub fn all_written(
     responses: impl Iterator<Item = Response>,
     verb: &str,

@@ -1,12 +1,12 @@
-//! [`Round`]: the commands of this node's clients that share one compare-and-set on a *group* of a linearizable keyspace. A group is
-//! all keys with the same hash tag, or one key without a tag.
+//! [`Round`]: the commands of this node's clients that share one compare-and-set on a *group* of a
+//! linearizable keyspace. A group is all keys with the same hash tag, or one key without a tag.
 //!
-//! A round is behind a fair lock. Each command takes it, runs on the changes of those before it, adds its own, and waits for the
-//! verdict. The first also queues a sender, which holds the lock until the cluster has answered. So all commands that arrive
-//! during one round of consensus share the next.
+//! A round is behind a fair lock. Each command takes it, runs on the changes of those before it, adds its
+//! own, and waits for the verdict. The first also queues a sender, which holds the lock until the cluster has
+//! answered. So all commands that arrive during one round of consensus share the next.
 //!
-//! The lock is held while other nodes are asked. So it cannot be that of a local store, which blocks a thread, and cannot be
-//! striped: a group that is unavailable would hold up others.
+//! The lock is held while other nodes are asked. So it cannot be that of a local store, which blocks a
+//! thread, and cannot be striped: a group that is unavailable would hold up others.
 
 use crate::carried::{Carrier, found_done, lost};
 use crate::env::Env;

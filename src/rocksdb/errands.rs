@@ -1,4 +1,5 @@
-//! [`Errands`]: work that its caller does not wait for. It runs in order, on a thread that lives while there is any.
+//! [`Errands`]: work that its caller does not wait for. It runs in order, on a thread that lives while there
+//! is any.
 
 use crate::lock;
 use crate::status::{Code, Result};

@@ -1,4 +1,5 @@
-//! The program's code that a store calls: merge operators and compaction filters as the engine needs them, prefixes, and loggers.
+//! The program's code that a store calls: merge operators and compaction filters as the engine needs them,
+//! prefixes, and loggers.
 
 use crate::ttl;
 use esker::hooks::{CompactionFilter, CompactionInfo, FilterDecision};
@@ -6,7 +7,8 @@ use esker::operator::MergeOperator;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// RocksDB lets a program change its operator and the operator's name, and the engine does not. So all get this name.
+/// RocksDB lets a program change its operator and the operator's name, and the engine does not. So all get
+/// this name.
 const NAME: &str = "of a program for RocksDB";
 
 type Extract = dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync;
@@ -32,7 +34,8 @@ impl Prefix {
     }
 }
 
-/// Gets the lines of the file `LOG` in its place, each with its level: 1 for information, 2 for a warning, 3 for an error.
+/// Gets the lines of the file `LOG` in its place, each with its level: 1 for information, 2 for a warning, 3
+/// for an error.
 pub type Logger = Arc<dyn Fn(u32, &str) + Send + Sync>;
 
 /// The program's merge operator. It does not see [stamps](ttl).

@@ -12,7 +12,8 @@ use std::ops::Bound::{self, Unbounded};
 #[derive(Debug, Default)]
 pub struct IndexedBatch {
     pub(crate) batch: Batch,
-    /// The offsets of the operations, by family and key. Those from `indexed` on are added when somebody reads.
+    /// The offsets of the operations, by family and key. Those from `indexed` on are added when somebody
+    /// reads.
     index: BTreeMap<u32, BTreeMap<Slice, Vec<usize>>>,
     offsets: Vec<usize>,
     indexed: usize,

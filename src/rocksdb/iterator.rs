@@ -1,4 +1,5 @@
-//! [`Iter`]: RocksDB's iterator. It is the engine's cursor, and perhaps also a position among the writes of an [`IndexedBatch`].
+//! [`Iter`]: RocksDB's iterator. It is the engine's cursor, and perhaps also a position among the writes of
+//! an [`IndexedBatch`].
 
 use crate::family::Family;
 use crate::indexed_batch::IndexedBatch;
@@ -9,7 +10,8 @@ use esker::{Cursor, Slice};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::{Arc, Mutex};
 
-/// A position among the keys of a family. It has none at first. After an end or an error, only a seek gives it one again.
+/// A position among the keys of a family. It has none at first. After an end or an error, only a seek gives
+/// it one again.
 #[derive(Debug)]
 pub struct Iter {
     /// `None` if it could not be made.
@@ -56,7 +58,8 @@ impl Iter {
         iter
     }
 
-    /// Lets it also show the writes of a batch to the family with this id, within the bounds of `options`. It then has no position.
+    /// Lets it also show the writes of a batch to the family with this id, within the bounds of `options`. It
+    /// then has no position.
     pub fn with_writes(
         mut self,
         writes: Arc<Mutex<IndexedBatch>>,
@@ -99,7 +102,8 @@ impl Iter {
         self.open()
     }
 
-    /// Ends it with an error after a panic in one of its moves. Only [`refresh`](Iter::refresh) makes it usable again.
+    /// Ends it with an error after a panic in one of its moves. Only [`refresh`](Iter::refresh) makes it
+    /// usable again.
     pub fn fail(&mut self, status: Status) {
         self.cursor = None;
         self.arrive(Err(status));
@@ -138,8 +142,8 @@ impl Iter {
         }
     }
 
-    /// Goes to the first key at or after `target` if `forward`, and else to the last one at or before it. Without a target, it goes to
-    /// the first or the last key.
+    /// Goes to the first key at or after `target` if `forward`, and else to the last one at or before it.
+    /// Without a target, it goes to the first or the last key.
     #[inline]
     pub fn seek(&mut self, target: Option<&[u8]>, forward: bool) {
         let Some(cursor) = &mut self.cursor else { return };
@@ -235,7 +239,8 @@ impl Iter {
         Ok(())
     }
 
-    /// Stands on the nearer of the two positions, and passes keys that the transaction has deleted. Returns whether there is a key.
+    /// Stands on the nearer of the two positions, and passes keys that the transaction has deleted. Returns
+    /// whether there is a key.
     fn settle(&mut self) -> Result<bool> {
         let (Some(cursor), Some(rules)) = (&mut self.cursor, &mut self.rules) else { return Ok(false) };
         loop {

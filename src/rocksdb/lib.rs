@@ -1,5 +1,5 @@
-//! RocksDB's behaviour on Esker. Programs reach it through the C interface in `esker-librocksdb`; `docs/library/from-rocksdb.md` in Esker's
-//! repository says how, and what differs.
+//! RocksDB's behaviour on Esker. Programs reach it through the C interface in `esker-librocksdb`;
+//! `docs/library/from-rocksdb.md` in Esker's repository says how, and what differs.
 //!
 //! ```
 //! use esker_rocksdb::{Access, Options, ReadOptions, Store, WriteOptions};

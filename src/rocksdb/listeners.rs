@@ -1,4 +1,5 @@
-//! [`Listener`]: the program's own. RocksDB's listeners may call their store, and the engine's may not. So these have a thread of their own.
+//! [`Listener`]: the program's own. RocksDB's listeners may call their store, and the engine's may not. So
+//! these have a thread of their own.
 
 use crate::errands::Errands;
 use crate::lock;
@@ -8,7 +9,8 @@ use std::any::Any;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 
-/// Gets the notices of a [shared](crate::Store::shared) store in order, each with that [`Store`](crate::Store).
+/// Gets the notices of a [shared](crate::Store::shared) store in order, each with that
+/// [`Store`](crate::Store).
 pub type Listener = Arc<dyn Fn(&Notice, Arc<dyn Any + Send + Sync>) + Send + Sync>;
 
 /// What a [`Listener`] is told.

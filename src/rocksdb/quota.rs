@@ -1,4 +1,5 @@
-//! [`Quota`]: a cache, a write buffer manager, a rate limiter or a manager of table files. It is a size, and knows what its stores share.
+//! [`Quota`]: a cache, a write buffer manager, a rate limiter or a manager of table files. It is a size, and
+//! knows what its stores share.
 
 use crate::lock;
 use crate::status::{Code, Result};
@@ -56,7 +57,8 @@ impl Quota {
         self.0.unchecked.store(CHECK_SPACE_EVERY, Ordering::Relaxed);
     }
 
-    /// The bytes of the blocks in the largest cache among its stores. Blocks that are read through memory maps need none.
+    /// The bytes of the blocks in the largest cache among its stores. Blocks that are read through memory
+    /// maps need none.
     pub fn cached_bytes(&self) -> u64 {
         // Its stores report the same cache.
         self.stats().iter().map(|stats| stats.cache_bytes).max().unwrap_or(0)
@@ -119,7 +121,8 @@ impl Quota {
         lock(&self.0.stores).iter().any(|db| db.strong_count() > 0)
     }
 
-    /// The object of this type and key that its stores hold, or else a new one. A forked child shares nothing with its parent.
+    /// The object of this type and key that its stores hold, or else a new one. A forked child shares nothing
+    /// with its parent.
     pub(crate) fn share<T: Any + Send + Sync>(
         &self,
         key: &[usize],

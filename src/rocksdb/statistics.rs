@@ -1,4 +1,5 @@
-//! [`Statistics`]: the counters and latencies that a program can switch on. They are a small part of RocksDB's.
+//! [`Statistics`]: the counters and latencies that a program can switch on. They are a small part of
+//! RocksDB's.
 
 use crate::lock;
 use esker::Db;

@@ -1,4 +1,5 @@
-//! [`Status`]: an error as RocksDB's programs expect it. They tell errors apart by the words before the first colon.
+//! [`Status`]: an error as RocksDB's programs expect it. They tell errors apart by the words before the first
+//! colon.
 
 use esker::Error;
 use std::fmt;

@@ -1,4 +1,5 @@
-//! [`TableFile`]: writes a table that a store ingests later. It has RocksDB's format, so RocksDB can ingest it too.
+//! [`TableFile`]: writes a table that a store ingests later. It has RocksDB's format, so RocksDB can ingest
+//! it too.
 
 use crate::batch::Write;
 use crate::options::Options;
@@ -67,7 +68,8 @@ impl TableFile {
         Ok(())
     }
 
-    /// Adds an operation. Keys must ascend. Range deletes may come in any order, and do not concern the file's own keys.
+    /// Adds an operation. Keys must ascend. Range deletes may come in any order, and do not concern the
+    /// file's own keys.
     pub fn add(&mut self, write: Write, key: &[u8], value: &[u8]) -> Result<()> {
         let open = self.open.as_mut().ok_or_else(not_open)?;
         let kind = match write {

@@ -14,8 +14,8 @@ const MAX_MERGING: usize = 15;
 /// By their number of threads.
 type Pools = Mutex<BTreeMap<usize, Pool>>;
 
-/// A store's part in them. The first store has threads of its own, and all that are opened beside it share a pool with those that ask for
-/// as many threads. The pools end with the last store.
+/// A store's part in them. The first store has threads of its own, and all that are opened beside it share a
+/// pool with those that ask for as many threads. The pools end with the last store.
 #[derive(Debug)]
 pub(crate) struct Threads {
     shared: Arc<Pools>,
@@ -50,7 +50,8 @@ impl Threads {
     }
 }
 
-/// The threads of a pool whose store asks for `count`. One only flushes, and a long compaction of one store should leave a thread to the others.
+/// The threads of a pool whose store asks for `count`. One only flushes, and a long compaction of one store
+/// should leave a thread to the others.
 pub(crate) fn for_many_stores(count: usize) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     count.max(1 + cores.clamp(2, MAX_MERGING))

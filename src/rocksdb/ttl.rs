@@ -1,12 +1,13 @@
-//! The time to live as RocksDB has it. Each value and operand ends with a *stamp*: the second of its write, in four bytes. Reads cut
-//! the stamp off, and only compactions remove old values. The engine's own time to live would be exact, but with the stamp a directory
-//! can be taken over and exported as it is.
+//! The time to live as RocksDB has it. Each value and operand ends with a *stamp*: the second of its write,
+//! in four bytes. Reads cut the stamp off, and only compactions remove old values. The engine's own time to
+//! live would be exact, but with the stamp a directory can be taken over and exported as it is.
 
 use crate::status::{Code, Result};
 
 const LEN: usize = 4;
 
-/// RocksDB has written no stamps before this second of May 2013. So a lower one is the end of a value without a stamp.
+/// RocksDB has written no stamps before this second of May 2013. So a lower one is the end of a value without
+/// a stamp.
 const FIRST: u32 = 1_368_146_402;
 
 /// The value with the stamp of this second.

@@ -10,8 +10,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! All calls block. The crate has its own threads for the network, so the caller may run in any runtime, or in none. It makes `ring` the
-//! default cryptography of `rustls`, unless the program has chosen one.
+//! All calls block. The crate has its own threads for the network, so the caller may run in any runtime, or
+//! in none. It makes `ring` the default cryptography of `rustls`, unless the program has chosen one.
 //!
 //! A request that is throttled, breaks or makes no progress is repeated for 90 seconds, with growing pauses.
 
@@ -57,10 +57,12 @@ pub fn place(url: &str) -> io::Result<BackupPlace> {
 /// | `AWS_CA_BUNDLE` | a PEM file of authorities to trust beside those of the system |
 /// | `AWS_READ_TIMEOUT` | how long a request may make no progress; `10s` by default |
 ///
-/// The other `AWS_` variables of [`object_store`](object_store::aws::AmazonS3ConfigKey) count too. Files in `~/.aws` do not.
+/// The other `AWS_` variables of [`object_store`](object_store::aws::AmazonS3ConfigKey) count too. Files in
+/// `~/.aws` do not.
 ///
 /// # Errors
-/// `InvalidInput` if the URL or a variable is wrong, or if credentials are missing. Others if the system gives no thread.
+/// `InvalidInput` if the URL or a variable is wrong, or if credentials are missing. Others if the system
+/// gives no thread.
 pub fn place_with(
     url: &str,
     variables: impl IntoIterator<Item = (String, String)>,

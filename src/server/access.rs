@@ -52,8 +52,8 @@ struct Accounts {
 }
 
 impl Accounts {
-    /// Reads the users from the configuration. Without passwords and users, everybody may do everything. With users and no
-    /// default password, only those users may connect.
+    /// Reads the users from the configuration. Without passwords and users, everybody may do everything. With
+    /// users and no default password, only those users may connect.
     fn new(config: &Config) -> Accounts {
         let mut users: Vec<Arc<User>> = config.users.iter().map(|user| Arc::new(named(user))).collect();
         let has_default = config.users.iter().any(|user| user.name == DEFAULT_USER);
@@ -90,8 +90,8 @@ impl Access {
     /// Replaces the users with those in `config`. Returns whether anything changed.
     ///
     /// # Errors
-    /// If the new configuration would let everybody connect without a password. A half-written configuration file can look like
-    /// that.
+    /// If the new configuration would let everybody connect without a password. A half-written configuration
+    /// file can look like that.
     pub(crate) fn replace(&self, config: &Config) -> Result<bool, String> {
         let new = Arc::new(Accounts::new(config));
         let mut accounts = self.accounts.write().unwrap_or_else(PoisonError::into_inner);
@@ -113,8 +113,9 @@ impl Access {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Looks up a connection's `user` again after the users have changed. Returns `None` if the user was removed, or if the
-    /// connection has not authenticated and now must. As in Redis, a change of the password alone does not log a connection out.
+    /// Looks up a connection's `user` again after the users have changed. Returns `None` if the user was
+    /// removed, or if the connection has not authenticated and now must. As in Redis, a change of the
+    /// password alone does not log a connection out.
     pub(crate) fn current(&self, user: Option<&User>) -> Option<Arc<User>> {
         let accounts = self.accounts();
         match user.filter(|user| user.password.is_some()) {
@@ -143,12 +144,13 @@ impl Access {
         self.accounts().user(DEFAULT_USER.as_bytes()).is_some_and(|user| user.password.is_some())
     }
 
-    /// Returns the user of this name if the password is right. For a user without a password, every password is right, as in
-    /// Redis.
+    /// Returns the user of this name if the password is right. For a user without a password, every password
+    /// is right, as in Redis.
     pub(crate) fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         let accounts = self.accounts();
         let user = accounts.user(name);
-        // The passwords are compared even if there is no such user, so that the response time does not reveal which names exist.
+        // The passwords are compared even if there is no such user, so that the response time does not reveal
+        // which names exist.
         let wanted = user.and_then(|user| user.password.as_deref()).unwrap_or_default();
         let same = equal_in_constant_time(password, wanted.as_bytes());
         user.filter(|user| same || user.password.is_none()).cloned()
@@ -174,7 +176,8 @@ pub(crate) enum NotAllowed {
     Restricted,
 }
 
-/// Checks that the header `authorization: Basic …` names an unrestricted user. Without passwords every request passes.
+/// Checks that the header `authorization: Basic …` names an unrestricted user. Without passwords every
+/// request passes.
 pub(crate) fn check_basic(access: &Access, header: Option<&str>) -> Result<(), NotAllowed> {
     if access.unauthenticated_user().is_some() {
         return Ok(());
@@ -195,8 +198,8 @@ pub(crate) fn user_of(access: &Access, header: &str) -> Option<Arc<User>> {
     access.authenticate(name, password)
 }
 
-/// Checks that a gRPC call comes from an unrestricted user. Restrictions are by keyspace and command, and gRPC calls have no
-/// commands, so restricted users are refused.
+/// Checks that a gRPC call comes from an unrestricted user. Restrictions are by keyspace and command, and
+/// gRPC calls have no commands, so restricted users are refused.
 pub(crate) fn check_metadata(
     access: &Access,
     metadata: &tonic::metadata::MetadataMap,

@@ -1,7 +1,9 @@
-//! [`Health`]: one list of everything that is wrong. `/readyz`, `/safe-to-stop`, `/status` and the metrics all follow from it.
+//! [`Health`]: one list of everything that is wrong. `/readyz`, `/safe-to-stop`, `/status` and the metrics
+//! all follow from it.
 //!
-//! The node knows the problems of its cluster. The server adds its own, and tells the other members of them in the node's gossip.
-//! So every node reports an expired certificate, an unfinished restore or a differing option of any other.
+//! The node knows the problems of its cluster. The server adds its own, and tells the other members of them
+//! in the node's gossip. So every node reports an expired certificate, an unfinished restore or a differing
+//! option of any other.
 
 use crate::backup::unfinished_restore;
 use crate::config::{Config, show_conflicts};
@@ -36,7 +38,8 @@ const READS_RECEIPTS: u64 = 128;
 /// Its clients send commands that need a linearizable keyspace.
 const NEEDS_CONSENSUS: u64 = 256;
 
-/// The problems of a server that the other members repeat: the bit, and the kind, severity and text that they give it.
+/// The problems of a server that the other members repeat: the bit, and the kind, severity and text that they
+/// give it.
 const SHARED: [(u64, &str, Severity, &str); 4] = [
     (4, "certificate_expires", Severity::Warning, "has a certificate that expires soon"),
     (8, "certificate_unusable", Severity::UnsafeToStop, "has no usable certificate, and cannot start again"),
@@ -232,7 +235,8 @@ fn problems_of(member: NodeId, theirs: u64, mine: u64) -> Vec<Problem> {
         );
         problems.push(Problem::new(STOPPED_COMMANDS, Severity::Warning, text));
     }
-    // A request to join does not say its release, so such a node may come after collections got their new forms.
+    // A request to join does not say its release, so such a node may come after collections got their new
+    // forms.
     if theirs & READS_RECEIPTS == 0 {
         let text = format!(
             "node {member} runs 0.1.2, which cannot read all collections of later releases: upgrade it"
@@ -254,8 +258,8 @@ fn problems_of(member: NodeId, theirs: u64, mine: u64) -> Vec<Problem> {
     problems
 }
 
-/// Reports the options `replicas` and `conflicts` if they are set and a served keyspace has other values. They count only when a
-/// keyspace is created.
+/// Reports the options `replicas` and `conflicts` if they are set and a served keyspace has other values.
+/// They count only when a keyspace is created.
 fn differing_keyspaces(server: &Server) -> Vec<Problem> {
     let (config, view) = (&server.config, server.node.view());
     let mut problems = Vec::new();
@@ -292,7 +296,8 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Announces this server's state to the other members, and logs their problems and each option that differs. Runs until the future is dropped.
+/// Announces this server's state to the other members, and logs their problems and each option that differs.
+/// Runs until the future is dropped.
 pub(crate) async fn watch(server: Arc<Server>) {
     let (mut logged, mut old) = (Vec::new(), Vec::new());
     let mut readers = BTreeSet::new();
@@ -316,7 +321,8 @@ pub(crate) async fn watch(server: Arc<Server>) {
         let is_unheard = |member: &MemberStatus| member.liveness == Liveness::Suspect && !is_new(member.id);
         let may_have_old = node.members.is_empty() || !old.is_empty() || node.members.iter().any(is_unheard);
         server.has_old_nodes.store(may_have_old, Ordering::Relaxed);
-        // A member that is down counts too: receipts stay in a header, and it could not read them when it returns.
+        // A member that is down counts too: receipts stay in a header, and it could not read them when it
+        // returns.
         readers.extend(
             announced.iter().filter(|(_, theirs)| theirs & READS_RECEIPTS != 0).map(|(member, _)| *member),
         );

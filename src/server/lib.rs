@@ -1,7 +1,7 @@
 //! The server and the command line of Esker: all code of the binary `esker`.
 //!
-//! This is a library only because fuzz targets and tests cannot link a binary. Other programs should not use it: its interface
-//! may change at any time.
+//! This is a library only because fuzz targets and tests cannot link a binary. Other programs should not use
+//! it: its interface may change at any time.
 
 #![forbid(unsafe_code)]
 

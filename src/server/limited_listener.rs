@@ -1,8 +1,9 @@
 //! [`LimitedListener`]: a listener that limits the number of connections and closes idle ones.
 //!
-//! Each connection needs a file descriptor, and the store cannot write if the process runs out of descriptors. When the limit is
-//! reached, new clients wait in the listen backlog until a connection ends. So that one soon does, only some connections are
-//! *lasting*. The server asks the others to close. Otherwise clients could keep health checks and other nodes out for ever.
+//! Each connection needs a file descriptor, and the store cannot write if the process runs out of
+//! descriptors. When the limit is reached, new clients wait in the listen backlog until a connection ends. So
+//! that one soon does, only some connections are *lasting*. The server asks the others to close. Otherwise
+//! clients could keep health checks and other nodes out for ever.
 
 use crate::tls::{Port, Proof, Stream, Tls};
 use std::future::Future;
@@ -26,8 +27,9 @@ const BRIEF_SHARE: usize = 9;
 /// The rule for closing the connection of an idle client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum IdleTimeout {
-    /// Close the connection if the client has not sent the protocol's handshake within this time. The second field is the length
-    /// of the handshake in bytes. After the handshake, the protocol's own timeout applies.
+    /// Close the connection if the client has not sent the protocol's handshake within this time. The second
+    /// field is the length of the handshake in bytes. After the handshake, the protocol's own timeout
+    /// applies.
     Handshake(Duration, usize),
     /// Close the connection if nothing is sent or received for this long.
     Any(Duration),
@@ -108,7 +110,8 @@ impl LimitedStream {
         self.lasting.is_some()
     }
 
-    /// Updates the idle timeout after a read or a write. `bytes` is the number of bytes received, so it is 0 after a write.
+    /// Updates the idle timeout after a read or a write. `bytes` is the number of bytes received, so it is 0
+    /// after a write.
     fn record_bytes(&mut self, bytes: usize) {
         let Some(end) = &mut self.end else { return };
         match self.timeout {

@@ -1,11 +1,12 @@
 //! The log: one line per event, written to standard error by a separate thread.
 //!
-//! Requests never wait for the log, and the server continues without it. Lines wait in a queue of limited size:
+//! Requests never wait for the log, and the server continues without it. Lines wait in a queue of limited
+//! size:
 //!
-//! - If the reader is slow or the disk is full, lines stay in the queue until they can be written. Lines that do not fit are
-//!   counted, and a later line says how many are missing.
-//! - If the reader is gone, lines are dropped and counted. Each line is still tried once, because a named pipe may get a new
-//!   reader.
+//! - If the reader is slow or the disk is full, lines stay in the queue until they can be written. Lines that
+//!   do not fit are counted, and a later line says how many are missing.
+//! - If the reader is gone, lines are dropped and counted. Each line is still tried once, because a named
+//!   pipe may get a new reader.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -43,7 +44,8 @@ impl Drop for Log {
     }
 }
 
-/// Starts the log thread. If the process already has a `tracing` subscriber, as in tests, that subscriber stays in use.
+/// Starts the log thread. If the process already has a `tracing` subscriber, as in tests, that subscriber
+/// stays in use.
 ///
 /// # Errors
 /// If the thread cannot be spawned.
@@ -126,7 +128,8 @@ impl Queue {
         self.0.1.notify_all();
     }
 
-    /// Writes lines until the queue is closed and empty. After the queue is closed, a failed write is not tried again.
+    /// Writes lines until the queue is closed and empty. After the queue is closed, a failed write is not
+    /// tried again.
     fn write_to(&self, mut out: impl Write) {
         while let Some(line) = self.next() {
             let mut rest = line.as_slice();

@@ -4,8 +4,8 @@
 
 use mimalloc::MiMalloc;
 
-/// Requests allocate small, short-lived blocks, and another thread often frees them. The allocator of glibc often takes a lock
-/// for such a free, and mimalloc does not.
+/// Requests allocate small, short-lived blocks, and another thread often frees them. The allocator of glibc
+/// often takes a lock for such a free, and mimalloc does not.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

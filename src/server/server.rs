@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-/// How long a node that has just started or joined may need to learn the releases of the others, and how often that is looked up.
+/// How long a node that has just started or joined may need to learn the releases of the others, and how
+/// often that is looked up.
 pub(crate) const ANNOUNCED_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) const ANNOUNCEMENT_POLL: Duration = Duration::from_millis(100);
 
@@ -52,7 +53,8 @@ pub(crate) struct Server {
     removed_at_reset: Mutex<RemovedKeys>,
 }
 
-/// The [`Lookups`] of all Redis clients. The engine's counts will not do: they include the reads that writes need.
+/// The [`Lookups`] of all Redis clients. The engine's counts will not do: they include the reads that writes
+/// need.
 #[derive(Debug, Default)]
 pub(crate) struct LookupCounters {
     pub(crate) hits: Counter,
@@ -80,13 +82,15 @@ pub(crate) struct RemovedKeys {
 }
 
 impl Server {
-    /// Returns the number of replicas for a new keyspace: the option `replicas`, or the cluster's replication factor `of_cluster`
-    /// if that is higher. Existing keyspaces may differ, because an operator can change their number.
+    /// Returns the number of replicas for a new keyspace: the option `replicas`, or the cluster's replication
+    /// factor `of_cluster` if that is higher. Existing keyspaces may differ, because an operator can change
+    /// their number.
     pub(crate) fn copies_of_new_keyspaces(&self, of_cluster: u8) -> u8 {
         u8::try_from(self.config.replicas).unwrap_or(u8::MAX).max(of_cluster)
     }
 
-    /// Opens the databases of a node, and creates the state that the connections share. `commands` are the server's own.
+    /// Opens the databases of a node, and creates the state that the connections share. `commands` are the
+    /// server's own.
     pub(crate) fn new(
         config: Config,
         node: NodeHandle,
@@ -156,7 +160,8 @@ impl Server {
         tokio::time::timeout(ANNOUNCED_WITHIN, upgraded).await.is_ok()
     }
 
-    /// Returns the store that serves clients' commands: the in-memory cache if there is one, otherwise the node's store.
+    /// Returns the store that serves clients' commands: the in-memory cache if there is one, otherwise the
+    /// node's store.
     pub(crate) fn served_db(&self) -> &Db {
         self.cache.as_ref().unwrap_or(&self.db)
     }
@@ -166,7 +171,8 @@ impl Server {
         sweep(&self.databases, |expired| self.metrics.expired.add(expired)).await;
     }
 
-    /// Returns how many keys have expired or been evicted since the server started, or since the last `CONFIG RESETSTAT`.
+    /// Returns how many keys have expired or been evicted since the server started, or since the last
+    /// `CONFIG RESETSTAT`.
     pub(crate) fn removed_keys(&self) -> RemovedKeys {
         let before = *self.removed_at_reset.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.removed_by_engine();
@@ -231,8 +237,8 @@ fn table(own: &'static [Command]) -> Table {
     Table::new(&others.chain([own]).collect::<Vec<_>>())
 }
 
-/// Returns an identifier for this run of the server: 40 hexadecimal digits, derived from the time, the process id and a memory
-/// address.
+/// Returns an identifier for this run of the server: 40 hexadecimal digits, derived from the time, the
+/// process id and a memory address.
 fn run_id() -> String {
     let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |t| t.as_nanos());
     let seed = format!("{time} {} {:p}", std::process::id(), &time);

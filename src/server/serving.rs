@@ -11,7 +11,8 @@ use tonic::codegen::http::{Request, Response};
 /// The future of a response.
 pub(crate) type Answering = Boxed<Result<Response<Body>, Infallible>>;
 
-/// Answers all requests of a port. The extensions of each request hold its [`Caller`](crate::limited_listener::Caller).
+/// Answers all requests of a port. The extensions of each request hold its
+/// [`Caller`](crate::limited_listener::Caller).
 #[derive(Clone)]
 pub(crate) struct Handler(pub(crate) Arc<dyn Fn(Request<Body>) -> Answering + Send + Sync>);
 

@@ -5,7 +5,8 @@ use crate::addresses::is_local;
 use crate::config::Config;
 use crate::tls::Port;
 
-/// Returns one warning for each risky setting. The server logs the warnings at startup and shows them in `/status`.
+/// Returns one warning for each risky setting. The server logs the warnings at startup and shows them in
+/// `/status`.
 pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {
     let mut warnings = config.unknown_variables.clone();
     if config.is_cache() {

@@ -6,7 +6,8 @@
 //! | [`pairs`] | the formats of `esker load` and `esker scan` |
 //! | [`size`] | sizes and counts as people write them |
 //!
-//! The binary `esker` and the benchmarks use this crate. Other programs should not: its interface may change at any time.
+//! The binary `esker` and the benchmarks use this crate. Other programs should not: its interface may change
+//! at any time.
 
 #![forbid(unsafe_code)]
 

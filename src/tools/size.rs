@@ -1,4 +1,5 @@
-//! Sizes such as `4096`, `64MiB` or `1G`, and counts such as `100_000` or `10k`. An error is a sentence that shows how to write one.
+//! Sizes such as `4096`, `64MiB` or `1G`, and counts such as `100_000` or `10k`. An error is a sentence that
+//! shows how to write one.
 
 use std::path::Path;
 
@@ -15,7 +16,8 @@ pub fn split_number(text: &str) -> (String, &str) {
     (text[..end].replace('_', ""), text[end..].trim_start())
 }
 
-/// Parses `number` and multiplies it by `unit`. A fraction is allowed only if `unit` is above 1; the product is then rounded.
+/// Parses `number` and multiplies it by `unit`. A fraction is allowed only if `unit` is above 1; the product
+/// is then rounded.
 fn times(number: &str, unit: u64) -> Option<u64> {
     if let Ok(whole) = number.parse::<u64>() {
         return whole.checked_mul(unit);
@@ -24,7 +26,8 @@ fn times(number: &str, unit: u64) -> Option<u64> {
     (unit > 1 && product.is_finite() && product < 9e18).then_some(product as u64)
 }
 
-/// Parses a count: digits, with optional underscores, and `k`, `M` or `G` for thousands, millions and billions.
+/// Parses a count: digits, with optional underscores, and `k`, `M` or `G` for thousands, millions and
+/// billions.
 pub fn parse_count(text: &str) -> Result<u64, String> {
     let (number, unit) = split_number(text);
     let unit = match unit {
@@ -38,7 +41,8 @@ pub fn parse_count(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("`{text}` is not a number; write one like 1000, 100_000 or 10k"))
 }
 
-/// Parses a number of bytes. `K`, `M`, `G` and `T`, also with `iB`, are powers of 1024. With `B` (`kB`, `MB`) they are powers of
+/// Parses a number of bytes. `K`, `M`, `G` and `T`, also with `iB`, are powers of 1024. With `B` (`kB`, `MB`)
+/// they are powers of
 /// 1000. Case does not matter.
 pub fn parse_size(text: &str) -> Result<u64, String> {
     let bad = || format!("`{text}` is not a size; write a number of bytes, or one like 64MiB or 1G");
@@ -85,7 +89,8 @@ pub fn human_size(bytes: u64) -> String {
     format!("{value:.1} TiB")
 }
 
-/// How many bytes the files of a directory occupy on disk. Files that are deleted in the meantime are not counted.
+/// How many bytes the files of a directory occupy on disk. Files that are deleted in the meantime are not
+/// counted.
 pub fn disk_bytes(dir: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
     entries.flatten().filter_map(|e| e.metadata().ok()).filter(|m| m.is_file()).map(|m| allocated(&m)).sum()

@@ -1,8 +1,9 @@
 //! Does each operation of the library `N` and 10 `N` times, and fails if that costs over 15 times as much.
 //!
-//! The store holds as many entries as there are operations. So an operation also fails if its cost grows with the store. The cost
-//! is what the test's thread does: its steps in the engine's loops, its allocations, and their bytes. Bytes may grow 25 times,
-//! because a memtable rebuilds its index of range deletes a logarithmic number of times. A quadratic cost grows 100 times.
+//! The store holds as many entries as there are operations. So an operation also fails if its cost grows with
+//! the store. The cost is what the test's thread does: its steps in the engine's loops, its allocations, and
+//! their bytes. Bytes may grow 25 times, because a memtable rebuilds its index of range deletes a logarithmic
+//! number of times. A quadratic cost grows 100 times.
 
 use esker::operator::{Append, Counter, MergeOperator, Set};
 use esker::testing::{SimEnv, steps};
@@ -30,7 +31,8 @@ enum Group {
     Transaction,
 }
 
-/// A store with the keys `key(0)` to `key(n - 1)` in a table, and the batch or transaction that takes the operations.
+/// A store with the keys `key(0)` to `key(n - 1)` in a table, and the batch or transaction that takes the
+/// operations.
 struct Job {
     n: u32,
     db: Db,
@@ -85,7 +87,8 @@ impl Job {
         })
     }
 
-    /// Repeats the operation. A transaction runs beside other writes, and its commit must search the store for conflicts.
+    /// Repeats the operation. A transaction runs beside other writes, and its commit must search the store
+    /// for conflicts.
     fn run(&mut self, operation: Operation) -> Result<()> {
         for i in 0..self.n {
             operation(self, i)?;

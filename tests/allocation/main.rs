@@ -1,8 +1,8 @@
-//! Counts the heap allocations on the hot paths: none for a buffered put, none for a get of a cached or mapped value, none for a
-//! step of a cursor that has its buffers and reads mapped, uncompressed blocks.
+//! Counts the heap allocations on the hot paths: none for a buffered put, none for a get of a cached or
+//! mapped value, none for a step of a cursor that has its buffers and reads mapped, uncompressed blocks.
 //!
-//! Unlike times, counts are exact. The allocator counts only what the test's own thread allocates, so background work does not
-//! change the result. [`growth`] checks that no cost grows faster than the job.
+//! Unlike times, counts are exact. The allocator counts only what the test's own thread allocates, so
+//! background work does not change the result. [`growth`] checks that no cost grows faster than the job.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -145,7 +145,8 @@ fn a_cursor_that_has_its_buffers_allocates_nothing() {
         round();
         let made = allocations(round);
         println!("{made} allocations by a cursor, {compression:?}, {table_io:?}");
-        // A long scan does not fill the cache. Each block that it cannot borrow from a memory map takes an allocation.
+        // A long scan does not fill the cache. Each block that it cannot borrow from a memory map takes an
+        // allocation.
         let is_lent = (compression, table_io) == (Compression::None, TableIo::Mmap);
         let most = if is_lent { 0 } else { 2 * PUTS / 25 };
         assert!(made <= most, "{made} allocations for {PUTS} pairs, {compression:?}, {table_io:?}");

@@ -3,8 +3,9 @@
 use crate::{imports, is_test_file, production, sources};
 use std::collections::BTreeSet;
 
-/// Folders with their floors, lowest first. The modules of one floor do not know each other. A folder's door (`mod.rs` or
-/// `lib.rs`) and its tests may import anything in it. Modules that are joined by `+` may import each other.
+/// Folders with their floors, lowest first. The modules of one floor do not know each other. A folder's door
+/// (`mod.rs` or `lib.rs`) and its tests may import anything in it. Modules that are joined by `+` may import
+/// each other.
 const FLOORS: &[(&str, &str)] = &[
     (
         "formats/block",
@@ -347,7 +348,8 @@ fn room<'a>(file: &'a str, folder: &str) -> Option<&'a str> {
         .then_some(name)
 }
 
-/// The path of a file's or folder's module, from the root of its crate, which is `src/NAME` or `formats/NAME`.
+/// The path of a file's or folder's module, from the root of its crate, which is `src/NAME` or
+/// `formats/NAME`.
 fn module(path: &str) -> Vec<&str> {
     let parts = path.trim_end_matches(".rs").split('/').skip(2);
     parts.filter(|part| !["mod", "lib", "main"].contains(part)).collect()

@@ -1,7 +1,8 @@
-//! Finds the modules that a source file names. The compiler accepts any import inside a crate, so this reads the text.
+//! Finds the modules that a source file names. The compiler accepts any import inside a crate, so this reads
+//! the text.
 
-/// The paths in `text` that begin with `crate` or `super`, each from the root of the crate. `module` is the path of the file's
-/// own module.
+/// The paths in `text` that begin with `crate` or `super`, each from the root of the crate. `module` is the
+/// path of the file's own module.
 pub(crate) fn paths(text: &str, module: &[&str]) -> Vec<Vec<String>> {
     let words = words(text);
     let mut found = Vec::new();
@@ -27,7 +28,8 @@ pub(crate) fn origin(text: &str, name: &str) -> Option<String> {
     })
 }
 
-/// Reads one path, or a group of paths in braces, that goes on from `path`. Returns the number of words that it has read.
+/// Reads one path, or a group of paths in braces, that goes on from `path`. Returns the number of words that
+/// it has read.
 fn tree(words: &[&str], mut path: Vec<String>, found: &mut Vec<Vec<String>>) -> usize {
     let mut at = 0;
     loop {

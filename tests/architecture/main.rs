@@ -1,7 +1,8 @@
-//! Tests of the rules for the source code: dependencies between modules and crates,  header lines, `unsafe`, and
-//! names.
+//! Tests of the rules for the source code: dependencies between modules and crates, header lines, `unsafe`,
+//! and names.
 //!
-//! Only rules that a program can check are here. Others, such as comments that give reasons, are checked in reviews.
+//! Only rules that a program can check are here. Others, such as comments that give reasons, are checked in
+//! reviews.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -168,6 +169,29 @@ fn every_file_says_what_it_is() {
         .map(|(name, _)| name)
         .collect();
     assert!(silent.is_empty(), "these files do not begin with `//!`: {silent:?}");
+}
+
+/// Rustfmt leaves comments alone. Examples, diagrams and the rows of tables cannot be wrapped.
+#[test]
+fn comments_are_no_wider_than_code() {
+    let settings = fs::read_to_string(root().join("rustfmt.toml")).unwrap();
+    let width: usize =
+        settings.lines().find_map(|line| line.strip_prefix("max_width = ")?.parse().ok()).unwrap();
+    let mut wide = Vec::new();
+    for (name, text) in sources() {
+        let mut is_fenced = false;
+        for (line, number) in text.lines().zip(1..) {
+            let Some(comment) = line.trim_start().strip_prefix("//") else { continue };
+            let words = comment.trim_start_matches(['/', '!', ' ']);
+            if words.starts_with("```") {
+                is_fenced = !is_fenced;
+            }
+            if !is_fenced && !words.starts_with('|') && line.chars().count() > width {
+                wide.push(format!("{name}:{number}"));
+            }
+        }
+    }
+    assert!(wide.is_empty(), "wrap these comments at {width} columns: {wide:?}");
 }
 
 /// Such a file would be compiled twice, against two sets of neighbours, and be missing from a package.

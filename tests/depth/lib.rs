@@ -1,7 +1,8 @@
-//! How deep the tests go. `cargo test` runs every test with few seeds and small sizes. `THOROUGH=1 cargo test`, which `.ci/run`
-//! calls, runs them at full depth.
+//! How deep the tests go. `cargo test` runs every test with few seeds and small sizes.
+//! `THOROUGH=1 cargo test`, which `.ci/run` calls, runs them at full depth.
 //!
-//! The variable does not begin with `ESKER_`, because the servers that tests start would warn of an unknown option.
+//! The variable does not begin with `ESKER_`, because the servers that tests start would warn of an unknown
+//! option.
 //!
 //! A test that lacks a tool, a privilege or a codec calls [`skip`].
 

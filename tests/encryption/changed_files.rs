@@ -40,7 +40,8 @@ fn any_changed_byte_is_noticed() {
     let all = sample();
     for index in indexes(|name| is_table(name) || is_log(name) || ["KEYS", "CHANGES"].contains(&name)) {
         let (name, bytes) = &all[index];
-        // A wrong length makes the last records of a MANIFEST look torn, and cutting a log's end is not covered.
+        // A wrong length makes the last records of a MANIFEST look torn, and cutting a log's end is not
+        // covered.
         let lengths = if name.starts_with("MANIFEST") { records(bytes) } else { Vec::new() };
         let may_tear =
             |at: usize| lengths.iter().any(|record| (8..12).contains(&at.wrapping_sub(record.start)));

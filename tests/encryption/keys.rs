@@ -74,7 +74,8 @@ fn one_intact_file_of_keys_is_enough() {
     assert_refused(&env, Some(KEY), "restore it from a backup");
 }
 
-/// Stops `work` at each of its calls, and passes what each kind of crash leaves to `after`, with whether it had returned.
+/// Stops `work` at each of its calls, and passes what each kind of crash leaves to `after`, with whether it
+/// had returned.
 fn crash_everywhere(
     start: &SimEnv,
     work: impl Fn(&SimEnv) -> esker::Result<()>,

@@ -1,4 +1,5 @@
-//! Encryption at rest. It is a program of its own, because an encrypted store hides the keys in all messages of its process.
+//! Encryption at rest. It is a program of its own, because an encrypted store hides the keys in all messages
+//! of its process.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 

@@ -116,8 +116,8 @@ impl Life {
         env
     }
 
-    /// Checks that nothing is shown that was never written, and that the store is sound. Returns how many pairs differ
-    /// from what the undamaged store showed.
+    /// Checks that nothing is shown that was never written, and that the store is sound. Returns how many
+    /// pairs differ from what the undamaged store showed.
     fn check(&self, env: &SimEnv, what: &str) -> usize {
         let db = open(env);
         let problems = db.verify().unwrap().problems;
@@ -248,8 +248,8 @@ fn without_manifest(env: &SimEnv) -> RepairReport {
     repair(env).unwrap()
 }
 
-/// Ingested entries hide those that were in memory before, but not later ones. This must hold even if only the tables are
-/// left.
+/// Ingested entries hide those that were in memory before, but not later ones. This must hold even if only
+/// the tables are left.
 #[test]
 fn ingested_tables_keep_their_place_without_a_manifest() {
     let env = SimEnv::new();

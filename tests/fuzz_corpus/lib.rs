@@ -11,14 +11,14 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub const TARGETS: [Target; 3] =
     [("peer_message", peer_message), ("context", context), ("resp_request", resp_request)];
 
-/// Decodes a message between nodes, both unchanged and with a corrected checksum. If that works, encoding must give the same
-/// bytes.
+/// Decodes a message between nodes, both unchanged and with a corrected checksum. If that works, encoding
+/// must give the same bytes.
 pub fn peer_message(data: &[u8]) {
     fuzz_message(data);
 }
 
-/// Decodes a causal context, both unchanged and with a corrected checksum. If that works, encoding must give the same bytes, and
-/// the context must be invalid for another key.
+/// Decodes a causal context, both unchanged and with a corrected checksum. If that works, encoding must give
+/// the same bytes, and the context must be invalid for another key.
 pub fn context(data: &[u8]) {
     let key = ContextKey::new(CONTEXT_KEYSPACE, CONTEXT_KEY);
     let other = ContextKey::new(CONTEXT_KEYSPACE + 1, CONTEXT_KEY);

@@ -1,7 +1,7 @@
 //! Runs the bodies of the fuzz targets on the seed corpus, and on slightly changed copies of it.
 //!
-//! `ESKER_REWRITE=1` writes the seeds of `fuzz/seeds` anew; see `seeds.rs` for what they are. It keeps those of the other engines'
-//! formats, which are small files that the real libraries have written.
+//! `ESKER_REWRITE=1` writes the seeds of `fuzz/seeds` anew; see `seeds.rs` for what they are. It keeps those
+//! of the other engines' formats, which are small files that the real libraries have written.
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 
@@ -85,7 +85,8 @@ fn no_target_fails_on_its_seeds_or_near_them() {
     }
 }
 
-/// A catalog names its files by their digests. With other files, every restore of its target would end at the first one.
+/// A catalog names its files by their digests. With other files, every restore of its target would end at the
+/// first one.
 fn check_seed_of_catalogs() {
     let files = |catalog: &[u8]| String::from_utf8_lossy(catalog).split_once("\nfile ").unwrap().1.to_owned();
     assert_eq!(

@@ -1,5 +1,5 @@
-//! The seed corpus: small, and real. Tables, logs and MANIFESTs come from a store that is written here; operations from
-//! arbitrary bytes; messages between nodes from the generator of `esker-cluster`'s own tests.
+//! The seed corpus: small, and real. Tables, logs and MANIFESTs come from a store that is written here;
+//! operations from arbitrary bytes; messages between nodes from the generator of `esker-cluster`'s own tests.
 
 use esker::random::Random;
 use esker::testing::{SimEnv, payloads};

@@ -1,7 +1,7 @@
 //! A linearizability checker for atomic reads and writes of several keys.
 //!
-//! It searches for an order of the calls that respects real time, and in which each call finds the values that it reported. This is
-//! the search of Wing and Gong (1993), with Lowe's cache of visited states (2017).
+//! It searches for an order of the calls that respects real time, and in which each call finds the values
+//! that it reported. This is the search of Wing and Gong (1993), with Lowe's cache of visited states (2017).
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
@@ -14,7 +14,8 @@ pub type Pairs = Vec<(usize, Option<u64>)>;
 pub struct Call {
     /// When the client sent it.
     pub began: Duration,
-    /// When the client had the answer. `None` if the outcome is unknown: the call takes effect at any later time, or never.
+    /// When the client had the answer. `None` if the outcome is unknown: the call takes effect at any later
+    /// time, or never.
     pub ended: Option<Duration>,
     /// What keys held just before it.
     pub found: Pairs,
@@ -40,8 +41,8 @@ impl Point {
         pairs.iter().all(|(key, value)| self.values.get(key) == value.as_ref())
     }
 
-    /// Opens the calls that can come next, and takes the reads that fit: taking them early never hurts. Returns the open call that
-    /// ended first.
+    /// Opens the calls that can come next, and takes the reads that fit: taking them early never hurts.
+    /// Returns the open call that ended first.
     fn advance(&mut self, calls: &[Call]) -> Option<usize> {
         loop {
             let is_read = |call: &usize| calls[*call].wrote.is_empty() && self.holds(&calls[*call].found);

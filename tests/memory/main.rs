@@ -1,8 +1,9 @@
-//! Tests that count memory. The peak of a compaction must not grow with the level that it rewrites. The memory of range deletes
-//! must not grow with their overlap.
+//! Tests that count memory. The peak of a compaction must not grow with the level that it rewrites. The
+//! memory of range deletes must not grow with their overlap.
 //!
-//! The allocator counts the bytes that the whole process holds, since compactions run on a thread of the store. That is why
-//! this test has a process of its own. Mapped tables are in the page cache and do not count.
+//! The allocator counts the bytes that the whole process holds, since compactions run on a thread of the
+//! store. That is why this test has a process of its own. Mapped tables are in the page cache and do not
+//! count.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -29,8 +30,8 @@ const TABLE_BYTES: u64 = 256 << 10;
 struct Rewritten {
     /// The number of tables in the level.
     tables: u64,
-    /// The most bytes that the compaction held. The bytes that were held before it do not count, and neither does the growth of
-    /// the block cache, which has its own limit.
+    /// The most bytes that the compaction held. The bytes that were held before it do not count, and neither
+    /// does the growth of the block cache, which has its own limit.
     held: u64,
 }
 

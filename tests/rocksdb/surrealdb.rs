@@ -1,5 +1,6 @@
-//! Embeds SurrealDB in the store that the argument names. Each line of the input names a file with a query on each line. The program
-//! runs those in 16 tasks, writes their answers beside the file, and prints the seconds.
+//! Embeds SurrealDB in the store that the argument names. Each line of the input names a file with a query on
+//! each line. The program runs those in 16 tasks, writes their answers beside the file, and prints the
+//! seconds.
 #![recursion_limit = "256"]
 
 use std::time::Instant;

@@ -1,9 +1,11 @@
 //! [`AtomicClients`]: the requests of clients in a linearizable keyspace, and their history.
 //!
-//! Clients read, write, and compare and set: one key, or several of one hash tag. Each value begins with a number of its own.
+//! Clients read, write, and compare and set: one key, or several of one hash tag. Each value begins with a
+//! number of its own.
 //!
-//! If the keyspace has another mode at first, clients get and put single keys in it. Until the first atomic request has succeeded, their
-//! answers promise nothing: reads are left out, and writes count as unknown. Every later answer must be linearizable.
+//! If the keyspace has another mode at first, clients get and put single keys in it. Until the first atomic
+//! request has succeeded, their answers promise nothing: reads are left out, and writes count as unknown.
+//! Every later answer must be linearizable.
 
 use crate::history::{KeyIndex, OpId};
 use crate::random::Random;

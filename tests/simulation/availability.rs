@@ -1,8 +1,8 @@
 //! Bounds what clients notice when a node dies, stops or is slow under a steady load, in counts and in
 //! simulated time.
 //!
-//! Requests go to the other nodes at fixed times, whatever has become of earlier ones, and none is repeated. So a failure or a wait
-//! cannot hide. The suite `cluster` runs the same load on real processes.
+//! Requests go to the other nodes at fixed times, whatever has become of earlier ones, and none is repeated.
+//! So a failure or a wait cannot hide. The suite `cluster` runs the same load on real processes.
 
 use crate::history::{Loss, MachineId};
 use crate::plan::Plan;
@@ -32,8 +32,8 @@ const AFTER: Duration = Duration::from_secs(10);
 /// The longest time without a success, and the longest that a successful request may take.
 const MAX_GAP: Duration = Duration::from_millis(500);
 
-/// A write that was forwarded to a node just before its death has an unknown outcome. It cannot be sent again, or it might happen
-/// twice. The load has at most this many writes under way.
+/// A write that was forwarded to a node just before its death has an unknown outcome. It cannot be sent
+/// again, or it might happen twice. The load has at most this many writes under way.
 const MAX_FAILURES: usize = 1;
 
 /// A cluster without other faults, of which one machine is going to fail.

@@ -1,5 +1,6 @@
-//! [`Budget`]: limits how many faults may coincide. At most one replica of any key may be destroyed at a time: wiped, replaced by
-//! a copy, or damaged by flipped bits. The next replica may follow when the destroyed one has all its data again.
+//! [`Budget`]: limits how many faults may coincide. At most one replica of any key may be destroyed at a
+//! time: wiped, replaced by a copy, or damaged by flipped bits. The next replica may follow when the
+//! destroyed one has all its data again.
 
 use crate::history::MachineId;
 

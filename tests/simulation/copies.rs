@@ -1,4 +1,5 @@
-//! An operator who changes the number of copies of each key. In the end, each key has the planned number again.
+//! An operator who changes the number of copies of each key. In the end, each key has the planned number
+//! again.
 
 use crate::plan::Focus;
 use crate::world::{ScheduledEvent, World};
@@ -26,7 +27,8 @@ impl World {
         self.state.as_ref().is_some_and(has)
     }
 
-    /// Whether each key has the planned number of copies. Always true if the schedule does not change the number.
+    /// Whether each key has the planned number of copies. Always true if the schedule does not change the
+    /// number.
     pub(crate) fn has_planned_copies(&self) -> bool {
         !matches!(self.plan.focus, Focus::Copies | Focus::Operators) || self.has_copies(self.plan.replicas)
     }

@@ -1,7 +1,8 @@
 //! The driver of the simulated nodes: it passes events to them and executes their effects.
 //!
-//! Every message is encoded and decoded. A store operation runs some time after it was requested, and its outcome
-//! arrives some time after that. Its writes become durable even later, when the store's background work runs.
+//! Every message is encoded and decoded. A store operation runs some time after it was requested, and its
+//! outcome arrives some time after that. Its writes become durable even later, when the store's background
+//! work runs.
 
 use crate::faults::DISK_ERRORS;
 use crate::history::{CreatedVersion, Durable, KeyIndex, Known, MachineId, OpId, Outcome, value_hash};
@@ -265,8 +266,8 @@ impl World {
         self.history.durable.push(Durable { at: self.now, machine, key, clock, synced });
     }
 
-    /// Records what an operation shows of a key. For a write to the replica's own record, returns the key, the clock that becomes
-    /// durable with the write, and whether the write is synced.
+    /// Records what an operation shows of a key. For a write to the replica's own record, returns the key,
+    /// the clock that becomes durable with the write, and whether the write is synced.
     fn observe(
         &mut self,
         machine: MachineId,
@@ -340,8 +341,8 @@ impl World {
         if subject.value.is_some() {
             return all.iter().map(|write| write.id).collect();
         }
-        // A delete has no value to identify it. The version may come from any delete with the same context that may still
-        // take effect.
+        // A delete has no value to identify it. The version may come from any delete with the same context
+        // that may still take effect.
         let same = |context: &Option<Context>| match (&subject.seen, context) {
             (Some(seen), Some(context)) => seen == context,
             (None, None) => true,

@@ -156,7 +156,8 @@ impl World {
         self.budget.destroy(target);
         self.lost(target, Loss::Directory);
         self.forget_synced(target);
-        // Other members may remember more than the repaired store has. The node may then say that its directory is an older copy.
+        // Other members may remember more than the repaired store has. The node may then say that its
+        // directory is an older copy.
         self.machines[target].restored = true;
         self.move_back(target);
         match self.machines[target].repair(&mut self.random) {
@@ -171,8 +172,8 @@ impl World {
         self.start_later(target);
     }
 
-    /// An operator replaces one disk after another. The next one follows when the previous node reports that a node may
-    /// be taken down. `left` disks remain.
+    /// An operator replaces one disk after another. The next one follows when the previous node reports that
+    /// a node may be taken down. `left` disks remain.
     pub(crate) fn next_disk(&mut self, next: MachineId, left: usize) {
         if !self.busy || left == 0 {
             return;
@@ -369,7 +370,8 @@ impl World {
         match kind {
             FaultKind::DiskFull => env.fail_from(soon, Fault::NoSpace),
             FaultKind::FailedSync => env.fail_at(soon, Fault::FailedSync),
-            // A call that cannot fail in this way succeeds. So several calls in a row are to fail, of which one probably can.
+            // A call that cannot fail in this way succeeds. So several calls in a row are to fail, of which
+            // one probably can.
             _ if self.random.chance(500) => {
                 (0..DISK_ERRORS).for_each(|later| env.fail_at(soon + later, Fault::Io))
             }
@@ -386,7 +388,8 @@ impl World {
             self.machines[destroyed].look_at_damage();
             let machine = &self.machines[destroyed];
             let is_damaged = !machine.damaged.is_empty() || !machine.damaged_tables.is_empty();
-            // Only other members can tell a node that its directory is an older copy. So it must have heard from a majority.
+            // Only other members can tell a node that its directory is an older copy. So it must have heard
+            // from a majority.
             let has_heard = || machine.process.as_ref().is_some_and(|p| p.node.status().had_majority);
             if !is_damaged && machine.is_ready() && !machine.spoiled && has_heard() {
                 self.budget.rebuilt();
@@ -467,8 +470,8 @@ impl World {
         self.budget.destroy(target);
         self.machines[target].wipe(&mut self.random);
         self.move_back(target);
-        // The founder's configuration may still be that of its first start, which names no node to join. If it has left, no
-        // cluster misses it, and it rightly starts its own.
+        // The founder's configuration may still be that of its first start, which names no node to join. If
+        // it has left, no cluster misses it, and it rightly starts its own.
         let address = self.machines[target].address.clone();
         let is_member =
             self.state.as_ref().is_none_or(|state| state.members.iter().any(|m| *m.peer_address == *address));
@@ -479,9 +482,9 @@ impl World {
         self.start_later(target);
     }
 
-    /// Whether a fault of this kind may happen while others have not ended. A node is recognised by its directory or by its
-    /// recorded address. So no directory is lost or copied while an address changes, and no address changes before a store is
-    /// rebuilt.
+    /// Whether a fault of this kind may happen while others have not ended. A node is recognised by its
+    /// directory or by its recorded address. So no directory is lost or copied while an address changes, and
+    /// no address changes before a store is rebuilt.
     pub(crate) fn may_coincide(&self, kind: FaultKind) -> bool {
         use FaultKind::{BitFlip, Move, NextDisk, PutBack, Repair, Twin, Wipe};
         let states =

@@ -1,4 +1,5 @@
-//! A run on fresh seeds for a given time. The other tests always run the same seeds, so they miss a new fault that is rare.
+//! A run on fresh seeds for a given time. The other tests always run the same seeds, so they miss a new fault
+//! that is rare.
 
 use crate::linearizable::CHANGES;
 use crate::plan::{FOCUSES, Focus, Plan};
@@ -9,7 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 const DEFAULT_SECONDS: u64 = 60;
 
-/// A plan of any kind that the other tests run, with backups and silent damage. The seed decides the kind too.
+/// A plan of any kind that the other tests run, with backups and silent damage. The seed decides the kind
+/// too.
 fn any_plan(seed: u64) -> Plan {
     let mut random = Random::new(seed);
     let plan = match random.below(16) {
@@ -100,7 +102,8 @@ fn a_member_that_missed_a_drain_does_not_revive_the_identity() {
     crate::all_pass_from(1_798_866_169_118, any_plan, 1, |_| true);
 }
 
-/// The cluster takes a new node, which moves before it learns of that. An operator then lets it replace a member.
+/// The cluster takes a new node, which moves before it learns of that. An operator then lets it replace a
+/// member.
 #[test]
 fn a_replacement_ends_its_own_earlier_join() {
     crate::all_pass_from(1_798_873_923_479, any_plan, 1, |_| true);

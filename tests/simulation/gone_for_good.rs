@@ -1,4 +1,5 @@
-//! Machines that are gone for good. An operator removes each from the cluster. Later a new one joins in its place.
+//! Machines that are gone for good. An operator removes each from the cluster. Later a new one joins in its
+//! place.
 
 use crate::history::{Loss, MachineId};
 use crate::machine::Machine;
@@ -11,8 +12,8 @@ impl World {
         self.gone_for_good.is_some_and(|(gone, _)| gone == machine) || self.recovery.gone.contains(&machine)
     }
 
-    /// Whether all others know that a node is no member any more. A member that does not know this would take the new machine for
-    /// the lost node, and give it that node's identity.
+    /// Whether all others know that a node is no member any more. A member that does not know this would take
+    /// the new machine for the lost node, and give it that node's identity.
     fn all_know_loss(&self, gone: MachineId, node: NodeId) -> bool {
         let knows = |machine: &Machine| {
             let state = machine.process.as_ref().and_then(|process| process.node.cluster_state());
@@ -26,8 +27,8 @@ impl World {
         self.has_all_members() && self.machines[..self.plan.machines.len()].iter().all(Machine::is_ready)
     }
 
-    /// Destroys a machine for good. If one is destroyed already, asks the others to go on without it, and then starts a new
-    /// one in its place.
+    /// Destroys a machine for good. If one is destroyed already, asks the others to go on without it, and
+    /// then starts a new one in its place.
     pub(crate) fn lose_for_good(&mut self) {
         let machine = self.random.index(self.plan.machines.len());
         let process = self.machines[machine].process.as_ref();

@@ -1,5 +1,5 @@
-//! [`History`]: the requests of clients with their answers, the versions that stores created, and the final data.
-//! Checkers use only this, so tests can build histories that violate a promise.
+//! [`History`]: the requests of clients with their answers, the versions that stores created, and the final
+//! data. Checkers use only this, so tests can build histories that violate a promise.
 
 use esker_cluster::ClusterState;
 use esker_cluster::causality::{ConflictMode, Context, Dot, SiblingSet, VectorClock};
@@ -29,8 +29,8 @@ pub(crate) struct KeyFacts {
     pub(crate) replicas: Vec<MachineId>,
 }
 
-/// What a replica knows of a key: the writes that its clock covers, and its siblings, each with the hash of its value
-/// (`None` for a tombstone).
+/// What a replica knows of a key: the writes that its clock covers, and its siblings, each with the hash of
+/// its value (`None` for a tombstone).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) clock: VectorClock,
@@ -109,8 +109,8 @@ impl Write {
         }
     }
 
-    /// Whether the write ended before `other` began. Then it cannot take effect after `other`. A write with an unknown
-    /// outcome never ends.
+    /// Whether the write ended before `other` began. Then it cannot take effect after `other`. A write with
+    /// an unknown outcome never ends.
     pub(crate) fn is_over_before(&self, other: &Write) -> bool {
         self.acknowledged().is_some() && self.ret.is_some_and(|ret| ret < other.call)
     }
@@ -242,7 +242,8 @@ pub(crate) struct History {
     pub(crate) resizes: u64,
     /// What became of backups, and other steps of `upkeep`.
     pub(crate) upkeep: Vec<&'static str>,
-    /// The states with a ring that a majority has stored, by epoch. Empty unless the cluster is to change its shape.
+    /// The states with a ring that a majority has stored, by epoch. Empty unless the cluster is to change its
+    /// shape.
     pub(crate) decided: BTreeMap<u64, ClusterState>,
     /// For each fault during a change of the shape: the change and its phase.
     pub(crate) disturbed: Vec<String>,
@@ -277,8 +278,8 @@ impl History {
         of.map(|created| created.dot).collect()
     }
 
-    /// Whether this version replaces the version `dot`: the context of its write covers `dot` or, without a context, its store
-    /// had `dot`.
+    /// Whether this version replaces the version `dot`: the context of its write covers `dot` or, without a
+    /// context, its store had `dot`.
     pub(crate) fn replaces(&self, created: &CreatedVersion, dot: Dot) -> bool {
         created.dot != dot
             && created.writes.iter().filter_map(|id| self.writes.get(id)).any(|write| match &write.context {
@@ -304,7 +305,8 @@ impl History {
         self.clears.iter().any(covers)
     }
 
-    /// The number of replicas of this key that had a loss between two times. `counts` selects the kinds of losses.
+    /// The number of replicas of this key that had a loss between two times. `counts` selects the kinds of
+    /// losses.
     pub(crate) fn lost_between(
         &self,
         key: KeyIndex,

@@ -1,4 +1,5 @@
-//! Machines that leave the cluster. Each joins again with an empty directory, and nothing may be lost by that.
+//! Machines that leave the cluster. Each joins again with an empty directory, and nothing may be lost by
+//! that.
 
 use crate::history::{KeyIndex, Loss, MachineId};
 use crate::machine::PERIODS;
@@ -66,12 +67,14 @@ impl World {
             let node = self.machines[id].process.as_ref().map(|process| process.node.id());
             let is_member = |state: &ClusterState| state.members.iter().any(|member| Some(member.id) == node);
             if node.is_none() || self.state.as_ref().is_some_and(|state| state.leaving() == node) {
-                // Stays in `left`, to join again later: it is down, or is leaving, which a restart does not end.
+                // Stays in `left`, to join again later: it is down, or is leaving, which a restart does not
+                // end.
                 self.left.insert(id, life);
             } else if node.is_some() && !self.state.as_ref().is_some_and(is_member) {
                 self.machines[id].wipe(&mut self.random);
                 self.forget_synced(id);
-                // Stays in `left`: a member that does not know yet that the old node has left may mistake the new one for it.
+                // Stays in `left`: a member that does not know yet that the old node has left may mistake the
+                // new one for it.
                 self.left.insert(id, life);
             } else if node.is_some() {
                 self.crash(id, Loss::Process);
@@ -112,8 +115,9 @@ impl World {
         self.state.as_ref().is_some_and(is_whole)
     }
 
-    /// Makes a machine leave when nothing else happens. If possible, all writes are settled by then: every replica is known to
-    /// have them. The stores that gain the machine's keys lack these writes, and must not take them for replaced ones.
+    /// Makes a machine leave when nothing else happens. If possible, all writes are settled by then: every
+    /// replica is known to have them. The stores that gain the machine's keys lack these writes, and must not
+    /// take them for replaced ones.
     pub(crate) fn leave_at_rest(&mut self) {
         if self.plan.focus != Focus::Leavers {
             return;

@@ -301,8 +301,8 @@ impl Machine {
         self.damaged.clear();
     }
 
-    /// Replaces the directory by the older copy. If `in_place` is set, neither its creation time nor its fingerprint reveals
-    /// that.
+    /// Replaces the directory by the older copy. If `in_place` is set, neither its creation time nor its
+    /// fingerprint reveals that.
     pub(crate) fn restore_copy(&mut self, in_place: bool, random: &mut Random) {
         let Some((_, copy)) = &self.copy else { return };
         let env = copy.kill();
@@ -336,7 +336,8 @@ impl Machine {
         Ok(lost)
     }
 
-    /// Moves the machine back to its recorded address. Elsewhere it would not be accepted with an incomplete directory.
+    /// Moves the machine back to its recorded address. Elsewhere it would not be accepted with an incomplete
+    /// directory.
     pub(crate) fn move_back(&mut self, known: impl Fn(&Address) -> bool) {
         if !known(&self.address)
             && let Some(at) = self.former.iter().position(known)
@@ -357,8 +358,8 @@ impl Machine {
         self.copy.as_ref().is_none_or(|(at, _)| *at < self.started_at)
     }
 
-    /// Whether other members can know that the store has grown since the copy was made: both the process and the copy are
-    /// at least [`TELLING`] old.
+    /// Whether other members can know that the store has grown since the copy was made: both the process and
+    /// the copy are at least [`TELLING`] old.
     pub(crate) fn has_told(&self, now: Duration) -> bool {
         let long_ago = |at: Duration| now.saturating_sub(at) >= TELLING;
         self.process.is_some()

@@ -1,5 +1,5 @@
-//! Simulated clusters. Each schedule follows from one seed. It runs the nodes and stores of `esker-cluster` on simulated
-//! disks, clocks and networks, and injects faults.
+//! Simulated clusters. Each schedule follows from one seed. It runs the nodes and stores of `esker-cluster`
+//! on simulated disks, clocks and networks, and injects faults.
 //!
 //! ```text
 //!   seed ──► plan ──► world: machines (node + store + disk + clock), network, clients, faults ──► history ──► checkers
@@ -181,12 +181,14 @@ fn changes_lose_nothing(focus: Focus, count: u64, endings: &[&str]) {
     all_pass(|seed| Plan::with(seed, focus, None), count, endings);
 }
 
-/// Runs `count` schedules. No checker may fail. A thorough run goes on until each of the `endings` has occurred.
+/// Runs `count` schedules. No checker may fail. A thorough run goes on until each of the `endings` has
+/// occurred.
 fn all_pass(plan: impl Fn(u64) -> Plan + Sync, count: u64, endings: &[&str]) {
     all_pass_until(plan, count, |counts| !is_thorough() || endings.iter().all(|ending| counts.has(ending)));
 }
 
-/// Runs `count` schedules, and more until `is_enough`. Returns `None` if it has replayed `ESKER_SIM_SEED` instead.
+/// Runs `count` schedules, and more until `is_enough`. Returns `None` if it has replayed `ESKER_SIM_SEED`
+/// instead.
 fn all_pass_until(
     plan: impl Fn(u64) -> Plan + Sync,
     count: u64,
@@ -240,8 +242,9 @@ fn is_noticed(protection: Protection, focus: Focus, by: &[&str]) {
     is_noticed_from(1, protection, focus, by);
 }
 
-/// Like [`is_noticed`], but begins at a later seed. The lack of some mechanisms shows only after hundreds of schedules, so this
-/// saves time. If the behaviour of nodes changes, the search only takes longer. `--nocapture` then prints a better seed.
+/// Like [`is_noticed`], but begins at a later seed. The lack of some mechanisms shows only after hundreds of
+/// schedules, so this saves time. If the behaviour of nodes changes, the search only takes longer.
+/// `--nocapture` then prints a better seed.
 fn is_noticed_from(begin: u64, protection: Protection, focus: Focus, by: &[&str]) {
     is_noticed_in(begin, protection, by, |seed, unprotected| Plan::with(seed, focus, unprotected));
 }

@@ -1,4 +1,5 @@
-//! A whole cluster starts from copies of its directories, at other addresses. Each node knows only the first one.
+//! A whole cluster starts from copies of its directories, at other addresses. Each node knows only the first
+//! one.
 
 use crate::history::Loss;
 use crate::silent_damage::filled;

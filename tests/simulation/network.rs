@@ -1,8 +1,8 @@
 //! [`Network`]: decides what happens to each message between two machines.
 //!
-//! Messages of a connection arrive in order, except late and duplicated ones. A random number decides for each message whether it
-//! is lost, late, duplicated or damaged. Each direction of a connection can be blocked or throttled
-//! separately.
+//! Messages of a connection arrive in order, except late and duplicated ones. A random number decides for
+//! each message whether it is lost, late, duplicated or damaged. Each direction of a connection can be
+//! blocked or throttled separately.
 
 use crate::history::MachineId;
 use crate::plan::NetworkPlan;

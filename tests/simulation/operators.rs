@@ -1,4 +1,5 @@
-//! Two operators who know nothing of each other. Each asks any machine for any change, also while another one is under way.
+//! Two operators who know nothing of each other. Each asks any machine for any change, also while another one
+//! is under way.
 
 use crate::history::MachineId;
 use crate::world::{ScheduledEvent, World};
@@ -20,7 +21,8 @@ impl World {
                     let replicas = 3 + self.random.below(3) as u8;
                     self.ask_for_copies(machine, replicas);
                 }
-                // Only a process that wakes up can be more than one change behind, and ask for votes in a ring that is gone.
+                // Only a process that wakes up can be more than one change behind, and ask for votes in a
+                // ring that is gone.
                 8..=20 if self.plan.is_linearizable() => self.begin_outage(machine),
                 _ => {}
             }

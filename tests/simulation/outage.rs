@@ -1,5 +1,5 @@
-//! [`Outage`]: a machine freezes, and operators take it for lost. They replace its node, or remove it. Then the old process wakes up,
-//! and serves clients as if it were still a member.
+//! [`Outage`]: a machine freezes, and operators take it for lost. They replace its node, or remove it. Then
+//! the old process wakes up, and serves clients as if it were still a member.
 
 use crate::faults::FaultEnd;
 use crate::history::{Loss, MachineId};
@@ -64,7 +64,8 @@ impl World {
         let Some(state) = self.history.decided.values().next_back() else { return };
         let address = self.machines[machine].address.to_string();
         if state.members.iter().any(|known| known.id == member && known.peer_address != address) {
-            // A member cannot be removed while the ring changes. And the new node may have joined as a further member.
+            // A member cannot be removed while the ring changes. And the new node may have joined as a
+            // further member.
             let has_joined = state.members.iter().any(|known| known.peer_address == address);
             let removes = removes && !state.is_changing();
             let event = match state.joining().filter(|_| has_joined) {
@@ -87,7 +88,8 @@ impl World {
         self.outage.take_if(|outage| is_over && outage.frozen.is_none());
     }
 
-    /// The node of an earlier replacement may wait to learn its promises from the lost member. Operators do what its status says.
+    /// The node of an earlier replacement may wait to learn its promises from the lost member. Operators do
+    /// what its status says.
     fn accept_forgotten(&mut self, machine: MachineId) {
         let status = self.machines[machine].process.as_ref().map(|process| process.node.status());
         if self.healed && status.is_some_and(|status| status.ready && status.forgotten.is_some()) {
@@ -95,8 +97,8 @@ impl World {
         }
     }
 
-    /// Whether the network loses a message that would end an old process. A proposal needs several round trips, so the process
-    /// would else hardly finish one.
+    /// Whether the network loses a message that would end an old process. A proposal needs several round
+    /// trips, so the process would else hardly finish one.
     pub(crate) fn keeps_in_the_dark(&self, to: MachineId, message: &Message) -> bool {
         self.plan.is_linearizable()
             && self.plan.focus == Focus::Operators

@@ -1,7 +1,7 @@
 //! [`Plan`]: the parameters of a schedule, drawn from its seed.
 //!
-//! A [`Focus`] is one kind of trouble that a schedule concentrates on, so that the mechanisms against it are needed
-//! early and often. Most seeds have one, in turn. Faults that it does not name can still happen.
+//! A [`Focus`] is one kind of trouble that a schedule concentrates on, so that the mechanisms against it are
+//! needed early and often. Most seeds have one, in turn. Faults that it does not name can still happen.
 
 use crate::collections::Flaw;
 use crate::machine::PERIODS;
@@ -41,24 +41,29 @@ pub(crate) enum Focus {
     Deletes,
     /// New keyspaces while machines are down or cut off. The leader may be one of them.
     Leaders,
-    /// A cluster that machines join while it has data. In the end it has one machine for each replica of a key.
+    /// A cluster that machines join while it has data. In the end it has one machine for each replica of a
+    /// key.
     Growth,
     /// The same with more machines than replicas, so that partitions move.
     Moves,
-    /// A cluster with more machines than replicas, which machines leave. They join again with an empty directory.
+    /// A cluster with more machines than replicas, which machines leave. They join again with an empty
+    /// directory.
     Leavers,
     /// A cluster in which the number of copies of each key changes.
     Copies,
-    /// A cluster with more machines than replicas, some of which are gone for good. The others go on without them.
+    /// A cluster with more machines than replicas, some of which are gone for good. The others go on without
+    /// them.
     GoneForGood,
-    /// Two operators at once let machines join and leave, replace them, change the number of copies, and abort changes.
+    /// Two operators at once let machines join and leave, replace them, change the number of copies, and
+    /// abort changes.
     Operators,
-    /// Two or three failures during a change, and an operator who follows the advice of the nodes; see `recovery`.
+    /// Two or three failures during a change, and an operator who follows the advice of the nodes; see
+    /// `recovery`.
     Recovery,
 }
 
-/// All except the last seven, in the order in which seeds use them. Clusters that grow, shrink or get other numbers of copies have
-/// tests of their own.
+/// All except the last seven, in the order in which seeds use them. Clusters that grow, shrink or get other
+/// numbers of copies have tests of their own.
 pub(crate) const FOCUSES: &[Focus] = &[
     Focus::Everything,
     Focus::PartialWrites,
@@ -121,7 +126,8 @@ pub(crate) enum FaultKind {
     WrongClock,
     /// Files of the store are lost, and it is repaired.
     Repair,
-    /// The disks of all machines are replaced one after another, each when the previous node says that a node may be taken down.
+    /// The disks of all machines are replaced one after another, each when the previous node says that a node
+    /// may be taken down.
     NextDisk,
     /// The machine gets another address.
     Move,
@@ -274,7 +280,8 @@ pub(crate) struct Plan {
     /// The approximate mean time between two faults.
     pub(crate) fault_every: Duration,
     pub(crate) faults: Vec<(FaultKind, u32)>,
-    /// The number of clients that never read. They write each key with the context that their last write to it returned.
+    /// The number of clients that never read. They write each key with the context that their last write to
+    /// it returned.
     pub(crate) chainers: usize,
     /// How many clears there are.
     pub(crate) clears: u64,
@@ -306,8 +313,8 @@ impl Plan {
         self.mode == ConflictMode::Linearizable
     }
 
-    /// Adds the kinds of faults that the focus leaves out. Destructive kinds are added only if each key keeps three replicas. With
-    /// fewer, they may destroy every copy of a write.
+    /// Adds the kinds of faults that the focus leaves out. Destructive kinds are added only if each key keeps
+    /// three replicas. With fewer, they may destroy every copy of a write.
     pub(crate) fn with_all_faults(mut self) -> Plan {
         let keeps_three = matches!(self.focus, Focus::Moves | Focus::Leavers);
         for &(kind, weight) in EVERYTHING {
@@ -441,7 +448,8 @@ impl Plan {
                 Focus::Operators => 20 + random.below(10),
                 _ => 8 + random.below(10),
             }),
-            // The number of copies changes, and lost machines are removed, only while the others are up. So faults are rarer.
+            // The number of copies changes, and lost machines are removed, only while the others are up. So
+            // faults are rarer.
             fault_every: Duration::from_millis(400 + random.below(1800)) * if only_quorums { 3 } else { 1 },
             faults,
             chainers: random.index(3),

@@ -13,8 +13,8 @@ impl Random {
         random
     }
 
-    /// A separate generator for one part of a schedule. So a change in one part leaves the numbers of the others
-    /// unchanged.
+    /// A separate generator for one part of a schedule. So a change in one part leaves the numbers of the
+    /// others unchanged.
     pub(crate) fn fork(&mut self) -> Random {
         Random::new(self.next())
     }

@@ -1,5 +1,5 @@
-//! Two or three failures during a change of the cluster, and an operator who does only what the nodes advise. The cluster must become
-//! whole again. Unless a node has told the operator that writes may be lost, none is.
+//! Two or three failures during a change of the cluster, and an operator who does only what the nodes advise.
+//! The cluster must become whole again. Unless a node has told the operator that writes may be lost, none is.
 
 use crate::history::{Loss, MachineId};
 use crate::plan::{Focus, NetworkPlan, Plan};
@@ -127,7 +127,8 @@ impl World {
         }
     }
 
-    /// Lets a machine fail. One member that has finished joining keeps its directory, or no cluster would be left.
+    /// Lets a machine fail. One member that has finished joining keeps its directory, or no cluster would be
+    /// left.
     fn fail(&mut self) {
         let is_spare = |world: &World, machine: MachineId| {
             let is_voter = |(node, _)| world.state.iter().flat_map(ClusterState::voters).any(|id| id == node);
@@ -150,7 +151,8 @@ impl World {
         self.trace.note(self.now, || format!("FAILURE {kind} of machine {machine}"));
         match kind {
             0..=2 => self.go_away(machine, kind == 0),
-            // To put back a quorum of copies is a rollback on purpose, which no node reports. Two may be one, and so is the only one.
+            // To put back a quorum of copies is a rollback on purpose, which no node reports. Two may be one,
+            // and so is the only one.
             3 if !was_restored && self.machines[machine].copy.is_some() => {
                 self.history.was_warned |= self.plan.replicas == 1;
                 self.machines[machine].restore_copy(false, &mut self.random);
@@ -199,7 +201,8 @@ impl World {
                     machine.is_some_and(|machine| self.recovery.gone.contains(&machine))
                 };
                 let gone: Vec<NodeId> = nodes.iter().copied().filter(is_gone).collect();
-                // The warning that comes with `force` is about all the nodes. So the operator first starts those that return.
+                // The warning that comes with `force` is about all the nodes. So the operator first starts
+                // those that return.
                 let force = force && gone == nodes && !self.plan.is_timid;
                 let Some(process) = self.machines[asked].process.as_mut().filter(|_| !gone.is_empty()) else {
                     return;
@@ -266,7 +269,8 @@ impl World {
         true
     }
 
-    /// Accepts the loss of a keyspace's only copy. Most schedules define such keyspaces, and destroy directories.
+    /// Accepts the loss of a keyspace's only copy. Most schedules define such keyspaces, and destroy
+    /// directories.
     pub(crate) fn accept_loss_of_only_copies(&mut self) {
         for machine in 0..self.machines.len() {
             let has_only_copies = self.known_at(machine).is_some_and(|(_, state)| state.fewest_copies() == 1);

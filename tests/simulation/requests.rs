@@ -1,7 +1,7 @@
 //! [`Requests`]: the open requests of clients, and how they ended.
 //!
-//! Each request must be answered before its deadline or within [`SLACK`] after it, unless its coordinator ended or was
-//! suspended meanwhile.
+//! Each request must be answered before its deadline or within [`SLACK`] after it, unless its coordinator
+//! ended or was suspended meanwhile.
 
 use crate::history::{
     Acknowledged, Clear, Found, KeyIndex, MachineId, OpId, Outcome, Read, Write, value_hash,
@@ -75,7 +75,8 @@ impl World {
         self.ask(Some(client), wanted.op, wanted.key, machine, wanted.request);
     }
 
-    /// The next operation of a client. It fits the mode that the machine knows, as the commands of a server do.
+    /// The next operation of a client. It fits the mode that the machine knows, as the commands of a server
+    /// do.
     pub(crate) fn next_operation(
         &mut self,
         client: usize,

@@ -1,4 +1,5 @@
-//! A rewrite in last-write-wins mode loses to a write that is under way, also when a period begins between them.
+//! A rewrite in last-write-wins mode loses to a write that is under way, also when a period begins between
+//! them.
 
 use crate::history::MachineId;
 use crate::plan::Plan;

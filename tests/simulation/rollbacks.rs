@@ -1,7 +1,8 @@
 //! Tells the rollbacks in place that a cluster must detect from those that it cannot.
 //!
-//! Only a mark that another node has heard reveals such a rollback. Without one, the cluster is as if the lost writes
-//! had never been made. A leader may then use an epoch again, whose first state nobody else has stored.
+//! Only a mark that another node has heard reveals such a rollback. Without one, the cluster is as if the
+//! lost writes had never been made. A leader may then use an epoch again, whose first state nobody else has
+//! stored.
 
 use crate::history::MachineId;
 use crate::world::World;
@@ -29,8 +30,8 @@ impl World {
         }
     }
 
-    /// If `machine` has started after a rollback that no mark reveals, forgets the states that were lost with it.
-    /// One that still arrives somewhere counts again.
+    /// If `machine` has started after a rollback that no mark reveals, forgets the states that were lost with
+    /// it. One that still arrives somewhere counts again.
     pub(crate) fn forget_unseen_states(&mut self, machine: MachineId) {
         let machine = &self.machines[machine];
         let Some(process) = &machine.process else { return };

@@ -50,7 +50,8 @@ pub(crate) fn run(plan: Plan, keep: TraceMode) -> ScheduleResult {
                 world.end_deletes()
             }
             if !world.history.rotten_copies.is_empty() {
-                // Records in a damaged block go only with their table, whose replacement waits for right clocks.
+                // Records in a damaged block go only with their table, whose replacement waits for right
+                // clocks.
                 world.end_moves();
             }
             world.end_problems();
@@ -80,7 +81,8 @@ impl World {
             // Requests to join that are under way must not reach the founder's next process.
             let end = self.now + Duration::from_secs(1);
             self.run_until(end, |_| false);
-            // There is no data yet, but only the founder can seal the ring. So it must come back from an empty directory.
+            // There is no data yet, but only the founder can seal the ring. So it must come back from an
+            // empty directory.
             self.wipe(0);
             // The others remember a higher mark, and the node cannot know that no data was lost.
             self.machines[0].restored = true;
@@ -187,8 +189,8 @@ impl World {
                 self.lost(id, Loss::Directory);
                 self.synced.retain(|(machine, _), _| *machine != id);
             }
-            // After a disk failure a store is read-only until it is opened again. If the disk was only full, the node stays
-            // read-only until `Event::Recovered`, which the simulation does not send.
+            // After a disk failure a store is read-only until it is opened again. If the disk was only full,
+            // the node stays read-only until `Event::Recovered`, which the simulation does not send.
             let stuck = self.machines[id].process.as_ref().is_some_and(|process| {
                 process.store.is_writable().is_err() || process.node.status().read_only.is_some()
             });
@@ -213,8 +215,8 @@ impl World {
         }
     }
 
-    /// Whether a node belongs to no cluster, and every member has moved away from the addresses in its `join`. Such a node cannot
-    /// find the cluster until an operator restarts it with the current addresses.
+    /// Whether a node belongs to no cluster, and every member has moved away from the addresses in its
+    /// `join`. Such a node cannot find the cluster until an operator restarts it with the current addresses.
     fn has_outdated_join(&self, id: MachineId) -> bool {
         let (Some(process), Some(state)) = (&self.machines[id].process, &self.state) else { return false };
         let is_member = |address: &String| {
@@ -261,7 +263,8 @@ impl World {
         true
     }
 
-    /// Waits until all writes are settled: every replica is known to have them. Then nothing of deleted keys may remain.
+    /// Waits until all writes are settled: every replica is known to have them. Then nothing of deleted keys
+    /// may remain.
     fn end_deletes(&mut self) {
         // It takes long, so not every schedule does it.
         let count = self.plan.machines.len();
@@ -334,7 +337,8 @@ impl World {
 
     /// Waits until every damaged table is replaced. Scrubbing finds the damage.
     pub(crate) fn replace_damaged_tables(&mut self) {
-        // This takes longer than other changes: clocks may be ahead, so a store keeps a damaged table for another minute.
+        // This takes longer than other changes: clocks may be ahead, so a store keeps a damaged table for
+        // another minute.
         let (count, end) = (self.plan.machines.len(), self.now + PATIENCE * 2);
         loop {
             let machines = &mut self.machines[..count];
@@ -386,7 +390,8 @@ impl World {
         }
     }
 
-    /// The keys whose replicas differ, or have different digests. A damaged record does not count: reads heal it.
+    /// The keys whose replicas differ, or have different digests. A damaged record does not count: reads heal
+    /// it.
     fn differences(&self) -> Vec<String> {
         let readable: Vec<FinalCopy> = self.copies().into_iter().filter(|copy| copy.known.is_ok()).collect();
         let mut found = equal_copies::check(&self.history.keys, &readable);
@@ -401,8 +406,8 @@ impl World {
         found
     }
 
-    /// The digests of a leaf, a small range of keys, in a store. `None` if the store cannot be asked, and `Some(None)` if it must
-    /// recompute them.
+    /// The digests of a leaf, a small range of keys, in a store. `None` if the store cannot be asked, and
+    /// `Some(None)` if it must recompute them.
     fn digests(&self, machine: usize, leaf: u16) -> Option<Option<Parts>> {
         let ranges = vec![DigestRange::ALL];
         let shared = std::iter::once(u32::from(leaf)..u32::from(leaf) + 1).collect();
@@ -484,7 +489,8 @@ impl World {
         })
     }
 
-    /// Checks that all members have the same state, and that a keyspace number has the same name in all epochs.
+    /// Checks that all members have the same state, and that a keyspace number has the same name in all
+    /// epochs.
     fn compare_states(&mut self) {
         let count = self.plan.machines.len();
         let state_of = |machine: &Machine| machine.process.as_ref()?.node.cluster_state().cloned();

@@ -1,5 +1,5 @@
-//! Damage in tables that no client reads and no compaction meets. Scrubbing must find it. A copy must not turn it
-//! into missing keys.
+//! Damage in tables that no client reads and no compaction meets. Scrubbing must find it. A copy must not
+//! turn it into missing keys.
 
 use crate::history::{Loss, MachineId};
 use crate::plan::{Focus, MachinePlan, NetworkPlan, Plan};

@@ -1,7 +1,7 @@
 //! [`Clients`]: the clients of the cluster. Each has at most one operation in progress.
 //!
-//! Values are identified by their bytes. Each contains the number of its write, so no two are equal. Only the first
-//! operations can write values of one byte.
+//! Values are identified by their bytes. Each contains the number of its write, so no two are equal. Only the
+//! first operations can write values of one byte.
 
 use crate::history::{KeyIndex, OpId};
 use crate::plan::Plan;
@@ -158,7 +158,8 @@ fn value(op: OpId, random: &mut Random) -> Slice {
     let least = number.iter().rposition(|byte| *byte != 0).map_or(1, |place| place + 1);
     let len = least + random.below(longest) as usize;
     let mut bytes = number[..least].to_vec();
-    // A padded value begins with the length of its number. Otherwise the padding could make it equal to another number.
+    // A padded value begins with the length of its number. Otherwise the padding could make it equal to
+    // another number.
     if len > least {
         bytes.insert(0, least as u8);
         bytes.insert(0, 0);

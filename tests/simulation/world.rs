@@ -1,7 +1,7 @@
 //! [`World`]: the machines, the network and the clients of one schedule, and its event queue.
 //!
-//! Time is virtual: it jumps from one event to the next. Events at the same time happen in the order in which they were
-//! scheduled. The seed determines everything.
+//! Time is virtual: it jumps from one event to the next. Events at the same time happen in the order in which
+//! they were scheduled. The seed determines everything.
 
 use crate::atomic::AtomicClients;
 use crate::budget::Budget;
@@ -60,7 +60,8 @@ pub(crate) enum ScheduledEvent {
     Fault,
     /// A fault ends.
     FaultEnd(FaultEnd),
-    /// An operator asks whether the disk of this machine may be replaced. The number says how many disks remain.
+    /// An operator asks whether the disk of this machine may be replaced. The number says how many disks
+    /// remain.
     NextDisk(MachineId, usize),
     /// The store of a machine is compacted.
     Compact,
@@ -303,7 +304,8 @@ impl World {
         self.machines.iter().position(was_there).or_else(|| self.machine_at(at))
     }
 
-    /// Records that a majority of the voters has stored a state. Later states that a majority stores must have its keyspaces.
+    /// Records that a majority of the voters has stored a state. Later states that a majority stores must
+    /// have its keyspaces.
     fn confirm(&mut self, machine: MachineId, state: &ClusterState, decisions: Decisions) {
         let node = self.machines[machine].process.as_ref().map(|process| process.node.id());
         let holders = self.holders.entry((state.cluster, state.epoch)).or_default();

@@ -1,4 +1,5 @@
-//! A keyspace that is filled with long values writes them once: its flushes adopt the log's segments as value tables.
+//! A keyspace that is filled with long values writes them once: its flushes adopt the log's segments as value
+//! tables.
 
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};

@@ -1,5 +1,5 @@
-//! All operations that change the files of a store, on several threads at once: writes, ingests, creation and drop of
-//! keyspaces, flushes, compactions, verifications, checkpoints, and finally the close.
+//! All operations that change the files of a store, on several threads at once: writes, ingests, creation and
+//! drop of keyspaces, flushes, compactions, verifications, checkpoints, and finally the close.
 
 use esker::{CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, WriteBatch};
 use std::path::Path;
@@ -37,7 +37,8 @@ fn done<T>(result: Result<T, Error>, what: &str) -> Result<bool, Error> {
     }
 }
 
-/// Repeats `what` until the store is closed. Returns how often it succeeded. The first success adds one to `under_way`.
+/// Repeats `what` until the store is closed. Returns how often it succeeded. The first success adds one to
+/// `under_way`.
 fn until_closed(under_way: &AtomicUsize, mut what: impl FnMut(u64) -> Result<(), Error>) -> u64 {
     let mut rounds = 0;
     while what(rounds).is_ok() {

@@ -77,8 +77,8 @@ fn writes_to_a_keyspace_without_a_log_while_the_store_is_closed_are_kept() {
     let dir = tempfile::tempdir().unwrap();
     let late: Arc<std::sync::Mutex<Option<esker::Keyspace>>> = Arc::default();
     let writer = late.clone();
-    // At this event, `close` has flushed the keyspace once. The write comes after that flush, and before `close` stops
-    // writers.
+    // At this event, `close` has flushed the keyspace once. The write comes after that flush, and before
+    // `close` stops writers.
     let listener = move |event: &esker::Event| {
         let writer = match event {
             esker::Event::FlushEnd { .. } => writer.lock().unwrap().take(),

@@ -25,8 +25,8 @@ fn a_drop_does_not_survive_what_was_written_before_it() {
     assert_eq!(db.get("k").unwrap().as_deref(), Some(&b"v"[..]), "the value is in neither place");
 }
 
-/// The keyspace is dropped while an ingest builds its tables. The ingest is refused and leaves no tables, and the store stays
-/// writable.
+/// The keyspace is dropped while an ingest builds its tables. The ingest is refused and leaves no tables, and
+/// the store stays writable.
 #[test]
 fn an_ingest_that_a_drop_overtakes_is_refused_and_leaves_nothing() {
     let env = SimEnv::new();

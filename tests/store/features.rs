@@ -1,4 +1,5 @@
-//! A table with an unknown feature that does not affect readers: the store reads the table, and never rewrites it.
+//! A table with an unknown feature that does not affect readers: the store reads the table, and never
+//! rewrites it.
 
 use esker::{Db, Error};
 use esker_table::footer::{FOOTER_LEN, Footer};

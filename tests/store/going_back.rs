@@ -1,4 +1,5 @@
-//! The mark in the log by which 0.1.0 refuses a store with operands or expiries, instead of calling it damaged.
+//! The mark in the log by which 0.1.0 refuses a store with operands or expiries, instead of calling it
+//! damaged.
 
 use esker::operator::Append;
 use esker::testing::{CrashMode, Fault, SimEnv};

@@ -167,8 +167,8 @@ fn operands_dropped_keyspaces_and_dropped_tables_are_counted_as_they_end_up() {
     db.put("fits now", [0; 20_000]).unwrap();
 }
 
-/// Fills a store that holds 500 pairs six times. Returns how many of 50 hot keys are left. These are read 20 times at first, and
-/// then after every `pause` writes.
+/// Fills a store that holds 500 pairs six times. Returns how many of 50 hot keys are left. These are read 20
+/// times at first, and then after every `pause` writes.
 fn hot_keys_left(eviction: Eviction, pause: u64) -> usize {
     let db = limited(500 * 244, eviction);
     let read_hot = || db.multi_get((0..50).map(key)).into_iter().flatten().flatten().count();

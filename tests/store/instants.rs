@@ -1,4 +1,5 @@
-//! A transaction judges expiry by its own instant, and stays serializable. The suite `model` checks random cases.
+//! A transaction judges expiry by its own instant, and stays serializable. The suite `model` checks random
+//! cases.
 
 use esker::operator::Counter;
 use esker::testing::SimEnv;
@@ -8,7 +9,8 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Runs a test on a keyspace in which `lease` expires after a second: by its own expiry, and by the keyspace's time to live.
+/// Runs a test on a keyspace in which `lease` expires after a second: by its own expiry, and by the
+/// keyspace's time to live.
 fn with_lease(test: impl Fn(&SimEnv, &Db, &Keyspace)) {
     for by_ttl in [false, true] {
         let env = SimEnv::new();

@@ -1,4 +1,5 @@
-//! Many keyspaces in one store share the fixed costs of a flush. A keyspace has the options that its program states.
+//! Many keyspaces in one store share the fixed costs of a flush. A keyspace has the options that its program
+//! states.
 
 use esker::operator::Counter;
 use esker::testing::{Op, SimEnv};

@@ -1,5 +1,5 @@
-//! Features for a higher layer that creates keyspaces by a rule: options that are chosen by name, the recorded kind of a
-//! keyspace, and barriers that wait for earlier writes.
+//! Features for a higher layer that creates keyspaces by a rule: options that are chosen by name, the
+//! recorded kind of a keyspace, and barriers that wait for earlier writes.
 
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Db, Durability, Error, Fold, Folded, KeyspaceOptions, Shadow};

@@ -33,7 +33,8 @@ fn beside<T>(write: impl Fn(u64) + Sync, work: impl FnOnce(&AtomicU64) -> T) -> 
     })
 }
 
-/// Waits until two more writes are done, so that one of them began after this call. Gives up if the writer is held up.
+/// Waits until two more writes are done, so that one of them began after this call. Gives up if the writer is
+/// held up.
 fn let_writer_in(written: &AtomicU64) {
     let before = written.load(SeqCst);
     let _ = (0..50).find(|_| {
@@ -77,7 +78,8 @@ fn a_transaction_that_reads_other_keys_each_time_gets_its_keyspaces() {
             db.transaction_with(patient(Isolation::Serializable), |tx| {
                 attempts += 1;
                 tx.get(key(hot.fetch_add(1, SeqCst) + 1))?;
-                // The writer of the old key may be waiting. This one is free, unless the whole keyspace is claimed.
+                // The writer of the old key may be waiting. This one is free, unless the whole keyspace is
+                // claimed.
                 let no_stall = esker::WriteOptions::default().no_stall(true);
                 let put = |keyspace: &esker::Keyspace| keyspace.with(no_stall).put(key(hot.load(SeqCst)), "");
                 let (here, there) =

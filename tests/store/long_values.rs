@@ -1,4 +1,5 @@
-//! Long values lie in value tables. They are written once, their space comes back, and every feature sees them whole.
+//! Long values lie in value tables. They are written once, their space comes back, and every feature sees
+//! them whole.
 
 use esker::operator::Append;
 use esker::random::Random;

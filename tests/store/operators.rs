@@ -1,4 +1,5 @@
-//! Merge operators: what is recorded, what happens without the operator or when it fails, and how much work reads take.
+//! Merge operators: what is recorded, what happens without the operator or when it fails, and how much work
+//! reads take.
 
 use esker::operator::{Append, Counter, MergeOperator, Set};
 use esker::testing::SimEnv;

@@ -1,5 +1,6 @@
-//! Panics in code that the user gave to the store. The store must report them, because nobody notices a panic on a background
-//! thread. It must also go on, because the data that caused a panic is still there at the next opening.
+//! Panics in code that the user gave to the store. The store must report them, because nobody notices a panic
+//! on a background thread. It must also go on, because the data that caused a panic is still there at the
+//! next opening.
 
 use esker::operator::{Append, MergeOperator};
 use esker::testing::SimEnv;
@@ -10,7 +11,8 @@ use esker::{
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// Every kind of hook. It fails in the method that it names, and only for the key `bad` if that method gets a key.
+/// Every kind of hook. It fails in the method that it names, and only for the key `bad` if that method gets a
+/// key.
 #[derive(Clone, Copy)]
 struct Fragile(&'static str);
 

@@ -1,5 +1,5 @@
-//! Queues, stacks and caches: deleted entries must not slow down later reads. The tests count the deleted entries that reads step
-//! over.
+//! Queues, stacks and caches: deleted entries must not slow down later reads. The tests count the deleted
+//! entries that reads step over.
 
 use esker::random::Random;
 use esker::testing::SimEnv;

@@ -1,4 +1,5 @@
-//! A compaction that sleeps for a rate limit holds nothing that others need. Each would take minutes, so none may have ended.
+//! A compaction that sleeps for a rate limit holds nothing that others need. Each would take minutes, so none
+//! may have ended.
 
 use super::{key, noise};
 use esker::memory::{Pool, RateLimit};

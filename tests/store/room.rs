@@ -1,4 +1,5 @@
-//! Disk space and memory that the store gives back, and the block cache, which a long scan must leave to other reads.
+//! Disk space and memory that the store gives back, and the block cache, which a long scan must leave to
+//! other reads.
 
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{ByLevel, CompactionStrategy, Compression, Db, Durability, KeyspaceOptions, WriteBatch};

@@ -1,4 +1,5 @@
-//! Transactions: locks, limits, long transactions, and commits that are awaited. The suite `model` checks their answers.
+//! Transactions: locks, limits, long transactions, and commits that are awaited. The suite `model` checks
+//! their answers.
 
 use esker::testing::{SimEnv, steps};
 use esker::{

@@ -18,7 +18,8 @@ fn edgy(random: &mut Random) -> u64 {
     near.wrapping_add(random.index(3) as u64).wrapping_sub(1)
 }
 
-/// Short strings of the bytes that the encoding treats specially. A few are longer than a key that needs no allocation.
+/// Short strings of the bytes that the encoding treats specially. A few are longer than a key that needs no
+/// allocation.
 fn bytes(random: &mut Random) -> Vec<u8> {
     let len = if random.index(20) == 0 { 40 + random.index(120) } else { random.index(4) };
     (0..len).map(|_| [0, 0, 1, 0xfe, 0xff][random.index(5)]).collect()

@@ -1,5 +1,6 @@
-//! Three threads share a bucket that fails, repeats and delays their requests: a continuous backup, the single backups of a second store,
-//! and a pruning. No listed generation may ever lack a file, and no write that was waited for may be lost.
+//! Three threads share a bucket that fails, repeats and delays their requests: a continuous backup, the
+//! single backups of a second store, and a pruning. No listed generation may ever lack a file, and no write
+//! that was waited for may be lost.
 
 use crate::campaign::Campaign;
 use esker::random::Random;
@@ -137,7 +138,8 @@ fn run(seed: u64) -> Result<Tally, String> {
             }
             savers.map(|saver| saver.join().unwrap())
         });
-        // No request may be sent across the jump of the clock. A backup begins only when the one before it has ended.
+        // No request may be sent across the jump of the clock. A backup begins only when the one before it
+        // has ended.
         drop(continuous);
         let next = first.back_up_continuously(SimBucket::new(&env, 0).place(), options.clone()).unwrap();
         next.finish(Duration::MAX).unwrap();

@@ -1,5 +1,5 @@
-//! Makes each file system call of a short case fail in turn, in each way. Background work is stepped, so a call has the same number in
-//! every run.
+//! Makes each file system call of a short case fail in turn, in each way. Background work is stepped, so a
+//! call has the same number in every run.
 
 use crate::campaign::{Campaign, check};
 use esker::random::Random;

@@ -1,9 +1,10 @@
-//! The stress test of the whole library: random options, operations and failures, compared with a model. `docs/testing.md` has its
-//! variables. The cases and the model are in `tests/support`, because the fuzz target `db_operations` runs them too.
+//! The stress test of the whole library: random options, operations and failures, compared with a model.
+//! `docs/testing.md` has its variables. The cases and the model are in `tests/support`, because the fuzz
+//! target `db_operations` runs them too.
 //!
-//! A case has one writer. `threads`, `writers`, `transactions` and `serializable` test what several writers do to each other. `recovery`
-//! tests whether stores get out of a full disk, and what background work costs. `histories` tests restores
-//! after stores were restarted, wiped and restored into one place.
+//! A case has one writer. `threads`, `writers`, `transactions` and `serializable` test what several writers
+//! do to each other. `recovery` tests whether stores get out of a full disk, and what background work costs.
+//! `histories` tests restores after stores were restarted, wiped and restored into one place.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 

@@ -1,6 +1,7 @@
-//! Transactions on eight threads, with real background work and with power losses: a bank, doctors on call, and histories that a
-//! checker must accept as serializable. Changes of single keys run on eight threads too, without power losses.
-//! `ESKER_TRANSACTIONS=1000000` sets the number of transactions, which scales each test.
+//! Transactions on eight threads, with real background work and with power losses: a bank, doctors on call,
+//! and histories that a checker must accept as serializable. Changes of single keys run on eight threads too,
+//! without power losses. `ESKER_TRANSACTIONS=1000000` sets the number of transactions, which scales each
+//! test.
 
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
@@ -46,7 +47,8 @@ fn in_threads(seed: u64, count: u64, each: impl Fn(u64, &mut Random) + Sync) {
     });
 }
 
-/// Sometimes lets other threads run between the reads and the commit, so that transactions overlap on any machine.
+/// Sometimes lets other threads run between the reads and the commit, so that transactions overlap on any
+/// machine.
 fn dawdle(random: &mut Random) {
     if random.index(4) == 0 {
         std::thread::yield_now();
@@ -58,12 +60,13 @@ fn dawdle(random: &mut Random) {
 enum Stage {
     /// The store that went on to the end of the round.
     EndOfRound,
-    /// What the power loss left. `synced` is the last number whose transaction was synced before the power failed.
+    /// What the power loss left. `synced` is the last number whose transaction was synced before the power
+    /// failed.
     Recovered { synced: Option<u64> },
 }
 
-/// Runs `each` in rounds. The power fails in the middle of each round, and the next one goes on with what was left. `check` gets
-/// both stores of each round.
+/// Runs `each` in rounds. The power fails in the middle of each round, and the next one goes on with what was
+/// left. `check` gets both stores of each round.
 fn with_power_losses(
     start: impl Fn(&Db),
     each: impl Fn(&Db, TransactionOptions, u64, &mut Random) + Sync,
@@ -120,7 +123,8 @@ fn a_bank_keeps_its_sum() {
             if n % 16 == 1 {
                 assert_eq!(sum(tx, &banks)?, 100 * i64::from(ACCOUNTS));
             }
-            // A third of the transfers take locks, in any order. So they meet deadlocks, and writers without locks.
+            // A third of the transfers take locks, in any order. So they meet deadlocks, and writers without
+            // locks.
             let read = |(bank, account)| {
                 if n.is_multiple_of(3) {
                     tx.get_for_update_in(bank, account)
@@ -145,8 +149,9 @@ fn a_bank_keeps_its_sum() {
     });
 }
 
-/// Write skew would leave no doctor: two transactions both see two doctors on call, and each removes a different one.
-/// A phantom would leave three: two transactions both see one doctor, and each adds a different one.
+/// Write skew would leave no doctor: two transactions both see two doctors on call, and each removes a
+/// different one. A phantom would leave three: two transactions both see one doctor, and each adds a
+/// different one.
 #[test]
 fn one_or_two_doctors_are_always_on_call() {
     let start = |db: &Db| (0..3u8).for_each(|ward| db.put([ward, 0], "").unwrap());
@@ -167,8 +172,9 @@ fn one_or_two_doctors_are_always_on_call() {
     with_power_losses(start, change, check);
 }
 
-/// A committed transaction: the keys that it read, each with the transaction whose value it found, and the keys that it wrote. It
-/// has read every key that it wrote. Transactions are numbered from 1; 0 stands for the state before the history.
+/// A committed transaction: the keys that it read, each with the transaction whose value it found, and the
+/// keys that it wrote. It has read every key that it wrote. Transactions are numbered from 1; 0 stands for
+/// the state before the history.
 #[derive(Clone, Debug, Default)]
 struct Record {
     reads: Vec<(u32, u64)>,
@@ -179,9 +185,9 @@ struct Record {
 
 /// Whether some order of the transactions explains all reads. It knows nothing of sequence numbers.
 ///
-/// Each write follows the version that its transaction read, so the order of a key's versions is known. A transaction comes after
-/// the writer of each version that it read, and before the writer of the next version. The history is serializable if these
-/// constraints have no cycle (Adya, "Weak Consistency", 1999).
+/// Each write follows the version that its transaction read, so the order of a key's versions is known. A
+/// transaction comes after the writer of each version that it read, and before the writer of the next
+/// version. The history is serializable if these constraints have no cycle (Adya, "Weak Consistency", 1999).
 fn is_serializable(history: &HashMap<u64, Record>) -> bool {
     let mut next_version = HashMap::new();
     for (&id, record) in history {
@@ -235,14 +241,16 @@ fn the_checker_refuses_lost_updates_write_skew_and_reads_of_uncommitted_values()
     assert!(!history([(&[(0, 0)], &[0]), (&[(1, 7)], &[])]));
 }
 
-/// The transactions of a history use this many neighbouring keys at a time. This window moves on by one key every `STAY` numbers.
+/// The transactions of a history use this many neighbouring keys at a time. This window moves on by one key
+/// every `STAY` numbers.
 const WINDOW: usize = 24;
 const STAY: u64 = 8;
 
 /// The length of the ranges that they read.
 const SPAN: u32 = 3;
 
-/// These stand in for the number of a writer: of a key without a value, of the first values, and of the check after a round.
+/// These stand in for the number of a writer: of a key without a value, of the first values, and of the check
+/// after a round.
 const ABSENT: u64 = u64::MAX;
 const SETUP: u64 = u64::MAX - 1;
 const CHECK: u64 = u64::MAX - 2;
@@ -266,8 +274,9 @@ fn writers(tx: &Transaction, keys: Range<u32>) -> esker::Result<Vec<(u32, u64)>>
 
 /// The history between two power losses.
 ///
-/// An absent key does not tell who deleted it. So a round deletes only keys that had a value at its start, and leaves it to later
-/// rounds to insert them again. Each key then has at most one absent version in a round, and the checker stays exact.
+/// An absent key does not tell who deleted it. So a round deletes only keys that had a value at its start,
+/// and leaves it to later rounds to insert them again. Each key then has at most one absent version in a
+/// round, and the checker stays exact.
 struct Round {
     /// The writer of each key at the start.
     initial: HashMap<u32, u64>,
@@ -353,8 +362,8 @@ impl Round {
         self.history.lock().unwrap().insert(id, record);
     }
 
-    /// The history for the checker. It ends with `CHECK`, which reads all keys of `db`. `CHECK` also counts as a writer of all
-    /// keys, so the checker refuses the history if `db` lacks one of its writes.
+    /// The history for the checker. It ends with `CHECK`, which reads all keys of `db`. `CHECK` also counts
+    /// as a writer of all keys, so the checker refuses the history if `db` lacks one of its writes.
     fn ending_in(&self, db: &Db) -> HashMap<u64, Record> {
         let mut history = self.history.lock().unwrap().clone();
         let reads = writers(&db.begin(), all_keys()).unwrap();
@@ -375,7 +384,8 @@ impl Round {
     }
 }
 
-/// The part of a history that a power loss has left: `CHECK`, the writers of what it read, and so on from each of those.
+/// The part of a history that a power loss has left: `CHECK`, the writers of what it read, and so on from
+/// each of those.
 fn survivors(history: &HashMap<u64, Record>) -> HashMap<u64, Record> {
     let (mut left, mut pending) = (HashMap::new(), vec![CHECK]);
     while let Some(id) = pending.pop() {

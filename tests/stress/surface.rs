@@ -1,5 +1,5 @@
-//! The public methods and options of the engine, read from its source. The stress test must call each one that is not excused here. So
-//! a new feature fails the test until it meets all the others.
+//! The public methods and options of the engine, read from its source. The stress test must call each one
+//! that is not excused here. So a new feature fails the test until it meets all the others.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -68,7 +68,8 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("Fault HeldSyncs Op SimEnv fs metrics testing", "*"),
 ];
 
-/// What the cases reach through another name: `WriteOptions::new`, `RepairOptions::table_format`, and all methods of `Atomic`.
+/// What the cases reach through another name: `WriteOptions::new`, `RepairOptions::table_format`, and all
+/// methods of `Atomic`.
 const REACHED_INDIRECTLY: &[(&str, &str)] =
     &[("WriteOptions", "durability"), ("RepairOptions", "formats"), ("Atomic", "atomically")];
 

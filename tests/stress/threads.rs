@@ -1,10 +1,11 @@
-//! Several threads on one store: writers, readers, one that flushes, compacts and copies, and one that restores a continuous backup.
-//! Even seeds use a real directory. Odd ones simulate a machine without memory for tables, so that pairs are cached. Every third seed
-//! encrypts, and one more thread changes and retires the data keys.
+//! Several threads on one store: writers, readers, one that flushes, compacts and copies, and one that
+//! restores a continuous backup. Even seeds use a real directory. Odd ones simulate a machine without memory
+//! for tables, so that pairs are cached. Every third seed encrypts, and one more thread changes and retires
+//! the data keys.
 //!
-//! The seed and a count determine each batch of a writer, and the batch also writes the count. So the counts that a reader
-//! finds determine everything else that it must find. This shows partial batches, lost writes, and differences between two
-//! reads of one snapshot.
+//! The seed and a count determine each batch of a writer, and the batch also writes the count. So the counts
+//! that a reader finds determine everything else that it must find. This shows partial batches, lost writes,
+//! and differences between two reads of one snapshot.
 
 use esker::random::Random;
 use esker::testing::SimEnv;
@@ -48,7 +49,8 @@ fn count_key(writer: usize) -> Vec<u8> {
     format!("{writer}/count").into_bytes()
 }
 
-/// The operations in batch number `count` of a writer, from 1 on. The same arguments always give the same batch.
+/// The operations in batch number `count` of a writer, from 1 on. The same arguments always give the same
+/// batch.
 fn actions(seed: u64, writer: usize, count: u64) -> Vec<Action> {
     let mut random = Random::new(seed ^ (writer as u64) << 40 ^ count << 8);
     let key = |random: &mut Random| format!("{writer}/key/{:03}", random.index(150)).into_bytes();
@@ -447,7 +449,8 @@ fn run(seed: u64) {
     db.compact(..).expect("compact");
     assert!(!is_encrypted(seed) || db.retire_keys().expect("retire").is_done());
     check_all(&db, &model, "the store compacted");
-    // How often the readers above met a cached pair depends on the scheduler. Whether such a store caches pairs does not.
+    // How often the readers above met a cached pair depends on the scheduler. Whether such a store caches
+    // pairs does not.
     for _ in 0..10 {
         db.get(count_key(0)).expect("get").expect("the count of a writer");
     }

@@ -1,7 +1,9 @@
-//! Many writers fill the log side by side, while the process is killed, the power is cut, and the device fails or is full.
+//! Many writers fill the log side by side, while the process is killed, the power is cut, and the device
+//! fails or is full.
 //!
-//! Each writer puts the keys 0, 1, 2 and so on under its own prefix. So each crash must leave a gapless series of each writer, at
-//! least up to what was acknowledged. One seed in four uses a real directory. There a reader takes the place of a kill.
+//! Each writer puts the keys 0, 1, 2 and so on under its own prefix. So each crash must leave a gapless
+//! series of each writer, at least up to what was acknowledged. One seed in four uses a real directory. There
+//! a reader takes the place of a kill.
 
 use crate::campaign::Campaign;
 use esker::random::Random;

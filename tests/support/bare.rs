@@ -1,5 +1,5 @@
-//! [`Bare`]: a table format that stores only entries. The engine must then keep range deletes and the output of collectors
-//! elsewhere. The tables have the layout of `block`.
+//! [`Bare`]: a table format that stores only entries. The engine must then keep range deletes and the output
+//! of collectors elsewhere. The tables have the layout of `block`.
 
 use esker_format_block::BlockFormat;
 use esker_table::{

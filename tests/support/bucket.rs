@@ -25,7 +25,8 @@ pub enum Weather {
     /// Every request works.
     #[default]
     Calm,
-    /// One request in so many fails. It may have had its effect, or have it later. Puts may arrive a second time.
+    /// One request in so many fails. It may have had its effect, or have it later. Puts may arrive a second
+    /// time.
     Rough(u64),
     /// The same, but each failure takes as long as the client waits.
     Hanging(u64),
@@ -81,8 +82,8 @@ struct State {
     incomplete: Option<String>,
 }
 
-/// A bucket in memory, with the clock of a [`SimEnv`]. After each change it checks that every generation has all its files. Clones share
-/// everything.
+/// A bucket in memory, with the clock of a [`SimEnv`]. After each change it checks that every generation has
+/// all its files. Clones share everything.
 #[derive(Clone, Debug)]
 pub struct SimBucket {
     clock: SimEnv,
@@ -119,7 +120,8 @@ impl SimBucket {
         BackupPlace::bucket(Arc::new(self.clone()))
     }
 
-    /// Like [`place`](SimBucket::place), and calls `interlude` before each put and each listing, with its name or folder.
+    /// Like [`place`](SimBucket::place), and calls `interlude` before each put and each listing, with its
+    /// name or folder.
     pub fn place_with(&self, interlude: impl Fn(&str) + Send + Sync + 'static) -> BackupPlace {
         SimBucket { interlude: Some(Interlude(Arc::new(interlude))), ..self.clone() }.place()
     }

@@ -1,4 +1,5 @@
-//! [`Bytes`]: decodes decisions from arbitrary bytes, so that a fuzzer and a seeded generator can drive the same tests.
+//! [`Bytes`]: decodes decisions from arbitrary bytes, so that a fuzzer and a seeded generator can drive the
+//! same tests.
 
 /// Decodes decisions from bytes. After the end every byte is 0, so that decoding never fails.
 #[derive(Clone, Debug)]

@@ -1,5 +1,5 @@
-//! [`Everything`]: a collector that stores the key, sequence number and value digests of every entry in the table, so that tests
-//! can compare a table with the model.
+//! [`Everything`]: a collector that stores the key, sequence number and value digests of every entry in the
+//! table, so that tests can compare a table with the model.
 
 use crate::hooks::Carried;
 use esker::{Collector, CollectorFactory};

@@ -1,4 +1,5 @@
-//! A global allocator that counts the allocations of each thread, and the current and peak memory of the process.
+//! A global allocator that counts the allocations of each thread, and the current and peak memory of the
+//! process.
 //!
 //! A test uses it with `#[global_allocator] static ALLOCATOR: Counting = Counting;`.
 //!
@@ -28,8 +29,8 @@ fn allocated(bytes: usize) {
     PEAK.fetch_max(held, Relaxed);
 }
 
-// SAFETY: every call is passed on to the system's allocator unchanged. `realloc` is the trait's own, which calls `alloc`
-// and `dealloc`.
+// SAFETY: every call is passed on to the system's allocator unchanged. `realloc` is the trait's own, which
+// calls `alloc` and `dealloc`.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         allocated(layout.size());

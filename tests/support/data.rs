@@ -1,4 +1,5 @@
-//! Keys, values, ranges and writes. No two drawn values are equal, except empty ones. So a wrong result shows from which moment it is.
+//! Keys, values, ranges and writes. No two drawn values are equal, except empty ones. So a wrong result shows
+//! from which moment it is.
 
 use esker::random::Random;
 use std::fmt;

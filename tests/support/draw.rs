@@ -1,7 +1,8 @@
 //! Decodes a [`Case`] from arbitrary bytes.
 //!
-//! Each case first draws a subset of the operations, routes, edits and sizes, and then uses only those. With all of them in every
-//! case, frequent operations would undo the states that rare ones need: a sync leaves nothing for a power loss to take.
+//! Each case first draws a subset of the operations, routes, edits and sizes, and then uses only those. With
+//! all of them in every case, frequent operations would undo the states that rare ones need: a sync leaves
+//! nothing for a power loss to take.
 
 use crate::bytes::Bytes;
 use crate::data::{Edit, KEYSPACES, Key, Span, Value, Write};
@@ -95,7 +96,8 @@ const KEYS: &[(usize, Maker<Vec<u8>>)] = &[
     (1, |d| vec![d.bytes.pick(&[b'm', 0xff]); MAX_KEY_LEN - d.bytes.below(2)]),
 ];
 
-/// The shortest length of each class of values. From 8 KiB on they go to value tables. The last class makes a commit large.
+/// The shortest length of each class of values. From 8 KiB on they go to value tables. The last class makes a
+/// commit large.
 const LENGTHS: &[(usize, usize)] = &[(60, 12), (20, 200), (8, 3000), (16, 8000), (2, 40_000), (1, 400_000)];
 
 const ROUTES: &[(usize, Route)] = &[
@@ -128,7 +130,8 @@ struct Draw<'a> {
     routes: Vec<Route>,
     keyspaces: usize,
     has_threads: bool,
-    /// Whether the default keyspace often gets loads of long values, with settings under which flushes adopt segments.
+    /// Whether the default keyspace often gets loads of long values, with settings under which flushes adopt
+    /// segments.
     has_long_loads: bool,
     has_unlogged: bool,
     has_synced: bool,
@@ -146,7 +149,8 @@ impl Case {
     pub fn of_seed(seed: u64) -> Case {
         let mut random = Random::new(seed);
         let len = [600, 1200, 1200, 2000, 2000, 2000, 4000, 10_000][random.index(8)];
-        // Small disks take long, so they come at fixed intervals. Then a short run has one of each kind, and no more.
+        // Small disks take long, so they come at fixed intervals. Then a short run has one of each kind, and
+        // no more.
         let (crowds, fills) = (seed.is_multiple_of(64), seed % 64 == 1);
         let has_threads = random.index(12) == 0 && !crowds && !fills;
         let has_long_loads = seed % 8 == 5;
@@ -195,7 +199,8 @@ impl Draw<'_> {
             if let Op::DropTables(keyspace, span) = &op
                 && !self.bytes.one_in(3)
             {
-                // Only tables below L0 are dropped. The drop must not overtake the write, nor take the values below its operands.
+                // Only tables below L0 are dropped. The drop must not overtake the write, nor take the values
+                // below its operands.
                 ops.push(Op::Compact(*keyspace, span.clone()));
                 ops.push(Op::Write(self.several(6, Draw::write), self.how()));
             }

@@ -189,7 +189,8 @@ impl Held {
         }
     }
 
-    /// The new form of the entry if it reads as these bytes. `None` if that is impossible. Earlier changes cannot be undone.
+    /// The new form of the entry if it reads as these bytes. `None` if that is impossible. Earlier changes
+    /// cannot be undone.
     pub fn reads_as(&self, key: &[u8], bytes: &[u8], liberties: Liberties) -> Option<Held> {
         let is_as_put =
             matches!(&*self.parts, [part] if self.form == Form::Written && *part.value.bytes == *bytes);

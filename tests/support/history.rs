@@ -1,7 +1,7 @@
 //! [`History`]: the commits that a crash may still undo, and the search for the state that it has left.
 //!
-//! A store must have all commits up to some point, and none after it. The one exception are unlogged commits: each keyspace has those
-//! up to a point of its own, its last flush.
+//! A store must have all commits up to some point, and none after it. The one exception are unlogged commits:
+//! each keyspace has those up to a point of its own, its last flush.
 
 use crate::data::{Edit, KEYSPACES, Write};
 use crate::held::{Held, Moment};
@@ -60,8 +60,8 @@ pub(crate) struct Promise {
     pub(crate) unlogged: [u64; KEYSPACES],
 }
 
-/// Returns what the entries of a keyspace have become in the store, or why they cannot be its contents. The entries are the
-/// drops of its tables.
+/// Returns what the entries of a keyspace have become in the store, or why they cannot be its contents. The
+/// entries are the drops of its tables.
 pub(crate) type Judge<'a> = &'a dyn Fn(usize, &Map, &[&Entry]) -> Result<Map, String>;
 
 /// The commits since a state that no crash undoes.
@@ -171,7 +171,8 @@ pub(crate) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// The newest allowed state that the judge accepts, and the order of its last commit that is not unlogged.
+    /// The newest allowed state that the judge accepts, and the order of its last commit that is not
+    /// unlogged.
     pub(crate) fn run(&self) -> Result<(State, u64), String> {
         let entries = &self.history.entries;
         let later = entries.iter().rev().filter(|entry| {

@@ -1,5 +1,6 @@
-//! Hooks of the model's keyspaces. [`Verdict`] is a compaction filter that removes some entries and replaces others. [`Carry`] is
-//! a fold: the newest version of a key carries the digests of the versions that it hides.
+//! Hooks of the model's keyspaces. [`Verdict`] is a compaction filter that removes some entries and replaces
+//! others. [`Carry`] is a fold: the newest version of a key carries the digests of the versions that it
+//! hides.
 
 use esker::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use esker_table::codec::checksum::crc32c;

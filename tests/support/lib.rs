@@ -1,4 +1,5 @@
-//! Code that the tests of the whole store share: operations, the model, the fuzz targets, and the generator of random cases.
+//! Code that the tests of the whole store share: operations, the model, the fuzz targets, and the generator
+//! of random cases.
 
 pub mod bare;
 pub mod bucket;

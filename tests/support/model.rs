@@ -1,8 +1,8 @@
 //! The model of a store: a map for each keyspace, and the expected position of each cursor.
 //!
-//! In some keyspaces a store may remove, change or drop entries in compactions. After such work the model reads the whole
-//! keyspace. The contents must be something that the entries may have become; see [`became`]. After that they are the expected
-//! contents.
+//! In some keyspaces a store may remove, change or drop entries in compactions. After such work the model
+//! reads the whole keyspace. The contents must be something that the entries may have become; see [`became`].
+//! After that they are the expected contents.
 
 use crate::data::{Edit, KEYSPACES, Span, Write};
 use crate::held::{Held, Liberties, Moment};
@@ -26,7 +26,8 @@ pub struct Tree {
     pub fold: bool,
     /// Its entries.
     pub map: Rc<Map>,
-    /// The entries that the store has removed by itself, until their keys are written again. A repair may find them in the log.
+    /// The entries that the store has removed by itself, until their keys are written again. A repair may
+    /// find them in the log.
     pub removed: Rc<Map>,
 }
 

@@ -1,4 +1,5 @@
-//! [`Op`]: every operation on a store, and every failure around it. The stress test and the fuzz target share it.
+//! [`Op`]: every operation on a store, and every failure around it. The stress test and the fuzz target share
+//! it.
 //!
 //! Where several methods do the same, the operation has a [`Variant`] that chooses among them.
 
@@ -170,7 +171,8 @@ pub enum Trouble {
     From(u64, Fault),
     /// The disk has only this many free bytes.
     Room(u64),
-    /// The free space is this percentage of the tables, so that compactions go in slices. The power fails at this call.
+    /// The free space is this percentage of the tables, so that compactions go in slices. The power fails at
+    /// this call.
     Tight(u64, u64),
 }
 
@@ -202,11 +204,13 @@ pub enum Op {
     MultiGet(At, Vec<Key>),
     /// `contains_key`, `first`, `last`
     Ends(At, Key),
-    /// `range`. The bits decide from which end each entry is taken: 0 is the front and 1 the back. The last number is the limit.
+    /// `range`. The bits decide from which end each entry is taken: 0 is the front and 1 the back. The last
+    /// number is the limit.
     Range(At, Span, u64, usize),
     /// `prefix`, in the same way.
     Prefix(At, Key, u64),
-    /// Begins so many scans of a prefix that they pay for filters and compactions, and reads some others of its length.
+    /// Begins so many scans of a prefix that they pay for filters and compactions, and reads some others of
+    /// its length.
     HotPrefix(At, Key, u64),
     /// Moves a new cursor.
     Walk(At, Vec<Move>),
@@ -250,7 +254,8 @@ pub enum Op {
     Rest,
     /// Advances the clock by this many seconds.
     Advance(u16),
-    /// Opens the store again with other settings. The log, kind, collector and hook of a keyspace do not change.
+    /// Opens the store again with other settings. The log, kind, collector and hook of a keyspace do not
+    /// change.
     Reopen(Reopen, StoreChoice, Option<KeyspaceChoice>),
     /// Ends the store, opens it read-only, and then opens it for writing again.
     ReadOnly(Reopen),

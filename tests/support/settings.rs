@@ -48,7 +48,8 @@ pub enum Encryption {
 /// The two master keys between which a case changes.
 pub(crate) const MASTER_KEYS: [[u8; 32]; 2] = [[1; 32], [2; 32]];
 
-/// Half of the values have the first. Each MANIFEST has the second, and so has each table of the default keyspace.
+/// Half of the values have the first. Each MANIFEST has the second, and so has each table of the default
+/// keyspace.
 const MARKERS: &[&[u8]] = &[b"........", b"default"];
 
 /// Opens the store and all its copies, whichever master key they have.
@@ -90,7 +91,8 @@ pub struct StoreChoice {
     pub absolute: bool,
     /// Whether the store assumes that tables are larger than the available memory.
     pub small: bool,
-    /// How many tables are resident. As many more are open until they are evicted, and as many have a descriptor.
+    /// How many tables are resident. As many more are open until they are evicted, and as many have a
+    /// descriptor.
     pub open_tables: usize,
     /// Who does the background work.
     pub workers: Workers,
@@ -245,7 +247,8 @@ impl KeyspaceChoice {
                 runs: 2 + bytes.below(3),
                 max_space_amp_percent: bytes.pick(&[25, 200]),
             },
-            // The model cannot tell when threads remove or change entries. So they get no limit, filter or fold.
+            // The model cannot tell when threads remove or change entries. So they get no limit, filter or
+            // fold.
             _ if has_threads => CompactionStrategy::Fifo { max_bytes: u64::MAX },
             _ => CompactionStrategy::Fifo {
                 max_bytes: bytes.pick(&[u64::MAX, 1 << 20, 200_000, 30_000, 3000]),

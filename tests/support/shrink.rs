@@ -74,7 +74,8 @@ pub fn shrink(case: &Case, limit: Duration) -> (Case, String) {
     (best, why)
 }
 
-/// The first words of a finding, without its numbers and keys. Shrinking keeps them, or it would drift to another fault.
+/// The first words of a finding, without its numbers and keys. Shrinking keeps them, or it would drift to
+/// another fault.
 fn kind(why: &str) -> String {
     why.chars().take_while(|&c| c != '"').filter(|c| c.is_alphabetic()).take(24).collect()
 }

@@ -36,7 +36,8 @@ fn builder(env: &SimEnv) -> Builder {
     Db::builder().env(Arc::new(env.clone())).memory_budget(MIN_MEMORY_BUDGET).encryption_key(KEY)
 }
 
-/// The files of a closed store with two data keys, two tables, a value table, records in its log, a subscription and a dropped keyspace.
+/// The files of a closed store with two data keys, two tables, a value table, records in its log, a
+/// subscription and a dropped keyspace.
 pub fn sample() -> Files {
     static SAMPLE: LazyLock<Files> = LazyLock::new(|| {
         let env = SimEnv::new();

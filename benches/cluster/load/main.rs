@@ -1,10 +1,11 @@
 //! `cluster-load`: puts the same load on a cluster of Esker, by gRPC or RESP, and on one of etcd.
 //!
-//! The load is a closed loop. Connections are distributed evenly over the members. Each has a fixed number of outstanding
-//! requests, and sends the next one when one is answered. Keys are chosen uniformly, but `fill` writes each once, in order. Reads
-//! see every acknowledged write: they are linearizable in etcd, and at QUORUM in Esker. In both systems a write is on the devices
-//! of a majority when it is acknowledged. The program prints one line with fields separated by tabs: operations per second, p50,
-//! p99, p99.9 in microseconds, failures.
+//! The load is a closed loop. Connections are distributed evenly over the members. Each has a fixed number of
+//! outstanding requests, and sends the next one when one is answered. Keys are chosen uniformly, but `fill`
+//! writes each once, in order. Reads see every acknowledged write: they are linearizable in etcd, and at
+//! QUORUM in Esker. In both systems a write is on the devices of a majority when it is acknowledged. The
+//! program prints one line with fields separated by tabs: operations per second, p50, p99, p99.9 in
+//! microseconds, failures.
 
 mod caller;
 mod pipeline;

@@ -78,7 +78,8 @@ impl Controller {
         }
     }
 
-    /// Finds a hierarchy by its file system type and mount options. A mount may show only a part of the hierarchy.
+    /// Finds a hierarchy by its file system type and mount options. A mount may show only a part of the
+    /// hierarchy.
     fn at(
         version: Version,
         path: &str,

@@ -1,9 +1,9 @@
 //! [`Confinement`]: a control group with a memory limit, which a process creates for itself.
 //!
-//! The limit applies to allocated memory and to the system's cache of files. Both versions of control groups are supported. The
-//! new group is below the current group of the process, so that existing limits still apply. Version 2 may not allow that,
-//! because a group with processes cannot pass the memory controller to groups below it. Then the new group is next to the current
-//! one.
+//! The limit applies to allocated memory and to the system's cache of files. Both versions of control groups
+//! are supported. The new group is below the current group of the process, so that existing limits still
+//! apply. Version 2 may not allow that, because a group with processes cannot pass the memory controller to
+//! groups below it. Then the new group is next to the current one.
 
 mod controller;
 
@@ -88,7 +88,8 @@ impl Confinement {
         Ok(())
     }
 
-    /// Removes the group of a confined process that has ended. Returns whether the process was killed because of its memory.
+    /// Removes the group of a confined process that has ended. Returns whether the process was killed because
+    /// of its memory.
     pub(crate) fn clear_after(process: u32) -> bool {
         let Ok(controller) = Controller::of_this_process() else { return false };
         let mut was_killed = false;

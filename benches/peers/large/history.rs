@@ -1,4 +1,5 @@
-//! [`History`]: the writes of the load. The last write of each pair follows from its number, so checks need no memory.
+//! [`History`]: the writes of the load. The last write of each pair follows from its number, so checks need
+//! no memory.
 
 use esker::random::Random;
 use esker_tools::bench::choice::mix;

@@ -1,4 +1,5 @@
-//! What happens to one store: the load, gets, hot gets, ranges, gets between batches, and a scan of everything.
+//! What happens to one store: the load, gets, hot gets, ranges, gets between batches, and a scan of
+//! everything.
 
 use super::history::History;
 use super::subject::{Open, Subject};

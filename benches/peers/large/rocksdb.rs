@@ -1,7 +1,8 @@
 //! RocksDB, set up for random data beyond memory.
 //!
-//! Half of the budget is for blocks. The other half is for memtables, or for the row cache when nothing is written. Indexes and
-//! filters are outside the budget and inside the memory limit, as Esker's mapped ones are.
+//! Half of the budget is for blocks. The other half is for memtables, or for the row cache when nothing is
+//! written. Indexes and filters are outside the budget and inside the memory limit, as Esker's mapped ones
+//! are.
 
 use super::history::Write;
 use super::subject::Subject;

@@ -1,4 +1,5 @@
-//! The subcommand `mixed`: stores that seek, overwrite and delete at once, as the backend of another store does.
+//! The subcommand `mixed`: stores that seek, overwrite and delete at once, as the backend of another store
+//! does.
 //!
 //! Each [pattern](patterns), store and round has a process of its own, with one client thread.
 
@@ -36,14 +37,15 @@ pub(crate) struct Mixed {
     /// MiB for the memtables and caches of a store.
     #[arg(long, value_name = "MIB", default_value_t = 256)]
     budget: usize,
-    /// MiB of memory for the process, including the system's cache of its files. This needs control groups, and
-    /// usually root. [default: no limit]
+    /// MiB of memory for the process, including the system's cache of its files. This needs control groups,
+    /// and usually root. [default: no limit]
     #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(1..1 << 30))]
     memory_limit: Option<u64>,
     /// The time of each pattern in seconds. The second half counts.
     #[arg(long, value_name = "S", default_value_t = 60, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Steps a second: one number, or one for each pattern. Latencies then count from when a step was due. [default: as many as the store takes]
+    /// Steps a second: one number, or one for each pattern. Latencies then count from when a step was due.
+    /// [default: as many as the store takes]
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..))]
     rate: Vec<u32>,
     /// Number of rounds. The tables show medians.

@@ -1,4 +1,5 @@
-//! The keys, values and changes of the patterns. Making and checking them must cost little beside a store's work.
+//! The keys, values and changes of the patterns. Making and checking them must cost little beside a store's
+//! work.
 
 use crate::peer::Result;
 use esker_tools::bench::choice::Random;

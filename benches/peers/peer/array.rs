@@ -1,7 +1,8 @@
-//! An array in memory instead of a store. A record is found by its number. Only `settle` writes the records to a file.
+//! An array in memory instead of a store. A record is found by its number. Only `settle` writes the records
+//! to a file.
 //!
-//! This measures the cost of the workload, the checks and memory access. Only keys of records can exist, and nothing survives a
-//! crash.
+//! This measures the cost of the workload, the checks and memory access. Only keys of records can exist, and
+//! nothing survives a crash.
 
 use super::{Order, Peer, Result, Store, Visit};
 use esker_tools::bench::record::{KEY_LEN, key, number_of};

@@ -1,11 +1,12 @@
-//! Bf-Tree: a B-tree whose leaves are in a file, and are cached and changed in a circular buffer. It does not compress.
+//! Bf-Tree: a B-tree whose leaves are in a file, and are cached and changed in a circular buffer. It does not
+//! compress.
 //!
-//! It runs without a log, so a killed process loses all writes, and the rates of writes are not comparable with those of the
-//! other stores. Its optional log is never synced, and the code that replays it is unfinished. Only `settle` saves the tree, as a
-//! snapshot. A batch is a series of single writes.
+//! It runs without a log, so a killed process loses all writes, and the rates of writes are not comparable
+//! with those of the other stores. Its optional log is never synced, and the code that replays it is
+//! unfinished. Only `settle` saves the tree, as a snapshot. A batch is a series of single writes.
 //!
-//! The settings are its defaults, with pages that are large enough for the pairs. Unless memory is limited, every page that is
-//! read is cached whole, as in its makers' benchmark in memory.
+//! The settings are its defaults, with pages that are large enough for the pairs. Unless memory is limited,
+//! every page that is read is cached whole, as in its makers' benchmark in memory.
 
 use super::{Keys, Longest, Order, Peer, Result, Setup, Store, Visit};
 use bf_tree::{BfTree, Config, LeafInsertResult, LeafReadResult, ScanReturnField};
@@ -31,7 +32,8 @@ pub(super) struct Bf {
     file: PathBuf,
 }
 
-/// The settings for pairs of these lengths, with the smallest pages that hold them. `None` if Bf-Tree cannot hold them.
+/// The settings for pairs of these lengths, with the smallest pages that hold them. `None` if Bf-Tree cannot
+/// hold them.
 pub(super) fn config_for(longest: Longest) -> Option<Config> {
     // `readmissing` appends a byte to a key.
     let key = longest.key + 1;
@@ -49,7 +51,8 @@ pub(super) fn config_for(longest: Longest) -> Option<Config> {
     Some(config)
 }
 
-/// The other stores' cache and two write buffers. It must be a power of two, so it is rounded up, or down if memory is limited.
+/// The other stores' cache and two write buffers. It must be a power of two, so it is rounded up, or down if
+/// memory is limited.
 fn buffer_size(setup: Setup) -> usize {
     let whole = setup.cache + 2 * setup.write_buffer;
     if setup.limited { (whole + 1).next_power_of_two() / 2 } else { whole.next_power_of_two() }
@@ -59,7 +62,8 @@ impl Bf {
     pub(super) fn open(dir: &Path, setup: Setup) -> Result<Bf> {
         let (file, size) = (dir.join("tree"), buffer_size(setup));
         let tree = if file.exists() {
-            // The snapshot has the other settings. It becomes the file of the leaves, and is then no snapshot any more.
+            // The snapshot has the other settings. It becomes the file of the leaves, and is then no snapshot
+            // any more.
             BfTree::new_from_cpr_snapshot(&file, setup.writes, None, Some(size), None)
         } else {
             let mut config = config_for(setup.longest).ok_or("Bf-Tree cannot hold pairs of these lengths")?;
@@ -138,7 +142,8 @@ impl Peer for Bf {
     }
 
     fn settle(&self) -> Result<()> {
-        // The snapshot takes the file's name by a rename. The tree goes on with the old file, which it has open.
+        // The snapshot takes the file's name by a rename. The tree goes on with the old file, which it has
+        // open.
         self.tree.cpr_snapshot(&self.file);
         Ok(())
     }

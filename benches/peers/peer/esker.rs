@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 /// Esker seals a memtable at this fraction of its budget.
 const MEMTABLES_IN_BUDGET: usize = 7;
 
-/// The other stores' cache and two write buffers, or less if Esker would otherwise fill larger memtables than they do.
+/// The other stores' cache and two write buffers, or less if Esker would otherwise fill larger memtables than
+/// they do.
 fn budget(setup: Setup) -> usize {
     let whole = setup.cache + 2 * setup.write_buffer;
     if setup.writes { whole.min(MEMTABLES_IN_BUDGET * setup.write_buffer) } else { whole }
@@ -82,8 +83,8 @@ impl Peer for Esker {
 
     fn settle(&self) -> Result<()> {
         self.db.flush()?;
-        // A compaction that follows from another starts at once. One that waited for the end of the writes may start up to six
-        // seconds later.
+        // A compaction that follows from another starts at once. One that waited for the end of the writes
+        // may start up to six seconds later.
         let mut quiet = 0;
         while quiet < 13 * QUIET_LOOKS / 2 {
             std::thread::sleep(LOOK);

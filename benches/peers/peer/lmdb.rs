@@ -1,10 +1,10 @@
-//! LMDB, by `heed`: a memory-mapped copy-on-write tree. It has no compression and, if writes are not synced, no protection from a
-//! crash of the system. It shows the upper limit for reads from memory. Its unsynced writes are not comparable with those of the
-//! other stores.
+//! LMDB, by `heed`: a memory-mapped copy-on-write tree. It has no compression and, if writes are not synced,
+//! no protection from a crash of the system. It shows the upper limit for reads from memory. Its unsynced
+//! writes are not comparable with those of the other stores.
 //!
-//! The only `unsafe` block opens the environment. Opening the same directory twice in a process, or changing its files from
-//! outside, would be undefined behaviour. After a crash of the system with `NO_SYNC` the store may be damaged. The directory
-//! belongs to this child process only.
+//! The only `unsafe` block opens the environment. Opening the same directory twice in a process, or changing
+//! its files from outside, would be undefined behaviour. After a crash of the system with `NO_SYNC` the store
+//! may be damaged. The directory belongs to this child process only.
 
 #![expect(unsafe_code, reason = "heed's open is unsafe")]
 
@@ -30,9 +30,9 @@ impl Lmdb {
         flags.set(EnvFlags::NO_SYNC, !is_synced);
         // With limited memory, pages that are read ahead would displace others that are needed sooner.
         flags.set(EnvFlags::NO_READ_AHEAD, is_limited);
-        // SAFETY: the process opens one environment, in a directory that nobody else uses. The writes of a killed process are in
-        // the system's cache, so its files can be opened again.
-        // After a crash of the system, the next campaign deletes the files before it opens a store.
+        // SAFETY: the process opens one environment, in a directory that nobody else uses. The writes of a
+        // killed process are in the system's cache, so its files can be opened again. After a crash of the
+        // system, the next campaign deletes the files before it opens a store.
         let env = unsafe { options.flags(flags).open(dir)? };
         let created = env.create_databases_and_commit(env.write_txn()?, |opener, transaction| {
             opener.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)

@@ -1,9 +1,10 @@
 //! [`Peer`]: the interface of a store for the workloads, and the available stores.
 //!
-//! All stores have settings that are as similar as possible: the same memory for cache and write buffer, blocks of 4 KiB, 10
-//! filter bits per key, two background threads, and a log that is handed to the operating system with every write. RocksDB and
-//! fjall compress every level with LZ4, as `esker-block` does. `esker-plain`, LMDB and redb do not compress. Bf-Tree and
-//! SurrealKV have the same memory, and otherwise the settings that their makers advise.
+//! All stores have settings that are as similar as possible: the same memory for cache and write buffer,
+//! blocks of 4 KiB, 10 filter bits per key, two background threads, and a log that is handed to the operating
+//! system with every write. RocksDB and fjall compress every level with LZ4, as `esker-block` does.
+//! `esker-plain`, LMDB and redb do not compress. Bf-Tree and SurrealKV have the same memory, and otherwise
+//! the settings that their makers advise.
 
 mod array;
 #[cfg(feature = "bf-tree")]
@@ -112,8 +113,8 @@ pub(crate) trait Peer: Store {
         u64::from_be_bytes(value)
     }
 
-    /// Passes the keys of `reads` and their stored values to `found`, and puts `writes`, in one transaction. Tries again after a
-    /// conflict. Needs [`Extra::Transactions`].
+    /// Passes the keys of `reads` and their stored values to `found`, and puts `writes`, in one transaction.
+    /// Tries again after a conflict. Needs [`Extra::Transactions`].
     fn transact(
         &self,
         _reads: &[(Vec<u8>, Vec<u8>)],
@@ -159,7 +160,8 @@ pub(crate) struct Setup {
     pub(crate) extra: Option<Extra>,
 }
 
-/// The stores. Even those that are not built in have a name, so that measurements from other builds can be shown.
+/// The stores. Even those that are not built in have a name, so that measurements from other builds can be
+/// shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum PeerName {
@@ -170,7 +172,8 @@ pub(crate) enum PeerName {
     EskerPlain,
     /// Esker with encryption. Runs only if it is named.
     EskerEncrypted,
-    /// Esker, read-only, on the tables that RocksDB has written in its load. Runs only if it is named, and only workloads that do not write.
+    /// Esker, read-only, on the tables that RocksDB has written in its load. Runs only if it is named, and
+    /// only workloads that do not write.
     EskerAttached,
     /// Esker with the format `leveldb` for all tables. Runs only if it is named.
     EskerLeveldb,

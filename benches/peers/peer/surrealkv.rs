@@ -1,8 +1,9 @@
-//! SurrealKV, with its defaults: no compression, no versions, and blocks of 64 KiB. Blocks have 4 KiB if memory is limited, and
-//! long values go to its value log.
+//! SurrealKV, with its defaults: no compression, no versions, and blocks of 64 KiB. Blocks have 4 KiB if
+//! memory is limited, and long values go to its value log.
 //!
-//! Every operation is a transaction. A task of Tokio writes the log, and a commit waits for it by `block_on`, as in its makers'
-//! examples. So each commit passes to another thread and back, which a program with many concurrent commits would feel less.
+//! Every operation is a transaction. A task of Tokio writes the log, and a commit waits for it by `block_on`,
+//! as in its makers' examples. So each commit passes to another thread and back, which a program with many
+//! concurrent commits would feel less.
 
 use super::{Found, Keys, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use crate::files::disk_bytes;
@@ -39,7 +40,8 @@ impl Surreal {
         Ok(Surreal { tree, runtime, dir: dir.to_owned(), durability })
     }
 
-    /// Commits a transaction, and tries again after a conflict. Even transactions that only write can conflict.
+    /// Commits a transaction, and tries again after a conflict. Even transactions that only write can
+    /// conflict.
     fn write(
         &self,
         mode: Mode,
@@ -144,7 +146,8 @@ impl Peer for Surreal {
         // A compaction down to level 0 only flushes.
         let flush = CompactRangeOptions { target_level: Some(0), ..Default::default() };
         self.tree.compact_range(None, None, &flush)?;
-        // It does not report its compactions, but they change its files. Adding up fails if one is deleted meanwhile.
+        // It does not report its compactions, but they change its files. Adding up fails if one is deleted
+        // meanwhile.
         let (mut quiet, mut before) = (0, None);
         while quiet < QUIET_LOOKS {
             std::thread::sleep(LOOK);

@@ -1,4 +1,5 @@
-//! Quantiles of latencies: a line for each workload and peer on a logarithmic axis, with a mark for each quantile.
+//! Quantiles of latencies: a line for each workload and peer on a logarithmic axis, with a mark for each
+//! quantile.
 
 use super::axis::{Axis, micros};
 use super::legend::{colour, heading};

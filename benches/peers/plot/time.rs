@@ -1,5 +1,5 @@
-//! `longfill` second by second: the number of writes, the latency of reads, and the longest write. Only the first round is shown,
-//! because a median of several rounds would hide a stall that happened in only one.
+//! `longfill` second by second: the number of writes, the latency of reads, and the longest write. Only the
+//! first round is shown, because a median of several rounds would hide a stall that happened in only one.
 
 use super::axis::{Axis, micros};
 use super::legend::{colour, heading};
@@ -86,7 +86,8 @@ fn draw(svg: &mut Svg, curve: &Curve, time: &Axis, series: &[(PeerName, &[Second
     for mark in time.marks() {
         svg.text(time.at(mark), bottom + 12.0, Anchor::Middle, 10, PALE, &format!("{mark}"));
     }
-    // A line marks the start of the paced phase. One is enough, because the phases have the same length for all peers.
+    // A line marks the start of the paced phase. One is enough, because the phases have the same length for
+    // all peers.
     if let Some(paced) = series.iter().find_map(|(_, seconds)| seconds.iter().find(|second| second.paced)) {
         svg.line((time.at(paced.from_s), top), (time.at(paced.from_s), bottom), 1.0, PALE);
     }

@@ -13,8 +13,8 @@ use std::fmt::Write as _;
 
 const MIB: f64 = (1u64 << 20) as f64;
 
-/// Describes the machine and versions, followed by the tables for each size of records: operations per second with ratios,
-/// latencies, memory, disk space and device traffic.
+/// Describes the machine and versions, followed by the tables for each size of records: operations per second
+/// with ratios, latencies, memory, disk space and device traffic.
 pub(crate) fn of(headers: &[Header], measured: &[Measured]) -> String {
     let mut out = String::new();
     let mut seen: Vec<&Header> = Vec::new();

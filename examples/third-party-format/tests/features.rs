@@ -1,5 +1,5 @@
-//! Tests files with features that the format does not know. Depending on the kind of the feature, the format refuses the file,
-//! opens it as read-only, or ignores the feature.
+//! Tests files with features that the format does not know. Depending on the kind of the feature, the format
+//! refuses the file, opens it as read-only, or ignores the feature.
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 

@@ -1,5 +1,5 @@
-//! [`RowsBuilder`]: collects entries in order and encodes a body of rows. It compresses each value at once, so it knows how long
-//! the body is.
+//! [`RowsBuilder`]: collects entries in order and encodes a body of rows. It compresses each value at once,
+//! so it knows how long the body is.
 
 use super::rows::{FLAG_CODED, FLAG_COMPRESSING, FLAG_ROWS, GROUP, HEADER, MAX_ROWS};
 use super::values::{Encoder, LONGEST};
@@ -8,7 +8,8 @@ use esker_table::codec::{Compression, varint};
 use esker_table::key::common_len;
 use esker_table::{Trailer, WriteOptions};
 
-/// A block is closed when its keys, each counted whole, have this many bytes. So the offsets of groups fit into 16 bits.
+/// A block is closed when its keys, each counted whole, have this many bytes. So the offsets of groups fit
+/// into 16 bits.
 const MAX_KEY_BYTES: usize = 32 << 10;
 
 /// The dictionary takes the first values of a block until it has `.0` bytes, and has at most `.1`.
@@ -57,7 +58,8 @@ pub(crate) struct RowsBuilder {
 }
 
 impl RowsBuilder {
-    /// A builder for these options, unless they ask for the least space, or for blocks that are quick to read from the device.
+    /// A builder for these options, unless they ask for the least space, or for blocks that are quick to read
+    /// from the device.
     pub(crate) fn new(block_size: usize, options: &WriteOptions) -> Option<RowsBuilder> {
         let compresses = options.compression == Compression::Lz4;
         let suits = block_size <= LONGEST
@@ -149,8 +151,8 @@ impl RowsBuilder {
         encoder.encode(value, &mut self.values);
     }
 
-    /// Replaces the content of `out` with the body, and clears the builder. There must be an entry. Returns how to compress the
-    /// whole body.
+    /// Replaces the content of `out` with the body, and clears the builder. There must be an entry. Returns
+    /// how to compress the whole body.
     pub(crate) fn finish(&mut self, out: &mut Vec<u8>) -> Compression {
         let (base, shift, largest) = trailer_layout(&self.trailers);
         let width = (64 - largest.leading_zeros() as usize).div_ceil(8);
@@ -190,8 +192,9 @@ impl RowsBuilder {
             self.searching.judge(|| self.values.len() + known <= self.value_bytes - self.value_bytes / 16);
         }
         encoder.clear();
-        // Keys may repeat more than their beginnings, and values more than the dictionary has. A reader must then decode the
-        // whole block. Saving a third is not worth that: LZ4 finds so much in usual rows, which are no larger than `block`'s.
+        // Keys may repeat more than their beginnings, and values more than the dictionary has. A reader must
+        // then decode the whole block. Saving a third is not worth that: LZ4 finds so much in usual rows,
+        // which are no larger than `block`'s.
         let has_paid = self.lz4.judge(|| {
             let mut compressed = Vec::new();
             Compression::Lz4.compress(body, &mut compressed);

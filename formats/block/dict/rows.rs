@@ -1,8 +1,10 @@
-//! [`Rows`]: searches and reads a body of rows in place. [`DictFormat`](super::DictFormat) specifies its bytes.
+//! [`Rows`]: searches and reads a body of rows in place. [`DictFormat`](super::DictFormat) specifies its
+//! bytes.
 //!
-//! All that a search reads lies at the front of the body, so that one prefetch brings it in. A search joins no key: it tracks
-//! how many bytes the wanted key shares with the key before, and compares only the stored suffix. So long shared parts cost
-//! nothing. Every access is checked: a malformed block gives `None` or a wrong answer, but never a panic.
+//! All that a search reads lies at the front of the body, so that one prefetch brings it in. A search joins
+//! no key: it tracks how many bytes the wanted key shares with the key before, and compares only the stored
+//! suffix. So long shared parts cost nothing. Every access is checked: a malformed block gives `None` or a
+//! wrong answer, but never a panic.
 
 use super::values::{Coded, SLACK, decode, number};
 use esker_table::cursor::Coding;
@@ -69,12 +71,14 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
-    /// Compares the row's key with `wanted`. The earlier key must not be above `wanted`, and share `alike` bytes with it. Also
-    /// returns how many bytes the row's key shares with `wanted`, unless the row's key is greater.
+    /// Compares the row's key with `wanted`. The earlier key must not be above `wanted`, and share `alike`
+    /// bytes with it. Also returns how many bytes the row's key shares with `wanted`, unless the row's key is
+    /// greater.
     #[inline(always)]
     fn compare(&self, wanted: &[u8], alike: usize) -> (Ordering, usize) {
         if self.shared != alike {
-            // The key either keeps the byte in which the earlier key was less, or has a greater byte before that one.
+            // The key either keeps the byte in which the earlier key was less, or has a greater byte before
+            // that one.
             return (alike.cmp(&self.shared), alike);
         }
         let rest = &wanted[alike..];
@@ -167,7 +171,8 @@ impl<'a> Rows<'a> {
         self.row(self.keys_at + usize::from(row), self.dictionary.end + usize::from(value))
     }
 
-    /// Finds the first entry at or after `(user_key, trailer)`. Returns its index, and the entry if it has this user key.
+    /// Finds the first entry at or after `(user_key, trailer)`. Returns its index, and the entry if it has
+    /// this user key.
     #[inline]
     pub(crate) fn search(&self, user_key: &[u8], trailer: Trailer) -> Option<(usize, Option<Hit>)> {
         self.search_for(user_key, trailer, |order, i, row| {
@@ -175,7 +180,8 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// Returns the index of that entry, and what `found` makes of the order of its key, its index and its row.
+    /// Returns the index of that entry, and what `found` makes of the order of its key, its index and its
+    /// row.
     #[inline(always)]
     fn search_for<T>(
         &self,
@@ -211,7 +217,8 @@ impl<'a> Rows<'a> {
         Some(end)
     }
 
-    /// The value that is stored at `stored`. If it is not compressed, `share` makes it from its range in the body.
+    /// The value that is stored at `stored`. If it is not compressed, `share` makes it from its range in the
+    /// body.
     #[inline]
     pub(crate) fn value(
         &self,
@@ -229,7 +236,8 @@ impl<'a> Rows<'a> {
         Some(value.into_part(0..coded.len))
     }
 
-    /// The end of a run that begins at `from`, and has at most `want` entries. The next run is cheaper if it begins with a group.
+    /// The end of a run that begins at `from`, and has at most `want` entries. The next run is cheaper if it
+    /// begins with a group.
     #[inline]
     pub(crate) fn end_of_run(&self, from: usize, want: usize) -> usize {
         let end = from.saturating_add(want);
@@ -249,7 +257,8 @@ impl<'a> Rows<'a> {
         if group + 1 < to { group } else { limit }
     }
 
-    /// Begins `run` with up to `want` entries at or after `(user_key, trailer)`, and returns their indexes. Their values are as stored.
+    /// Begins `run` with up to `want` entries at or after `(user_key, trailer)`, and returns their indexes.
+    /// Their values are as stored.
     #[inline]
     pub(crate) fn seek(
         &self,
@@ -267,7 +276,8 @@ impl<'a> Rows<'a> {
         Some(entries)
     }
 
-    /// Makes `run` hold the entries `from..to`, which must exist. Their values are as stored. `body` shares the memory of this body.
+    /// Makes `run` hold the entries `from..to`, which must exist. Their values are as stored. `body` shares
+    /// the memory of this body.
     #[inline]
     pub(crate) fn fill(&self, body: &Slice, from: usize, to: usize, run: &mut Run) -> Option<()> {
         let begin = from - from % GROUP;
@@ -308,7 +318,8 @@ impl<'a> Rows<'a> {
         Some(())
     }
 
-    /// Decodes the stored values of a run, or tells the run how to if they `may_stay_coded`. `at` is the offset of the block.
+    /// Decodes the stored values of a run, or tells the run how to if they `may_stay_coded`. `at` is the
+    /// offset of the block.
     #[inline]
     pub(crate) fn finish_values(&self, run: &mut Run, may_stay_coded: bool, at: u64) -> Option<()> {
         if !may_stay_coded {
@@ -344,8 +355,8 @@ impl<'a> Rows<'a> {
         Some(())
     }
 
-    /// Checks what a search relies on, and [`fill`](Rows::fill) does not: groups lead to their rows, keys share all that they
-    /// can, and no bytes are left over. `run` has all entries.
+    /// Checks what a search relies on, and [`fill`](Rows::fill) does not: groups lead to their rows, keys
+    /// share all that they can, and no bytes are left over. `run` has all entries.
     pub(crate) fn check(&self, run: &Run) -> Option<()> {
         let mut next = (self.keys_at, self.dictionary.end);
         for i in 0..self.count {

@@ -6,15 +6,16 @@
 //!   a token    bits 0..5 literals, bits 5..11 match length − 4, bits 11..24 address
 //! ```
 //!
-//! `saved` is the length of the value minus the length of what follows `saved`. Each step saves at least one byte, so the steps end
-//! when the rest of the input is as long as the rest of the value. A value that did not shrink has no steps, and is used in place.
+//! `saved` is the length of the value minus the length of what follows `saved`. Each step saves at least one
+//! byte, so the steps end when the rest of the input is as long as the rest of the value. A value that did
+//! not shrink has no steps, and is used in place.
 
 use esker_table::codec::varint;
 use esker_table::cursor::DecodeBuffer;
 use std::ops::Range;
 
-/// The longest value and the longest dictionary. An address below this is an offset in the dictionary. A greater one is
-/// `LONGEST - 1` plus a distance back in the value.
+/// The longest value and the longest dictionary. An address below this is an offset in the dictionary. A
+/// greater one is `LONGEST - 1` plus a distance back in the value.
 pub(crate) const LONGEST: usize = 4096;
 
 /// Usual literals and matches are copied as this many bytes, which needs no call and no branch.
@@ -53,7 +54,8 @@ impl Coded {
         self.payload.len() == self.len
     }
 
-    /// Writes the value to the front of `out`, which must have [`SLACK`] more bytes. Returns `None` if the value is malformed.
+    /// Writes the value to the front of `out`, which must have [`SLACK`] more bytes. Returns `None` if the
+    /// value is malformed.
     #[inline(always)]
     pub(crate) fn decode(&self, body: &[u8], dictionary: &Range<usize>, out: &mut [u8]) -> Option<()> {
         let (known, known_len) = (body.get(dictionary.start..)?, dictionary.len());
@@ -62,7 +64,8 @@ impl Coded {
         // A match that ends here can be copied with a fixed length.
         let quick_end = known_len.min(known.len().saturating_sub(MATCH));
         while saved > 0 {
-            // The usual step: it has no varints, its match is in the dictionary, and it is not at the very end of the body.
+            // The usual step: it has no varints, its match is in the dictionary, and it is not at the very
+            // end of the body.
             if let Some(step) = input.first_chunk::<{ TOKEN + LITERALS }>()
                 && let (literals, matched, address) = fields(u32::from_le_bytes(*step.first_chunk()?))
                 && literals < MORE_LITERALS
@@ -95,14 +98,16 @@ pub(super) fn decode(
     coded.decode(body, dictionary, out).map(|()| coded.len)
 }
 
-/// The number of literals, the length of the match and its address, as far as the token in the low `bytes` has them.
+/// The number of literals, the length of the match and its address, as far as the token in the low `bytes`
+/// has them.
 #[inline(always)]
 fn fields(bytes: u32) -> (usize, usize, usize) {
     let token = (bytes & 0xff_ffff) as usize;
     (token & MORE_LITERALS, (token >> 5 & MORE_MATCH) + SHORTEST, token >> 11)
 }
 
-/// Runs the step at the front of `input`, after `done` bytes of `out`. Returns how many bytes it has read and written.
+/// Runs the step at the front of `input`, after `done` bytes of `out`. Returns how many bytes it has read and
+/// written.
 fn any_step(input: &[u8], dictionary: &[u8], out: &mut [u8], done: usize) -> Option<(usize, usize)> {
     let [a, b, c] = *input.first_chunk()?;
     let ((mut literals, mut matched, address), mut at) = (fields(u32::from_le_bytes([a, b, c, 0])), TOKEN);
@@ -180,7 +185,8 @@ const SLOTS: usize = 4096;
 /// The bytes that are hashed to find a match. Four would mostly find the quotes and colons of another field.
 const HASHED: usize = 5;
 
-/// Bytes in an array that is long enough for any position in a dictionary and a value, so that no access needs a check.
+/// Bytes in an array that is long enough for any position in a dictionary and a value, so that no access
+/// needs a check.
 struct Buffer([u8; 2 * LONGEST + SLACK]);
 
 impl Buffer {
@@ -213,7 +219,8 @@ pub(crate) struct Encoder {
     /// The dictionary, and from [`LONGEST`] on the value.
     text: Buffer,
     known: usize,
-    /// Positions in `text`. Those of the dictionary are not replaced. A stale one does no harm, because every match is compared.
+    /// Positions in `text`. Those of the dictionary are not replaced. A stale one does no harm, because every
+    /// match is compared.
     slots: [u16; SLOTS],
     steps: Buffer,
     /// The bytes that matches have taken from the dictionary.

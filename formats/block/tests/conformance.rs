@@ -26,8 +26,8 @@ conformance!(
 conformance!(dict, DictFormat::new(), WriteOptions::default().with_compression(Compression::Lz4));
 conformance!(tiny_dict, DictFormat::new(), tiny_blocks());
 
-/// With the smallest block size, nearly every entry gets its own block. With a large block size, the table may be a
-/// single block, which cannot be split evenly. So this test runs only part of the suite.
+/// With the smallest block size, nearly every entry gets its own block. With a large block size, the table
+/// may be a single block, which cannot be split evenly. So this test runs only part of the suite.
 #[test]
 fn the_smallest_and_large_blocks() {
     for (block_size, fit_pages) in [(64, false), (64, true), (1 << 20, false), (1 << 20, true)] {

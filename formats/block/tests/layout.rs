@@ -96,7 +96,8 @@ impl ByteSource for Counted {
     }
 }
 
-/// A cache that keeps everything. It counts the calls of `wants_too`, which offers a block that is also in the OS page cache.
+/// A cache that keeps everything. It counts the calls of `wants_too`, which offers a block that is also in
+/// the OS page cache.
 #[derive(Default)]
 struct KeepAll(Mutex<HashMap<u64, CachedBlock>>, AtomicU64);
 
@@ -276,8 +277,8 @@ fn blocks_lie_within_pages_if_that_is_wanted() {
         (&[100][..], lz4.clone(), 20),
         (&[100], lz4.clone().with_compression(Compression::None), 20),
         (&[20, 300, 0, 70], lz4.clone(), 50),
-        // A value larger than a block has a block of its own. The writer closes the previous block earlier than planned,
-        // so more blocks cross a boundary.
+        // A value larger than a block has a block of its own. The writer closes the previous block earlier
+        // than planned, so more blocks cross a boundary.
         (&[[100; 400].as_slice(), &[9000]].concat(), lz4.clone(), 180),
     ] {
         let (across, gaps) = in_pages_of(lengths, &options.with_fit_pages(true));
@@ -285,8 +286,8 @@ fn blocks_lie_within_pages_if_that_is_wanted() {
     }
 }
 
-/// A block that lies within a page in its old table may cross a boundary in the new one. The writer then refuses to
-/// copy it, and gets its entries one by one.
+/// A block that lies within a page in its old table may cross a boundary in the new one. The writer then
+/// refuses to copy it, and gets its entries one by one.
 #[test]
 fn what_is_copied_lies_within_pages() {
     let lz4 = WriteOptions::default().with_compression(Compression::Lz4);
@@ -333,8 +334,8 @@ fn the_end_of_a_long_common_prefix_makes_no_large_block() {
         let options = WriteOptions::default().with_block_size(block_size);
         let mut writer = BlockFormat::new().writer(Box::new(out.clone()), &options).unwrap();
         for group in 0..4 {
-            // These keys take only a few KiB, because of their long common prefix. If the next key, which lacks the
-            // prefix, joined the block, they would take hundreds of KiB.
+            // These keys take only a few KiB, because of their long common prefix. If the next key, which
+            // lacks the prefix, joined the block, they would take hundreds of KiB.
             for i in 0..300 {
                 let key = format!("{group}{}{i:05}", "p".repeat(2000));
                 writer.add(key.as_bytes(), Trailer::new(1, Kind::Put), b"v").unwrap();
@@ -384,7 +385,8 @@ fn positioned_reads_hold_little_and_read_little() {
     assert_eq!(source.read.load(Ordering::Relaxed), 0, "the second time everything is cached");
 }
 
-/// An open table, its file and its cache. The test can switch the file's "larger than memory" mode on and off.
+/// An open table, its file and its cache. The test can switch the file's "larger than memory" mode on and
+/// off.
 struct Opened {
     source: Arc<Switched>,
     cache: Arc<KeepAll>,
@@ -560,7 +562,8 @@ fn a_malformed_block_is_an_error_and_never_a_panic() {
     for len in 0..body.len() {
         assert!(esker_format_block::decode_block(&body[..len], |_, _, _| {}).is_err());
     }
-    // Nothing checks a checksum here, so a changed byte may give another valid block or an error, but never a panic.
+    // Nothing checks a checksum here, so a changed byte may give another valid block or an error, but never a
+    // panic.
     for at in 0..body.len() {
         for value in [0, 1, 0x7f, 0x80, 0xfe, 0xff] {
             let mut bad = body.clone();

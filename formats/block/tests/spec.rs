@@ -1,6 +1,6 @@
-//! A second reader, written from FORMAT.md and dict/FORMAT.md. It shares no code with the crate, decodes whole tables, and must
-//! find the entries that were written. If this file and the crate disagree, one of them contradicts the
-//! specification.
+//! A second reader, written from FORMAT.md and dict/FORMAT.md. It shares no code with the crate, decodes
+//! whole tables, and must find the entries that were written. If this file and the crate disagree, one of
+//! them contradicts the specification.
 
 use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::codec::Compression;
@@ -403,8 +403,8 @@ fn a_small_table_of_rows_has_these_bytes() {
     assert_eq!(body(&file, 0, 74), expected.concat());
 }
 
-/// Compares a table's data block and file length with fixed expected values. This catches a layout change even if
-/// both the crate's reader and this file's reader were changed to match.
+/// Compares a table's data block and file length with fixed expected values. This catches a layout change
+/// even if both the crate's reader and this file's reader were changed to match.
 #[test]
 fn a_small_table_has_these_bytes() {
     let entries = [

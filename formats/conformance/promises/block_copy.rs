@@ -34,8 +34,8 @@ pub(crate) fn check(subject: &Subject<'_>) {
     refused(subject);
 }
 
-/// Copies the table of `reader`, and checks the copy. About `copied_of_ten` in ten blocks are copied whole, and the
-/// rest entry by entry. Returns the number of blocks copied whole.
+/// Copies the table of `reader`, and checks the copy. About `copied_of_ten` in ten blocks are copied whole,
+/// and the rest entry by entry. Returns the number of blocks copied whole.
 fn copy(
     subject: &Subject<'_>,
     reader: &Arc<dyn TableReader>,

@@ -1,6 +1,6 @@
-//! A cursor agrees with the model (a sorted list) through random movements: seeks to entries and between them, jumps
-//! to the first and last entry, and steps in both directions, including past either end and back. It does so too if
-//! seeks are announced, and if values may stay coded.
+//! A cursor agrees with the model (a sorted list) through random movements: seeks to entries and between
+//! them, jumps to the first and last entry, and steps in both directions, including past either end and back.
+//! It does so too if seeks are announced, and if values may stay coded.
 
 use crate::model::{entries_of, lower_bound};
 use crate::sources;

@@ -1,5 +1,6 @@
-//! A truncated file, or a file with a changed byte, gives correct answers or fails with `Corruption` or `Unsupported`. It never
-//! causes a panic or a wrong value. Opening arbitrary bytes may fail only with these two errors. Unfinished tables do not open.
+//! A truncated file, or a file with a changed byte, gives correct answers or fails with `Corruption` or
+//! `Unsupported`. It never causes a panic or a wrong value. Opening arbitrary bytes may fail only with these
+//! two errors. Unfinished tables do not open.
 
 use crate::model::{ask_each, assert_typed};
 use crate::sources::{self, NEVER};
@@ -90,7 +91,8 @@ pub(crate) fn foreign(subject: &Subject<'_>) {
     }
 }
 
-/// Runs every kind of read on a damaged table. Each must return the correct answer, `Corruption` or `Unsupported`.
+/// Runs every kind of read on a damaged table. Each must return the correct answer, `Corruption` or
+/// `Unsupported`.
 fn interrogate(subject: &Subject<'_>, bytes: &[u8], content: &Content) {
     let collected = subject.capabilities().properties;
     let plain = ReadOptions::default();

@@ -31,8 +31,8 @@ pub(crate) fn reading(subject: &Subject<'_>) {
     }
 }
 
-/// Seeks through the table, and returns whether the injected device failure occurred. Repeats a failed seek on the
-/// same cursor; the retry must succeed.
+/// Seeks through the table, and returns whether the injected device failure occurred. Repeats a failed seek
+/// on the same cursor; the retry must succeed.
 fn cursor_fails_once(
     subject: &Subject<'_>,
     source: BlockSource,
@@ -58,8 +58,8 @@ fn cursor_fails_once(
     failed
 }
 
-/// Reads the whole table, and returns whether the injected device failure occurred. If it did, reads everything
-/// again, which must succeed.
+/// Reads the whole table, and returns whether the injected device failure occurred. If it did, reads
+/// everything again, which must succeed.
 fn fails_once(subject: &Subject<'_>, source: BlockSource, content: &Content) -> bool {
     let collected = subject.capabilities().properties;
     let mut opened = None;

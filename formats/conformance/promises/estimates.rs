@@ -1,5 +1,5 @@
-//! A writer estimates the size of the file so far. A reader estimates the offset of a key. That offset lies within
-//! the file, and a greater key never gets a smaller offset.
+//! A writer estimates the size of the file so far. A reader estimates the offset of a key. That offset lies
+//! within the file, and a greater key never gets a smaller offset.
 
 use crate::subject::{Shared, Subject};
 

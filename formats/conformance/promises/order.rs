@@ -1,6 +1,6 @@
-//! A writer rejects entries that are out of order, too long, or of a kind that the format cannot hold. It rejects
-//! range tombstones that are empty or out of order. A rejected call leaves the table unchanged. The writer also
-//! rejects two collectors with the same name.
+//! A writer rejects entries that are out of order, too long, or of a kind that the format cannot hold. It
+//! rejects range tombstones that are empty or out of order. A rejected call leaves the table unchanged. The
+//! writer also rejects two collectors with the same name.
 
 use crate::model::ask_scan;
 use crate::subject::{Content, Entry, Shared, Subject};

@@ -1,5 +1,5 @@
-//! The properties agree with the content of the table. This checks the properties that the writer returns, and also
-//! the properties in the file if the format stores them.
+//! The properties agree with the content of the table. This checks the properties that the writer returns,
+//! and also the properties in the file if the format stores them.
 
 use crate::subject::{Content, Shared, Subject};
 use esker_table::{Properties, TableError};
@@ -18,7 +18,8 @@ pub(crate) fn check(subject: &Subject<'_>) {
             content.collected.push(("long".into(), vec![0xa5; 20_000]));
         }
         let written = subject.write(&content);
-        // The engine takes the table's bounds and counts from the writer's summary, even if the format stores none.
+        // The engine takes the table's bounds and counts from the writer's summary, even if the format stores
+        // none.
         let mut expected = expected(&content);
         expected.data_bytes = written.summary.properties.data_bytes;
         expected.data_blocks = written.summary.properties.data_blocks;

@@ -1,5 +1,5 @@
-//! If the format supports salvage, it recovers every entry of an intact file. From a damaged file, it returns only
-//! entries that were really written.
+//! If the format supports salvage, it recovers every entry of an intact file. From a damaged file, it returns
+//! only entries that were really written.
 
 use crate::sources::{self, NEVER};
 use crate::subject::{Content, Entry, Subject, stride};

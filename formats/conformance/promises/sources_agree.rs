@@ -52,8 +52,8 @@ fn many_threads(subject: &Subject<'_>) {
     }
 }
 
-/// Checks that a scan with `fill_cache` off caches only index and filter pages. It must cache at most half as many
-/// blocks as lookups of all keys, which also cache the data.
+/// Checks that a scan with `fill_cache` off caches only index and filter pages. It must cache at most half as
+/// many blocks as lookups of all keys, which also cache the data.
 fn unfilled(subject: &Subject<'_>) {
     let content = subject.large();
     let written = subject.write(&content);
@@ -79,8 +79,8 @@ fn unfilled(subject: &Subject<'_>) {
     );
 }
 
-/// Checks that a reader calls `populate` on every mapped byte before using it. That call turns a device failure into
-/// an error instead of a signal.
+/// Checks that a reader calls `populate` on every mapped byte before using it. That call turns a device
+/// failure into an error instead of a signal.
 fn populated(subject: &Subject<'_>) {
     let content = subject.large();
     let written = subject.write(&content);

@@ -1,5 +1,5 @@
-//! Tests of the conformance suite itself. A small format with few capabilities must pass. The tests then give that
-//! format one deliberate defect at a time, and the suite must detect each one.
+//! Tests of the conformance suite itself. A small format with few capabilities must pass. The tests then give
+//! that format one deliberate defect at a time, and the suite must detect each one.
 //!
 //! ```text
 //!   entries: key length u32 │ value length u32 │ trailer u64 │ key │ value        repeated
@@ -283,7 +283,8 @@ impl TableReader for ToyTable {
     }
 }
 
-/// A cursor whose current run is the entries `from..to`. An empty range means that the cursor is at an end of the table.
+/// A cursor whose current run is the entries `from..to`. An empty range means that the cursor is at an end of
+/// the table.
 struct ToyCursor {
     table: Arc<ToyTable>,
     from: usize,

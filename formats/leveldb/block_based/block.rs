@@ -1,4 +1,5 @@
-//! [`Block`]: sorted keys with values. A key is stored without the bytes that it shares with the key before it.
+//! [`Block`]: sorted keys with values. A key is stored without the bytes that it shares with the key before
+//! it.
 //!
 //! ```text
 //!   block    entry ... │ u32 offset of each restart ... │ u32 number of restarts
@@ -7,9 +8,9 @@
 //!
 //! The entry at a *restart* shares nothing. The entries from one restart to the next are an *interval*.
 //!
-//! RocksDB sets bits in the number of restarts, and puts more before that number. With [`HAS_HASHES`], there is a hash index, which
-//! this reader does not need. With [`VALUES_APART`], all values follow all keys, and the entry at a restart also says where its
-//! value begins.
+//! RocksDB sets bits in the number of restarts, and puts more before that number. With [`HAS_HASHES`], there
+//! is a hash index, which this reader does not need. With [`VALUES_APART`], all values follow all keys, and
+//! the entry at a restart also says where its value begins.
 
 use super::file::u32_at;
 use esker_table::codec::varint::Reader;
@@ -22,7 +23,8 @@ const IS_UNIFORM: usize = 1 << 29;
 const VALUES_APART: usize = 1 << 28;
 const UNKNOWN: usize = 1 << 30;
 
-/// The most bytes that the whole keys of a block of `len` bytes may have. Without a limit, they could grow with the square of `len`.
+/// The most bytes that the whole keys of a block of `len` bytes may have. Without a limit, they could grow
+/// with the square of `len`.
 pub(super) fn most_key_bytes(len: usize) -> usize {
     len.saturating_mul(256).saturating_add(1 << 20).min(1 << 31)
 }
@@ -100,7 +102,8 @@ impl<'a> Block<'a> {
         Ok(Interval { block: self, rest, end: range.end, next_value: None, key_len: 0 })
     }
 
-    /// The last interval whose first key is before a target, or else the first interval. `is_before` gives `None` for a malformed key.
+    /// The last interval whose first key is before a target, or else the first interval. `is_before` gives
+    /// `None` for a malformed key.
     #[inline]
     pub(super) fn search(&self, is_before: impl Fn(&[u8]) -> Option<bool>) -> Result<usize> {
         let (mut low, mut high) = (0, self.intervals());

@@ -67,13 +67,15 @@ impl BlockBuilder {
 /// How a format writes blocks and entries.
 #[derive(Clone, Copy, Debug)]
 pub struct Packing {
-    /// Fills the buffer with the payload of a compressed block, and returns its compression byte. `None` leaves the block as it is.
+    /// Fills the buffer with the payload of a compressed block, and returns its compression byte. `None`
+    /// leaves the block as it is.
     pub compress: fn(Compression, &[u8], &mut Vec<u8>) -> Option<u8>,
     /// What the reader [adds](super::Dialect::seqno_shift) to every sequence number.
     pub seqno_shift: SeqNo,
 }
 
-/// Writes a table: entries, then [the index](Builder::end_data), then [named blocks](Builder::add_meta), then the footer.
+/// Writes a table: entries, then [the index](Builder::end_data), then [named blocks](Builder::add_meta), then
+/// the footer.
 pub struct Builder<'a> {
     out: Output<'a>,
     packing: Packing,
@@ -121,7 +123,8 @@ impl<'a> Builder<'a> {
         self.offset() + (self.data.len() + self.index.len()) as u64
     }
 
-    /// The trailer that the file gets. The engine replaces the sequence number 0, which only ingested tables have.
+    /// The trailer that the file gets. The engine replaces the sequence number 0, which only ingested tables
+    /// have.
     pub fn stored(&self, trailer: Trailer) -> Trailer {
         trailer.with_seqno(trailer.seqno().saturating_sub(self.packing.seqno_shift))
     }
@@ -170,7 +173,8 @@ impl<'a> Builder<'a> {
         self.out.write(framed).map(|_| handle)
     }
 
-    /// Writes the last data block, the index and Esker's properties. Returns these properties, and the handle of the index.
+    /// Writes the last data block, the index and Esker's properties. Returns these properties, and the handle
+    /// of the index.
     ///
     /// # Errors
     /// Those of [`TableWriter::finish`](esker_table::TableWriter::finish).
@@ -198,7 +202,8 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// Writes the metaindex, and what `footer` makes of the handles of that and the index. Returns the length of the file.
+    /// Writes the metaindex, and what `footer` makes of the handles of that and the index. Returns the length
+    /// of the file.
     ///
     /// # Errors
     /// `Io`.

@@ -1,5 +1,5 @@
-//! The codecs of blocks. Memory for a claimed length is taken at once only if the payload could easily fill it. Otherwise the
-//! output grows as it is decompressed.
+//! The codecs of blocks. Memory for a claimed length is taken at once only if the payload could easily fill
+//! it. Otherwise the output grows as it is decompressed.
 
 use esker_table::Slice;
 use esker_table::codec::Compression;
@@ -22,7 +22,8 @@ pub fn damaged(codec: &str, why: impl std::fmt::Display) -> DecompressError {
     DecompressError::Damaged(format!("a block cannot be decompressed by {codec}: {why}"))
 }
 
-/// Returns `claimed` if it is a length that LZ4 or Snappy could make of `payload`. Neither gains more than a factor of 255.
+/// Returns `claimed` if it is a length that LZ4 or Snappy could make of `payload`. Neither gains more than a
+/// factor of 255.
 ///
 /// # Errors
 /// If it is greater.

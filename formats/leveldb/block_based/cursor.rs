@@ -1,5 +1,5 @@
-//! [`Cursor`]: ordered iteration. Entries can only be decoded forwards from a restart, so the cursor decodes a *piece*, one or a few
-//! whole intervals of a block, and takes its runs from that in either direction.
+//! [`Cursor`]: ordered iteration. Entries can only be decoded forwards from a restart, so the cursor decodes
+//! a *piece*, one or a few whole intervals of a block, and takes its runs from that in either direction.
 
 use super::block::{Block, most_key_bytes};
 use super::table::{IndexPlace, Table, check_lengths};
@@ -69,7 +69,8 @@ impl Cursor {
         Ok(true)
     }
 
-    /// Decodes a piece from interval `first` on: at least that interval, and more until it has `want` entries.
+    /// Decodes a piece from interval `first` on: at least that interval, and more until it has `want`
+    /// entries.
     fn decode(&mut self, first: usize, want: usize) -> Result<()> {
         self.items.clear();
         self.keys.clear();
@@ -94,8 +95,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Decodes the piece in which the target would be. Returns the number of its items before the target, or `None` if the target is
-    /// after all blocks.
+    /// Decodes the piece in which the target would be. Returns the number of its items before the target, or
+    /// `None` if the target is after all blocks.
     fn find(&mut self, user_key: &[u8], trailer: Trailer) -> Result<Option<usize>> {
         self.enter(self.table.locate(user_key, trailer.seqno())?)?;
         let Some((place, bytes, _)) = &self.block else { return Ok(None) };
@@ -128,7 +129,8 @@ impl Cursor {
         self.fill(from..from + len, run)
     }
 
-    /// Fills `run` with the items before `to`, or from an earlier piece. Without a block, it begins at the end of the table.
+    /// Fills `run` with the items before `to`, or from an earlier piece. Without a block, it begins at the
+    /// end of the table.
     fn backwards(&mut self, mut to: usize, run: &mut Run, want: usize) -> Result<()> {
         while to == 0 {
             if self.intervals.start == 0 {
@@ -169,7 +171,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Makes a move from the position that it gets. If it fails, the cursor has no position and the run is empty.
+    /// Makes a move from the position that it gets. If it fails, the cursor has no position and the run is
+    /// empty.
     fn moving(
         &mut self,
         run: &mut Run,

@@ -46,7 +46,8 @@ impl Handle {
 
 /// How a table stores its blocks and entries.
 pub trait Dialect: Send + Sync {
-    /// The checksum of `framed`, the payload and the compression byte of the block at `offset`. `None` if the table has none.
+    /// The checksum of `framed`, the payload and the compression byte of the block at `offset`. `None` if the
+    /// table has none.
     fn checksum(&self, framed: &[u8], offset: u64) -> Option<u32>;
 
     /// Decompresses a payload. `codec` is its compression byte, and not 0.
@@ -65,8 +66,8 @@ pub trait Dialect: Send + Sync {
         None
     }
 
-    /// Returns the value of an entry for which [`kind`](Dialect::kind) has no answer. The entry then counts as a put. `at` is the offset
-    /// of its block.
+    /// Returns the value of an entry for which [`kind`](Dialect::kind) has no answer. The entry then counts
+    /// as a put. `at` is the offset of its block.
     ///
     /// # Errors
     /// If the kind is not known or not supported, or the value cannot be read.
@@ -175,7 +176,8 @@ impl BlockFile {
         self.unpack(handle, self.stored(handle)?, false)
     }
 
-    /// Returns what the cache has for a block, or else what `read` makes of it. Offers that to the cache if the options allow it.
+    /// Returns what the cache has for a block, or else what `read` makes of it. Offers that to the cache if
+    /// the options allow it.
     ///
     /// # Errors
     /// Those of `read`.
@@ -194,7 +196,8 @@ impl BlockFile {
         }
         let block = read()?;
         if options.fill_cache && self.source.wants() {
-            // The cache takes no part of a map. A copy saves the system call and the checksum of the next read.
+            // The cache takes no part of a map. A copy saves the system call and the checksum of the next
+            // read.
             let is_mapped =
                 self.source.view(handle.offset, 1).is_some_and(|first| first.as_ptr() == block.as_ptr());
             self.source.insert(handle.offset, &if is_mapped { block.detach() } else { block.clone() });

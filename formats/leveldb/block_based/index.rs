@@ -5,7 +5,8 @@
 //!   record:      u64 offset │ u32 length │ u32 end of its user key │ u64 sequence number
 //! ```
 //!
-//! This form is only in memory. It is a [`Slice`], so that the block cache can hold the partitions of a large index.
+//! This form is only in memory. It is a [`Slice`], so that the block cache can hold the partitions of a large
+//! index.
 
 use super::block::{Block, most_key_bytes};
 use super::file::{BlockFile, Handle, u32_at};
@@ -19,7 +20,8 @@ const RECORD: usize = 24;
 pub struct IndexShape {
     /// Separators have no trailer. All entries of a user key are then in one block.
     pub has_user_keys: bool,
-    /// Entries lack the length of their value. One that shares bytes of its key has only the change in the block's length.
+    /// Entries lack the length of their value. One that shares bytes of its key has only the change in the
+    /// block's length.
     pub has_deltas: bool,
     /// Each handle is followed by the first key of its block.
     pub has_first_keys: bool,
@@ -43,7 +45,8 @@ impl Index {
         unpack(file, block.entries, shape).and_then(Index::of).ok_or_else(|| block.malformed())
     }
 
-    /// Wraps the bytes of an index. Returns `None` if they are not that, because a damaged table names one block for two purposes.
+    /// Wraps the bytes of an index. Returns `None` if they are not that, because a damaged table names one
+    /// block for two purposes.
     pub(super) fn of(bytes: Slice) -> Option<Index> {
         let end = bytes.len().checked_sub(4)?;
         let len = u32_at(&bytes, end).filter(|&len| len <= end / RECORD)?;
@@ -78,7 +81,8 @@ impl Index {
         self.bytes.get(number.checked_sub(1).map_or(self.len * RECORD, end)..end(number)).unwrap_or_default()
     }
 
-    /// The number of the first block that may have an entry at or after the target. There may be no such block.
+    /// The number of the first block that may have an entry at or after the target. There may be no such
+    /// block.
     #[inline]
     pub fn search(&self, user_key: &[u8], seqno: SeqNo) -> usize {
         let (mut low, mut high) = (0, self.len);

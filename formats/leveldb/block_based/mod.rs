@@ -1,4 +1,5 @@
-//! What RocksDB's tables have inherited from LevelDB's. The formats `leveldb` and `rocksdb` are built from these parts.
+//! What RocksDB's tables have inherited from LevelDB's. The formats `leveldb` and `rocksdb` are built from
+//! these parts.
 //!
 //! ```text
 //!   data block ... │ named blocks: filter, properties, ... │ metaindex │ index │ footer
@@ -6,8 +7,9 @@
 //!   each block:      payload │ u8 compression │ u32 checksum
 //! ```
 //!
-//! The footer has the [handles](Handle) of the metaindex and the index. The metaindex has those of the named blocks. The index has
-//! that of each data block, under a *separator*: a key at or after the block's last one, and before the next block's first.
+//! The footer has the [handles](Handle) of the metaindex and the index. The metaindex has those of the named
+//! blocks. The index has that of each data block, under a *separator*: a key at or after the block's last
+//! one, and before the next block's first.
 //!
 //! A [`Dialect`] and a [`Filter`] supply what differs between the two formats.
 

@@ -10,7 +10,8 @@ use esker_table::{
 };
 use std::sync::Arc;
 
-/// Rules out keys that a table lacks. These filters hash keys in their own ways, so [`esker_table::TableReader::may_contain`] cannot use them.
+/// Rules out keys that a table lacks. These filters hash keys in their own ways, so
+/// [`esker_table::TableReader::may_contain`] cannot use them.
 pub trait Filter: Send + Sync {
     /// Whether the table may have the key.
     ///
@@ -75,7 +76,8 @@ impl Table {
         Ok(table)
     }
 
-    /// Estimates the number of entries from the block in the middle. A read that needs this block reports its damage.
+    /// Estimates the number of entries from the block in the middle. A read that needs this block reports its
+    /// damage.
     fn estimate(&self) -> Result<Properties> {
         let (index, mut estimate) = (self.index()?, Properties::default());
         let count =
@@ -192,7 +194,8 @@ impl Table {
             check_lengths(start.len().max(end.len()), 0)?;
             ranges.push((start, &bytes[end.clone()], trailer.seqno()));
         }
-        // No snapshot is older than a table of another engine, so only the newest of its overlapping tombstones matters.
+        // No snapshot is older than a table of another engine, so only the newest of its overlapping
+        // tombstones matters.
         Ok(if self.properties.is_partial {
             Fragments::seen_by(ranges, &[MAX_SEQNO])
         } else {
@@ -203,7 +206,8 @@ impl Table {
         })
     }
 
-    /// Checks that a lookup finds the entries of a data block, and that they come after `last`. Returns their number.
+    /// Checks that a lookup finds the entries of a data block, and that they come after `last`. Returns their
+    /// number.
     pub(super) fn verify_block(&self, handle: Handle, last: &mut Option<(Vec<u8>, Trailer)>) -> Result<u64> {
         let bytes = self.data(handle)?;
         let block = Block::parse(&bytes, handle.offset)?;

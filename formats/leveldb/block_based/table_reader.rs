@@ -67,7 +67,8 @@ impl TableReader for Table {
         let Some(last) = self.before(None)? else { return Ok(Vec::new()) };
         let mut cuts = Cuts::new(parts, last.handle.range().end);
         let mut places = self.places();
-        // The first separator is at or after the first key, which only a data block knows. The last one may be after all keys.
+        // The first separator is at or after the first key, which only a data block knows. The last one may
+        // be after all keys.
         let Some(first) = places.next().transpose()? else { return Ok(Vec::new()) };
         for place in places {
             let IndexPlace { blocks, number, handle, .. } = place?;

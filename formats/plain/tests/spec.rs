@@ -298,7 +298,8 @@ fn group_of(parsed: &Parsed, key: &[u8], trailer: u64) -> usize {
     (first..parsed.groups).take_while(begins_at_or_below).last().unwrap_or(first.saturating_sub(1))
 }
 
-/// Checks what a search does not exercise: how the writer formed groups and filled the indexes, and the padding of lines.
+/// Checks what a search does not exercise: how the writer formed groups and filled the indexes, and the
+/// padding of lines.
 fn check_writer(parsed: &Parsed) {
     let mut starts: Vec<usize> = Vec::new();
     let mut in_group = 0;
@@ -497,7 +498,8 @@ fn check_hash(parsed: &Parsed) {
     assert!((0..1000u32).all(|i| find(parsed, &[b"no", &i.to_be_bytes()[..]].concat()).is_none()));
 }
 
-/// Checks that the ordered index finds each entry. For a target between two entries, it must find the later entry.
+/// Checks that the ordered index finds each entry. For a target between two entries, it must find the later
+/// entry.
 fn check_order(parsed: &Parsed) {
     let expected = |key: &[u8], trailer: u64| {
         let below = |(_, (other, other_trailer, _)): &(usize, Entry)| {
@@ -530,8 +532,8 @@ fn a_table_without_entries_may_have_range_tombstones() {
     assert!(parsed.entries.is_empty() && parsed.hash.is_none() && parsed.index.is_empty());
 }
 
-/// Compares a table with fixed expected bytes. This catches a layout change even if both the crate's reader and this
-/// file's reader were changed to match.
+/// Compares a table with fixed expected bytes. This catches a layout change even if both the crate's reader
+/// and this file's reader were changed to match.
 #[test]
 fn a_small_table_has_these_bytes() {
     let entries = [
@@ -569,7 +571,8 @@ fn a_small_table_has_these_bytes() {
     assert_eq!(file[448..576], page_of(&leaf));
     assert_eq!(file[576..580], *b"key\0");
     assert_eq!(file[584..591], *b"\x01x\x01y\x01\x05\0");
-    // The remaining parts, in bytes: prefix 8, range tombstones 11, properties 60, section table 229, footer 64.
+    // The remaining parts, in bytes: prefix 8, range tombstones 11, properties 60, section table 229,
+    // footer 64.
     assert_eq!(file.len(), 948);
     assert_eq!(crc32c(&file), 0x04b3_6208);
 }

@@ -6,8 +6,8 @@
 //! | 255 | the newer Bloom filter | 0, the number of probes, 0, 0 |
 //! | 254 | Ribbon | a seed, and the number of blocks in three bytes |
 //!
-//! Both Bloom filters set all bits of a key in one cache line. The algorithms are those of `util/bloom_impl.h` and
-//! `util/ribbon_impl.h` in RocksDB. A filter of an unknown kind passes every key.
+//! Both Bloom filters set all bits of a key in one cache line. The algorithms are those of
+//! `util/bloom_impl.h` and `util/ribbon_impl.h` in RocksDB. A filter of an unknown kind passes every key.
 
 use super::hash::preview_xxh3;
 use esker_format_leveldb::{Tail, bloom_hash};
@@ -55,8 +55,9 @@ fn newer_bloom(bits: &[u8], count: u8, hash: u64) -> Option<bool> {
     Some(are_set(line, probes.take(count.into()).map(|probe| (probe >> 23) as usize)))
 }
 
-/// A Ribbon filter is the solution of linear equations over bits, one for each key. An equation covers 128 slots from a start on.
-/// The solution lies in blocks of 128 slots, with one 128-bit word for each column. The first blocks may have one column less.
+/// A Ribbon filter is the solution of linear equations over bits, one for each key. An equation covers 128
+/// slots from a start on. The solution lies in blocks of 128 slots, with one 128-bit word for each column.
+/// The first blocks may have one column less.
 fn ribbon(bits: &[u8], seed: u8, blocks: usize, hash: u64) -> Option<bool> {
     let words = bits.as_chunks::<16>().0;
     let most_columns = Some(words.len().div_ceil(blocks.max(1)))
@@ -83,7 +84,8 @@ fn ribbon(bits: &[u8], seed: u8, blocks: usize, hash: u64) -> Option<bool> {
     Some(true)
 }
 
-/// Builds the older Bloom filter from the [hashes](bloom_hash) of the keys. Every version of RocksDB reads it, for keys of any length.
+/// Builds the older Bloom filter from the [hashes](bloom_hash) of the keys. Every version of RocksDB reads
+/// it, for keys of any length.
 pub(crate) fn build(hashes: &[u32], bits_per_key: u32) -> Vec<u8> {
     // An odd number of lines lets all bits of the hash take part in the choice of the line.
     let lines = (hashes.len() * bits_per_key as usize).div_ceil(LINE * 8) | 1;

@@ -1,5 +1,5 @@
-//! The hash of RocksDB's newer filters: XXH3 as its preview in xxHash 0.7.2 computed it. The final XXH3 gives other results, and
-//! shares only the constants.
+//! The hash of RocksDB's newer filters: XXH3 as its preview in xxHash 0.7.2 computed it. The final XXH3 gives
+//! other results, and shares only the constants.
 
 const SECRET: [u8; 192] = xxhash_rust::const_xxh3::const_custom_default_secret(0);
 const PRIMES: [u64; 3] = [0x9e37_79b1_85eb_ca87, 0xc2b2_ae3d_27d4_eb4f, 0x1656_67b1_9e37_79f9];

@@ -1,4 +1,5 @@
-//! The filters of a table: one for all keys, or partitions under an index of their own, or LevelDB's filters by block.
+//! The filters of a table: one for all keys, or partitions under an index of their own, or LevelDB's filters
+//! by block.
 
 mod bits;
 mod hash;

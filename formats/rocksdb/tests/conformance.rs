@@ -1,4 +1,5 @@
-//! Runs the conformance suite on the format `rocksdb`. Tables that RocksDB itself has written are tested with their stores.
+//! Runs the conformance suite on the format `rocksdb`. Tables that RocksDB itself has written are tested with
+//! their stores.
 
 use esker_format_rocksdb::RocksDbFormat;
 use esker_table::codec::Compression;

@@ -1,5 +1,5 @@
-//! CRC32C (Castagnoli), the checksum in Esker's tables, logs and MANIFEST. Uses the processor's instruction if
-//! there is one.
+//! CRC32C (Castagnoli), the checksum in Esker's tables, logs and MANIFEST. Uses the processor's instruction
+//! if there is one.
 
 /// The CRC32C of `bytes`.
 #[inline]
@@ -7,7 +7,8 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc32c::crc32c(bytes)
 }
 
-/// Continues a checksum. Given the CRC32C `crc` of some data, returns the CRC32C of that data followed by `bytes`.
+/// Continues a checksum. Given the CRC32C `crc` of some data, returns the CRC32C of that data followed by
+/// `bytes`.
 #[inline]
 pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, bytes)

@@ -1,7 +1,8 @@
 //! Compression of blocks: none, LZ4 or Zstandard. `lz4_flex` compresses LZ4 blocks, and `lz4.rs` decompresses
 //! them.
 //!
-//! A compressed block begins with its plain (uncompressed) length, so that a reader allocates memory only once:
+//! A compressed block begins with its plain (uncompressed) length, so that a reader allocates memory only
+//! once:
 //!
 //! ```text
 //!   ┌─────────────────────┬─────────────────────────────────────────┐
@@ -47,8 +48,8 @@ pub const LEN_BYTES: usize = 4;
 impl Compression {
     /// Clears `out`, compresses `plain` into it, and returns the compression byte.
     ///
-    /// Returns [`TAG_NONE`] and leaves `out` empty if `self` is `None`, or if the compression fails, is missing from
-    /// this build, or saves less than an eighth. The caller then stores `plain` uncompressed.
+    /// Returns [`TAG_NONE`] and leaves `out` empty if `self` is `None`, or if the compression fails, is
+    /// missing from this build, or saves less than an eighth. The caller then stores `plain` uncompressed.
     pub fn compress(self, plain: &[u8], out: &mut Vec<u8>) -> u8 {
         out.clear();
         let Ok(plain_len) = u32::try_from(plain.len()) else { return TAG_NONE };
@@ -126,7 +127,8 @@ impl<'a> Decoding<'a> {
         Decoding::of(tag, body, plain_len)
     }
 
-    /// Like [`begin`](Decoding::begin), for a bare block of LZ4 or a frame of Zstandard. Takes `plain_len` bytes of memory at once.
+    /// Like [`begin`](Decoding::begin), for a bare block of LZ4 or a frame of Zstandard. Takes `plain_len`
+    /// bytes of memory at once.
     ///
     /// # Errors
     /// If the compression byte is not known.

@@ -1,7 +1,8 @@
 //! [`Lz4`]: decompresses an LZ4 block from the front, only as far as the caller needs it.
 //!
-//! A lookup needs only the front of a block and one value, and this decoder can stop after that value. It also copies short
-//! repetitions sixteen bytes at a time. Such repetitions are common in tables: padding, counters, repeated words.
+//! A lookup needs only the front of a block and one value, and this decoder can stop after that value. It
+//! also copies short repetitions sixteen bytes at a time. Such repetitions are common in tables: padding,
+//! counters, repeated words.
 //!
 //! ```text
 //!   a block is a list of sequences             ┌───────┬──────────────┬──────────┬───────────┬──────────────┐
@@ -15,8 +16,9 @@
 //!
 //! This file has `unsafe` code. It is sound for these reasons:
 //!
-//! - Every copy writes at position `len` of a [`Growing`] buffer, after checking that the bytes fit into its capacity.
-//!   A copy in whole 16-byte steps may write up to [`SLACK`] extra bytes, and the buffer has room for them.
+//! - Every copy writes at position `len` of a [`Growing`] buffer, after checking that the bytes fit into its
+//!   capacity. A copy in whole 16-byte steps may write up to [`SLACK`] extra bytes, and the buffer has room
+//!   for them.
 //! - A match reads only bytes that were written before: its offset is at most `len`.
 //! - Literals are read in whole steps only if the input has enough bytes.
 //!
@@ -34,8 +36,9 @@ const _: () = assert!(SLACK >= 2 * STEP);
 /// The length of the shortest match.
 const SHORTEST: usize = 4;
 
-/// For each match offset below [`STEP`], row 0 holds its smallest multiple that is at least 8, and row 1 its smallest multiple
-/// that is at least 16. Bytes that repeat at an offset also repeat at its multiples, so a copy can read from farther back.
+/// For each match offset below [`STEP`], row 0 holds its smallest multiple that is at least 8, and row 1 its
+/// smallest multiple that is at least 16. Bytes that repeat at an offset also repeat at its multiples, so a
+/// copy can read from farther back.
 const FARTHER: [[u8; STEP]; 2] = {
     let mut table = [[0; STEP]; 2];
     let mut offset = 1;
@@ -104,7 +107,8 @@ impl<'a> Lz4<'a> {
             if literals > capacity - len {
                 return Err("lz4: it has more bytes than it says");
             }
-            // SAFETY: the input has `literals` more bytes, and `out` has room for them. See the top of this file.
+            // SAFETY: the input has `literals` more bytes, and `out` has room for them. See the top of this
+            // file.
             unsafe { copy_literals(&input[at..], base.add(len), literals) };
             (at, len) = (at + literals, len + literals);
             if at == input.len() {
@@ -123,8 +127,8 @@ impl<'a> Lz4<'a> {
             if matched > capacity - len {
                 return Err("lz4: it has more bytes than it says");
             }
-            // SAFETY: `out` has room for `matched` bytes, and the match begins in bytes that were written. See the
-            // top of this file.
+            // SAFETY: `out` has room for `matched` bytes, and the match begins in bytes that were written.
+            // See the top of this file.
             unsafe { copy_match(base.add(len), offset, matched) };
             len += matched;
         }
@@ -192,7 +196,8 @@ mod tests {
     use super::*;
     use crate::random::Random;
 
-    /// Generates `len` bytes with repetitions of many distances and lengths, to exercise every case of the decoder.
+    /// Generates `len` bytes with repetitions of many distances and lengths, to exercise every case of the
+    /// decoder.
     fn repetitive(random: &mut Random, len: usize) -> Vec<u8> {
         let mut bytes: Vec<u8> = Vec::new();
         while bytes.len() < len {

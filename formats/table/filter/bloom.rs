@@ -89,15 +89,15 @@ fn probes(bits_per_key: u32) -> u32 {
     (bits_per_key * 6 / 10).clamp(1, MAX_PROBES)
 }
 
-/// Returns which line holds the key with `hash`, in a filter of `lines` cache lines. This is for formats that store
-/// the lines in pages.
+/// Returns which line holds the key with `hash`, in a filter of `lines` cache lines. This is for formats that
+/// store the lines in pages.
 #[inline]
 pub fn line_of(hash: u64, lines: u32) -> u32 {
     (((hash >> 32) * u64::from(lines)) >> 32) as u32
 }
 
-/// Returns whether a key with `hash` may have been added. `line` is the filter line that `line_of` chose for the
-/// hash. Always returns `true` if `probes` is larger than any builder would use.
+/// Returns whether a key with `hash` may have been added. `line` is the filter line that `line_of` chose for
+/// the hash. Always returns `true` if `probes` is larger than any builder would use.
 #[inline]
 pub fn line_may_contain(line: &[u8; LINE], probes: u32, hash: u64) -> bool {
     if probes > MAX_PROBES {

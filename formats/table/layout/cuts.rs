@@ -16,8 +16,8 @@ impl Cuts {
         Cuts { parts, total, keys: Vec::new() }
     }
 
-    /// Offers the key at file position `offset` as a split point. Accepts it if the part before it is large enough.
-    /// Calls `key` to get the key only in that case.
+    /// Offers the key at file position `offset` as a split point. Accepts it if the part before it is large
+    /// enough. Calls `key` to get the key only in that case.
     ///
     /// # Errors
     /// Returns any error from `key`.
@@ -40,8 +40,8 @@ impl Cuts {
         self.keys.len() + 1 >= self.parts
     }
 
-    /// Returns the chosen split points that are greater than `first`, the table's first user key. A split at the
-    /// first key is useless, because all entries would lie on one side.
+    /// Returns the chosen split points that are greater than `first`, the table's first user key. A split at
+    /// the first key is useless, because all entries would lie on one side.
     pub fn above(mut self, first: &[u8]) -> Vec<Vec<u8>> {
         self.keys.retain(|key| key.as_slice() > first);
         self.keys

@@ -60,7 +60,8 @@ impl Entries {
         }
     }
 
-    /// Returns whether `user_key` differs from the previous entry's key. The entry must have passed [`check`](Entries::check).
+    /// Returns whether `user_key` differs from the previous entry's key. The entry must have passed
+    /// [`check`](Entries::check).
     pub fn is_new_key(&self, user_key: &[u8]) -> bool {
         self.first_key.is_none() || self.last_key != user_key
     }
@@ -88,7 +89,8 @@ impl Entries {
         self.last_trailer = last_trailer;
     }
 
-    /// Returns the table's properties, computed from the entries and `tombstones`. The collectors' output is not included.
+    /// Returns the table's properties, computed from the entries and `tombstones`. The collectors' output is
+    /// not included.
     pub fn properties(&self, tombstones: &[RangeTombstone]) -> Properties {
         let mut whole = Properties::default();
         if let Some(first_key) = &self.first_key {
@@ -100,8 +102,8 @@ impl Entries {
         whole
     }
 
-    /// Checks that a table's properties, `stored`, describe these entries and the range tombstones in the section
-    /// `ranges`. Also verifies the checksum of `section`, which holds the properties.
+    /// Checks that a table's properties, `stored`, describe these entries and the range tombstones in the
+    /// section `ranges`. Also verifies the checksum of `section`, which holds the properties.
     ///
     /// # Errors
     /// `Corruption` if they disagree; otherwise as [`read_section`].

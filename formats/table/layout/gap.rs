@@ -6,8 +6,8 @@
 //!   └────────────────┴──────┘└─────
 //! ```
 //!
-//! [`PAGE`] is 4096 bytes on every system, so the same entries produce the same file everywhere. On systems with
-//! larger pages, every page boundary is still a multiple of 4096.
+//! [`PAGE`] is 4096 bytes on every system, so the same entries produce the same file everywhere. On systems
+//! with larger pages, every page boundary is still a multiple of 4096.
 
 use super::lines;
 use crate::{BlockSource, Result, TableError};
@@ -30,14 +30,15 @@ pub fn after(end: u64) -> usize {
     if (MIN_GAP..=MAX_GAP).contains(&left) { left } else { 0 }
 }
 
-/// Returns whether a block at offset `start` can directly follow a block that ends at `end`, with or without a gap.
+/// Returns whether a block at offset `start` can directly follow a block that ends at `end`, with or without
+/// a gap.
 #[inline]
 pub fn is_next(end: u64, start: u64) -> bool {
     start == end || start.checked_sub(end) == Some(after(end) as u64)
 }
 
-/// Checks that the block at offset `start` directly follows the block that ends at `end`, and that any gap between
-/// them holds only zeros.
+/// Checks that the block at offset `start` directly follows the block that ends at `end`, and that any gap
+/// between them holds only zeros.
 ///
 /// # Errors
 /// `Corruption` if either check fails, `Io` if the device failed.

@@ -10,8 +10,8 @@
 //!             └──────────────┘
 //! ```
 //!
-//! A lookup reads one cache line, so it needs only the page that holds that line. The page comes from the memory map,
-//! the block cache or a 4 KiB read. The reader itself keeps no pages.
+//! A lookup reads one cache line, so it needs only the page that holds that line. The page comes from the
+//! memory map, the block cache or a 4 KiB read. The reader itself keeps no pages.
 
 use super::verified::Verified;
 use crate::codec::checksum::crc32c;
@@ -24,8 +24,8 @@ pub const PAGE_LINES: usize = 63;
 /// The distance from page to page in bytes.
 pub const PAGE: usize = (PAGE_LINES + 1) * LINE;
 
-/// An array of at least this many bytes starts at a multiple of [`PAGE`] in the file, so that each of its pages
-/// occupies exactly one memory page.
+/// An array of at least this many bytes starts at a multiple of [`PAGE`] in the file, so that each of its
+/// pages occupies exactly one memory page.
 const ALIGN_TO_PAGE_FROM: usize = 16 * PAGE;
 
 /// Divides lines into pages and adds the checksums.
@@ -60,8 +60,8 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Opens an array of `count` lines that occupies `len` bytes at `offset`. `ordinal` is the index of the first
-    /// page's bit in [`Verified`].
+    /// Opens an array of `count` lines that occupies `len` bytes at `offset`. `ordinal` is the index of the
+    /// first page's bit in [`Verified`].
     ///
     /// # Errors
     /// `Corruption` if there is no line, or the length is wrong.

@@ -1,4 +1,5 @@
-//! Building blocks shared by Esker's own formats: block frames, a section table, pages of cache lines, and read-ahead.
+//! Building blocks shared by Esker's own formats: block frames, a section table, pages of cache lines, and
+//! read-ahead.
 //!
 //! Other formats may use them too, but the contract does not require any of them. A table that uses them ends
 //! like this:

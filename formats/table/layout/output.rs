@@ -1,4 +1,5 @@
-//! [`Output`]: the append-only output file of a table writer. After one failure, it rejects all further writes.
+//! [`Output`]: the append-only output file of a table writer. After one failure, it rejects all further
+//! writes.
 
 use super::lines::{alignment, paginate};
 use super::sections::{self, Section, Sections};
@@ -51,8 +52,8 @@ impl<'a> Output<'a> {
         Ok(at)
     }
 
-    /// Writes a stored block: the body, compressed if that is worthwhile, in a frame with its checksum. Returns
-    /// the offset, the stored length and the compression byte.
+    /// Writes a stored block: the body, compressed if that is worthwhile, in a frame with its checksum.
+    /// Returns the offset, the stored length and the compression byte.
     ///
     /// # Errors
     /// As [`write`](Output::write).
@@ -86,10 +87,12 @@ impl<'a> Output<'a> {
         Ok(Section { kind, offset: self.write(&pages)?, len: pages.len() as u64, extra })
     }
 
-    /// Stores the collectors' output, `collected`, in `properties`, and writes the properties as a section of this `kind`.
+    /// Stores the collectors' output, `collected`, in `properties`, and writes the properties as a section of
+    /// this `kind`.
     ///
     /// # Errors
-    /// `Invalid` if two collectors have the same name or their output is too long; otherwise as [`write`](Output::write).
+    /// `Invalid` if two collectors have the same name or their output is too long; otherwise as
+    /// [`write`](Output::write).
     pub fn write_properties(
         &mut self,
         kind: u32,

@@ -1,22 +1,23 @@
-//! Read-ahead. [`Readahead`] serves a cursor that is known to read the whole table in order. [`Foresight`] serves
-//! every other cursor: it starts to read ahead once it detects a scan.
+//! Read-ahead. [`Readahead`] serves a cursor that is known to read the whole table in order. [`Foresight`]
+//! serves every other cursor: it starts to read ahead once it detects a scan.
 //!
-//! A [`Readahead`] reads in windows of many blocks. For a mapped file, it faults in each window with one call, asks
-//! the OS to prefetch the next window, and releases the windows already read. For other files, it reads each window
-//! with one call and slices the blocks out of it.
+//! A [`Readahead`] reads in windows of many blocks. For a mapped file, it faults in each window with one
+//! call, asks the OS to prefetch the next window, and releases the windows already read. For other files, it
+//! reads each window with one call and slices the blocks out of it.
 //!
-//! The formats advise the OS that data is read in random order, which turns off the OS's own read-ahead. That suits
-//! lookups, but a scan would wait for each block. So a [`Foresight`] counts how many consecutive blocks its cursor
-//! has loaded. After a few, it asks the OS to prefetch the next blocks, and it asks for more each time. Nothing waits
-//! for these prefetch hints. A forward scan of a mapped file also faults in many blocks with one call. If the file is
-//! read by position (`pread`), a long forward scan reads many blocks with one call.
+//! The formats advise the OS that data is read in random order, which turns off the OS's own read-ahead. That
+//! suits lookups, but a scan would wait for each block. So a [`Foresight`] counts how many consecutive blocks
+//! its cursor has loaded. After a few, it asks the OS to prefetch the next blocks, and it asks for more each
+//! time. Nothing waits for these prefetch hints. A forward scan of a mapped file also faults in many blocks
+//! with one call. If the file is read by position (`pread`), a long forward scan reads many blocks with one
+//! call.
 
 use super::gap;
 use crate::{Advice, BlockSource, Result, Slice};
 use std::ops::Range;
 
-/// The length of a window. One read for each block, with as much read-ahead by the OS, makes scans of more data than memory a
-/// fifth slower.
+/// The length of a window. One read for each block, with as much read-ahead by the OS, makes scans of more
+/// data than memory a fifth slower.
 const WINDOW: u64 = 256 << 10;
 
 /// Memory behind the cursor is released once this many bytes have accumulated.
@@ -50,12 +51,14 @@ impl Readahead {
         self.window = block.start..block.end.max(self.limit.min(block.start.saturating_add(WINDOW)));
     }
 
-    /// Brings the window that contains `block` into memory. Use this when the file is read through its memory map.
+    /// Brings the window that contains `block` into memory. Use this when the file is read through its memory
+    /// map.
     ///
     /// # Errors
     /// `Corruption` if the block begins after the end of the file, `Io` if the device failed.
     pub fn populate(&mut self, source: &BlockSource, block: &Range<u64>) -> Result<()> {
-        // Non-empty `bytes` mean that the window was read by position, so that part of the map may not be in memory.
+        // Non-empty `bytes` mean that the window was read by position, so that part of the map may not be in
+        // memory.
         if self.covers(block) && self.bytes.is_empty() {
             return Ok(());
         }
@@ -84,7 +87,8 @@ impl Readahead {
         }
     }
 
-    /// Returns the stored bytes of `block`, reading a new window if needed. Use this when the file is read by position.
+    /// Returns the stored bytes of `block`, reading a new window if needed. Use this when the file is read by
+    /// position.
     ///
     /// # Errors
     /// `Corruption` if the block lies outside the file, `Io` if the device failed.
@@ -113,14 +117,16 @@ const STREAK: u32 = 3;
 /// A scan counts as long after this many consecutive blocks. A long scan no longer fills the block cache.
 const FAR: u32 = 32;
 
-/// The length of a scan's first prefetch hint, in bytes. Each later hint doubles in length, up to [`MAX_HINT`].
+/// The length of a scan's first prefetch hint, in bytes. Each later hint doubles in length, up to
+/// [`MAX_HINT`].
 const FIRST: u64 = 16 << 10;
 
-/// The length of the longest prefetch hint, in bytes. It keeps the device busy while the scan decodes earlier blocks.
+/// The length of the longest prefetch hint, in bytes. It keeps the device busy while the scan decodes earlier
+/// blocks.
 const MAX_HINT: u64 = 1 << 20;
 
-/// The number of bytes that a long scan reads at once by position. A value shares the buffer that it was read into,
-/// so holding one value can keep this much memory alive.
+/// The number of bytes that a long scan reads at once by position. A value shares the buffer that it was read
+/// into, so holding one value can keep this much memory alive.
 const FAR_READ: u64 = 64 << 10;
 
 /// Detects when a cursor starts to scan, and then reads ahead for it.
@@ -157,18 +163,18 @@ impl Foresight {
         self.streak += 1;
     }
 
-    /// Returns whether the cursor's blocks may enter the cache. Returns `false` in a long scan, whose blocks would
-    /// evict blocks that are used more often. Also, the memory of an uncached block can be reused for the next block,
-    /// which is faster than using new memory.
+    /// Returns whether the cursor's blocks may enter the cache. Returns `false` in a long scan, whose blocks
+    /// would evict blocks that are used more often. Also, the memory of an uncached block can be reused for
+    /// the next block, which is faster than using new memory.
     pub fn shall_keep(&self) -> bool {
         self.streak < FAR
     }
 
     /// Reads ahead if the cursor is scanning. Call this after a cache miss.
     ///
-    /// Asks the OS to prefetch the next blocks, but nothing beyond offset `limit`. A forward scan of a mapped file
-    /// also brings many blocks into memory with one call. Returns `true` if that has put the current block in memory.
-    /// Ignores device errors: the read that needs the block will report them.
+    /// Asks the OS to prefetch the next blocks, but nothing beyond offset `limit`. A forward scan of a mapped
+    /// file also brings many blocks into memory with one call. Returns `true` if that has put the current
+    /// block in memory. Ignores device errors: the read that needs the block will report them.
     pub fn bring_in(&mut self, source: &BlockSource, limit: u64) -> bool {
         if self.streak < STREAK {
             return false;
@@ -188,8 +194,8 @@ impl Foresight {
         is_there
     }
 
-    /// Reads the current block by position. In a scan, also asks the OS to prefetch the next blocks, but nothing
-    /// beyond offset `limit`. A long forward scan reads many blocks with one call.
+    /// Reads the current block by position. In a scan, also asks the OS to prefetch the next blocks, but
+    /// nothing beyond offset `limit`. A long forward scan reads many blocks with one call.
     ///
     /// # Errors
     /// As [`BlockSource::read`].
@@ -204,7 +210,8 @@ impl Foresight {
             (self.window, self.bytes) = (0..0, Slice::new());
             let end = block.end.max(limit.min(block.start.saturating_add(FAR_READ)));
             let Ok(bytes) = source.read_at(block.start, (end - block.start) as usize) else {
-                // The failure may be in a later block, so read only the current one. A later read will report that error.
+                // The failure may be in a later block, so read only the current one. A later read will report
+                // that error.
                 return source.read_at(block.start, len);
             };
             (self.window, self.bytes) = (block.start..end, bytes);
@@ -213,7 +220,8 @@ impl Foresight {
         Ok(self.bytes.slice(start..start + len))
     }
 
-    /// Asks the OS to prefetch `step` more bytes, if fewer than `step / 2` prefetched bytes remain ahead of the cursor.
+    /// Asks the OS to prefetch `step` more bytes, if fewer than `step / 2` prefetched bytes remain ahead of
+    /// the cursor.
     fn ask(&mut self, source: &BlockSource, limit: u64) {
         let near = self.step / 2;
         if self.forwards {

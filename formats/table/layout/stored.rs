@@ -1,4 +1,5 @@
-//! Stored blocks: a block as it lies in the file. The payload is followed by a *frame*: a compression byte and a checksum.
+//! Stored blocks: a block as it lies in the file. The payload is followed by a *frame*: a compression byte
+//! and a checksum.
 //!
 //! ```text
 //!   ┌──────────────────────┬─────────────────┬────────────┐
@@ -56,8 +57,8 @@ pub fn tag(stored: &[u8]) -> Option<u8> {
     stored.len().checked_sub(FRAME).map(|i| stored[i])
 }
 
-/// Returns the decompressed body of the stored block at offset `at`. The body of an uncompressed block shares the
-/// memory of `stored`.
+/// Returns the decompressed body of the stored block at offset `at`. The body of an uncompressed block shares
+/// the memory of `stored`.
 ///
 /// # Errors
 /// `Corruption` if the block is malformed, `Unsupported` if this build cannot decompress it.

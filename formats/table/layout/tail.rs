@@ -40,8 +40,8 @@ impl Tail {
     /// Reads the end of a table.
     ///
     /// # Errors
-    /// `Corruption` if the file is damaged or is not a table. `Unsupported` if it has another format, an unknown
-    /// version, incompatible feature or compression. `Io` if the device failed.
+    /// `Corruption` if the file is damaged or is not a table. `Unsupported` if it has another format, an
+    /// unknown version, incompatible feature or compression. `Io` if the device failed.
     pub fn read(source: &BlockSource, expected: &Expected) -> Result<Tail> {
         let want = if source.is_mapped() { FOOTER_LEN as u64 } else { TAIL };
         let len = source.len().min(want);
@@ -69,12 +69,12 @@ impl Tail {
         Ok(tail)
     }
 
-    /// Returns the verified body of the stored block at `offset`. Reads the file only if the block lies outside the
-    /// buffered tail.
+    /// Returns the verified body of the stored block at `offset`. Reads the file only if the block lies
+    /// outside the buffered tail.
     ///
     /// # Errors
-    /// `Corruption` if the block is damaged, `Unsupported` if this build cannot decompress it, `Io` if the device
-    /// failed.
+    /// `Corruption` if the block is damaged, `Unsupported` if this build cannot decompress it, `Io` if the
+    /// device failed.
     pub fn block(&self, source: &BlockSource, offset: u64, len: u64) -> Result<Slice> {
         let from = offset.checked_sub(self.start).and_then(|from| usize::try_from(from).ok());
         let part = from
@@ -147,8 +147,8 @@ pub fn describe(
     line(format!("{footer_at:>12} {FOOTER_LEN:>12}  footer: format {name}, version {}", footer.version));
 }
 
-/// Checks that the sections cover the file up to the section table, with no overlaps or holes. Zero padding is
-/// allowed before a section if `is_aligned` returns `true` for its kind.
+/// Checks that the sections cover the file up to the section table, with no overlaps or holes. Zero padding
+/// is allowed before a section if `is_aligned` returns `true` for its kind.
 ///
 /// # Errors
 /// `Corruption` if the check fails, `Io` if the device failed.

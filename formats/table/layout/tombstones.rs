@@ -71,7 +71,8 @@ impl Tombstones {
 pub struct Loaded(OnceLock<Arc<Fragments>>);
 
 impl Loaded {
-    /// Returns the range tombstones in `section`, reading them on the first call. The result is empty if `section` is `None`.
+    /// Returns the range tombstones in `section`, reading them on the first call. The result is empty if
+    /// `section` is `None`.
     ///
     /// # Errors
     /// As [`read_section`] and [`decode`].
@@ -166,7 +167,8 @@ mod tests {
         encode(&list, &mut bytes);
         assert_eq!(decode(&bytes, 0).unwrap().iter().collect::<Vec<_>>(), list);
         for cut in 1..bytes.len() {
-            // A cut between two ranges leaves a valid, shorter list. Only the block's checksum detects such damage.
+            // A cut between two ranges leaves a valid, shorter list. Only the block's checksum detects such
+            // damage.
             if let Ok(fragments) = decode(&bytes[..cut], 0) {
                 assert!(fragments.len() < 3);
             }

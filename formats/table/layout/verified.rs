@@ -1,8 +1,8 @@
 //! [`Verified`]: a bit for each block of an open table that says whether its checksum was verified.
 //!
-//! A bit is set only after the checksum was verified, and it is never cleared. Blocks never change, so reading a
-//! block needs no memory ordering relative to its bit, and relaxed atomics are enough. If two threads read an
-//! unverified block at the same time, both verify it.
+//! A bit is set only after the checksum was verified, and it is never cleared. Blocks never change, so
+//! reading a block needs no memory ordering relative to its bit, and relaxed atomics are enough. If two
+//! threads read an unverified block at the same time, both verify it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

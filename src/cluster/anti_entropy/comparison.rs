@@ -25,10 +25,12 @@ use std::time::Duration;
 const RANGES: usize = 512;
 /// The least number of leaves (small ranges of keys) whose keys are listed together.
 const MIN_LEAVES: usize = 16;
-/// A thorough comparison asks for this many keys although the other side has not listed them. Such a side has no write to give, but
-/// in rare cases a clock that covers the key. If more keys are missing, it has simply been away.
+/// A thorough comparison asks for this many keys although the other side has not listed them. Such a side has
+/// no write to give, but in rare cases a clock that covers the key. If more keys are missing, it has simply
+/// been away.
 const UNLISTED_KEYS: usize = 256;
-/// The remaining leaves are copied whole once this store has lacked so many keys, if those are 1/`DENSE` of the listed ones.
+/// The remaining leaves are copied whole once this store has lacked so many keys, if those are 1/`DENSE` of
+/// the listed ones.
 const MANY_KEYS: usize = 1024;
 const DENSE: usize = 8;
 /// A comparison fails if it makes no progress for this long.
@@ -39,8 +41,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) enum Progress {
     /// The comparison waits for the other node or for the store.
     Waiting,
-    /// The digests are compared. The map has each leaf that differs, with the difference of its two digests. The caller passes
-    /// the leaves to examine to [`Comparison::examine`].
+    /// The digests are compared. The map has each leaf that differs, with the difference of its two digests.
+    /// The caller passes the leaves to examine to [`Comparison::examine`].
     Leaves(BTreeMap<u16, u64>),
     /// The comparison has finished. All keys that differed were exchanged, except unreadable ones.
     Done,
@@ -68,7 +70,8 @@ struct BothSides<A> {
 }
 
 impl<A> BothSides<A> {
-    /// Sends `operation` to this node's store, and the matching request to the node at `address`. `message` builds that request.
+    /// Sends `operation` to this node's store, and the matching request to the node at `address`. `message`
+    /// builds that request.
     fn ask(
         operation: StoreOperation,
         address: &Address,
@@ -115,12 +118,14 @@ pub(super) struct Comparison {
     from: Token,
     /// Examined leaves in which no key differed.
     equal: BTreeSet<u16>,
-    /// For each examined leaf, the lowest counter of a write in the keys that differed; `u64::MAX` if none did.
+    /// For each examined leaf, the lowest counter of a write in the keys that differed; `u64::MAX` if none
+    /// did.
     oldest: BTreeMap<u16, u64>,
     /// Keys that differed.
     keys: BTreeSet<Token>,
     transfers: Transfers,
-    /// Whether each differing key is exchanged in both directions. If false, only the side with the newer write sends the key.
+    /// Whether each differing key is exchanged in both directions. If false, only the side with the newer
+    /// write sends the key.
     is_thorough: bool,
     /// The number of differing keys that only one side has listed.
     unlisted: usize,
@@ -132,7 +137,8 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Begins a comparison. Returns `None` if the two nodes have no leaf in common, or the replica has no address.
+    /// Begins a comparison. Returns `None` if the two nodes have no leaf in common, or the replica has no
+    /// address.
     pub(super) fn begin(
         peer: NodeId,
         keyspace: KeyspaceId,
@@ -188,8 +194,9 @@ impl Comparison {
         self.oldest.iter().filter(move |(_, oldest)| **oldest > watermark).map(|(leaf, _)| *leaf)
     }
 
-    /// Hands over the leaves that are left to examine, if this store probably lacks many of their keys. The comparison still exchanges
-    /// the keys that it has listed. Then it fails, because it has not seen all leaves.
+    /// Hands over the leaves that are left to examine, if this store probably lacks many of their keys. The
+    /// comparison still exchanges the keys that it has listed. Then it fails, because it has not seen all
+    /// leaves.
     pub(super) fn leave_to_copy(&mut self) -> Option<WantedCopy> {
         let has_most_ahead = 2 * self.leaves.len() > self.oldest.len();
         if self.lacking < MANY_KEYS || self.lacking * DENSE < self.listed || !has_most_ahead {
@@ -324,8 +331,8 @@ impl Comparison {
         Progress::Waiting
     }
 
-    /// Compares this node's list of keys with the other node's, and queues transfers for the keys that differ. Either list may be
-    /// cut short, so only the keys before the earlier cut are compared.
+    /// Compares this node's list of keys with the other node's, and queues transfers for the keys that
+    /// differ. Either list may be cut short, so only the keys before the earlier cut are compared.
     fn compare_keys(&mut self, leaves: usize, mine: &KeyList, theirs: &KeyList) {
         let end = mine.next.into_iter().chain(theirs.next).min();
         let listed = |list: &KeyList| -> BTreeMap<Token, KeyDigest> {
@@ -348,8 +355,8 @@ impl Comparison {
             self.unlisted += usize::from(!have_both);
             let is_thorough = self.is_thorough && (have_both || self.unlisted <= UNLISTED_KEYS);
             let newest = |key: Option<&KeyDigest>| key.map_or(0, |key| key.newest);
-            // The side with the newest write usually has all writes of the key. So that side receives the key only in a thorough
-            // comparison.
+            // The side with the newest write usually has all writes of the key. So that side receives the key
+            // only in a thorough comparison.
             let (mine, theirs) = (newest(mine), newest(theirs));
             self.lacking += usize::from(theirs > mine);
             if mine >= theirs || is_thorough {

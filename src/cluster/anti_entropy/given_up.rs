@@ -32,8 +32,9 @@ struct Removal {
 }
 
 impl GivenUp {
-    /// Begins to remove the keys of partitions that this node does not store in the current epoch. Does nothing if a removal
-    /// already began in this epoch. Call this only once no other node needs those keys from this node.
+    /// Begins to remove the keys of partitions that this node does not store in the current epoch. Does
+    /// nothing if a removal already began in this epoch. Call this only once no other node needs those keys
+    /// from this node.
     pub(super) fn begin(&mut self, view: &ClusterView) {
         if self.epoch == view.epoch || self.ticket.is_some() {
             return;
@@ -53,8 +54,8 @@ impl GivenUp {
         (self.ticket.is_none() && !self.removals.is_empty()).then_some(self.next_step)
     }
 
-    /// Starts the next step if it is due. Cancels the removal if `epoch` has changed since the last [`begin`](GivenUp::begin),
-    /// because this node may be a replica of the keys again.
+    /// Starts the next step if it is due. Cancels the removal if `epoch` has changed since the last
+    /// [`begin`](GivenUp::begin), because this node may be a replica of the keys again.
     pub(super) fn tick(&mut self, epoch: u64, out: &mut Outbox<'_>) {
         if self.epoch != epoch {
             self.removals.clear();
@@ -68,8 +69,8 @@ impl GivenUp {
         });
     }
 
-    /// Handles the outcome of a step. Returns whether `ticket` belongs to a step. After a failure, a later anti-entropy round
-    /// restarts the removal.
+    /// Handles the outcome of a step. Returns whether `ticket` belongs to a step. After a failure, a later
+    /// anti-entropy round restarts the removal.
     pub(super) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome, now: Duration) -> bool {
         if self.ticket.take_if(|expected| *expected == ticket).is_none() {
             return false;

@@ -1,9 +1,9 @@
 //! [`Inquiries`]: decides whether the store may give up a damaged table of records.
 //!
-//! Comparisons leave out what cannot be read. So replicas that have lost the same record look equal, and without
-//! their tables they would answer "not found". The node therefore asks the other replicas whether they can read
-//! the table's [`Gaps`]. If those that cannot are a quorum with this one, an acknowledged write may be lost.
-//! The table then stays, and reads of its lost keys fail, until an operator accepts the loss.
+//! Comparisons leave out what cannot be read. So replicas that have lost the same record look equal, and
+//! without their tables they would answer "not found". The node therefore asks the other replicas whether
+//! they can read the table's [`Gaps`]. If those that cannot are a quorum with this one, an acknowledged write
+//! may be lost. The table then stays, and reads of its lost keys fail, until an operator accepts the loss.
 
 use crate::cluster_view::ClusterView;
 use crate::component::Component;

@@ -1,22 +1,23 @@
 //! Anti-entropy: finds the keys in which this store differs from other replicas, and exchanges them.
 //!
-//! A *round* compares each keyspace with each other replica. A comparison covers the leaves (small ranges of keys) that both
-//! replicas store. It begins with the digests of 16 large ranges, and subdivides only the ranges that differ, down to single
-//! leaves. If nothing differs, it reads no records and sends a few bytes.
+//! A *round* compares each keyspace with each other replica. A comparison covers the leaves (small ranges of
+//! keys) that both replicas store. It begins with the digests of 16 large ranges, and subdivides only the
+//! ranges that differ, down to single leaves. If nothing differs, it reads no records and sends a few bytes.
 //!
-//! A write reaches the replicas at slightly different times, so digests also differ when nothing is missing. But a digest is a
-//! sum over writes. So if a replica really lacks a write, the two digests differ by the same amount in each round, even while
-//! other writes arrive.
+//! A write reaches the replicas at slightly different times, so digests also differ when nothing is missing.
+//! But a digest is a sum over writes. So if a replica really lacks a write, the two digests differ by the
+//! same amount in each round, even while other writes arrive.
 //!
-//! To *examine* a leaf, both replicas list its keys. Keys that differ are sent, fetched, or both, and each side joins what it
-//! gets. A node examines a leaf in three cases:
+//! To *examine* a leaf, both replicas list its keys. Keys that differ are sent, fetched, or both, and each
+//! side joins what it gets. A node examines a leaf in three cases:
 //!
-//! - The leaf differs by the same amount in two consecutive rounds, and the other node did not examine it in between.
+//! - The leaf differs by the same amount in two consecutive rounds, and the other node did not examine it in
+//!   between.
 //! - The leaf differs in `MAX_ROUNDS` consecutive rounds.
 //! - The leaf differs during a repair that an operator requested.
 //!
-//! If the lists are equal, one of the digests may be wrong, for example after damage. This node then computes its digest
-//! from the records again. The other node does the same when it examines the leaf itself.
+//! If the lists are equal, one of the digests may be wrong, for example after damage. This node then computes
+//! its digest from the records again. The other node does the same when it examines the leaf itself.
 //!
 //! | file | holds |
 //! |---|---|
@@ -55,8 +56,8 @@ use verification::Verification;
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// The pause between two rounds that an operator requested.
 const REQUESTED_PAUSE: Duration = Duration::from_secs(1);
-/// A leaf that differed in this many rounds in a row is examined, even if the difference changed each time or the other node
-/// examined it.
+/// A leaf that differed in this many rounds in a row is examined, even if the difference changed each time or
+/// the other node examined it.
 const MAX_ROUNDS: u8 = 5;
 /// The pause between two [`StoreOperation::RemoveEnded`] operations, so that other work continues.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(10);
@@ -90,17 +91,20 @@ pub struct AntiEntropyCounters {
 /// The state of a repair that an operator requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairStatus {
-    /// Whether the repair has finished. It finishes after a round in which no comparison failed, and no key differed that also
-    /// differed in the previous round. If there was no previous round, no key may differ at all.
+    /// Whether the repair has finished. It finishes after a round in which no comparison failed, and no key
+    /// differed that also differed in the previous round. If there was no previous round, no key may differ
+    /// at all.
     pub done: bool,
     /// Keys that were sent to other replicas.
     pub sent: u64,
     /// Keys that were fetched from other replicas.
     pub fetched: u64,
-    /// Whether a round has compared all keyspaces with all replicas since the repair began. If so, this node and each other
-    /// replica have exchanged all writes from before the repair. Members that a change of the ring does not wait for are left out.
+    /// Whether a round has compared all keyspaces with all replicas since the repair began. If so, this node
+    /// and each other replica have exchanged all writes from before the repair. Members that a change of the
+    /// ring does not wait for are left out.
     pub exchanged: bool,
-    /// Members that could not be compared: they cannot be reached, are not ready, take no writes, or run 0.1.0.
+    /// Members that could not be compared: they cannot be reached, are not ready, take no writes, or run
+    /// 0.1.0.
     pub missed: Vec<NodeId>,
 }
 
@@ -150,15 +154,16 @@ pub(crate) struct AntiEntropy {
     repetition: u64,
     /// Replicas for which the store dropped hints for lack of space. Each round compares them first.
     overflowed: BTreeSet<NodeId>,
-    /// Whether [`StoreOperation::ForgetOverflows`] was requested since the node started. Until then the store may still
-    /// list replicas for which hints did not fit in an earlier run.
+    /// Whether [`StoreOperation::ForgetOverflows`] was requested since the node started. Until then the store
+    /// may still list replicas for which hints did not fit in an earlier run.
     has_forgotten: bool,
     counters: AntiEntropyCounters,
     /// A copy that the node should begin.
     pub(crate) wanted_copy: Option<WantedCopy>,
     /// The keyspace of that copy while it runs. Rounds leave it out.
     pub(crate) being_copied: Option<KeyspaceId>,
-    /// The replicas and keyspaces that were copied since their last finished comparison. A second copy would not help either.
+    /// The replicas and keyspaces that were copied since their last finished comparison. A second copy would
+    /// not help either.
     copied: BTreeSet<(NodeId, KeyspaceId)>,
     given_up: GivenUp,
     pub(crate) inquiries: Inquiries,
@@ -167,8 +172,8 @@ pub(crate) struct AntiEntropy {
     verification: Option<Verification>,
     /// The last verified period.
     verified: Period,
-    /// The time of the oldest tombstone or expired value that a replica may lack: when it was written, or when it expired. In
-    /// milliseconds since 1970.
+    /// The time of the oldest tombstone or expired value that a replica may lack: when it was written, or
+    /// when it expired. In milliseconds since 1970.
     oldest_delete: Option<u64>,
     repair: Option<Repair>,
     last_repair: Option<RepairStatus>,
@@ -185,21 +190,21 @@ impl AntiEntropy {
         self.counters.fetched += records;
     }
 
-    /// The time of the oldest tombstone or expired value that a replica may lack: when it was written, or when it expired. In
-    /// milliseconds since 1970.
+    /// The time of the oldest tombstone or expired value that a replica may lack: when it was written, or
+    /// when it expired. In milliseconds since 1970.
     pub(crate) fn oldest_delete(&self) -> Option<u64> {
         self.oldest_delete
     }
 
-    /// The number of leaves that differed in the last comparison and were not examined. A leaf counts once for each
-    /// replica and keyspace.
+    /// The number of leaves that differed in the last comparison and were not examined. A leaf counts once
+    /// for each replica and keyspace.
     pub(crate) fn differing_leaves(&self) -> usize {
         self.suspects.values().map(BTreeMap::len).sum()
     }
 
-    /// Starts a repair of `keyspace`, or of all keyspaces if it is `None`. Rounds begin immediately, and repeat until no key
-    /// differs in two consecutive rounds. If a repair of another keyspace is running, the new repair replaces it and covers all
-    /// keyspaces.
+    /// Starts a repair of `keyspace`, or of all keyspaces if it is `None`. Rounds begin immediately, and
+    /// repeat until no key differs in two consecutive rounds. If a repair of another keyspace is running, the
+    /// new repair replaces it and covers all keyspaces.
     pub(crate) fn repair(&mut self, keyspace: Option<KeyspaceId>) {
         let running = self.repair.take();
         self.repair = Some(Repair {
@@ -229,8 +234,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Requests the verification of `period`, starting with the next round. `watermark` is the highest counter of a write from
-    /// before `period`. A verification that is already running finishes first.
+    /// Requests the verification of `period`, starting with the next round. `watermark` is the highest
+    /// counter of a write from before `period`. A verification that is already running finishes first.
     pub(crate) fn verify(&mut self, period: Period, watermark: u64) {
         self.wanted = Some((period, watermark)).filter(|_| period > self.verified);
     }
@@ -250,7 +255,8 @@ impl AntiEntropy {
         self.overflowed.insert(target);
     }
 
-    /// Records that another node examines these leaves. This node then waits for one more round before it examines them itself.
+    /// Records that another node examines these leaves. This node then waits for one more round before it
+    /// examines them itself.
     pub(crate) fn examined_by(&mut self, node: NodeId, keyspace: KeyspaceId, leaves: &[u16]) {
         let suspects = self.suspects.get_mut(&(node, keyspace)).into_iter().flatten();
         for (leaf, suspect) in suspects {
@@ -285,9 +291,9 @@ impl AntiEntropy {
                 self.failed = true;
                 continue;
             }
-            // A thorough round exchanges each differing key in both directions. Two thorough rounds alternate with two normal
-            // ones. A leaf that stays different is examined in every second or third round, so it soon falls into a thorough
-            // round.
+            // A thorough round exchanges each differing key in both directions. Two thorough rounds alternate
+            // with two normal ones. A leaf that stays different is examined in every second or third round,
+            // so it soon falls into a thorough round.
             let is_thorough = self.repair.is_some() || self.counters.rounds % 4 >= 2;
             self.comparison = Comparison::begin(peer, keyspace, is_thorough, view, out);
             if self.comparison.is_some() {
@@ -299,8 +305,8 @@ impl AntiEntropy {
 
     fn begin_round(&mut self, view: &ClusterView) {
         if !view.is_agreed {
-            // Verify nothing until the members agree on the cluster state. Another member may not know yet which keys it shares
-            // with this node.
+            // Verify nothing until the members agree on the cluster state. Another member may not know yet
+            // which keys it shares with this node.
             self.verification = None;
         } else if self.verification.is_none() {
             self.verification = self.wanted.take().map(|(period, mark)| Verification::new(period, mark));
@@ -345,9 +351,10 @@ impl AntiEntropy {
         }
     }
 
-    /// Finishes a requested repair if this round had no failed comparison, and each key that differed was equal in the previous
-    /// round. A key that clients are writing may differ in any round, but rarely in two consecutive rounds. `is_complete` is true
-    /// if this round compared all keyspaces with all other replicas.
+    /// Finishes a requested repair if this round had no failed comparison, and each key that differed was
+    /// equal in the previous round. A key that clients are writing may differ in any round, but rarely in two
+    /// consecutive rounds. `is_complete` is true if this round compared all keyspaces with all other
+    /// replicas.
     fn end_repair(&mut self, is_complete: bool) {
         let Some(mut repair) = self.repair.take() else { return };
         repair.exchanged |= is_complete;
@@ -509,8 +516,9 @@ impl AntiEntropy {
                 Some(next) => recount.keyspace = next,
                 None => self.recount = None,
             }
-            // The last round could not use these digests. Repeat the round immediately, before a newly settled period can
-            // invalidate them again. Only every other round may begin early, so rounds cannot loop without a pause.
+            // The last round could not use these digests. Repeat the round immediately, before a newly
+            // settled period can invalidate them again. Only every other round may begin early, so rounds
+            // cannot loop without a pause.
             if !self.in_round && self.counters.rounds != self.repetition {
                 (self.next_round, self.repetition) = (now, self.counters.rounds + 1);
             }
@@ -529,8 +537,8 @@ fn peers(view: &ClusterView) -> Vec<NodeId> {
     view.reports().filter(|(_, report)| report.is_some()).map(|(node, _)| node).collect()
 }
 
-/// Returns the differing leaves to examine now. `found` maps each differing leaf to the difference of its digests. The remaining
-/// leaves of `found` become the `suspects` for the next round.
+/// Returns the differing leaves to examine now. `found` maps each differing leaf to the difference of its
+/// digests. The remaining leaves of `found` become the `suspects` for the next round.
 fn judge(suspects: &mut BTreeMap<u16, Suspect>, found: BTreeMap<u16, u64>) -> Vec<u16> {
     let before = std::mem::take(suspects);
     let mut examined = Vec::new();
@@ -554,7 +562,8 @@ mod tests {
     use crate::event::Moment;
     use crate::outbox::Sender;
 
-    /// Runs one round without other replicas. Returns whether the repair then reports both `done` and `exchanged`.
+    /// Runs one round without other replicas. Returns whether the repair then reports both `done` and
+    /// `exchanged`.
     fn exchanged(anti_entropy: &mut AntiEntropy) -> bool {
         let (mut sender, mut effects) = (Sender::new(1, NodeId(1), "n1:1"), Vec::new());
         let mut out =
@@ -596,7 +605,8 @@ mod tests {
         anti_entropy.examined_by(peer, keyspace, &[7]);
         assert_eq!(judged(&mut anti_entropy), [8]);
         assert_eq!(judged(&mut anti_entropy), [7]);
-        // If the other node keeps examining a leaf without fixing it, this node eventually examines the leaf itself.
+        // If the other node keeps examining a leaf without fixing it, this node eventually examines the leaf
+        // itself.
         let found: Vec<usize> = (0..2 * MAX_ROUNDS)
             .map(|_| {
                 anti_entropy.examined_by(peer, keyspace, &[7, 8]);

@@ -19,11 +19,13 @@ use std::time::Duration;
 const MIN_EXCHANGED: usize = 32;
 const MAX_EXCHANGED: usize = 1024;
 
-/// A transfer of the keys that have one token, to or from the other replica. A token nearly always has just one key.
+/// A transfer of the keys that have one token, to or from the other replica. A token nearly always has just
+/// one key.
 ///
-/// The other replica may lack a key because it has deleted the key and dropped the tombstone. That is possible for writes at or
-/// below the watermark (the highest counter of settled writes). So when this store sends such a write, it also reads the key from
-/// the other replica. The clock in the answer shows whether the write was replaced.
+/// The other replica may lack a key because it has deleted the key and dropped the tombstone. That is
+/// possible for writes at or below the watermark (the highest counter of settled writes). So when this store
+/// sends such a write, it also reads the key from the other replica. The clock in the answer shows whether
+/// the write was replaced.
 #[derive(Clone, Debug)]
 pub(super) struct Transfer {
     token: Token,
@@ -43,8 +45,8 @@ impl Transfer {
         Transfer { is_fetch: true, ..Transfer::send(token) }
     }
 
-    /// Extracts the records and the unreadable keys with this transfer's token from `page`. Also returns a follow-up transfer if
-    /// more keys with the token remain after the page.
+    /// Extracts the records and the unreadable keys with this transfer's token from `page`. Also returns a
+    /// follow-up transfer if more keys with the token remain after the page.
     fn split(&self, page: Page) -> (Vec<Record>, Vec<Slice>, Option<Transfer>) {
         let is_its = |key: &Slice| Token::of_key(key) == self.token;
         let next = page.next.filter(|next| next.starts_with(&self.token.to_be_bytes()));
@@ -68,8 +70,8 @@ pub(super) struct Transfers {
     pub(super) has_failed: bool,
     /// Records that this store reads, to send them.
     reading: BTreeMap<Ticket, Transfer>,
-    /// Records that were sent and not answered yet, with the recipients and times. Fetched records are sent to this node itself,
-    /// so that it treats them like all writes of other nodes.
+    /// Records that were sent and not answered yet, with the recipients and times. Fetched records are sent
+    /// to this node itself, so that it treats them like all writes of other nodes.
     sent: BTreeMap<QuestionId, (NodeId, Slice, Duration)>,
     /// Records that the other replica was asked for, with the times.
     fetching: BTreeMap<QuestionId, (Transfer, Duration)>,

@@ -1,8 +1,8 @@
 //! [`Verification`]: verifies that this store has all writes of the other replicas from before a period.
 //!
-//! It uses the comparisons of anti-entropy. A leaf (a small range of keys) is verified once both replicas had the same digest for
-//! it. A leaf that is written all the time may always differ. Such a leaf is verified if a list of its keys shows that only later
-//! writes differ.
+//! It uses the comparisons of anti-entropy. A leaf (a small range of keys) is verified once both replicas had
+//! the same digest for it. A leaf that is written all the time may always differ. Such a leaf is verified if
+//! a list of its keys shows that only later writes differ.
 
 use crate::causality::Period;
 use crate::cluster_view::ClusterView;
@@ -26,8 +26,8 @@ impl Verification {
         Verification { period, watermark, differing: BTreeMap::new() }
     }
 
-    /// Records a comparison in which only the leaves `found` differed. `subject` names the replica and the keyspace. All other
-    /// leaves are now verified.
+    /// Records a comparison in which only the leaves `found` differed. `subject` names the replica and the
+    /// keyspace. All other leaves are now verified.
     pub(super) fn compared(&mut self, subject: (NodeId, KeyspaceId), found: impl Iterator<Item = u16>) {
         let found: BTreeSet<u16> = found.collect_tree();
         let known = self.differing.entry(subject);
@@ -54,8 +54,8 @@ impl Verification {
     }
 }
 
-/// Whether this node is the only replica of keys that should have several, as while a second node joins. Nobody
-/// can vouch for those keys then, and a verification would let the store give up a damaged table.
+/// Whether this node is the only replica of keys that should have several, as while a second node joins.
+/// Nobody can vouch for those keys then, and a verification would let the store give up a damaged table.
 fn holds_last_copies(view: &ClusterView) -> bool {
     let replicated = view.keyspaces.iter().filter(|keyspace| keyspace.replicas > 1);
     let mut sets = replicated.flat_map(|keyspace| view.replica_sets(keyspace));

@@ -20,8 +20,8 @@ pub(crate) struct Flaw {
     pub(crate) at: usize,
 }
 
-/// Decodes parts from the front of the input. A method returns `None` if the input is too short or malformed, and
-/// [`Reader::whole`] then says why.
+/// Decodes parts from the front of the input. A method returns `None` if the input is too short or malformed,
+/// and [`Reader::whole`] then says why.
 pub(crate) struct Reader<'a> {
     len: usize,
     rest: &'a [u8],
@@ -141,7 +141,8 @@ impl<'a> Reader<'a> {
         T::try_from(self.varint()?).ok().or_else(|| self.wrong("a number is too large for what it counts"))
     }
 
-    /// Decodes the number of items that follow. Each takes at least `least` bytes, and the remaining input must hold them.
+    /// Decodes the number of items that follow. Each takes at least `least` bytes, and the remaining input
+    /// must hold them.
     pub(crate) fn count(&mut self, least: usize) -> Option<usize> {
         self.count_up_to(usize::MAX, least)
     }

@@ -1,5 +1,5 @@
-//! [`Context`]: the causal context of a key. A client gets it with each read and write of the key, and passes it back with its
-//! next write.
+//! [`Context`]: the causal context of a key. A client gets it with each read and write of the key, and passes
+//! it back with its next write.
 //!
 //! ```text
 //! ┌───────────┬─────────┬────────┬────────────┬───────────────────────────────┬─────────────────────────────────┐
@@ -7,15 +7,16 @@
 //! │           │ 1 byte  │ 1 byte │ 1 byte     │ sorted by actor               │ counter 8), sorted              │
 //! └───────────┴─────────┴────────┴────────────┴───────────────────────────────┴─────────────────────────────────┘
 //! ```
-//! Numbers are little-endian. The checksum covers the bytes after it, and then the four bytes of the [`ContextKey`],
-//! which are not sent. This binds a context to its key. All keys of a store share one counter, so the context of one key could
-//! otherwise cover writes of another key that the client has never seen. Clients treat the bytes as opaque. In text they are
-//! hexadecimal digits.
+//! Numbers are little-endian. The checksum covers the bytes after it, and then the four bytes of the
+//! [`ContextKey`], which are not sent. This binds a context to its key. All keys of a store share one
+//! counter, so the context of one key could otherwise cover writes of another key that the client has never
+//! seen. Clients treat the bytes as opaque. In text they are hexadecimal digits.
 //!
-//! A version vector alone cannot describe what a client has seen if the client writes without reading first. Suppose that a store
-//! accepts a write from client A, and then one from client B. B's dot is higher, so a vector that covers B's write also covers
-//! A's, which B has never seen. The context therefore lists *exceptions*: the dots of the siblings that the client's write did
-//! not replace. A key has few siblings, so the list is short.
+//! A version vector alone cannot describe what a client has seen if the client writes without reading first.
+//! Suppose that a store accepts a write from client A, and then one from client B. B's dot is higher, so a
+//! vector that covers B's write also covers A's, which B has never seen. The context therefore lists
+//! *exceptions*: the dots of the siblings that the client's write did not replace. A key has few siblings, so
+//! the list is short.
 
 use super::dot::{Actor, Dot};
 use super::vector_clock::VectorClock;
@@ -28,8 +29,8 @@ const HEADER: usize = 7;
 const ENTRY: usize = 16;
 const EXCEPTION: usize = 9;
 
-/// Identifies the key that a context belongs to: the lower 32 bits of XXH3 of the user key, with the number of the
-/// keyspace as seed.
+/// Identifies the key that a context belongs to: the lower 32 bits of XXH3 of the user key, with the number
+/// of the keyspace as seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ContextKey(u32);
 
@@ -40,7 +41,8 @@ impl ContextKey {
     }
 }
 
-/// What a client has seen of a key. Every read and every write returns a context, even for a key that has no value.
+/// What a client has seen of a key. Every read and every write returns a context, even for a key that has no
+/// value.
 ///
 /// Invariant: the exceptions are sorted and distinct, and the clock covers each of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,14 +76,14 @@ impl Context {
     /// The largest number of actors, and of exceptions, that the encoded form holds.
     pub const MAX_ENTRIES: usize = 255;
 
-    /// Creates a context that covers every write that `clock` covers, except the dots in `exceptions`. Drops the exceptions that
-    /// `clock` does not cover.
+    /// Creates a context that covers every write that `clock` covers, except the dots in `exceptions`. Drops
+    /// the exceptions that `clock` does not cover.
     pub fn new(mut clock: VectorClock, mut exceptions: Vec<Dot>) -> Context {
         exceptions.retain(|&dot| clock.covers(dot));
         exceptions.sort_unstable();
         exceptions.dedup();
-        // The encoding stores an exception's actor as an index into the clock's entries, so the actor needs an entry. It may have
-        // none if only the watermark covers the exception.
+        // The encoding stores an exception's actor as an index into the clock's entries, so the actor needs
+        // an entry. It may have none if only the watermark covers the exception.
         exceptions.iter().for_each(|&dot| clock.insert(dot));
         Context { clock, exceptions }
     }
@@ -102,19 +104,21 @@ impl Context {
     }
 
     /// Returns whether the context covers any write of its key. A context may cover none and still not be
-    /// [empty](Context::is_empty): once a period is settled, the context of a key that was never written has a watermark.
+    /// [empty](Context::is_empty): once a period is settled, the context of a key that was never written has
+    /// a watermark.
     pub fn names_a_write(&self) -> bool {
         self.clock.len() > usize::from(self.clock.watermark() > 0)
     }
 
-    /// Returns whether the context covers the write `dot`: the client has seen that write, or another write has replaced it.
+    /// Returns whether the context covers the write `dot`: the client has seen that write, or another write
+    /// has replaced it.
     pub fn covers(&self, dot: Dot) -> bool {
         self.clock.covers(dot) && self.exceptions.binary_search(&dot).is_err()
     }
 
-    /// Returns a copy that is small enough to encode. Drops the oldest clock entries. If there are too many exceptions, lowers
-    /// the counters of some actors until the clock no longer covers the excess exceptions. The copy never covers more than `self`
-    /// does.
+    /// Returns a copy that is small enough to encode. Drops the oldest clock entries. If there are too many
+    /// exceptions, lowers the counters of some actors until the clock no longer covers the excess exceptions.
+    /// The copy never covers more than `self` does.
     fn bounded(&self) -> Context {
         let mut clock = self.clock.clone();
         // Drop the watermark, because it would still cover the exceptions that the loop below removes.
@@ -193,7 +197,8 @@ impl Context {
     /// Decodes hexadecimal digits that a client passed with this key.
     ///
     /// # Errors
-    /// Fails if the text is not what [`to_text`](Context::to_text) returns for the same key. Upper-case digits are accepted.
+    /// Fails if the text is not what [`to_text`](Context::to_text) returns for the same key. Upper-case
+    /// digits are accepted.
     pub fn from_text(text: &str, key: ContextKey) -> Result<Context, MalformedContext> {
         if !text.len().is_multiple_of(2)
             || text.len() > 2 * (HEADER + Context::MAX_ENTRIES * (ENTRY + EXCEPTION))

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-/// Identifies who assigned a dot: a store, or the copy of one key that a fallback keeps for an absent replica. A store
-/// takes a new actor whenever it may have lost writes, for example after a crash or in a copy of its directory. So no
-/// counter is used twice under one actor.
+/// Identifies who assigned a dot: a store, or the copy of one key that a fallback keeps for an absent
+/// replica. A store takes a new actor whenever it may have lost writes, for example after a crash or in a
+/// copy of its directory. So no counter is used twice under one actor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Actor(pub u64);
 
@@ -20,7 +20,8 @@ impl fmt::Debug for Actor {
     }
 }
 
-/// Identifies one write: the actor under which it was created, and its counter. The counters of an actor grow, with gaps.
+/// Identifies one write: the actor under which it was created, and its counter. The counters of an actor
+/// grow, with gaps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
     /// The actor under which the write was created.
@@ -30,8 +31,8 @@ pub struct Dot {
 }
 
 impl Dot {
-    /// Returns the sort key for last-write-wins: the counter (a timestamp), then the actor. The order is total, and the same on
-    /// every node.
+    /// Returns the sort key for last-write-wins: the counter (a timestamp), then the actor. The order is
+    /// total, and the same on every node.
     pub fn age(self) -> (u64, Actor) {
         (self.counter, self.actor)
     }

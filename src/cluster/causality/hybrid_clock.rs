@@ -1,10 +1,11 @@
 //! [`HybridClock`]: a hybrid logical clock. Its counters never go back and stay close to the wall clock.
 //!
-//! The upper 48 bits of a counter are milliseconds since 1970, the lower 16 bits count within one millisecond (Kulkarni
-//! and others, "Logical Physical Clocks", 2014). A new counter is always above the last one, and above those of the
-//! writes that it must follow, even if the wall clock is behind them.
+//! The upper 48 bits of a counter are milliseconds since 1970, the lower 16 bits count within one millisecond
+//! (Kulkarni and others, "Logical Physical Clocks", 2014). A new counter is always above the last one, and
+//! above those of the writes that it must follow, even if the wall clock is behind them.
 
-/// The number of low bits of a counter that count within one millisecond. The higher bits hold the milliseconds.
+/// The number of low bits of a counter that count within one millisecond. The higher bits hold the
+/// milliseconds.
 pub const MILLIS_SHIFT: u32 = 16;
 
 /// How far a new lease (the stored upper limit for counters) is above the next counter, in milliseconds.
@@ -25,9 +26,9 @@ pub fn millis_of(counter: u64) -> u64 {
 
 /// Issues the counters of one actor.
 ///
-/// The *lease* is an upper limit for the counters that the clock may issue. The store writes a new lease before it uses the
-/// counters up to that lease. After a restart the clock continues above the lease, so every new counter is above every counter in
-/// use.
+/// The *lease* is an upper limit for the counters that the clock may issue. The store writes a new lease
+/// before it uses the counters up to that lease. After a restart the clock continues above the lease, so
+/// every new counter is above every counter in use.
 #[derive(Clone, Debug)]
 pub struct HybridClock {
     last: u64,
@@ -35,8 +36,8 @@ pub struct HybridClock {
 }
 
 impl HybridClock {
-    /// Creates a clock that continues above `lease`. A restarted store does not know its last counter, only that it issued none
-    /// above `lease`.
+    /// Creates a clock that continues above `lease`. A restarted store does not know its last counter, only
+    /// that it issued none above `lease`.
     pub fn resumed(lease: u64) -> HybridClock {
         HybridClock { last: lease, lease }
     }
@@ -46,8 +47,8 @@ impl HybridClock {
         self.last
     }
 
-    /// Issues the next counter. It is above all earlier ones and above `floor`. Returns `None` if it would be beyond
-    /// the lease: call [`extend`](HybridClock::extend) first.
+    /// Issues the next counter. It is above all earlier ones and above `floor`. Returns `None` if it would be
+    /// beyond the lease: call [`extend`](HybridClock::extend) first.
     pub fn next(&mut self, wall_millis: u64, floor: u64) -> Option<u64> {
         let next = self.peek(wall_millis, floor);
         if next > self.lease {
@@ -63,9 +64,9 @@ impl HybridClock {
         wall.max(self.last.saturating_add(1)).max(floor.saturating_add(1))
     }
 
-    /// Returns the lease to store before `counter` is issued. The lease is a little above `counter`, so that the store seldom has
-    /// to write a new lease. The margin is small, because after a crash the clock starts at the lease, which is ahead of the wall
-    /// clock.
+    /// Returns the lease to store before `counter` is issued. The lease is a little above `counter`, so that
+    /// the store seldom has to write a new lease. The margin is small, because after a crash the clock starts
+    /// at the lease, which is ahead of the wall clock.
     pub fn lease_for(counter: u64) -> u64 {
         counter.saturating_add(LEASE_MILLIS << MILLIS_SHIFT)
     }

@@ -1,15 +1,15 @@
 //! Causality: which write replaces which, and which writes are concurrent.
 //!
-//! A replica keeps a [`SiblingSet`] for each key. The set has two parts. Its version vector ([`VectorClock`]) covers all writes
-//! that the replica knows. Its *siblings* are the values that no known write has replaced. Each value has the [`Dot`] of the
-//! write that made it.
+//! A replica keeps a [`SiblingSet`] for each key. The set has two parts. Its version vector ([`VectorClock`])
+//! covers all writes that the replica knows. Its *siblings* are the values that no known write has replaced.
+//! Each value has the [`Dot`] of the write that made it.
 //!
-//! This is a dotted version vector set (Preguiça, Baquero and others, "Dotted Version Vectors: Logical Clocks for Optimistic
-//! Replication", 2010) that stores the dot of each value. The counters may have gaps, so they can come from a hybrid logical
-//! clock ([`HybridClock`]).
+//! This is a dotted version vector set (Preguiça, Baquero and others, "Dotted Version Vectors: Logical Clocks
+//! for Optimistic Replication", 2010) that stores the dot of each value. The counters may have gaps, so they
+//! can come from a hybrid logical clock ([`HybridClock`]).
 //!
-//! Joining two sets is commutative, associative and idempotent. So replicas that know the same writes have the same siblings,
-//! even if they received the writes in a different order or more than once.
+//! Joining two sets is commutative, associative and idempotent. So replicas that know the same writes have
+//! the same siblings, even if they received the writes in a different order or more than once.
 
 mod context;
 mod dot;

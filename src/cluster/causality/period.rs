@@ -27,21 +27,23 @@ impl Default for Periods {
     }
 }
 
-/// A member's report of its progress towards settled periods. A period is *settled* once all members have all earlier writes; see
-/// `settling/mod.rs`.
+/// A member's report of its progress towards settled periods. A period is *settled* once all members have all
+/// earlier writes; see `settling/mod.rs`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeriodReport {
-    /// The member creates no more writes from before this period, and keeps no copies of them for absent replicas.
+    /// The member creates no more writes from before this period, and keeps no copies of them for absent
+    /// replicas.
     pub prepared: Period,
-    /// The member has every write from before this period that any replica had, or has a later write that replaced it.
+    /// The member has every write from before this period that any replica had, or has a later write that
+    /// replaced it.
     pub verified: Period,
     /// All members have verified this period.
     pub settled: Period,
 }
 
-/// Limits how far an expiry time is rounded up: to the next period, or by up to 1/`LIFETIME_SHARE` of the value's lifetime if
-/// that is more. After rounding, expiry times fall into few different periods. This matters because the digests keep separate
-/// sums for each such period; see `store/digests`.
+/// Limits how far an expiry time is rounded up: to the next period, or by up to 1/`LIFETIME_SHARE` of the
+/// value's lifetime if that is more. After rounding, expiry times fall into few different periods. This
+/// matters because the digests keep separate sums for each such period; see `store/digests`.
 const LIFETIME_SHARE: u64 = 8;
 
 impl Periods {
@@ -60,8 +62,9 @@ impl Periods {
         (self.begin_of(period) << MILLIS_SHIFT).saturating_sub(1)
     }
 
-    /// Returns the first period that begins after a sibling has *ended*. A tombstone ends when it is written. A value ends when
-    /// it expires; [`LIFETIME_SHARE`] describes how that time is rounded up. Returns `None` for a value that does not expire.
+    /// Returns the first period that begins after a sibling has *ended*. A tombstone ends when it is written.
+    /// A value ends when it expires; [`LIFETIME_SHARE`] describes how that time is rounded up. Returns `None`
+    /// for a value that does not expire.
     pub(crate) fn first_after_end(
         self,
         dot: Dot,

@@ -1,9 +1,10 @@
 //! A *rewrite* stores again what its writer has read, as `EXPIRE` does. It must undo no other write.
 //!
-//! - A coordinator that knows that the value was replaced writes nothing. The rewrite then counts as done just
-//!   before that.
+//! - A coordinator that knows that the value was replaced writes nothing. The rewrite then counts as done
+//!   just before that.
 //! - In last-write-wins mode, the rewrite gets the earliest dot that is possible. So it also loses to a write
-//!   that is still on its way. No dot may lie before a promised period, so [promises wait](room_for_rewrites).
+//!   that is still on its way. No dot may lie before a promised period, so [promises
+//!   wait](room_for_rewrites).
 //!
 //! The context says that a write is a rewrite. In last-write-wins mode, releases before 0.1.4 ignore that.
 
@@ -18,7 +19,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The exception that marks a context. It has the actor of the watermark, which no write has.
 const MARK: Dot = Dot { actor: Actor(0), counter: 1 };
 
-/// A rewrite is dated back by at most an hour. The older its dot, the longer an expired value keeps its space.
+/// A rewrite is dated back by at most an hour. The older its dot, the longer an expired value keeps its
+/// space.
 const FURTHEST_BACK: u64 = 3_600_000 << MILLIS_SHIFT;
 
 /// Digests sum up dots and ignore keys. So the rewrites of old values are spread over this many counters.
@@ -44,8 +46,8 @@ pub(crate) fn room_for_rewrites(periods: Periods) -> u64 {
 }
 
 impl Context {
-    /// Turns the context of a read into that of a *rewrite*: a write that brings no new value, and gives way to
-    /// each write that has replaced what was read. Not for linearizable keyspaces.
+    /// Turns the context of a read into that of a *rewrite*: a write that brings no new value, and gives way
+    /// to each write that has replaced what was read. Not for linearizable keyspaces.
     #[must_use]
     pub fn for_rewrite(self) -> Context {
         let mut clock = self.clock().clone();
@@ -82,8 +84,8 @@ impl SiblingSet {
 }
 
 impl Dot {
-    /// Turns the dot of a new write into that of a rewrite of `key`. It stays above `known`, the key's highest
-    /// counter, and above the store's `floor`. Its actor's counters grow only within each key.
+    /// Turns the dot of a new write into that of a rewrite of `key`. It stays above `known`, the key's
+    /// highest counter, and above the store's `floor`. Its actor's counters grow only within each key.
     pub(crate) fn dated_back(self, key: &[u8], known: u64, floor: u64) -> Dot {
         let earliest =
             floor.max(self.counter.saturating_sub(FURTHEST_BACK)).saturating_add(xxh3_64(key) % SPREAD);

@@ -70,7 +70,8 @@ impl Sibling {
         self.expires_at.is_some_and(|end| end <= wall_millis)
     }
 
-    /// Returns whether readers see the sibling at the time `wall_millis`: it is not a tombstone and has not expired.
+    /// Returns whether readers see the sibling at the time `wall_millis`: it is not a tombstone and has not
+    /// expired.
     pub fn is_visible(&self, wall_millis: u64) -> bool {
         !self.is_tombstone() && self.expires_at.is_none_or(|end| end > wall_millis)
     }

@@ -24,7 +24,8 @@ pub enum ConflictMode {
     Linearizable,
 }
 
-/// Everything that a replica knows of one key: a version vector, and the values that no known write has replaced.
+/// Everything that a replica knows of one key: a version vector, and the values that no known write has
+/// replaced.
 ///
 /// Invariants: siblings are sorted by dot, dots are distinct, and the clock covers each of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,29 +91,31 @@ impl SiblingSet {
         self.siblings.binary_search_by_key(&dot, |sibling| sibling.dot).ok().map(|at| &self.siblings[at])
     }
 
-    /// Returns the context for the client that wrote `own`, after `own` was put into this set. The context covers every write
-    /// that the set knows, except the siblings that `own` did not replace.
+    /// Returns the context for the client that wrote `own`, after `own` was put into this set. The context
+    /// covers every write that the set knows, except the siblings that `own` did not replace.
     ///
-    /// The context uses the clock of the whole set. A smaller clock that covers only `own` and what the client had seen would be
-    /// wrong. Suppose that the same store accepted an earlier write W. The smaller clock would cover W, but not the values that W
-    /// replaced. A replica that joined this clock would count W as known, but would keep those values.
+    /// The context uses the clock of the whole set. A smaller clock that covers only `own` and what the
+    /// client had seen would be wrong. Suppose that the same store accepted an earlier write W. The smaller
+    /// clock would cover W, but not the values that W replaced. A replica that joined this clock would count
+    /// W as known, but would keep those values.
     pub(crate) fn context_after_write(&self, own: Dot) -> Context {
         let beside = self.siblings().iter().map(|sibling| sibling.dot).filter(|&dot| dot != own);
         Context::new(self.clock().clone(), beside.collect())
     }
 
-    /// Returns an exception of `seen` (a write that the client has not seen) that this set does not know either, if there is one.
-    /// The set must not accept a write with such a context. Its clock would then cover the unknown write although the set lacks
-    /// its value. Joins would treat that value as replaced, and drop it on every replica.
+    /// Returns an exception of `seen` (a write that the client has not seen) that this set does not know
+    /// either, if there is one. The set must not accept a write with such a context. Its clock would then
+    /// cover the unknown write although the set lacks its value. Joins would treat that value as replaced,
+    /// and drop it on every replica.
     pub fn unknown_to(&self, seen: &Context) -> Option<Dot> {
         seen.exceptions().iter().copied().find(|&dot| !self.clock.covers(dot))
     }
 
-    /// Adds `sibling`, a new write from a client with the context `seen`. Removes the siblings that `seen` covers. In causal mode
-    /// the other siblings stay.
+    /// Adds `sibling`, a new write from a client with the context `seen`. Removes the siblings that `seen`
+    /// covers. In causal mode the other siblings stay.
     ///
-    /// The write's dot must be new: above all counters of its actor in the clock. In causal mode, the set must know
-    /// [every exception](SiblingSet::unknown_to) of `seen`.
+    /// The write's dot must be new: above all counters of its actor in the clock. In causal mode, the set
+    /// must know [every exception](SiblingSet::unknown_to) of `seen`.
     pub fn put(&mut self, seen: &Context, sibling: Sibling, mode: ConflictMode) {
         debug_assert!(!self.clock.covers(sibling.dot), "a dot is given once");
         debug_assert!(mode != ConflictMode::Causal || self.unknown_to(seen).is_none());
@@ -124,8 +127,8 @@ impl SiblingSet {
         self.settle(mode);
     }
 
-    /// Joins everything that `other` knows into this set. Returns whether the set changed: its clock covers more writes, or its
-    /// siblings have different dots. A higher watermark alone does not count as a change.
+    /// Joins everything that `other` knows into this set. Returns whether the set changed: its clock covers
+    /// more writes, or its siblings have different dots. A higher watermark alone does not count as a change.
     pub fn join(&mut self, other: &SiblingSet, mode: ConflictMode) -> bool {
         let mut joined: Vec<Sibling> = Vec::with_capacity(self.siblings.len().max(other.siblings.len()));
         for mine in &self.siblings {
@@ -157,8 +160,8 @@ impl SiblingSet {
         }
     }
 
-    /// Raises the clock's watermark, so that the clock covers the writes of all actors up to `counter`. Removes only the siblings
-    /// for which `has_ended` returns true.
+    /// Raises the clock's watermark, so that the clock covers the writes of all actors up to `counter`.
+    /// Removes only the siblings for which `has_ended` returns true.
     pub(crate) fn raise_watermark(&mut self, counter: u64, has_ended: impl Fn(&Sibling) -> bool) {
         self.clock.raise_watermark(counter);
         self.siblings.retain(|sibling| !has_ended(sibling));
@@ -169,8 +172,8 @@ impl SiblingSet {
         same_dots(&self.siblings, &other.siblings)
     }
 
-    /// A digest of the siblings' dots, for comparing replicas. It does not cover the clock, which may be truncated. It
-    /// is 0 for a set without siblings.
+    /// A digest of the siblings' dots, for comparing replicas. It does not cover the clock, which may be
+    /// truncated. It is 0 for a set without siblings.
     pub fn digest(&self) -> u128 {
         self.siblings.iter().fold(0u128, |sum, sibling| {
             let mut bytes = [0; 17];
@@ -181,8 +184,8 @@ impl SiblingSet {
         })
     }
 
-    /// Truncates the clock to `limit` entries. The oldest entries are dropped first; actors of siblings are kept.
-    /// Returns how many entries were dropped.
+    /// Truncates the clock to `limit` entries. The oldest entries are dropped first; actors of siblings are
+    /// kept. Returns how many entries were dropped.
     ///
     /// Only the coordinator of a write may truncate. If joins did, their result would depend on their order.
     pub fn truncate_clock(&mut self, limit: usize) -> usize {
@@ -206,7 +209,8 @@ fn same_dots(a: &[Sibling], b: &[Sibling]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.dot == b.dot)
 }
 
-/// Returns `mine`, or `theirs` if only `theirs` has its bytes loaded. Both must be copies of the same sibling.
+/// Returns `mine`, or `theirs` if only `theirs` has its bytes loaded. Both must be copies of the same
+/// sibling.
 fn with_body(mine: &Sibling, theirs: &Sibling) -> Sibling {
     match &mine.content {
         Content::Value { body: Body::Elsewhere, .. } if theirs.bytes().is_some() => theirs.clone(),

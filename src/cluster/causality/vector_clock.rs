@@ -3,13 +3,15 @@
 use super::dot::{Actor, Dot};
 use std::fmt;
 
-/// The reserved actor whose clock entry holds the [watermark](VectorClock::watermark). No store has this actor.
+/// The reserved actor whose clock entry holds the [watermark](VectorClock::watermark). No store has this
+/// actor.
 const EVERY_ACTOR: Actor = Actor(0);
 
-/// A version vector: the highest known counter of each actor. It covers every dot of the actor up to that counter.
+/// A version vector: the highest known counter of each actor. It covers every dot of the actor up to that
+/// counter.
 ///
-/// A *watermark* covers the dots of all actors up to one counter. The clock holds it as an ordinary entry for actor 0, so nodes
-/// that run Esker 0.1.0 can store it and send it.
+/// A *watermark* covers the dots of all actors up to one counter. The clock holds it as an ordinary entry for
+/// actor 0, so nodes that run Esker 0.1.0 can store it and send it.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct VectorClock {
     /// Sorted by actor, one entry each.
@@ -59,8 +61,8 @@ impl VectorClock {
         }
     }
 
-    /// Drops all entries that are at or below `counter`, including the watermark. Returns whether it dropped any entry other than
-    /// the watermark.
+    /// Drops all entries that are at or below `counter`, including the watermark. Returns whether it dropped
+    /// any entry other than the watermark.
     pub(crate) fn drop_up_to(&mut self, counter: u64) -> bool {
         let has_any = self.entries.iter().any(|dot| dot.actor != EVERY_ACTOR && dot.counter <= counter);
         self.entries.retain(|entry| entry.counter > counter);
@@ -81,7 +83,8 @@ impl VectorClock {
         self.counter(dot.actor) >= dot.counter
     }
 
-    /// Whether the clock covers every entry of `other`. The watermark of `other` is ignored, because it names no write.
+    /// Whether the clock covers every entry of `other`. The watermark of `other` is ignored, because it names
+    /// no write.
     pub fn covers_all(&self, other: &VectorClock) -> bool {
         other.entries.iter().all(|&dot| dot.actor == EVERY_ACTOR || self.covers(dot))
     }
@@ -109,8 +112,8 @@ impl VectorClock {
         self.entries.iter().map(|dot| dot.counter).max().unwrap_or(0)
     }
 
-    /// Drops the oldest entries until `limit` are left, except the watermark and those of actors for which `keep` is true.
-    /// Returns how many were dropped.
+    /// Drops the oldest entries until `limit` are left, except the watermark and those of actors for which
+    /// `keep` is true. Returns how many were dropped.
     ///
     /// Unknown writes never count as known afterwards. But replaced writes of a dropped actor may count as
     /// concurrent, and so come back.

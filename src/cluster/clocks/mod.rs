@@ -89,7 +89,8 @@ impl Clocks {
         }
     }
 
-    /// Returns the shift that the store should have. Proposes a new one if the last has been wrong for a while.
+    /// Returns the shift that the store should have. Proposes a new one if the last has been wrong for a
+    /// while.
     pub(crate) fn tick_shift(&mut self, periods: Periods, now: Moment) -> Shift {
         self.writes.shift_millis = self.shift.millis(periods);
         let (write_millis, period_millis) = (self.writes.at(now), 1 << periods.log2_millis);

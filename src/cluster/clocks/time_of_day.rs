@@ -3,8 +3,8 @@
 //! Each clock is kept as an *offset* from this node's monotonic clock. So if the node's own wall clock jumps,
 //! the others stay where they are, and outvote it at once.
 //!
-//! Late gossip must not make a clock look slow. So gossip echoes the receiver's monotonic clock, as in NTP, and
-//! a clock counts as right if the round trip can explain its error.
+//! Late gossip must not make a clock look slow. So gossip echoes the receiver's monotonic clock, as in NTP,
+//! and a clock counts as right if the round trip can explain its error.
 
 use super::note::ClockNote;
 use crate::event::Moment;
@@ -127,8 +127,8 @@ impl WallClocks {
         [(None, self.own)].into_iter().chain(up.map(|(node, other)| (Some(*node), other.offset)))
     }
 
-    /// Takes the median. An even number of clocks has two. Then the last time that had a majority decides, here
-    /// or at another member. If there was none, the earlier clock holds, because it ends no value early.
+    /// Takes the median. An even number of clocks has two. Then the last time that had a majority decides,
+    /// here or at another member. If there was none, the earlier clock holds, because it ends no value early.
     fn vote(&mut self) {
         let mut offsets: Vec<i64> = self.offsets().map(|(_, offset)| offset).collect();
         if offsets.len() == 1 && self.members > 1 && self.confirmed.is_some() {
@@ -149,8 +149,8 @@ impl WallClocks {
         self.members > 0 && agreeing >= majority(self.members)
     }
 
-    /// The clocks that disagree with the time of day, and how many milliseconds each is ahead. `None` stands for
-    /// this node.
+    /// The clocks that disagree with the time of day, and how many milliseconds each is ahead. `None` stands
+    /// for this node.
     pub(crate) fn wrong(&self) -> impl Iterator<Item = (Option<NodeId>, i64)> {
         let wrong = self.offsets().filter(|(_, offset)| !agree(*offset, self.agreed));
         wrong.map(|(node, offset)| (node, offset.saturating_sub(self.agreed)))

@@ -1,7 +1,7 @@
 //! [`WriteTime`]: the time that new writes carry.
 //!
-//! It is the time of day plus the shift, but never less than the *floor*. The floor is the highest counter that
-//! any member has stored, plus the monotonic time since.
+//! It is the time of day plus the shift, but never less than the *floor*. The floor is the highest counter
+//! that any member has stored, plus the monotonic time since.
 
 use crate::event::Moment;
 use std::time::Duration;
@@ -18,8 +18,8 @@ const SLOWNESS: u64 = 1000;
 /// A counter that leads by more, about 1,100 years, is not followed. So room is left for later ones.
 const MAX_LEAD_MILLIS: u64 = 1 << 45;
 
-/// A longer step of the time of day shortens the shift, and does not move the time of writes. Otherwise clocks
-/// that show 1970 after each start would add decades each time.
+/// A longer step of the time of day shortens the shift, and does not move the time of writes. Otherwise
+/// clocks that show 1970 after each start would add decades each time.
 const MAX_STEP_MILLIS: u64 = 30 * 24 * 3_600_000;
 
 /// The time of writes. All times are in milliseconds since 1970.

@@ -4,14 +4,15 @@ use crate::causality::{Actor, Dot, MILLIS_SHIFT, Sibling, SiblingSet};
 use std::borrow::Cow;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The number of a Paxos proposal. Ballots use the same scale as the counters in dots (write ids), and stay close to the
-/// proposer's wall clock. Correctness does not depend on that clock.
+/// The number of a Paxos proposal. Ballots use the same scale as the counters in dots (write ids), and stay
+/// close to the proposer's wall clock. Correctness does not depend on that clock.
 ///
 /// Two proposers may try the same ballot. A replica promises it only once, so only one of them can use it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ballot(pub u64);
 
-/// The distance between successive ballots. The writes of a ballot use the counters between that ballot and the next.
+/// The distance between successive ballots. The writes of a ballot use the counters between that ballot and
+/// the next.
 pub(super) const STEP: u64 = 1024;
 
 /// Writes made under a ballot get their actor from a reserved range: `ACTORS` ids, starting at `FIRST_ACTOR`.
@@ -38,15 +39,17 @@ impl Ballot {
 
     /// Returns the dot (write id) for this ballot's write number `index`, which writes `key`.
     ///
-    /// Anti-entropy digests sum up dots and ignore keys, so dots should be distinct. Each write of a ballot therefore gets its
-    /// own counter. The hashes of the group and the key keep the dots apart when several groups use the same ballot.
+    /// Anti-entropy digests sum up dots and ignore keys, so dots should be distinct. Each write of a ballot
+    /// therefore gets its own counter. The hashes of the group and the key keep the dots apart when several
+    /// groups use the same ballot.
     pub(crate) fn dot(self, group_hash: u64, index: usize, key: &[u8]) -> Dot {
         let offset = group_hash.wrapping_add(index as u64) % STEP;
         Dot { actor: Actor(FIRST_ACTOR + xxh3_64(key) % ACTORS), counter: self.0 | offset }
     }
 }
 
-/// Whether the write `dot` came from a Paxos proposal, rather than from a single node or another conflict mode.
+/// Whether the write `dot` came from a Paxos proposal, rather than from a single node or another conflict
+/// mode.
 pub(crate) fn is_of_ballot(dot: Dot) -> bool {
     dot.actor.0 >= FIRST_ACTOR
 }
@@ -57,8 +60,9 @@ pub(crate) fn vote_for(sibling: Sibling) -> SiblingSet {
     SiblingSet::from_parts([vote].into_iter().collect(), vec![sibling])
 }
 
-/// Whether the store that holds `set` has voted for the newest write in `set`. A write that the clock's watermark covers counts
-/// as voted for. All replicas have compared their data since such a write, so no proposal that missed it can still appear.
+/// Whether the store that holds `set` has voted for the newest write in `set`. A write that the clock's
+/// watermark covers counts as voted for. All replicas have compared their data since such a write, so no
+/// proposal that missed it can still appear.
 pub(crate) fn has_voted(set: &SiblingSet) -> bool {
     set.newest().is_none_or(|newest| set.clock().counter(VOTED) >= newest.dot.counter)
 }

@@ -8,9 +8,9 @@ const GENERATION: usize = 1 << 15;
 
 /// The ballots that a replica has promised, by a hash of the group.
 ///
-/// It is always safe for a replica to refuse more ballots than it has promised to refuse. So the replica needs only an upper
-/// bound on each promise. Old promises are replaced by their maximum, the *floor*. Only a *ceiling* above all promises is stored
-/// durably. After a restart, the ceiling becomes the floor.
+/// It is always safe for a replica to refuse more ballots than it has promised to refuse. So the replica
+/// needs only an upper bound on each promise. Old promises are replaced by their maximum, the *floor*. Only a
+/// *ceiling* above all promises is stored durably. After a restart, the ceiling becomes the floor.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
     recent: HashMap<u64, Ballot>,

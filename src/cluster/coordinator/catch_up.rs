@@ -1,11 +1,12 @@
 //! [`CatchUp`]: fetches the exceptions of a context that this node's store does not know.
 //!
-//! An *exception* is a write that the context's clock covers, although the client has not seen it. This store may never have
-//! received that write. Suppose the store accepted a new write with that context. The key's clock would then cover the missing
-//! write, and every replica would drop the missing write's value as replaced.
+//! An *exception* is a write that the context's clock covers, although the client has not seen it. This store
+//! may never have received that write. Suppose the store accepted a new write with that context. The key's
+//! clock would then cover the missing write, and every replica would drop the missing write's value as
+//! replaced.
 //!
-//! So the coordinator first reads the key from the other replicas, until their answers cover all exceptions. It joins the result
-//! into this node's store, and only then creates the new version.
+//! So the coordinator first reads the key from the other replicas, until their answers cover all exceptions.
+//! It joins the result into this node's store, and only then creates the new version.
 
 use super::Reply;
 use super::task::TaskEnv;

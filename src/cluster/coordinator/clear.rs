@@ -3,10 +3,11 @@
 //! ```text
 //!   1. ask all readable nodes for their clocks ──► 2. tell all reachable nodes to delete ──► answer the client
 //! ```
-//! In the first step, every node returns a clock that covers its writes. The level decides how many nodes must answer. With
-//! QUORUM, the joined clock covers every write that a quorum acknowledged before the clear began. It may or may not cover a
-//! concurrent write. In the second step, the nodes delete what the joined clock covers. An absent node learns of the clear when
-//! it returns; see [`Replica::tell_cleared`](crate::replica::Replica::tell_cleared).
+//! In the first step, every node returns a clock that covers its writes. The level decides how many nodes
+//! must answer. With QUORUM, the joined clock covers every write that a quorum acknowledged before the clear
+//! began. It may or may not cover a concurrent write. In the second step, the nodes delete what the joined
+//! clock covers. An absent node learns of the clear when it returns; see
+//! [`Replica::tell_cleared`](crate::replica::Replica::tell_cleared).
 
 use super::Reply;
 use super::coverage::Coverage;

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-/// The usual latency is the 99th percentile in the last period without a copy. A period is at least this long, and has at least so
-/// many requests.
+/// The usual latency is the 99th percentile in the last period without a copy. A period is at least this
+/// long, and has at least so many requests.
 const PERIOD: Duration = Duration::from_secs(10);
 const MIN_REQUESTS: u64 = 200;
 /// A request is late after this many times the usual latency.
 const TOLERANCE: f64 = 1.75;
 /// No request is late before this time. Waiting once for a processor takes as long.
 const NEVER_LATE: Duration = Duration::from_millis(1);
-/// Clients count as delayed if more than one in a hundred requests was late in the last interval. Within these bounds, it
-/// lasts until it has [`MIN_REQUESTS`], so that a single late one does not count.
+/// Clients count as delayed if more than one in a hundred requests was late in the last interval. Within
+/// these bounds, it lasts until it has [`MIN_REQUESTS`], so that a single late one does not count.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(500);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(3);
 /// A bucket of the histogram has latencies with the same highest bits, so many.

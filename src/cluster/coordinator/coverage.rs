@@ -1,5 +1,5 @@
-//! [`Coverage`]: a question to all readable nodes. It checks whether those that answered include enough replicas of every
-//! partition of a keyspace.
+//! [`Coverage`]: a question to all readable nodes. It checks whether those that answered include enough
+//! replicas of every partition of a keyspace.
 
 use super::task::Terms;
 use crate::cluster_view::{ClusterView, KeyReplicas};

@@ -1,8 +1,9 @@
-//! [`ForwardTask`]: a write that is forwarded to a replica of its key, because this node cannot create the new version.
-//! Requests for linearizable keyspaces are forwarded to their proposer in the same way.
+//! [`ForwardTask`]: a write that is forwarded to a replica of its key, because this node cannot create the
+//! new version. Requests for linearizable keyspaces are forwarded to their proposer in the same way.
 //!
-//! Only the node that the client asked forwards a write. That node tries the next replica only after the previous one
-//! has answered that it did nothing. If two replicas accepted the same write, they would create two versions.
+//! Only the node that the client asked forwards a write. That node tries the next replica only after the
+//! previous one has answered that it did nothing. If two replicas accepted the same write, they would create
+//! two versions.
 
 use super::Reply;
 use super::task::{Begun, Progress, Task, TaskEnv};
@@ -30,8 +31,8 @@ const MARGIN: Duration = Duration::from_millis(20);
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
 impl ForwardTask {
-    /// Forwards the request to the first of these nodes that accepts it. This node may be one of them. The client waits
-    /// until `deadline`.
+    /// Forwards the request to the first of these nodes that accepts it. This node may be one of them. The
+    /// client waits until `deadline`.
     pub(super) fn begin(
         request: Request,
         mut remaining: Vec<NodeId>,

@@ -1,9 +1,9 @@
 //! [`HealTask`]: replaces a record that a replica cannot read.
 //!
-//! The damaged replica may have been part of the quorum that acknowledged a write. To find every acknowledged write, the task
-//! must read N − Q + 1 of the N replicas, where Q is a quorum. LOCAL levels count only one data centre. So the same rule applies
-//! within the damaged replica's data centre, if that has other replicas. The task also reads all other reachable replicas. The
-//! joined result replaces the record.
+//! The damaged replica may have been part of the quorum that acknowledged a write. To find every acknowledged
+//! write, the task must read N − Q + 1 of the N replicas, where Q is a quorum. LOCAL levels count only one
+//! data centre. So the same rule applies within the damaged replica's data centre, if that has other
+//! replicas. The task also reads all other reachable replicas. The joined result replaces the record.
 
 use super::Reply;
 use super::task::{Progress, Task, TaskEnv};
@@ -21,7 +21,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct HealTask {
     damaged: DamagedRecord,
     mode: ConflictMode,
-    /// The other replicas of the key. There is one list for each current ring that assigns the key to the damaged replica.
+    /// The other replicas of the key. There is one list for each current ring that assigns the key to the
+    /// damaged replica.
     others: Vec<Vec<NodeId>>,
     /// Replicas whose answer is outstanding.
     waiting: Vec<NodeId>,
@@ -103,14 +104,15 @@ impl Task for HealTask {
         self.send(env)
     }
 
-    /// At the deadline the task continues without slow replicas. If the damaged replica itself does not answer, the
-    /// task ends; the next read that meets the damage starts another one.
+    /// At the deadline the task continues without slow replicas. If the damaged replica itself does not
+    /// answer, the task ends; the next read that meets the damage starts another one.
     fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.sent { Progress::Done } else { self.send(env) }
     }
 }
 
-/// Whether the replicas `read` have every acknowledged write of the replica `damaged`, in each list of its `others`.
+/// Whether the replicas `read` have every acknowledged write of the replica `damaged`, in each list of its
+/// `others`.
 fn suffice(read: &[NodeId], others: &[Vec<NodeId>], damaged: NodeId, env: &TaskEnv<'_, '_>) -> bool {
     let is_read = |other: &NodeId| read.contains(other);
     others.iter().all(|list| env.view.have_acknowledged_writes(list, damaged, is_read, is_read))

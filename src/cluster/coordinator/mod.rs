@@ -1,19 +1,21 @@
 //! The coordinator: runs client requests. Any node can coordinate any request.
 //!
-//! Each request is a task, which is a small state machine. A task sends *questions* (requests with an id that the answer repeats)
-//! to replicas, including this node's own replica. It reacts to answers, refusals, lost connections and its timer.
+//! Each request is a task, which is a small state machine. A task sends *questions* (requests with an id that
+//! the answer repeats) to replicas, including this node's own replica. It reacts to answers, refusals, lost
+//! connections and its timer.
 //!
-//! - A read asks as many replicas as its level needs. One replica sends all values. The others send only the short values that
-//!   are stored inside their records. The task joins the answers and repairs stale replicas. It answers the client once enough
-//!   replicas are up to date (`read`).
-//! - A write is coordinated by a replica of the key: this node, or one that the request is forwarded to (`forward`).
-//!   That replica creates the new version and sends it to all others. Replicas that do not acknowledge it get a hint
-//!   (`write`). If no replica accepts writes, a fallback (a node that is no replica of the key) may coordinate the write
-//!   instead.
+//! - A read asks as many replicas as its level needs. One replica sends all values. The others send only the
+//!   short values that are stored inside their records. The task joins the answers and repairs stale
+//!   replicas. It answers the client once enough replicas are up to date (`read`).
+//! - A write is coordinated by a replica of the key: this node, or one that the request is forwarded to
+//!   (`forward`). That replica creates the new version and sends it to all others. Replicas that do not
+//!   acknowledge it get a hint (`write`). If no replica accepts writes, a fallback (a node that is no replica
+//!   of the key) may coordinate the write instead.
 //! - A scan asks all readable nodes for a page of their records and joins the pages (`scan`).
-//! - Clearing a keyspace asks all readable nodes what they have, and then tells the nodes to delete it (`clear`).
-//! - Reads and writes of linearizable keyspaces use consensus instead (`linearizable`). What outlives such a task is in
-//!   `proposer`.
+//! - Clearing a keyspace asks all readable nodes what they have, and then tells the nodes to delete it
+//!   (`clear`).
+//! - Reads and writes of linearizable keyspaces use consensus instead (`linearizable`). What outlives such a
+//!   task is in `proposer`.
 //!
 //! Where a task has a choice of nodes, it takes those last that answer far later than others (`slow_nodes`).
 
@@ -211,8 +213,8 @@ impl Coordinator {
         self.begin_healing(node_env);
     }
 
-    /// Starts healing the records that were reported as damaged. Skips records beyond `MAX_HEALING`: the next read reports them
-    /// again.
+    /// Starts healing the records that were reported as damaged. Skips records beyond `MAX_HEALING`: the next
+    /// read reports them again.
     fn begin_healing(&mut self, node_env: &mut NodeEnv<'_, '_>) {
         for damaged in std::mem::take(&mut self.shared.damaged) {
             if !protected!(node_env.config, Healing)
@@ -299,8 +301,8 @@ impl Coordinator {
         };
         self.shared.slow_nodes.on_answer(question, node_env.out.now.monotonic);
         let Some(asked) = self.shared.questions.remove(&question) else { return };
-        // Only key reads measure a replica's response time. A write also waits for the disk, a forwarded request waits for other
-        // nodes, and clearing a keyspace reads all records.
+        // Only key reads measure a replica's response time. A write also waits for the disk, a forwarded
+        // request waits for other nodes, and clearing a keyspace reads all records.
         let scheduled = self.tasks.get(&asked.task);
         if scheduled.map_or(matches!(reply, Reply::Read(Ok(_))), |scheduled| scheduled.task.is_timed(&reply))
         {
@@ -310,7 +312,8 @@ impl Coordinator {
         self.deliver(asked.task, asked.node, reply, node_env);
     }
 
-    /// Handles the local store's result of creating a version. The result arrives before the version is durable.
+    /// Handles the local store's result of creating a version. The result arrives before the version is
+    /// durable.
     pub(crate) fn on_version_result(
         &mut self,
         question: QuestionId,
@@ -326,7 +329,8 @@ impl Coordinator {
             StoreOutcome::Failed(failure) => Reply::VersionFailed(failure),
             _ => return,
         };
-        // If the version was created, the question stays open: its answer will say whether the write is durable.
+        // If the version was created, the question stays open: its answer will say whether the write is
+        // durable.
         let Some(&OpenQuestion { task, node, .. }) = self.shared.questions.get(&question) else { return };
         if matches!(reply, Reply::VersionFailed(_)) {
             self.shared.questions.remove(&question);
@@ -334,7 +338,8 @@ impl Coordinator {
         self.deliver(task, node, reply, node_env);
     }
 
-    /// Handles a lost connection. Fails the open questions to the node at `address`, because their answers will not arrive.
+    /// Handles a lost connection. Fails the open questions to the node at `address`, because their answers
+    /// will not arrive.
     pub(crate) fn on_connection_lost(&mut self, address: &Address, node_env: &mut NodeEnv<'_, '_>) {
         let is_gone = |(_, asked): &(_, &OpenQuestion)| node_env.view.address(asked.node) == Some(address);
         let gone: Vec<QuestionId> = self.shared.questions.iter().filter(is_gone).map(|(id, _)| *id).collect();

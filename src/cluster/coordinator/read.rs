@@ -5,8 +5,8 @@
 //!       ▲                                          ├─ a replica is stale ──────────► repair it, wait
 //!       └── a replica is slow or refuses           └─ enough replicas are current ─► answer the client
 //! ```
-//! The task answers once enough replicas for the level are known to have every write in the answer. So with QUORUM, a later read
-//! never returns older data (Attiya, Bar-Noy and Dolev, 1995).
+//! The task answers once enough replicas for the level are known to have every write in the answer. So with
+//! QUORUM, a later read never returns older data (Attiya, Bar-Noy and Dolev, 1995).
 
 use super::Reply;
 use super::task::{Begun, Progress, Task, TaskEnv, Terms};
@@ -37,7 +37,8 @@ pub(super) struct ReadTask {
     /// Replicas that can be asked, the best first.
     candidates: Vec<NodeId>,
     asked: Vec<NodeId>,
-    /// The sibling set of each replica that answered, including the repairs that the replica has acknowledged.
+    /// The sibling set of each replica that answered, including the repairs that the replica has
+    /// acknowledged.
     answers: Vec<(NodeId, SiblingSet)>,
     /// Replicas that refused, or that were lost. They take no further part in this read.
     refused: Vec<NodeId>,
@@ -145,7 +146,8 @@ impl ReadTask {
         Rejection::unavailable(have, self.quota.need(), &self.last_refusal)
     }
 
-    /// Advances the read as far as the answers allow: asks more replicas, fetches values, repairs, or answers the client.
+    /// Advances the read as far as the answers allow: asks more replicas, fetches values, repairs, or answers
+    /// the client.
     fn advance(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let answered: Vec<NodeId> = self.answers.iter().map(|(id, _)| *id).collect();
         if !self.quota.is_met(&answered) {
@@ -154,8 +156,9 @@ impl ReadTask {
         let is_stale =
             self.context.as_ref().is_some_and(|seen| !self.merged.clock().covers_all(seen.clock()));
         if is_stale && answered.len() < self.replicas {
-            // The answers lack a write from the client's context. Another replica may have it, so ask them one by one. If even
-            // all answers together do not cover the context, the replicas have truncated their clocks, and the read ignores it.
+            // The answers lack a write from the client's context. Another replica may have it, so ask them
+            // one by one. If even all answers together do not cover the context, the replicas have truncated
+            // their clocks, and the read ignores it.
             self.ask_another(env);
             return Progress::Waiting;
         }
@@ -186,8 +189,8 @@ impl ReadTask {
         set.same_dots(&self.merged) && set.clock().covers_all(self.merged.clock())
     }
 
-    /// Whether the bytes of all needed values have arrived. A repair needs every value (`all`), and the client only the visible
-    /// ones.
+    /// Whether the bytes of all needed values have arrived. A repair needs every value (`all`), and the
+    /// client only the visible ones.
     fn has_values(&self, all: bool, env: &TaskEnv<'_, '_>) -> bool {
         let wall = env.out.now.wall_millis;
         let mut needed = self.merged.siblings().iter().filter(|sibling| all || sibling.is_visible(wall));
@@ -223,8 +226,8 @@ impl ReadTask {
     fn repair(&mut self, node: NodeId, env: &mut TaskEnv<'_, '_>) {
         self.repairing.push((node, self.merged.clone()));
         env.shared.counters.read_repairs += 1;
-        // The repair is synced, whatever durability this reader asks for: the answer may show writes that were
-        // acknowledged as synced.
+        // The repair is synced, whatever durability this reader asks for: the answer may show writes that
+        // were acknowledged as synced.
         let (keyspace, key, set) = (self.terms.keyspace, self.key.clone(), self.merged.clone());
         env.ask(node, |question| Message::known(question, keyspace, key, set, false));
     }
@@ -243,8 +246,8 @@ impl Task for ReadTask {
         }
         match reply {
             Reply::Read(Ok(set)) => {
-                // The record may hold a vote from a time when the keyspace was linearizable. Read repair cannot copy
-                // votes.
+                // The record may hold a vote from a time when the keyspace was linearizable. Read repair
+                // cannot copy votes.
                 self.merged.join(&without_vote(&set), self.mode);
                 self.fetching.retain(|asked| *asked != node);
                 match self.answers.iter_mut().find(|(id, _)| *id == node) {

@@ -1,9 +1,9 @@
 //! [`ScanTask`]: one page of a scan.
 //!
-//! Each readable node returns a page of its records, and all pages start at the same storage key. The pages are joined by
-//! key, up to the end of the page that ends first. Beyond that key, the result could lack records. The scan waits until
-//! enough replicas of every partition have answered. A node that could not read some of its records does not count, and
-//! those records are healed.
+//! Each readable node returns a page of its records, and all pages start at the same storage key. The pages
+//! are joined by key, up to the end of the page that ends first. Beyond that key, the result could lack
+//! records. The scan waits until enough replicas of every partition have answered. A node that could not read
+//! some of its records does not count, and those records are healed.
 
 use super::Reply;
 use super::coverage::Coverage;
@@ -87,7 +87,8 @@ impl Task for ScanTask {
                     env.heal(self.terms.keyspace, key, node);
                 }
                 let Page { records, next, .. } = page;
-                // Skip leftover records of keys that have moved from this node to others. Such records lack later changes.
+                // Skip leftover records of keys that have moved from this node to others. Such records lack
+                // later changes.
                 let is_its = |record: &Record| env.view.counts(self.terms.keyspace, &record.key, node);
                 for Record { key, set } in records.into_iter().filter(is_its) {
                     match self.joined.get_mut(storage_key(&key).as_slice()) {

@@ -140,7 +140,8 @@ impl TaskEnv<'_, '_> {
         self.requester.as_ref().is_some_and(Requester::is_client)
     }
 
-    /// Drops the questions of a read or a scan, because the ring has changed under it. Returns the terms on which it begins again.
+    /// Drops the questions of a read or a scan, because the ring has changed under it. Returns the terms on
+    /// which it begins again.
     pub(super) fn start_over(&mut self, terms: Terms) -> Terms {
         self.shared.questions.retain(|_, question| question.task != self.id);
         Terms { deadline: terms.deadline.max(self.now()), ..terms }
@@ -178,7 +179,8 @@ impl TaskEnv<'_, '_> {
         question
     }
 
-    /// Sends `node` the request that `message` builds from a new id. Returns false if the node's address is unknown.
+    /// Sends `node` the request that `message` builds from a new id. Returns false if the node's address is
+    /// unknown.
     pub(super) fn ask(&mut self, node: NodeId, message: impl FnOnce(QuestionId) -> Message) -> bool {
         let view = self.view;
         let Some(address) = view.address(node) else { return false };

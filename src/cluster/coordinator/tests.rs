@@ -296,7 +296,8 @@ fn a_fallback_that_coordinates_waits_for_all_its_copies() {
     assert!(bench.coordinator.tasks.is_empty());
 }
 
-/// A context may list exceptions (unseen writes) that this store lacks. They are fetched before the new version is created.
+/// A context may list exceptions (unseen writes) that this store lacks. They are fetched before the new
+/// version is created.
 #[test]
 fn unknown_exceptions_are_fetched_before_the_version_is_created() {
     let mut bench = Bench::new(3);

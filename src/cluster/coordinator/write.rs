@@ -1,5 +1,5 @@
-//! [`WriteTask`]: a write that this node coordinates. It ends when every replica has acknowledged the write or has a
-//! hint.
+//! [`WriteTask`]: a write that this node coordinates. It ends when every replica has acknowledged the write
+//! or has a hint.
 //!
 //! ```text
 //!   create the version ──► send it to all replicas ─┬─ enough have acknowledged ─► answer the client, give the others
@@ -7,7 +7,8 @@
 //!       │   └─ unknown exceptions: catch up         └─ deadline ─────────────────► the outcome is unknown
 //!       └──────────┘
 //! ```
-//! Each replica is sent the whole sibling set of the key and joins it. Repeated, late or reordered messages do no harm.
+//! Each replica is sent the whole sibling set of the key and joins it. Repeated, late or reordered messages
+//! do no harm.
 
 use super::Reply;
 use super::catch_up::{CatchUp, CatchUpState};
@@ -34,8 +35,8 @@ pub(super) struct WriteTask {
     quota: Quota,
     /// All replicas of the key.
     replicas: Vec<NodeId>,
-    /// Nodes that are still copying the key, and receive the write too. A node that is joining as a replica of every key counts
-    /// towards ALL and EACH_QUORUM.
+    /// Nodes that are still copying the key, and receive the write too. A node that is joining as a replica
+    /// of every key counts towards ALL and EACH_QUORUM.
     copiers: Vec<NodeId>,
     /// The epoch that the quota belongs to.
     epoch: u64,
@@ -58,8 +59,9 @@ pub(super) struct WriteTask {
     deadline: Duration,
 }
 
-/// Starts a write. This node coordinates the write if it is a replica and its store can create the new version. Otherwise it
-/// forwards the request to another replica. If no replica accepts writes, this node may coordinate the write as a fallback.
+/// Starts a write. This node coordinates the write if it is a replica and its store can create the new
+/// version. Otherwise it forwards the request to another replica. If no replica accepts writes, this node may
+/// coordinate the write as a fallback.
 pub(super) fn begin(key: Slice, request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
     let (replicas, mut quota) = env.replica_set(request.keyspace, &key, request.level)?;
     let (me, copiers) = (env.me(), env.view.next_replicas(request.keyspace, &key));
@@ -110,8 +112,8 @@ pub(super) fn begin(key: Slice, request: Request, env: &mut TaskEnv<'_, '_>) -> 
     Ok(Box::new(task))
 }
 
-/// The other replicas that can coordinate a write. LOCAL levels count the replicas in the coordinator's data centre. So only
-/// replicas in this data centre may coordinate such a write.
+/// The other replicas that can coordinate a write. LOCAL levels count the replicas in the coordinator's data
+/// centre. So only replicas in this data centre may coordinate such a write.
 fn other_coordinators(replicas: &[NodeId], quota: &Quota, env: &TaskEnv<'_, '_>) -> Vec<NodeId> {
     let can = |&node: &NodeId| node != env.me() && quota.counts(node) && env.view.is_writable(node);
     replicas.iter().copied().filter(can).collect()
@@ -123,8 +125,8 @@ fn current_quota(request: &Request, key: &[u8], env: &TaskEnv<'_, '_>) -> Option
     let counts_joining = matches!(request.level, Level::All | Level::EachQuorum) && env.view.joins_all();
     let joining = if counts_joining { env.view.next_replicas(request.keyspace, key) } else { Vec::new() };
     if !joining.is_empty() {
-        // The joining member must acknowledge too. Once it has joined, a read that asks only that member, or only its data
-        // centre, must see this write.
+        // The joining member must acknowledge too. Once it has joined, a read that asks only that member, or
+        // only its data centre, must see this write.
         let all: Vec<NodeId> = replicas.ring.iter().copied().chain(joining).collect();
         return env.view.quota_among(request.level, &all).ok();
     }
@@ -174,8 +176,9 @@ impl WriteTask {
         }
     }
 
-    /// Sends the new version to all other replicas. If a replica is unreachable, sends the version to a fallback or stores a
-    /// hint. If this node is itself a fallback, it stores one copy for each replica instead.
+    /// Sends the new version to all other replicas. If a replica is unreachable, sends the version to a
+    /// fallback or stores a hint. If this node is itself a fallback, it stores one copy for each replica
+    /// instead.
     fn replicate(&mut self, set: SiblingSet, env: &mut TaskEnv<'_, '_>) {
         let me = env.me();
         self.set = set;
@@ -212,7 +215,8 @@ impl WriteTask {
         }
     }
 
-    /// Sends `to` a sibling set of the key. With `stands_in_for`, it stores the set as a fallback for that absent replica.
+    /// Sends `to` a sibling set of the key. With `stands_in_for`, it stores the set as a fallback for that
+    /// absent replica.
     fn send(
         &self,
         to: NodeId,
@@ -240,8 +244,8 @@ impl WriteTask {
         }
     }
 
-    /// Records that a node did not take the write. The replica that misses the write gets a hint, unless this node's own store
-    /// failed.
+    /// Records that a node did not take the write. The replica that misses the write gets a hint, unless this
+    /// node's own store failed.
     fn on_missed(&mut self, node: NodeId, env: &mut TaskEnv<'_, '_>) -> Progress {
         let me = env.me();
         if let Some(at) = self.fallback_writes.iter().position(|(fallback, _)| *fallback == node) {
@@ -274,7 +278,8 @@ impl WriteTask {
         env.reject(rejection)
     }
 
-    /// Forwards the write to another replica, because this node's store cannot take it. Rejects it if there is none.
+    /// Forwards the write to another replica, because this node's store cannot take it. Rejects it if there
+    /// is none.
     fn forward_or_reject(&mut self, failure: &StoreFailure, env: &mut TaskEnv<'_, '_>) -> Progress {
         if matches!(failure, StoreFailure::Unreadable(_)) && !self.as_fallback {
             env.heal(self.request.keyspace, &self.key, env.me());
@@ -292,15 +297,16 @@ impl WriteTask {
         env.reject(rejection)
     }
 
-    /// Fetches the write `missing` from other replicas, so that the new version can be created afterwards. The client's context
-    /// lists that write as an exception (a sibling that the client has not seen), and this store lacks it.
+    /// Fetches the write `missing` from other replicas, so that the new version can be created afterwards.
+    /// The client's context lists that write as an exception (a sibling that the client has not seen), and
+    /// this store lacks it.
     fn catch_up(&mut self, missing: Dot, env: &mut TaskEnv<'_, '_>) -> Progress {
         let Operation::Write { context: Some(seen), .. } = &mut self.request.operation else {
             return self.reject_unknown_writes(env);
         };
         if self.replicas == [env.me()] {
-            // This store is the only replica, so it must have removed the missing write together with the key's whole record.
-            // That write cannot be a sibling of the new version, so drop the exception.
+            // This store is the only replica, so it must have removed the missing write together with the
+            // key's whole record. That write cannot be a sibling of the new version, so drop the exception.
             let others = seen.exceptions().iter().copied().filter(|dot| *dot != missing);
             *seen = Context::new(seen.clock().clone(), others.collect());
             self.create_version(env);
@@ -311,18 +317,20 @@ impl WriteTask {
         if self.catch_up.is_some() { Progress::Waiting } else { self.reject_unknown_writes(env) }
     }
 
-    /// Rejects the write, because its context lists unseen siblings that no reachable replica has. Nothing was written.
+    /// Rejects the write, because its context lists unseen siblings that no reachable replica has. Nothing
+    /// was written.
     fn reject_unknown_writes(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let why = "the context stands beside a write that no replica which can be reached knows of: read the key, and write with \
                    the context of that read";
         env.finish(Response::not_ready(why))
     }
 
-    /// Answers the client once enough nodes have acknowledged, and ends the task once no answer is outstanding.
+    /// Answers the client once enough nodes have acknowledged, and ends the task once no answer is
+    /// outstanding.
     fn advance(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.epoch != env.view.epoch {
-            // A write that is not answered yet needs enough of the current replicas. Otherwise reads that use the new ring could
-            // miss the write.
+            // A write that is not answered yet needs enough of the current replicas. Otherwise reads that use
+            // the new ring could miss the write.
             self.epoch = env.view.epoch;
             if let Some(quota) = current_quota(&self.request, &self.key, env) {
                 self.quota = quota;
@@ -361,7 +369,8 @@ impl Task for WriteTask {
     fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         if let Some(catch_up) = &mut self.catch_up {
             return match catch_up.on_reply(node, reply, env.me()) {
-                // The joined answers need the durability of the write, because they become part of the same record.
+                // The joined answers need the durability of the write, because they become part of the same
+                // record.
                 CatchUpState::Found(set) => {
                     if self.send(env.me(), set, self.stands_in_for(), env) {
                         Progress::Waiting
@@ -401,8 +410,8 @@ impl Task for WriteTask {
         }
     }
 
-    /// Handles the timer. It is due at the client's deadline or, if the client has its answer, `hint_after` after that answer.
-    /// Replicas that have not acknowledged by then get a hint.
+    /// Handles the timer. It is due at the client's deadline or, if the client has its answer, `hint_after`
+    /// after that answer. Replicas that have not acknowledged by then get a hint.
     fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.catch_up.is_some() {
             return self.reject_unknown_writes(env);

@@ -1,15 +1,17 @@
 //! [`AddressChanges`]: members that returned at another address and ask the cluster to record it.
 //!
-//! A node that uses a member's id at another address is either that member, or runs on a copy of its data directory. The cluster
-//! accepts the node as the member if the node has all its data, keeps asking to join, and the old address stays silent meanwhile.
-//! The nodes that receive the request probe the old address, so a node that still runs there would answer.
+//! A node that uses a member's id at another address is either that member, or runs on a copy of its data
+//! directory. The cluster accepts the node as the member if the node has all its data, keeps asking to join,
+//! and the old address stays silent meanwhile. The nodes that receive the request probe the old address, so a
+//! node that still runs there would answer.
 //!
-//! A copied directory lacks recent writes, so its node must rebuild first and reports that it is not ready. Such a node replaces
-//! the member only if an operator [allows](AddressChanges::allow) it, or if most members ask at the same time. In the second
-//! case, the whole cluster was probably restarted from copies on other machines.
+//! A copied directory lacks recent writes, so its node must rebuild first and reports that it is not ready.
+//! Such a node replaces the member only if an operator [allows](AddressChanges::allow) it, or if most members
+//! ask at the same time. In the second case, the whole cluster was probably restarted from copies on other
+//! machines.
 //!
-//! A member that is still joining is not ready either. It may move without an operator. It answers no reads until it has
-//! copied its data, and the other members have every acknowledged write without it.
+//! A member that is still joining is not ready either. It may move without an operator. It answers no reads
+//! until it has copied its data, and the other members have every acknowledged write without it.
 
 use super::state_change::StateChange;
 use super::{Formation, REQUEST_EXPIRY, RETRY_INTERVAL};
@@ -39,8 +41,8 @@ struct AddressChange {
 #[derive(Debug, Default)]
 pub(super) struct AddressChanges {
     changes: BTreeMap<NodeId, AddressChange>,
-    /// Whether, since this node started, most members have asked for a new address at the same time. If so, a member that asks
-    /// later is accepted even if its directory is a copy.
+    /// Whether, since this node started, most members have asked for a new address at the same time. If so, a
+    /// member that asks later is accepted even if its directory is a copy.
     all_moved: bool,
 }
 
@@ -56,15 +58,16 @@ impl AddressChanges {
         (change.asked, change.ready) = (now, ready);
     }
 
-    /// Records that an operator accepts the node at the new address as the member `node`, even though its directory is a copy.
+    /// Records that an operator accepts the node at the new address as the member `node`, even though its
+    /// directory is a copy.
     pub(super) fn allow(&mut self, node: NodeId) {
         if let Some(change) = self.changes.get_mut(&node) {
             change.allowed = true;
         }
     }
 
-    /// Handles any message from a member. If it came from the recorded address, the member is still there and cannot be
-    /// replaced.
+    /// Handles any message from a member. If it came from the recorded address, the member is still there and
+    /// cannot be replaced.
     pub(super) fn on_message(&mut self, from: NodeId, at: &Address, state: &ClusterState, now: Duration) {
         if let Some(change) = self.changes.get_mut(&from)
             && state.members.iter().any(|member| member.id == from && *member.peer_address == **at)
@@ -79,8 +82,9 @@ impl AddressChanges {
         changes.map(|member| member.peer_address.as_str())
     }
 
-    /// Returns the members whose new address can be recorded now. Such a member still asks, and its old address has been silent
-    /// for `silence`. It must also have all its data, unless an operator allowed the move or most members have moved.
+    /// Returns the members whose new address can be recorded now. Such a member still asks, and its old
+    /// address has been silent for `silence`. It must also have all its data, unless an operator allowed the
+    /// move or most members have moved.
     pub(super) fn due(&mut self, members: usize, now: Duration, silence: Duration) -> Vec<(NodeId, String)> {
         let is_due = |change: &&AddressChange| {
             now.saturating_sub(change.asked) <= REQUEST_EXPIRY && now.saturating_sub(change.since) >= silence
@@ -91,8 +95,8 @@ impl AddressChanges {
         due.map(|(node, change)| (*node, change.address.clone())).collect()
     }
 
-    /// Whether most members were restarted from copied directories on other machines, and some new addresses are not recorded
-    /// yet. Each copy may have forgotten its promises, so no other member can become leader.
+    /// Whether most members were restarted from copied directories on other machines, and some new addresses
+    /// are not recorded yet. Each copy may have forgotten its promises, so no other member can become leader.
     pub(super) fn all_move(&self) -> bool {
         self.all_moved && !self.changes.is_empty()
     }
@@ -107,8 +111,9 @@ impl AddressChanges {
 }
 
 impl Formation {
-    /// Handles a member's request to record its new address. The member sends the request to all nodes. The leader records the
-    /// address. The other nodes need the request in order to accept a leadership claim from the new address.
+    /// Handles a member's request to record its new address. The member sends the request to all nodes. The
+    /// leader records the address. The other nodes need the request in order to accept a leadership claim
+    /// from the new address.
     pub(crate) fn request_address_change(&mut self, info: &MemberInfo, now: Duration) {
         self.address_changes.ask(info.id, &info.peer, info.status.ready || self.is_joining(info.id), now);
     }
@@ -125,8 +130,8 @@ impl Formation {
         }
     }
 
-    /// Probes the old addresses of members that ask to move. If this node leads, it also records the new address of each member
-    /// whose old address stays silent.
+    /// Probes the old addresses of members that ask to move. If this node leads, it also records the new
+    /// address of each member whose old address stays silent.
     pub(super) fn tick_address_changes(&mut self, me: NodeId, config: &NodeConfig, out: &mut Outbox<'_>) {
         let now = out.now.monotonic;
         let Some(state) = &self.state else { return };
@@ -144,14 +149,15 @@ impl Formation {
         }
     }
 
-    /// Whether this node's new address is ready to be recorded. A node that is not at its recorded address may lead only then.
+    /// Whether this node's new address is ready to be recorded. A node that is not at its recorded address
+    /// may lead only then.
     pub(crate) fn is_moving(&self, me: NodeId) -> bool {
         self.moved.iter().any(|(node, _)| *node == me)
     }
 }
 
-/// Returns `members` with `address_changes` applied. Returns `None` if two members would share an address. In that case, the
-/// member that has the address now must move first, or at the same time.
+/// Returns `members` with `address_changes` applied. Returns `None` if two members would share an address. In
+/// that case, the member that has the address now must move first, or at the same time.
 pub(super) fn moved(
     members: &[MemberRecord],
     address_changes: &[(NodeId, String)],
@@ -203,8 +209,8 @@ mod tests {
             let due = address_changes.due(3, now * second, SILENCE);
             assert_eq!(due.is_empty(), now < 4, "after {now} s");
         }
-        // A message from the old address shows that the member still runs, so the node that asks has a copy of its
-        // directory.
+        // A message from the old address shows that the member still runs, so the node that asks has a copy
+        // of its directory.
         address_changes.on_message(NodeId(2), &Address::from("b"), &state, 10 * second);
         assert!(address_changes.due(3, 10 * second, SILENCE).is_empty());
         // A message from the new address proves nothing.

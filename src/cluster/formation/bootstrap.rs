@@ -1,15 +1,17 @@
 //! [`Bootstrap`]: how a node without a cluster finds one, or starts one.
 //!
-//! If every node has the same `join` list and is in it itself, no node is the obvious founder. The node with the smallest address
-//! then starts the cluster, once all the others have asked it to let them join. Only a node without a cluster sends such a request.
-//! So the requests prove that no node in the list already belongs to a cluster.
+//! If every node has the same `join` list and is in it itself, no node is the obvious founder. The node with
+//! the smallest address then starts the cluster, once all the others have asked it to let them join. Only a
+//! node without a cluster sends such a request. So the requests prove that no node in the list already
+//! belongs to a cluster.
 //!
 //! A node that knows no other address has no such proof. It may be a founder that has lost its directory, so
 //! it listens for a moment first. The members of its cluster claim its address as soon as they can connect to
 //! it.
 //!
-//! A node that was ever a member of a cluster with others starts none. And no node joins a cluster while another one, which has
-//! data, answers too: the first may have begun by mistake a moment ago, on a disk that was lost.
+//! A node that was ever a member of a cluster with others starts none. And no node joins a cluster while
+//! another one, which has data, answers too: the first may have begun by mistake a moment ago, on a disk that
+//! was lost.
 
 use super::state_change::StateChange;
 use super::{Formation, REQUEST_EXPIRY, RETRY_INTERVAL};
@@ -21,10 +23,12 @@ use crate::outbox::Outbox;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a node waits for all addresses in `join` to answer, before it joins a cluster that lacks some of them.
+/// How long a node waits for all addresses in `join` to answer, before it joins a cluster that lacks some of
+/// them.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long a node waits for a cluster before it first logs the missing nodes, and the interval between later log messages.
+/// How long a node waits for a cluster before it first logs the missing nodes, and the interval between later
+/// log messages.
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -93,14 +97,15 @@ impl Formation {
         }
     }
 
-    /// Records that the node at `from`, of a cluster with data, has the request to join, and what it waits for.
+    /// Records that the node at `from`, of a cluster with data, has the request to join, and what it waits
+    /// for.
     pub(crate) fn on_join_delayed(&mut self, cluster: u128, from: Address, why: String, now: Duration) {
         self.bootstrap.answers.retain(|_, (at, ..)| now.saturating_sub(*at) <= REQUEST_EXPIRY);
         self.bootstrap.answers.insert(cluster, (now, from, why));
     }
 
-    /// Records that the node at `address` takes this one for a member of its cluster. A former member asks it to join.
-    /// So does a node that was about to start a cluster alone.
+    /// Records that the node at `address` takes this one for a member of its cluster. A former member asks it
+    /// to join. So does a node that was about to start a cluster alone.
     pub(crate) fn on_invited(&mut self, address: &str, config: &NodeConfig) {
         let knows_nobody = self.bootstrap.addresses(config).next().is_none();
         self.bootstrap.was_member |= knows_nobody;
@@ -153,7 +158,8 @@ impl Bootstrap {
         self.asked.get(address).is_some_and(|at| now.saturating_sub(*at) <= REQUEST_EXPIRY)
     }
 
-    /// Whether this node should start the cluster: it has no `join`, or the smallest address while all others are waiting.
+    /// Whether this node should start the cluster: it has no `join`, or the smallest address while all others
+    /// are waiting.
     fn should_start_cluster(&self, config: &NodeConfig, now: Duration) -> bool {
         let mine = &config.peer_address;
         !self.was_member

@@ -1,6 +1,7 @@
-//! How members join and leave a cluster with data. Only one change of the ring runs at a time, and the leader performs each step.
-//! Before each step, all members must know the current state. So at most two successive states are in use at a time. The only
-//! exception is a member that has been down for a while and keeps its partitions; see `node/absence.rs`.
+//! How members join and leave a cluster with data. Only one change of the ring runs at a time, and the leader
+//! performs each step. Before each step, all members must know the current state. So at most two successive
+//! states are in use at a time. The only exception is a member that has been down for a while and keeps its
+//! partitions; see `node/absence.rs`.
 //!
 //! ```text
 //!   asks to join ──► member, not in the ring ──► in the ring ──► drained ─────────────► no member
@@ -9,13 +10,14 @@
 //!                                                                have its data
 //! ```
 //!
-//! **While there are no more members than replicas of a key**, every member stores every key. The rings before and after a step
-//! then differ by one replica. So every quorum of the old ring shares a replica with every quorum of the new one, and quorum
-//! reads miss nothing.
+//! **While there are no more members than replicas of a key**, every member stores every key. The rings
+//! before and after a step then differ by one replica. So every quorum of the old ring shares a replica with
+//! every quorum of the new one, and quorum reads miss nothing.
 //!
-//! **Once there are as many members as replicas**, each new member takes partitions from the others. It replaces one replica in
-//! each of these partitions, so an old and a new quorum may have no replica in common. For example, if the replicas `a b c`
-//! become `a b d`, the quorums `a c` and `b d` do not overlap. So there is an intermediate state:
+//! **Once there are as many members as replicas**, each new member takes partitions from the others. It
+//! replaces one replica in each of these partitions, so an old and a new quorum may have no replica in
+//! common. For example, if the replicas `a b c` become `a b d`, the quorums `a c` and `b d` do not overlap.
+//! So there is an intermediate state:
 //!
 //! ```text
 //!   state               reads and writes need quorums of    the next step waits until
@@ -25,11 +27,11 @@
 //! ```
 //! After that, a replica that gave a partition up removes the keys of that partition.
 //!
-//! The same reasoning holds for other consistency levels. For example, reads at ONE see all writes at ALL, because these writes
-//! also wait for the node that is joining.
+//! The same reasoning holds for other consistency levels. For example, reads at ONE see all writes at ALL,
+//! because these writes also wait for the node that is joining.
 //!
-//! A member leaves by draining, as in the first diagram, only if every member stores every key. Otherwise it gives its partitions
-//! to others; see [`shrinking`](super::shrinking).
+//! A member leaves by draining, as in the first diagram, only if every member stores every key. Otherwise it
+//! gives its partitions to others; see [`shrinking`](super::shrinking).
 
 use super::other_states::OtherStates;
 use super::shrinking::Step;
@@ -43,8 +45,8 @@ use crate::store::KeyspaceDefinition;
 use std::collections::BTreeSet;
 
 impl Formation {
-    /// Queues the next possible change of the ring. Drops queued changes whose preconditions may no longer hold. A dropped join
-    /// is not lost, because the joining node repeats its request.
+    /// Queues the next possible change of the ring. Drops queued changes whose preconditions may no longer
+    /// hold. A dropped join is not lost, because the joining node repeats its request.
     pub(super) fn queue_ring_change(&mut self, known: &OtherStates) {
         let Some(state) = &self.state else { return };
         let is_current = |change: &StateChange| match change {
@@ -87,8 +89,8 @@ impl Formation {
     }
 }
 
-/// The nodes that cannot join or leave while certain members are absent. To find that out takes a whole new ring, so the leader
-/// does not try again until the state or those members change.
+/// The nodes that cannot join or leave while certain members are absent. To find that out takes a whole new
+/// ring, so the leader does not try again until the state or those members change.
 #[derive(Debug, Default)]
 pub(super) struct Blocked {
     nodes: BTreeSet<NodeId>,
@@ -136,7 +138,8 @@ pub(super) fn without(mut state: ClusterState, node: NodeId) -> Option<ClusterSt
 pub(super) fn ring_with(state: &ClusterState, node: NodeId) -> Option<Ring> {
     let (ring, new) = (state.ring.as_ref()?, ring_member(state.member(node)?));
     if state.keyspaces.iter().any(|keyspace| usize::from(keyspace.replicas) <= ring.members().len()) {
-        // Such a keyspace is stored on the first nodes of each row. They must not change, so append the new member.
+        // Such a keyspace is stored on the first nodes of each row. They must not change, so append the new
+        // member.
         return ring.with_last(new).ok();
     }
     let members: Vec<RingMember> = ring.members().iter().cloned().chain([new]).collect();

@@ -10,12 +10,13 @@ use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
 use std::time::Duration;
 
-/// A single node with data takes no other node until it has run this long. It may be a member of another cluster that has lost
-/// its directory, and that cluster needs a moment to say so.
+/// A single node with data takes no other node until it has run this long. It may be a member of another
+/// cluster that has lost its directory, and that cluster needs a moment to say so.
 pub(crate) const MIN_AGE: Duration = Duration::from_secs(3);
 
-/// How long a node that may have missed a change waits before it gives a member's identity back. That member may have left, and then
-/// the others take the sender for a new one. The others may be gone, so the wait ends unless a living one has a later state.
+/// How long a node that may have missed a change waits before it gives a member's identity back. That member
+/// may have left, and then the others take the sender for a new one. The others may be gone, so the wait ends
+/// unless a living one has a later state.
 const DOUBT: Duration = Duration::from_secs(5);
 
 /// What gossip tells of a member.
@@ -49,12 +50,12 @@ impl Formation {
         let at_address = state.members.iter().find(|member| member.peer_address == info.peer);
         let is_new = state.joining() == Some(info.id) && known(info.id).generation == 0;
         if is_new && !self.is_state_decided() {
-            // Do not answer until a majority has stored the new member, because a new leader might not know it. The node will ask
-            // again.
+            // Do not answer until a majority has stored the new member, because a new leader might not know
+            // it. The node will ask again.
             return;
         }
-        // A node that lost its directory gets its old identity back. Before the ring is sealed, this applies only to the founder,
-        // because no other node can seal the ring.
+        // A node that lost its directory gets its old identity back. Before the ring is sealed, this applies
+        // only to the founder, because no other node can seal the ring.
         let returning = at_address.filter(|member| {
             (state.ring.is_some() || member.id == state.founder) && member.id != out.sender.me && !is_new
         });
@@ -86,8 +87,8 @@ impl Formation {
         }
     }
 
-    /// Queues the change that adds a member. A node that does not lead passes the request on to the leader, if the request came
-    /// from the new node itself.
+    /// Queues the change that adds a member. A node that does not lead passes the request on to the leader,
+    /// if the request came from the new node itself.
     fn add_member(&mut self, info: MemberInfo, reply_to: Address, from: NodeId, out: &mut Outbox<'_>) {
         if self.acts(out.sender.me) {
             let now = out.now.monotonic;
@@ -95,7 +96,8 @@ impl Formation {
             self.asking.insert(info.peer.clone(), now);
             let is_held = self.is_sealed() && now < self.joins_from;
             if is_held || self.state.as_ref().is_some_and(ClusterState::is_changing) {
-                // Only one node joins at a time. This requester will ask again, or an operator lets it replace a member.
+                // Only one node joins at a time. This requester will ask again, or an operator lets it
+                // replace a member.
                 return;
             }
             let asked_before =
@@ -108,7 +110,8 @@ impl Formation {
         }
     }
 
-    /// Passes a request to join on to the leader, if another node leads. The leader answers the joining node directly.
+    /// Passes a request to join on to the leader, if another node leads. The leader answers the joining node
+    /// directly.
     pub(crate) fn pass_to_leader(&self, info: MemberInfo, reply_to: Address, out: &mut Outbox<'_>) {
         if let Some(leader) = self.acting_address(out.sender.me)
             && !self.acts(out.sender.me)
@@ -117,8 +120,9 @@ impl Formation {
         }
     }
 
-    /// Ends the join of a node that knows nothing of it yet, and now asks from another member's address. An operator may have let it
-    /// replace that member. It could never move there, so the join would hold up all changes.
+    /// Ends the join of a node that knows nothing of it yet, and now asks from another member's address. An
+    /// operator may have let it replace that member. It could never move there, so the join would hold up all
+    /// changes.
     pub(crate) fn end_displaced_join(&mut self, info: &MemberInfo, out: &mut Outbox<'_>) {
         let mut members = self.state.iter().flat_map(|state| &state.members);
         let is_taken = members.any(|member| member.peer_address == info.peer && member.id != info.id);
@@ -127,7 +131,8 @@ impl Formation {
         }
     }
 
-    /// Returns the peer address of the only node that is asking to join. `None` if no node or several nodes are asking.
+    /// Returns the peer address of the only node that is asking to join. `None` if no node or several nodes
+    /// are asking.
     pub(super) fn only_asking(&mut self, now: Duration) -> Option<String> {
         self.asking.retain(|_, asked| now.saturating_sub(*asked) <= REQUEST_EXPIRY);
         let mut asking = self.asking.keys();
@@ -142,8 +147,8 @@ fn may_be_outdated(state: &ClusterState, me: NodeId, known: &dyn Fn(NodeId) -> H
         || others().filter(|other| !other.is_alive).count() >= majority(state.voters().count())
 }
 
-/// Answers a node that asks to join from a member's address: it gets that member's identity, with a generation above
-/// `last_generation`. Refuses if the member is alive and the node has another id.
+/// Answers a node that asks to join from a member's address: it gets that member's identity, with a
+/// generation above `last_generation`. Refuses if the member is alive and the node has another id.
 fn restore_identity(
     state: &ClusterState,
     member: &MemberRecord,

@@ -1,5 +1,5 @@
-//! The on-disk encoding of the cluster state. The record also holds the node's promise (see `leadership`), and says which parts
-//! of the state a majority has stored.
+//! The on-disk encoding of the cluster state. The record also holds the node's promise (see `leadership`),
+//! and says which parts of the state a majority has stored.
 //!
 //! ```text
 //!   ┌───────┬──────────────────┬──────────────────┬─────────────────────────────────┐
@@ -22,12 +22,14 @@ const UNDECIDED: u8 = 8;
 /// A cluster state that the store has kept, and whether a majority is known to have the sealed ring.
 pub(crate) type StoredState = (ClusterState, bool);
 
-/// A node's promise to reject older cluster states. The node makes the promise durable before it tells other nodes.
+/// A node's promise to reject older cluster states. The node makes the promise durable before it tells other
+/// nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Promise {
     /// The node accepts no state from before this epoch.
     pub epoch: u64,
-    /// Whether the node may have forgotten later promises, because its directory was lost or is an older copy.
+    /// Whether the node may have forgotten later promises, because its directory was lost or is an older
+    /// copy.
     pub is_forgetful: bool,
 }
 
@@ -36,11 +38,13 @@ pub struct Promise {
 pub struct Decisions {
     /// What the node has promised.
     pub promise: Promise,
-    /// How many of the newest keyspaces a majority may not have stored yet. These keyspaces cannot be used until a majority has.
+    /// How many of the newest keyspaces a majority may not have stored yet. These keyspaces cannot be used
+    /// until a majority has.
     pub undecided: u8,
 }
 
-/// Encodes a cluster state for the store. `confirmed` says whether a majority is known to have the sealed ring.
+/// Encodes a cluster state for the store. `confirmed` says whether a majority is known to have the sealed
+/// ring.
 pub fn keep(state: &ClusterState, confirmed: bool) -> Vec<u8> {
     keep_with(state, confirmed, Decisions::default())
 }
@@ -73,8 +77,8 @@ pub fn kept(bytes: &[u8]) -> Result<(ClusterState, bool), String> {
     split(bytes).map(|(state, confirmed, _)| (state, confirmed))
 }
 
-/// Decodes the decisions that are stored with the cluster state. [`Node::with_decisions`](crate::Node::with_decisions) takes
-/// them.
+/// Decodes the decisions that are stored with the cluster state.
+/// [`Node::with_decisions`](crate::Node::with_decisions) takes them.
 ///
 /// # Errors
 /// If the bytes are damaged.

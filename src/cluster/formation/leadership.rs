@@ -1,36 +1,39 @@
 //! Leader election: decides which member creates the cluster states.
 //!
-//! One member *leads*: it creates one state after the other. At first this is the founder. The leader may be unable to make a
-//! requested change, for example because it is down or has lost its directory. Then another member, the *candidate*, claims the
-//! lead:
+//! One member *leads*: it creates one state after the other. At first this is the founder. The leader may be
+//! unable to make a requested change, for example because it is down or has lost its directory. Then another
+//! member, the *candidate*, claims the lead:
 //!
 //! ```text
 //!   candidate ── claim of epoch E ────────────► all members: promise to accept no state from before E
 //!   candidate ◄── promises, with their states ──┘
 //!        └── a majority has promised: the newest of these states, with the candidate as leader, becomes epoch E
 //! ```
-//! This is Paxos for a single value, with the epoch as ballot number. The state is small, changes rarely and is always sent
-//! whole. So a Raft-style log of changes would only add snapshots and a second way to catch up. User data needs no such log
-//! either, because each key is an independent value. With Raft, each partition would need a log in addition to the engine's, and
-//! every write would go to both logs. Each partition would also need snapshots and a leader. With the Paxos of
-//! [`consensus`](crate::consensus), an accepted value is an ordinary record, so repair and the movement of data apply to it as they
-//! are. That is why Esker uses no Raft library, such as the crate `raft`.
+//! This is Paxos for a single value, with the epoch as ballot number. The state is small, changes rarely and
+//! is always sent whole. So a Raft-style log of changes would only add snapshots and a second way to catch
+//! up. User data needs no such log either, because each key is an independent value. With Raft, each
+//! partition would need a log in addition to the engine's, and every write would go to both logs. Each
+//! partition would also need snapshots and a leader. With the Paxos of [`consensus`](crate::consensus), an
+//! accepted value is an ordinary record, so repair and the movement of data apply to it as they are. That is
+//! why Esker uses no Raft library, such as the crate `raft`.
 //!
-//! **No committed state is lost.** A state is committed once a majority has stored it, and only then does the leader create the
-//! next state. That majority shares a member with any majority that promises a later claim. The shared member stored the state
-//! before it promised, because afterwards it would have rejected the state. So its promise carries the state to the candidate.
-//! The set of voters changes by one member at a time, so the majorities of successive states overlap too.
+//! **No committed state is lost.** A state is committed once a majority has stored it, and only then does the
+//! leader create the next state. That majority shares a member with any majority that promises a later claim.
+//! The shared member stored the state before it promised, because afterwards it would have rejected the
+//! state. So its promise carries the state to the candidate. The set of voters changes by one member at a
+//! time, so the majorities of successive states overlap too.
 //!
-//! **No epoch has two states.** A *term* is a range of epochs, and a claim is always for the first epoch E of a term. A member
-//! promises E to only one candidate, so a single member creates all epochs of a term. A leader that may have lost its last epochs
-//! needs a new term.
+//! **No epoch has two states.** A *term* is a range of epochs, and a claim is always for the first epoch E of
+//! a term. A member promises E to only one candidate, so a single member creates all epochs of a term. A
+//! leader that may have lost its last epochs needs a new term.
 //!
-//! **A member with a lost or restored directory** may have forgotten promises. It makes no new ones until all other members have
-//! sent it their promises and states, or an operator accepts the loss. The answers reveal every claim, because each candidate
-//! first promises its own claim. Until then it stores states, but counts towards no majority that commits one.
+//! **A member with a lost or restored directory** may have forgotten promises. It makes no new ones until all
+//! other members have sent it their promises and states, or an operator accepts the loss. The answers reveal
+//! every claim, because each candidate first promises its own claim. Until then it stores states, but counts
+//! towards no majority that commits one.
 //!
-//! Before the ring is sealed there is no data yet, and only the founder leads. Members that run 0.1.0 do not understand
-//! claims and make no promises. So a claim needs a majority without them.
+//! Before the ring is sealed there is no data yet, and only the founder leads. Members that run 0.1.0 do not
+//! understand claims and make no promises. So a claim needs a majority without them.
 
 use super::kept::{Decisions, Promise};
 use super::other_states::OtherStates;
@@ -51,8 +54,8 @@ use std::time::Duration;
 /// The number of epochs of a term.
 pub(super) const TERM: u64 = 1024;
 
-/// A claim is abandoned if it has not succeeded after this time. The next claim begins after a random pause of up to the same
-/// length.
+/// A claim is abandoned if it has not succeeded after this time. The next claim begins after a random pause
+/// of up to the same length.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What this node has promised, and its own claim.
@@ -65,8 +68,8 @@ pub(super) struct Leadership {
     pub(super) losses: u32,
     /// The candidate that received this node's last promise, if the promise was made since this node started.
     promised_to: Option<NodeId>,
-    /// The member that handles changes of the cluster: the leader, or the member that should replace it. `None` before the first
-    /// tick.
+    /// The member that handles changes of the cluster: the leader, or the member that should replace it.
+    /// `None` before the first tick.
     acting: Option<NodeId>,
     /// Whether the release of the `acting` member supports the message `Wanted`.
     knows_wanted: bool,
@@ -75,13 +78,14 @@ pub(super) struct Leadership {
     highest: u64,
     /// When the next claim may begin, or when to resend the current claim.
     try_at: Duration,
-    /// Since when a live member, possibly this node, has been rejecting the leader's states because of a promise to another
-    /// candidate.
+    /// Since when a live member, possibly this node, has been rejecting the leader's states because of a
+    /// promise to another candidate.
     rejected_since: Option<Duration>,
-    /// Evidence that this node was removed: the newest epoch that does not list it as a member, and the voters that sent that
-    /// state.
+    /// Evidence that this node was removed: the newest epoch that does not list it as a member, and the
+    /// voters that sent that state.
     removal: (u64, BTreeSet<NodeId>),
-    /// Whether an operator has accepted the loss of promises. If so, this node does not wait to hear from members that are down.
+    /// Whether an operator has accepted the loss of promises. If so, this node does not wait to hear from
+    /// members that are down.
     pub(super) accepts_loss: bool,
     /// The members that have reported their promises to this node, after it may have forgotten its own.
     pub(super) recalled: BTreeSet<NodeId>,
@@ -98,14 +102,14 @@ struct Claim {
     newest: ClusterState,
 }
 
-/// Returns the first epoch of the next term (range of epochs with one leader). The result is never `epoch + 1`, because a leader
-/// of 0.1.0 knows no terms and may create that epoch without a claim.
+/// Returns the first epoch of the next term (range of epochs with one leader). The result is never
+/// `epoch + 1`, because a leader of 0.1.0 knows no terms and may create that epoch without a claim.
 fn next_term(epoch: u64) -> u64 {
     (epoch.saturating_add(1) / TERM + 1).saturating_mul(TERM)
 }
 
-/// Whether the state of epoch `later` includes all changes up to `epoch`. This holds only within one term (range of epochs with
-/// one leader): a state from a later term may lack changes of the earlier term.
+/// Whether the state of epoch `later` includes all changes up to `epoch`. This holds only within one term
+/// (range of epochs with one leader): a state from a later term may lack changes of the earlier term.
 pub(crate) fn is_successor(epoch: u64, later: u64) -> bool {
     later >= epoch && later / TERM == epoch / TERM
 }
@@ -136,14 +140,14 @@ impl Formation {
         self.leadership.promise.is_forgetful |= promise.is_forgetful;
     }
 
-    /// Records that an operator accepts losses. If this node may have forgotten promises, it then does not wait for the answers
-    /// of members that are down.
+    /// Records that an operator accepts losses. If this node may have forgotten promises, it then does not
+    /// wait for the answers of members that are down.
     pub(crate) fn accept_loss(&mut self) {
         self.leadership.accepts_loss = true;
     }
 
-    /// Returns the members whose promises this node still waits to hear. Empty unless this node may have forgotten its own
-    /// promises.
+    /// Returns the members whose promises this node still waits to hear. Empty unless this node may have
+    /// forgotten its own promises.
     pub(crate) fn forgotten(&self) -> impl Iterator<Item = NodeId> + '_ {
         let Leadership { promise, recalled, accepts_loss, .. } = &self.leadership;
         let waits = promise.is_forgetful && !accepts_loss && self.is_sealed();
@@ -166,13 +170,15 @@ impl Formation {
         }
     }
 
-    /// Whether this node handles changes of the cluster: it leads, or should replace the leader before the next change.
+    /// Whether this node handles changes of the cluster: it leads, or should replace the leader before the
+    /// next change.
     pub(super) fn acts(&self, me: NodeId) -> bool {
         let founder = self.state.as_ref().map(|state| state.founder);
         self.leadership.acting.or(founder) == Some(me)
     }
 
-    /// Returns the address of the member that handles changes of the cluster. `None` if that member is this node.
+    /// Returns the address of the member that handles changes of the cluster. `None` if that member is this
+    /// node.
     pub(super) fn acting_address(&self, me: NodeId) -> Option<Address> {
         let state = self.state.as_ref()?;
         let acting = self.leadership.acting.unwrap_or(state.founder);
@@ -180,26 +186,29 @@ impl Formation {
         Some(Address::from(member.peer_address.as_str()))
     }
 
-    /// Whether this node leads and may create the next epoch without a new claim. `vote` is this node's status as a voter.
+    /// Whether this node leads and may create the next epoch without a new claim. `vote` is this node's
+    /// status as a voter.
     pub(super) fn leads(&self, me: NodeId, vote: Vote) -> bool {
         let Some(state) = self.state.as_ref().filter(|state| state.founder == me) else { return false };
         let begins_term = (state.epoch + 1).is_multiple_of(TERM);
         state.ring.is_none() || self.address_changes.all_move() || (vote == Vote::Follows && !begins_term)
     }
 
-    /// Whether this node may have forgotten promises, and has not stored that fact yet. Until the fact is stored, the node must
-    /// not count as rebuilt. Otherwise it would no longer know of the loss after a restart.
+    /// Whether this node may have forgotten promises, and has not stored that fact yet. Until the fact is
+    /// stored, the node must not count as rebuilt. Otherwise it would no longer know of the loss after a
+    /// restart.
     pub(crate) fn has_unstored_loss(&self) -> bool {
         self.leadership.promise.is_forgetful && !self.leadership.stored.is_forgetful
     }
 
-    /// Handles a request to change the cluster. A node that does not lead sends its own requests to the leader, and drops
-    /// requests from other nodes. Otherwise two nodes that each consider the other the leader would pass a request back and forth
-    /// forever.
+    /// Handles a request to change the cluster. A node that does not lead sends its own requests to the
+    /// leader, and drops requests from other nodes. Otherwise two nodes that each consider the other the
+    /// leader would pass a request back and forth forever.
     pub(crate) fn on_wanted(&mut self, mut change: WantedChange, from: NodeId, out: &mut Outbox<'_>) {
         let me = out.sender.me;
         if !self.acts(me) {
-            // Skip the leader's recorded address if this node itself runs there, because the request would come straight back.
+            // Skip the leader's recorded address if this node itself runs there, because the request would
+            // come straight back.
             let knows_wanted = self.leadership.knows_wanted;
             let is_other = |leader: &Address| knows_wanted && *leader != out.sender.reply_to;
             if let Some(leader) = self.acting_address(me).filter(|leader| from == me && is_other(leader)) {
@@ -222,7 +231,8 @@ impl Formation {
         self.queue.push_back(StateChange::Wanted(change));
     }
 
-    /// Handles another member's claim to lead from `epoch` on. With epoch 0, the member only asks what this node has promised.
+    /// Handles another member's claim to lead from `epoch` on. With epoch 0, the member only asks what this
+    /// node has promised.
     pub(crate) fn on_claim(
         &mut self,
         from: NodeId,
@@ -233,8 +243,8 @@ impl Formation {
         let Some(state) = &self.state else { return };
         let promise = self.leadership.promise;
         let newest = theirs.as_ref().filter(|theirs| theirs.epoch > state.epoch).unwrap_or(state);
-        // A sender at another address than the recorded one may run on a copy of the member's directory. It counts as the
-        // member only if the recorded address is silent.
+        // A sender at another address than the recorded one may run on a copy of the member's directory. It
+        // counts as the member only if the recorded address is silent.
         let is_member = |member: &MemberRecord| member.id == from && *member.peer_address == **reply_to;
         let has_moved = self.moved.iter().any(|(node, at)| *node == from && **at == **reply_to);
         let is_known = has_moved || newest.members.iter().any(is_member);
@@ -269,15 +279,17 @@ impl Formation {
         holders.insert(node);
     }
 
-    /// Whether this node's promise allows it to accept `state`. There is one exception for a removed node, whose claims no member
-    /// follows: it accepts the state that removed it, once it knows that a majority has stored that state.
+    /// Whether this node's promise allows it to accept `state`. There is one exception for a removed node,
+    /// whose claims no member follows: it accepts the state that removed it, once it knows that a majority
+    /// has stored that state.
     pub(super) fn may_accept(&self, state: &ClusterState) -> bool {
         let (epoch, holders) = &self.leadership.removal;
         self.leadership.promise.epoch <= state.epoch
             || *epoch == state.epoch && holders.len() >= majority(state.voters().count())
     }
 
-    /// Handles a member's answer to a claim. With epoch 0, the answer only reports what the member has promised.
+    /// Handles a member's answer to a claim. With epoch 0, the answer only reports what the member has
+    /// promised.
     pub(crate) fn on_claim_answer(
         &mut self,
         from: NodeId,
@@ -288,8 +300,8 @@ impl Formation {
         let leadership = &mut self.leadership;
         leadership.highest = leadership.highest.max(promised).max(state.epoch);
         if epoch == 0 {
-            // The answer counts only if the sender has the same epoch. Another epoch may have other members, which must be asked
-            // too.
+            // The answer counts only if the sender has the same epoch. Another epoch may have other members,
+            // which must be asked too.
             if leadership.promise.is_forgetful && state.epoch == mine.epoch {
                 leadership.recalled.insert(from);
             }
@@ -312,7 +324,8 @@ impl Formation {
         self.leadership.acting = known.acting;
         self.leadership.knows_wanted = known.acting.is_some_and(|node| known.knows_claims.contains(&node));
         if !self.acts(me) {
-            // Drop the changes that only a leader can make. Their requesters will ask again, or ask the new leader.
+            // Drop the changes that only a leader can make. Their requesters will ask again, or ask the new
+            // leader.
             self.queue.retain(|change| !change.creates_epoch());
             self.leadership.claim = None;
         }
@@ -326,7 +339,8 @@ impl Formation {
         }
     }
 
-    /// Asks all other members for their promises and states. Once all have answered, this node can make promises again.
+    /// Asks all other members for their promises and states. Once all have answered, this node can make
+    /// promises again.
     fn recall(&mut self, me: NodeId, known: &OtherStates, out: &mut Outbox<'_>) {
         let Some(state) = &self.state else { return };
         let is_storing = self.is_pending(|change| matches!(change, StateChange::Promise { .. }));
@@ -342,8 +356,8 @@ impl Formation {
         if missing.is_empty() {
             if !is_storing {
                 let promised = self.leadership.promise.epoch.max(self.leadership.highest);
-                // A leader may have created epochs that no node has any more. It must not reuse their numbers, so it moves to a
-                // new term.
+                // A leader may have created epochs that no node has any more. It must not reuse their
+                // numbers, so it moves to a new term.
                 let epoch = if state.founder == me { next_term(promised.max(state.epoch)) } else { promised };
                 let promise = Promise { epoch, is_forgetful: false };
                 self.queue.push_back(StateChange::Promise { promise, to: None });
@@ -351,8 +365,8 @@ impl Formation {
         } else if out.now.monotonic >= self.leadership.try_at {
             self.leadership.try_at = out.now.monotonic + RETRY_INTERVAL;
             ask(state, &missing, known, 0, out);
-            // Ask members that have moved at their new addresses. Waiting until these are recorded could deadlock, because recording
-            // them may need this node's promise.
+            // Ask members that have moved at their new addresses. Waiting until these are recorded could
+            // deadlock, because recording them may need this node's promise.
             for (_, address) in self
                 .moved
                 .iter()
@@ -360,8 +374,9 @@ impl Formation {
             {
                 out.send(&Address::from(address.as_str()), Message::Claim { epoch: 0, state: None });
             }
-            // This node may have promised a claim that failed, and then rejects the current leader's states. To resolve this, ask
-            // the other members for the same promise. That makes the leader begin a later term.
+            // This node may have promised a claim that failed, and then rejects the current leader's states.
+            // To resolve this, ask the other members for the same promise. That makes the leader begin a
+            // later term.
             let promised = self.leadership.promise.epoch;
             let since = &mut self.leadership.rejected_since;
             if !known.has_later || promised <= state.epoch {
@@ -372,11 +387,13 @@ impl Formation {
         }
     }
 
-    /// Continues the current claim to lead, or begins a claim if this node cannot make a requested change without one.
+    /// Continues the current claim to lead, or begins a claim if this node cannot make a requested change
+    /// without one.
     fn tick_claim(&mut self, me: NodeId, known: &OtherStates, out: &mut Outbox<'_>) {
         let Some(state) = &self.state else { return };
         let now = out.now.monotonic;
-        // The claim is over if the state has reached its epoch: either this claim succeeded, or another member's later claim did.
+        // The claim is over if the state has reached its epoch: either this claim succeeded, or another
+        // member's later claim did.
         self.leadership.claim.take_if(|claim| claim.epoch <= state.epoch);
         if let Some(claim) = &self.leadership.claim {
             if claim.newest.epoch >= claim.epoch {
@@ -385,8 +402,8 @@ impl Formation {
                 self.leadership.claim = None;
                 self.on_state(newest);
             } else if claim.is_won(known, now) && claim.epoch >= self.leadership.promise.epoch {
-                // If this node has promised a later claim meanwhile, its own claim must not win. The next branch abandons that
-                // claim once it times out.
+                // If this node has promised a later claim meanwhile, its own claim must not win. The next
+                // branch abandons that claim once it times out.
                 let state = ClusterState { founder: me, epoch: claim.epoch, ..claim.newest.clone() };
                 if !self.is_pending(|change| matches!(change, StateChange::Lead(_))) {
                     self.queue.push_front(StateChange::Lead(Box::new(state)));
@@ -403,7 +420,8 @@ impl Formation {
             }
             return;
         }
-        // A member that promised a failed claim rejects the current leader's states. A new claim resolves that.
+        // A member that promised a failed claim rejects the current leader's states. A new claim resolves
+        // that.
         let is_waiting = known.is_rejected || known.vote == Vote::Promised;
         if !is_waiting {
             self.leadership.rejected_since = None;
@@ -430,8 +448,8 @@ impl Formation {
     /// Returns the promise to store together with `change`.
     pub(super) fn promise_after(&self, change: &StateChange, mine: &MemberInfo) -> Promise {
         let promise = self.leadership.promise;
-        // A new member has promised nothing yet, and any promise in its directory may belong to another cluster. But a member
-        // that got its old identity back may have made promises and forgotten them.
+        // A new member has promised nothing yet, and any promise in its directory may belong to another
+        // cluster. But a member that got its old identity back may have made promises and forgotten them.
         let is_new = self.assigned == Some((mine.id, mine.generation));
         match change {
             StateChange::Promise { promise, .. } => *promise,
@@ -441,7 +459,8 @@ impl Formation {
         }
     }
 
-    /// Records that `promise` is durable. `losses` is the number of [losses](Leadership::forget) at the time the write began.
+    /// Records that `promise` is durable. `losses` is the number of [losses](Leadership::forget) at the time
+    /// the write began.
     pub(super) fn on_promise_stored(&mut self, promise: Promise, losses: u32) {
         let leadership = &mut self.leadership;
         leadership.stored = promise;
@@ -470,9 +489,9 @@ impl Formation {
 }
 
 impl Claim {
-    /// Whether the claim has succeeded: a majority has promised, and all live members have answered. Answers beyond the majority
-    /// matter, because a minority may already use a change that no other member has stored. But the candidate waits only briefly
-    /// for those answers.
+    /// Whether the claim has succeeded: a majority has promised, and all live members have answered. Answers
+    /// beyond the majority matter, because a minority may already use a change that no other member has
+    /// stored. But the candidate waits only briefly for those answers.
     fn is_won(&self, known: &OtherStates, now: Duration) -> bool {
         let granted = self.newest.voters().filter(|node| self.granted.contains(node)).count();
         let has_all = known.promising.is_subset(&self.answered);
@@ -481,8 +500,8 @@ impl Claim {
     }
 }
 
-/// Sends a claim for `epoch` to `nodes`. Skips nodes whose release does not support claims, because they would close the
-/// connection. With epoch 0, the message only asks what each node has promised.
+/// Sends a claim for `epoch` to `nodes`. Skips nodes whose release does not support claims, because they
+/// would close the connection. With epoch 0, the message only asks what each node has promised.
 fn ask(
     state: &ClusterState,
     nodes: &BTreeSet<NodeId>,

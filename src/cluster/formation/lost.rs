@@ -1,15 +1,16 @@
 //! How a cluster goes on without members that are gone for good.
 //!
-//! An operator *forgets* such a member. It loses its membership at once, so the others refuse its requests if it turns out to be
-//! running. It stays in the ring as a *lost* node, which never answers. Once no other change is under way, all lost nodes
-//! [leave the ring](super::shrinking) together.
+//! An operator *forgets* such a member. It loses its membership at once, so the others refuse its requests if
+//! it turns out to be running. It stays in the ring as a *lost* node, which never answers. Once no other
+//! change is under way, all lost nodes [leave the ring](super::shrinking) together.
 //!
-//! To forget a member cancels a drain or a resize, because these end with fewer copies of some keys on the old replicas. A join
-//! or an earlier removal goes on, because the new replicas may have the last copy of something.
+//! To forget a member cancels a drain or a resize, because these end with fewer copies of some keys on the
+//! old replicas. A join or an earlier removal goes on, because the new replicas may have the last copy of
+//! something.
 //!
-//! **Without a majority**, no leader can be chosen. An operator can then make one of the remaining members *take over*: it creates
-//! a state without the others, and asks nobody. Its epoch lies many terms ahead. So if the others return, they adopt that state,
-//! and learn that they are no members.
+//! **Without a majority**, no leader can be chosen. An operator can then make one of the remaining members
+//! *take over*: it creates a state without the others, and asks nobody. Its epoch lies many terms ahead. So
+//! if the others return, they adopt that state, and learn that they are no members.
 
 use super::leadership::TERM;
 use super::state_change::{StateChange, place};
@@ -17,7 +18,8 @@ use super::{Formation, resizing, shrinking};
 use crate::id::NodeId;
 use crate::state::ClusterState;
 
-/// How many terms a takeover skips. The forgotten members would have to choose that many leaders to get ahead again.
+/// How many terms a takeover skips. The forgotten members would have to choose that many leaders to get ahead
+/// again.
 const SKIPPED_TERMS: u64 = 64;
 
 impl Formation {
@@ -26,13 +28,15 @@ impl Formation {
         self.leads(me, self.vote())
     }
 
-    /// Makes this node the leader of a cluster without the members `gone`, whatever a majority may have decided.
+    /// Makes this node the leader of a cluster without the members `gone`, whatever a majority may have
+    /// decided.
     pub(crate) fn take_over(&mut self, gone: &[NodeId], me: NodeId) {
         let Some(mut state) = self.state.clone() else { return };
         if self.is_pending(|change| matches!(change, StateChange::TakeOver(_))) {
             return;
         }
-        // Each member has a term of its own. So two takeovers at the same time do not give one epoch two states.
+        // Each member has a term of its own. So two takeovers at the same time do not give one epoch two
+        // states.
         let rank = state.members.iter().take_while(|member| member.id != me).count() as u64;
         state.epoch = (self.highest_epoch() / TERM + SKIPPED_TERMS + rank).saturating_mul(TERM);
         state.founder = me;
@@ -66,11 +70,13 @@ pub(super) fn forget(mut state: ClusterState, node: NodeId) -> Option<ClusterSta
     Some(state)
 }
 
-/// Removes a member that is not needed: there is no data yet, or the ring is still changing to include the member.
+/// Removes a member that is not needed: there is no data yet, or the ring is still changing to include the
+/// member.
 fn remove_member(state: &mut ClusterState, node: NodeId) -> Option<()> {
     let before = state.members.len();
     if state.joining().is_none() && state.is_new(node) {
-        // Go back to the previous ring. That is safe, because every write also reached enough replicas of that ring.
+        // Go back to the previous ring. That is safe, because every write also reached enough replicas of
+        // that ring.
         state.ring = state.other_ring.take();
     }
     let stays = |id| id == state.founder || state.ring.as_ref().is_some_and(|ring| ring.member(id).is_some());

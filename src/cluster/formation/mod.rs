@@ -1,24 +1,24 @@
 //! Formation: how nodes become a cluster, and how they agree on its state.
 //!
-//! A new node without `join` starts a cluster and is its founder. Other nodes ask to join. If all nodes have the same `join`
-//! list, one of them starts the cluster; see `bootstrap`.
+//! A new node without `join` starts a cluster and is its founder. Other nodes ask to join. If all nodes have
+//! the same `join` list, one of them starts the cluster; see `bootstrap`.
 //!
-//! Only one member, the *leader*, creates the next [`ClusterState`]. The founder leads until another member has to take over; see
-//! `leadership`. The leader makes one change at a time, and makes each change durable before announcing it. So all members see
-//! the same history.
+//! Only one member, the *leader*, creates the next [`ClusterState`]. The founder leads until another member
+//! has to take over; see `leadership`. The leader makes one change at a time, and makes each change durable
+//! before announcing it. So all members see the same history.
 //!
 //! ```text
 //!   no cluster ─┬─ without `join`: start a cluster ──► member ── first write: the founder places the ring ──► sealed
 //!               └─ ask to join ── the founder accepts ──►┘                                                     │
 //!                                                              a majority has stored it: requests are taken ◄──┘
 //! ```
-//! The first write *seals* the ring: the founder assigns the partitions to the current members. Nodes accept requests once a
-//! majority of the members has stored this state, so that the state survives the loss of any minority. A node that joins a sealed
-//! ring copies the data first; see `growth`.
+//! The first write *seals* the ring: the founder assigns the partitions to the current members. Nodes accept
+//! requests once a majority of the members has stored this state, so that the state survives the loss of any
+//! minority. A node that joins a sealed ring copies the data first; see `growth`.
 //!
-//! Once the ring is sealed, a node that lost its data directory and returns at its old address gets its old identity back. Before
-//! the ring is sealed, only the founder gets its identity back. A node that returns with its directory at another address asks the
-//! leader to record this address.
+//! Once the ring is sealed, a node that lost its data directory and returns at its old address gets its old
+//! identity back. Before the ring is sealed, only the founder gets its identity back. A node that returns
+//! with its directory at another address asks the leader to record this address.
 
 mod address_changes;
 mod bootstrap;
@@ -68,8 +68,8 @@ pub const DEFAULT_KEYSPACE: KeyspaceId = KeyspaceId(0);
 /// The interval at which unanswered messages are repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
-/// A request to join, or to record an address, expires if it is not repeated for this long. Its sender has given up, has become a
-/// member, or has found another cluster.
+/// A request to join, or to record an address, expires if it is not repeated for this long. Its sender has
+/// given up, has become a member, or has found another cluster.
 const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
 /// What changed when a cluster state became durable.
@@ -104,12 +104,13 @@ pub(crate) struct Formation {
     pending: Option<PendingChange>,
     /// Members that have stored the current state, or a later one of the same [term](leadership).
     stored_by: BTreeSet<NodeId>,
-    /// Those of them that know their promises. Another one may have promised a new leader to reject this state.
+    /// Those of them that know their promises. Another one may have promised a new leader to reject this
+    /// state.
     accepted_by: BTreeSet<NodeId>,
     /// Whether this node's vote was [lost](Vote::Lost) at the last tick.
     had_lost_vote: bool,
-    /// New keyspaces whose definition a majority may not have stored yet. They cannot be used until a majority has, because a new
-    /// leader might not know them.
+    /// New keyspaces whose definition a majority may not have stored yet. They cannot be used until a
+    /// majority has, because a new leader might not know them.
     undecided: BTreeSet<KeyspaceId>,
     /// The id and the generation that this joining node takes when the state is durable.
     assigned: Option<(NodeId, u64)>,
@@ -130,7 +131,8 @@ pub(crate) struct Formation {
     seed: u64,
     /// Other nodes that belong to no cluster yet.
     bootstrap: Bootstrap,
-    /// The nodes that asked to join while this node led, by peer address, with the time of their last request.
+    /// The nodes that asked to join while this node led, by peer address, with the time of their last
+    /// request.
     asking: BTreeMap<String, Duration>,
     /// For a member: the last node that has asked to join from its address, and when it first did.
     returning: BTreeMap<NodeId, (NodeId, Duration)>,
@@ -184,15 +186,17 @@ impl Formation {
         self.digest
     }
 
-    /// Whether this node must skip an epoch number. That is the case if it leads, may have lost an epoch that it published, and
-    /// cannot begin a new [term](leadership). A new term needs promises from other members. Promises are unavailable in two cases:
-    /// the cluster has no data yet, or most members are restarting from copied directories on other machines.
+    /// Whether this node must skip an epoch number. That is the case if it leads, may have lost an epoch that
+    /// it published, and cannot begin a new [term](leadership). A new term needs promises from other members.
+    /// Promises are unavailable in two cases: the cluster has no data yet, or most members are restarting
+    /// from copied directories on other machines.
     fn must_skip_epoch(&self, me: NodeId) -> bool {
         let is_alone = !self.is_sealed() || self.address_changes.all_move();
         self.leadership.promise.is_forgetful && is_alone && self.is_founder(me)
     }
 
-    /// Records that the data directory turned out to be an older copy. The node may have lost epochs and promises.
+    /// Records that the data directory turned out to be an older copy. The node may have lost epochs and
+    /// promises.
     pub(crate) fn set_directory_lost(&mut self) {
         self.leadership.forget();
     }
@@ -254,8 +258,8 @@ impl Formation {
         }
     }
 
-    /// Records that a member with the state of this epoch knows all its keyspaces to be decided. They may be old, and
-    /// the majority that has accepted them out of reach.
+    /// Records that a member with the state of this epoch knows all its keyspaces to be decided. They may be
+    /// old, and the majority that has accepted them out of reach.
     pub(crate) fn on_keyspaces_decided(&mut self, epoch: u64) {
         if epoch == self.epoch() && !self.undecided.is_empty() {
             self.undecided.clear();
@@ -267,8 +271,8 @@ impl Formation {
         !self.had_lost_vote && !self.leadership.promise.is_forgetful
     }
 
-    /// Tells others what this node has stored. They count it as accepted, so a node that may have forgotten promises
-    /// names no epoch.
+    /// Tells others what this node has stored. They count it as accepted, so a node that may have forgotten
+    /// promises names no epoch.
     pub(crate) fn state_kept(&self) -> Message {
         Message::StateKept { epoch: if self.knows_promises() { self.epoch() } else { 0 } }
     }
@@ -277,14 +281,15 @@ impl Formation {
         self.state.as_ref().map_or(0, |state| state.voters().count())
     }
 
-    /// Whether every later leader will know the current state: a majority has accepted it, or all voters have it.
+    /// Whether every later leader will know the current state: a majority has accepted it, or all voters have
+    /// it.
     pub(crate) fn is_state_decided(&self) -> bool {
         let voters = self.voter_count();
         self.is_sealed() && (self.accepted_by.len() >= majority(voters) || self.stored_by.len() == voters)
     }
 
-    /// Marks the sealed ring and the new keyspaces as usable, once enough members have them. Promises do not matter for
-    /// the ring, because no state without one can replace it.
+    /// Marks the sealed ring and the new keyspaces as usable, once enough members have them. Promises do not
+    /// matter for the ring, because no state without one can replace it.
     fn confirm(&mut self) {
         let opens = !self.confirmed && self.stored_by.len() >= majority(self.voter_count());
         let decides = !self.undecided.is_empty() && self.is_state_decided();
@@ -318,8 +323,8 @@ impl Formation {
         let me = mine.id;
         self.had_lost_vote = known.vote == Vote::Lost;
         if self.is_sealed() && self.pending.is_none() && !self.accepted_by.contains(&me) {
-            // This node counts as having stored its state: a state is used only once it is durable, even one loaded after a
-            // restart.
+            // This node counts as having stored its state: a state is used only once it is durable, even one
+            // loaded after a restart.
             self.on_stored_by(me, self.epoch(), self.knows_promises());
         }
         self.contact_join_addresses(mine, config, out);
@@ -349,8 +354,8 @@ impl Formation {
         }
     }
 
-    /// Resends the state with the sealed ring until a majority has stored it. If the ring is not sealed yet and a request is
-    /// waiting, asks the leader to seal it.
+    /// Resends the state with the sealed ring until a majority has stored it. If the ring is not sealed yet
+    /// and a request is waiting, asks the leader to seal it.
     fn repeat_messages(&mut self, me: NodeId, out: &mut Outbox<'_>) {
         if self.is_sealed() && !self.confirmed {
             self.next_try = out.now.monotonic + RETRY_INTERVAL;
@@ -366,12 +371,12 @@ impl Formation {
 
     /// Whether this node may create the next epoch. It must be sure that it knows the latest one.
     ///
-    /// The node waits until a majority has stored the latest epoch. So at most one epoch is ever known to less than a majority.
-    /// The process that started the cluster skips this wait until the ring is sealed.
+    /// The node waits until a majority has stored the latest epoch. So at most one epoch is ever known to
+    /// less than a majority. The process that started the cluster skips this wait until the ring is sealed.
     ///
-    /// If the node lost its directory and [must skip an epoch](Self::must_skip_epoch), any minority may know the lost epoch. The
-    /// node therefore needs epoch reports that members sent after they learned of the loss. It waits until every majority
-    /// contains a member that sent such a report.
+    /// If the node lost its directory and [must skip an epoch](Self::must_skip_epoch), any minority may know
+    /// the lost epoch. The node therefore needs epoch reports that members sent after they learned of the
+    /// loss. It waits until every majority contains a member that sent such a report.
     fn may_create_epoch(&self, others: &OtherStates) -> bool {
         let voters = self.voter_count();
         let Some(state) = self.state.as_ref().filter(|_| voters > 1) else { return true };
@@ -385,8 +390,8 @@ impl Formation {
         }
     }
 
-    /// Sends one join request to each `join` address that is not a member of this node's cluster. If such an address belongs to
-    /// another cluster, it refuses; see `node/strangers.rs`.
+    /// Sends one join request to each `join` address that is not a member of this node's cluster. If such an
+    /// address belongs to another cluster, it refuses; see `node/strangers.rs`.
     fn contact_join_addresses(&mut self, mine: &MemberInfo, config: &NodeConfig, out: &mut Outbox<'_>) {
         let Some(state) = self.state.as_ref().filter(|_| !self.has_contacted) else { return };
         self.has_contacted = true;
@@ -444,8 +449,8 @@ impl Formation {
     /// The keyspaces of the next state that a majority may not have stored.
     fn undecided_in(&self, next: &ClusterState) -> BTreeSet<KeyspaceId> {
         let known = self.state.as_ref().filter(|state| state.ring.is_some());
-        // A member that has lost its directory may get its first state from a leader that was replaced. A keyspace has
-        // the number of the epoch that defines it.
+        // A member that has lost its directory may get its first state from a leader that was replaced. A
+        // keyspace has the number of the epoch that defines it.
         let is_first = known.is_none() && next.ring.is_some();
         let is_undecided = |id: &KeyspaceId| {
             let is_new = known.is_some_and(|state| state.keyspaces.iter().all(|keyspace| keyspace.id != *id));

@@ -14,7 +14,8 @@ use crate::state::{ClusterState, MemberRecord};
 use crate::store::{KeyspaceDefinition, KeyspaceId};
 use std::collections::BTreeSet;
 
-/// The state after a change that [creates an epoch](StateChange::creates_epoch). `None` if the change has no effect.
+/// The state after a change that [creates an epoch](StateChange::creates_epoch). `None` if the change has no
+/// effect.
 pub(super) fn next_epoch(
     mut state: ClusterState,
     change: &StateChange,
@@ -98,8 +99,9 @@ pub(super) fn next_epoch(
     Some(state)
 }
 
-/// Adds a member. In a cluster with data, this fails if the ring is changing, if the id or the address is taken, or if the
-/// join needs one of the members `absent`. The node then asks again, and gets the right answer.
+/// Adds a member. In a cluster with data, this fails if the ring is changing, if the id or the address is
+/// taken, or if the join needs one of the members `absent`. The node then asks again, and gets the right
+/// answer.
 pub(super) fn join(state: &mut ClusterState, joining: MemberRecord, absent: &BTreeSet<NodeId>) -> Option<()> {
     let is_known = |m: &MemberRecord| m.id == joining.id || m.peer_address == joining.peer_address;
     let is_taken = state.members.iter().any(is_known);
@@ -144,7 +146,8 @@ fn define_keyspace(state: &mut ClusterState, name: &str, mode: ConflictMode, rep
     let replicas = replicas.clamp(1, MAX_REPLICAS as u8);
     if replicas > state.replicas {
         if state.is_changing() {
-            // The ring's rows can grow only after the current change has ended. The requesting node will ask again.
+            // The ring's rows can grow only after the current change has ended. The requesting node will ask
+            // again.
             return None;
         }
         // The new keyspace is empty, so adding replicas to the ring's rows moves no data.
@@ -155,7 +158,8 @@ fn define_keyspace(state: &mut ClusterState, name: &str, mode: ConflictMode, rep
     Some(())
 }
 
-/// Gives `member`, which must be down, the address of a new node. When that node asks to join, it gets the member's identity.
+/// Gives `member`, which must be down, the address of a new node. When that node asks to join, it gets the
+/// member's identity.
 fn replace(state: &mut ClusterState, member: NodeId, address: &str, down: &[NodeId]) -> Option<()> {
     let is_known = state.members.iter().any(|other| other.peer_address == address);
     let record = state.members.iter_mut().find(|record| record.id == member)?;

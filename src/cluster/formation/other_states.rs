@@ -7,14 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What this node knows of the cluster states of the other members.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OtherStates {
-    /// The number of members that have this node's epoch or a later one. Members that promised a later epoch to another
-    /// leader, or may have forgotten promises, do not count.
+    /// The number of members that have this node's epoch or a later one. Members that promised a later epoch
+    /// to another leader, or may have forgotten promises, do not count.
     pub(crate) stored: usize,
-    /// The number of members that have this node's epoch or a later one, whatever they have promised or forgotten.
+    /// The number of members that have this node's epoch or a later one, whatever they have promised or
+    /// forgotten.
     pub(crate) stored_by_any: usize,
-    /// The number of members that have reported this node's epoch or a later one, counting only reports sent after the member
-    /// learned this store's current actor. A store takes a new actor when it may have lost data. So if the founder lost its
-    /// directory before the ring was sealed, these reports reflect every epoch that it had sent to the members.
+    /// The number of members that have reported this node's epoch or a later one, counting only reports sent
+    /// after the member learned this store's current actor. A store takes a new actor when it may have lost
+    /// data. So if the founder lost its directory before the ring was sealed, these reports reflect every
+    /// epoch that it had sent to the members.
     pub(crate) stored_since_loss: usize,
     /// Whether a member has a later epoch.
     pub(crate) has_later: bool,
@@ -32,25 +34,30 @@ pub(crate) struct OtherStates {
     pub(crate) promising: BTreeSet<NodeId>,
     /// Where those of them are that have moved.
     pub(crate) new_addresses: BTreeMap<NodeId, Address>,
-    /// The members whose release supports claims (attempts to take the lead), as far as this node has heard from them.
+    /// The members whose release supports claims (attempts to take the lead), as far as this node has heard
+    /// from them.
     pub(crate) knows_claims: BTreeSet<NodeId>,
-    /// Whether another live voter has promised an epoch later than its own state, and so rejects the leader's states.
+    /// Whether another live voter has promised an epoch later than its own state, and so rejects the leader's
+    /// states.
     pub(crate) is_rejected: bool,
     /// The voters that have been down for a while, and that no change waits for; see `node/absence.rs`.
     pub(crate) absent: BTreeSet<NodeId>,
-    /// Whether all other voters are up, have this epoch, and run a release that lets members join a cluster with data.
+    /// Whether all other voters are up, have this epoch, and run a release that lets members join a cluster
+    /// with data.
     pub(crate) may_grow: bool,
     /// Whether no member is known to run a release that misreads a state with a lost node and another change.
     pub(crate) all_mend: bool,
     /// Whether the member that is joining has copied all data that it will store.
     pub(crate) has_copied: bool,
-    /// Whether every member has finished its work for this epoch. While new replicas copy partitions, that means copying the
-    /// partitions that the member gains. While partitions move, it means having the same data as the other replicas, and no
-    /// hints.
+    /// Whether every member has finished its work for this epoch. While new replicas copy partitions, that
+    /// means copying the partitions that the member gains. While partitions move, it means having the same
+    /// data as the other replicas, and no hints.
     pub(crate) has_moved: bool,
-    /// Whether `may_grow` holds, and every voter's release lets a member leave by moving its partitions to others.
+    /// Whether `may_grow` holds, and every voter's release lets a member leave by moving its partitions to
+    /// others.
     pub(crate) may_shrink: bool,
-    /// Whether `may_grow` holds, no voter is absent, and every voter's release can change a keyspace's number of copies.
+    /// Whether `may_grow` holds, no voter is absent, and every voter's release can change a keyspace's number
+    /// of copies.
     pub(crate) may_resize: bool,
     /// A member that wants to leave, and whose partitions must first move to other members.
     pub(crate) leaver: Option<NodeId>,

@@ -1,6 +1,8 @@
-//! A dry run of a membership change: which nodes would copy how much data, and how many copies each key would have afterwards.
+//! A dry run of a membership change: which nodes would copy how much data, and how many copies each key would
+//! have afterwards.
 //!
-//! The rings come from the functions that make the real change; see [`growth`](super::growth) and [`shrinking`](super::shrinking).
+//! The rings come from the functions that make the real change; see [`growth`](super::growth) and
+//! [`shrinking`](super::shrinking).
 
 use super::growth::{ring_with, without};
 use super::next_epoch::join;
@@ -11,11 +13,12 @@ use crate::state::{ClusterState, MemberRecord};
 use crate::store::{DataSize, KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for all nodes: 7 to 14 MB a
-/// second. `docs/performance.md` has the command.
+/// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for
+/// all nodes: 7 to 14 MB a second. `docs/performance.md` has the command.
 pub const BYTES_PER_SECOND: u64 = 10 << 20;
 
-/// The assumed number of records that nodes copy in a second. In the same measurement, they copied 64,000 short ones.
+/// The assumed number of records that nodes copy in a second. In the same measurement, they copied 64,000
+/// short ones.
 const RECORDS_PER_SECOND: f64 = 60_000.0;
 
 /// The assumed time in which the members agree and compare their data.
@@ -65,8 +68,8 @@ pub struct Plan {
     pub copies_before: usize,
     /// The number of copies of each key after the change.
     pub copies_after: usize,
-    /// The fraction of the keys, in thousandths, that lack one copy until the change ends. These are the keys of a replaced
-    /// member.
+    /// The fraction of the keys, in thousandths, that lack one copy until the change ends. These are the keys
+    /// of a replaced member.
     pub lacking: u32,
 }
 
@@ -91,13 +94,14 @@ pub fn partition_sizes(
 }
 
 impl Plan {
-    /// Computes the plan for `proposal`. Returns `None` if `state` does not allow the change, and an empty plan if there is no
-    /// data.
+    /// Computes the plan for `proposal`. Returns `None` if `state` does not allow the change, and an empty
+    /// plan if there is no data.
     pub fn new(state: &ClusterState, proposal: &Proposal, sizes: &PartitionSizes) -> Option<Plan> {
         Plan::without(state, proposal, sizes, &BTreeSet::new())
     }
 
-    /// Like [`new`](Self::new), while the members `down` are down. Also returns `None` if the change would wait for them.
+    /// Like [`new`](Self::new), while the members `down` are down. Also returns `None` if the change would
+    /// wait for them.
     pub fn without(
         state: &ClusterState,
         proposal: &Proposal,
@@ -145,9 +149,9 @@ impl Plan {
         })
     }
 
-    /// Estimates how long the change takes, in seconds. The estimate assumes that clients use the cluster, and that
-    /// [`copy_pause`](crate::NodeConfig::copy_pause) has its default. All transfers of a change share one rate, so the
-    /// [bytes](BYTES_PER_SECOND) and records of all nodes add up.
+    /// Estimates how long the change takes, in seconds. The estimate assumes that clients use the cluster,
+    /// and that [`copy_pause`](crate::NodeConfig::copy_pause) has its default. All transfers of a change
+    /// share one rate, so the [bytes](BYTES_PER_SECOND) and records of all nodes add up.
     pub fn seconds(&self) -> u64 {
         let of_node = |node: &NodePlan| {
             (node.receives.bytes / BYTES_PER_SECOND as f64).max(node.receives.records / RECORDS_PER_SECOND)

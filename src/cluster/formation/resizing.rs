@@ -1,7 +1,7 @@
 //! How the number of copies or the conflict mode of a keyspace changes.
 //!
-//! The ring lists the nodes of each partition in a *row*, and a keyspace with n copies is stored on the first n nodes of each
-//! row. So changing n only adds or removes copies. All other copies stay where they are:
+//! The ring lists the nodes of each partition in a *row*, and a keyspace with n copies is stored on the first
+//! n nodes of each row. So changing n only adds or removes copies. All other copies stay where they are:
 //!
 //! ```text
 //!   state                   reads and writes need quorums of    the next step waits until
@@ -9,16 +9,18 @@
 //!   both numbers count      the old and the new copies          all members know this, have compared their data, and keep no hints
 //!   the change has ended    the new copies
 //! ```
-//! A change to fewer copies begins in the second state. This is like a member that [leaves](super::shrinking), and safe for the
-//! same reasons. Until the end, an operator can cancel the change by asking for the previous number.
+//! A change to fewer copies begins in the second state. This is like a member that
+//! [leaves](super::shrinking), and safe for the same reasons. Until the end, an operator can cancel the
+//! change by asking for the previous number.
 //!
-//! Between causal and last-write-wins, the conflict mode changes at once. Until all members know the new mode, concurrent writes
-//! may be resolved by either mode.
+//! Between causal and last-write-wins, the conflict mode changes at once. Until all members know the new
+//! mode, concurrent writes may be resolved by either mode.
 //!
-//! A change to or from linearizable also goes through the second state. In that state the keyspace *pauses*: nodes queue the
-//! requests for it. Each node compares its data only after its earlier requests have ended. So no request of the old mode overlaps
-//! one of the new mode, and the new mode begins on replicas that have every acknowledged write. Asking for the previous mode
-//! cancels the change. So does the leader if a member stays down, because the pause could not end without it.
+//! A change to or from linearizable also goes through the second state. In that state the keyspace *pauses*:
+//! nodes queue the requests for it. Each node compares its data only after its earlier requests have ended.
+//! So no request of the old mode overlaps one of the new mode, and the new mode begins on replicas that have
+//! every acknowledged write. Asking for the previous mode cancels the change. So does the leader if a member
+//! stays down, because the pause could not end without it.
 
 use super::other_states::OtherStates;
 use crate::causality::ConflictMode;
@@ -47,7 +49,8 @@ impl Step {
         Some(if resize.is_copying { Step::Move } else { Step::End })
     }
 
-    /// Applies this step. Returns the new state and a message for the operator, or `None` if the step is not possible.
+    /// Applies this step. Returns the new state and a message for the operator, or `None` if the step is not
+    /// possible.
     pub(super) fn apply(self, mut state: ClusterState) -> Option<(ClusterState, String)> {
         let resize = state.resize.as_mut().filter(|resize| resize.is_copying == (self == Step::Move))?;
         let at = state.keyspaces.iter().position(|keyspace| keyspace.id == resize.keyspace)?;
@@ -77,8 +80,9 @@ impl Step {
     }
 }
 
-/// Applies an operator's request for another mode or number of copies to the keyspace `name`. Returns the new state and a message
-/// for the operator. Returns `None` if nothing changes, or if another change of the ring is under way.
+/// Applies an operator's request for another mode or number of copies to the keyspace `name`. Returns the new
+/// state and a message for the operator. Returns `None` if nothing changes, or if another change of the ring
+/// is under way.
 pub(super) fn change(
     mut state: ClusterState,
     name: &str,
@@ -110,8 +114,8 @@ fn needs_pause(state: &ClusterState, at: usize, mode: ConflictMode) -> bool {
     is != will_be && state.ring.is_some() && state.members.len() > 1
 }
 
-/// Changes the mode of the keyspace at this index: at once, or by starting a pause. Asking for the current mode cancels a pending
-/// change.
+/// Changes the mode of the keyspace at this index: at once, or by starting a pause. Asking for the current
+/// mode cancels a pending change.
 fn set_mode(state: &mut ClusterState, at: usize, mode: ConflictMode) -> String {
     let KeyspaceDefinition { id, name, mode: before, replicas } = state.keyspaces[at].clone();
     if needs_pause(state, at, mode) {

@@ -1,5 +1,5 @@
-//! How a member leaves a cluster that has more nodes than copies of each key. In each partition of the leaving member, one other
-//! node replaces it. No other data moves.
+//! How a member leaves a cluster that has more nodes than copies of each key. In each partition of the
+//! leaving member, one other node replaces it. No other data moves.
 //!
 //! ```text
 //!   state                 reads and writes need quorums of    the next step waits until
@@ -7,21 +7,24 @@
 //!   partitions move       both rings                          all members know this, have compared their data, and keep no hints
 //!   the member has left   the new ring
 //! ```
-//! This is like [adding a member](super::growth) to such a cluster, with one difference: the nodes that gain partitions already
-//! serve requests. While they copy, they get every write of these partitions. But they do not count towards the quorums of these
-//! partitions, and no client's request asks them for these keys. Nothing is lost:
+//! This is like [adding a member](super::growth) to such a cluster, with one difference: the nodes that gain
+//! partitions already serve requests. While they copy, they get every write of these partitions. But they do
+//! not count towards the quorums of these partitions, and no client's request asks them for these keys.
+//! Nothing is lost:
 //!
-//! - An acknowledged write stays on a quorum of the old ring until every new replica has been compared with every old replica.
-//! - Until then, if a store lacks a write in a gained partition, it does not assume that the write was replaced; see
-//!   `store/watermark/gained.rs`. The old replicas know what was replaced.
-//! - The member that leaves answers requests until the change ends. If it is lost meanwhile, each of its keys has one copy less.
+//! - An acknowledged write stays on a quorum of the old ring until every new replica has been compared with
+//!   every old replica.
+//! - Until then, if a store lacks a write in a gained partition, it does not assume that the write was
+//!   replaced; see `store/watermark/gained.rs`. The old replicas know what was replaced.
+//! - The member that leaves answers requests until the change ends. If it is lost meanwhile, each of its keys
+//!   has one copy less.
 //!
-//! **Permanently lost nodes** leave in the same steps, all together. They are no members any more; see [`lost`](super::lost). The
-//! others copy their partitions from each other.
+//! **Permanently lost nodes** leave in the same steps, all together. They are no members any more; see
+//! [`lost`](super::lost). The others copy their partitions from each other.
 //!
-//! The cluster state marks the leaving member with weight 0, so the change continues after any restart. The change can be
-//! cancelled until it ends. Requests then use only the old ring again, whose replicas have every write. The removal of a
-//! permanently lost member cannot be cancelled.
+//! The cluster state marks the leaving member with weight 0, so the change continues after any restart. The
+//! change can be cancelled until it ends. Requests then use only the old ring again, whose replicas have
+//! every write. The removal of a permanently lost member cannot be cancelled.
 
 use super::other_states::OtherStates;
 use crate::id::NodeId;
@@ -55,8 +58,8 @@ impl Step {
         }
     }
 
-    /// Applies this step. Returns the new state and a message for the operator, or `None` if the step is not possible. A
-    /// change begins only if it can do without the members `absent`.
+    /// Applies this step. Returns the new state and a message for the operator, or `None` if the step is not
+    /// possible. A change begins only if it can do without the members `absent`.
     pub(super) fn apply(
         self,
         mut state: ClusterState,
@@ -183,7 +186,8 @@ pub(super) mod tests {
         assert_eq!(leaves(3), 0);
         let (moved, _) = Step::Move.apply(state.clone(), &BTreeSet::new()).unwrap();
         assert_eq!(moved.gained_leaves(NodeId(1)), state.gained_leaves(NodeId(1)));
-        // Once the change has ended, a node has all data of the leaves that it gained. After a cancellation, it may lack some.
+        // Once the change has ended, a node has all data of the leaves that it gained. After a cancellation,
+        // it may lack some.
         let (ended, _) = Step::End.apply(moved.clone(), &BTreeSet::new()).unwrap();
         assert_eq!(ended.gained_since(Some(&moved), NodeId(1)), Some(Default::default()));
         for before in [state, moved] {

@@ -39,8 +39,8 @@ pub(super) enum StateChange {
     Release(NodeId),
     /// One step in the departure of a member whose partitions must move to other members.
     Shrink(shrinking::Step),
-    /// Skips one epoch, which the leader may have published before it lost its directory. Used if the leader cannot begin a new
-    /// term.
+    /// Skips one epoch, which the leader may have published before it lost its directory. Used if the leader
+    /// cannot begin a new term.
     SkipEpoch,
     /// Makes a promise durable, and then tells the candidate that asked for it.
     Promise {
@@ -49,7 +49,8 @@ pub(super) enum StateChange {
     },
     /// Takes the lead with this state, after a majority promised its epoch.
     Lead(Box<ClusterState>),
-    /// Takes the lead with this state, without promises, because an operator says that a majority is gone for good.
+    /// Takes the lead with this state, without promises, because an operator says that a majority is gone for
+    /// good.
     TakeOver(Box<ClusterState>),
     Adopt {
         state: Box<ClusterState>,
@@ -117,17 +118,18 @@ pub(super) fn place(state: &ClusterState, previous: Option<&Ring>) -> Result<Rin
     Ring::place(state.partitions, usize::from(state.replicas), &members, previous)
 }
 
-/// Whether a cluster of `all` members can seal its ring with only `there` of them. That takes at least `replicas` members.
+/// Whether a cluster of `all` members can seal its ring with only `there` of them. That takes at least
+/// `replicas` members.
 ///
-/// The excluded members may still be running behind a network partition. They must not be able to form a majority, or they would
-/// answer reads as if nothing had been written. So every majority of all members must overlap the majority that confirms the
-/// sealed ring.
+/// The excluded members may still be running behind a network partition. They must not be able to form a
+/// majority, or they would answer reads as if nothing had been written. So every majority of all members must
+/// overlap the majority that confirms the sealed ring.
 fn can_begin_with(there: usize, all: usize, replicas: u8) -> bool {
     there >= usize::from(replicas) && majority(there) + majority(all) > all
 }
 
-/// Removes members that are down from a state whose ring is about to be placed, if enough others remain. Otherwise a
-/// node that joined by mistake and was switched off would own a part of the keys for good.
+/// Removes members that are down from a state whose ring is about to be placed, if enough others remain.
+/// Otherwise a node that joined by mistake and was switched off would own a part of the keys for good.
 pub(super) fn remove_down_members(state: &mut ClusterState, down: &[NodeId], out: &mut Outbox<'_>) {
     let (gone, there): (Vec<MemberRecord>, Vec<MemberRecord>) =
         state.members.iter().cloned().partition(|member| down.contains(&member.id));

@@ -1,12 +1,12 @@
 //! Hinted handoff: records which writes an absent replica missed, and delivers them when it returns.
 //!
-//! If this node is itself a replica of the key, the hint is only a marker: it names the key and the absent replica (the
-//! *target*). The node sends its current record later, so the target receives only the latest state. A fallback is not a replica
-//! of the key, so it stores the whole sibling set.
+//! If this node is itself a replica of the key, the hint is only a marker: it names the key and the absent
+//! replica (the *target*). The node sends its current record later, so the target receives only the latest
+//! state. A fallback is not a replica of the key, so it stores the whole sibling set.
 //!
-//! Hints are stored in the engine, and their number is bounded. A fallback's copy counts as an acknowledgement only at level ANY,
-//! and at level ONE if the request is sloppy. Hints are listed and sent in batches, as long as their [`Window`] has
-//! room.
+//! Hints are stored in the engine, and their number is bounded. A fallback's copy counts as an
+//! acknowledgement only at level ANY, and at level ONE if the request is sloppy. Hints are listed and sent in
+//! batches, as long as their [`Window`] has room.
 
 use crate::causality::{Sibling, SiblingSet};
 use crate::cluster_view::ClusterView;
@@ -58,7 +58,8 @@ struct SentHint {
 }
 
 impl Delivery {
-    /// The number of hints to list next, if it is worth a batch. A new pass waits for all answers, so that no hint is sent twice.
+    /// The number of hints to list next, if it is worth a batch. A new pass waits for all answers, so that no
+    /// hint is sent twice.
     fn next_batch(&self) -> Option<usize> {
         let room = self.window.records().saturating_sub(self.sent.len()).min(BATCH);
         let is_due = self.sent.is_empty() || (self.after.is_some() && room >= MIN_SENT);
@@ -94,8 +95,8 @@ fn has_left(node: NodeId, view: &ClusterView) -> bool {
     view.ring.is_some() && !view.members.contains_key(&node)
 }
 
-/// Whether a hint can be dropped because its target no longer stores the key. This is safe: all replicas had all data when the
-/// target gave up the key or left the cluster.
+/// Whether a hint can be dropped because its target no longer stores the key. This is safe: all replicas had
+/// all data when the target gave up the key or left the cluster.
 fn is_obsolete(hint: &HintKey, view: &ClusterView) -> bool {
     let gave_up =
         || view.keyspace(hint.keyspace).is_some() && !view.is_replica(hint.keyspace, &hint.key, hint.target);
@@ -174,8 +175,8 @@ impl Handoff {
         }
     }
 
-    /// Handles the outcome of a store operation. Returns hints that cannot be sent because this store cannot read the
-    /// record of their key.
+    /// Handles the outcome of a store operation. Returns hints that cannot be sent because this store cannot
+    /// read the record of their key.
     pub(crate) fn on_store_outcome(
         &mut self,
         ticket: Ticket,
@@ -186,7 +187,8 @@ impl Handoff {
     ) -> Vec<HintKey> {
         let Some(node) = self.tickets.remove(&ticket) else { return Vec::new() };
         let is_delivered = self.deletions.remove(&ticket);
-        // The entry may be missing: it is removed if a listing found no hints while this operation was pending.
+        // The entry may be missing: it is removed if a listing found no hints while this operation was
+        // pending.
         let delivery = self.targets.entry(node).or_default();
         match outcome {
             StoreOutcome::Hinted { waiting, overflowed } => {
@@ -199,7 +201,8 @@ impl Handoff {
                 delivery.listing = None;
                 delivery.may_have_more |= !unreadable.is_empty();
                 if hints.is_empty() {
-                    // The list is complete. Hints that remain were added later, could not be read, or were refused.
+                    // The list is complete. Hints that remain were added later, could not be read, or were
+                    // refused.
                     let all = delivery.after.take().is_none();
                     delivery.next_try = out.now.monotonic + RETRY_DELAY;
                     if all && !delivery.may_have_more {
@@ -260,7 +263,8 @@ impl Handoff {
         self.deletions.insert(ticket);
     }
 
-    /// Handles the target's answer to a hint. Returns the hint if the target cannot read its record of the key.
+    /// Handles the target's answer to a hint. Returns the hint if the target cannot read its record of the
+    /// key.
     pub(crate) fn on_answer(
         &mut self,
         question: QuestionId,
@@ -325,7 +329,8 @@ impl Handoff {
         open.flat_map(|(_, delivery)| timers(delivery)).flatten().min()
     }
 
-    /// Logs each target whose hints have all been delivered, and removes its entry so that it is logged only once.
+    /// Logs each target whose hints have all been delivered, and removes its entry so that it is logged only
+    /// once.
     pub(crate) fn report_delivered(&mut self, out: &mut Outbox<'_>) {
         self.targets.retain(|node, delivery| {
             let done = delivery.waiting == 0 && delivery.sent.is_empty() && delivery.listing.is_none();
@@ -337,7 +342,8 @@ impl Handoff {
     }
 }
 
-/// Delivers a hint as a new write, as a store without causality would. Tests use it to show that this loses data.
+/// Delivers a hint as a new write, as a store without causality would. Tests use it to show that this loses
+/// data.
 fn as_new_write(question: QuestionId, hint: &HintKey, set: &SiblingSet, view: &ClusterView) -> Message {
     let change = match set.newest().and_then(Sibling::bytes) {
         Some(value) => Change::Put { value: value.clone(), expires_at: None },

@@ -12,23 +12,25 @@ pub const TEXT_MAX: usize = 256;
 /// The intervals and timeouts of gossip.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipConfig {
-    /// The interval between rounds. Each round is shifted by up to a tenth, so that the rounds of different nodes do
-    /// not coincide. Default: 500 ms. A shorter interval detects failures sooner only if `suspect_after` is lowered
-    /// too.
+    /// The interval between rounds. Each round is shifted by up to a tenth, so that the rounds of different
+    /// nodes do not coincide. Default: 500 ms. A shorter interval detects failures sooner only if
+    /// `suspect_after` is lowered too.
     pub interval: Duration,
-    /// The number of members contacted in each round. Default: 3. News reaches n members in about log(n) / log(2 ×
-    /// fanout + 1) rounds.
+    /// The number of members contacted in each round. Default: 3. News reaches n members in about log(n) /
+    /// log(2 × fanout + 1) rounds.
     pub fanout: usize,
-    /// How long a heartbeat may stay the same before its member is suspected. Default: 2 s. At least 3 × `interval`, and
-    /// longer than news takes to cross the cluster. Otherwise slow news looks like a failure.
+    /// How long a heartbeat may stay the same before its member is suspected. Default: 2 s. At least 3 ×
+    /// `interval`, and longer than news takes to cross the cluster. Otherwise slow news looks like a failure.
     pub suspect_after: Duration,
-    /// How long a member that is not in the cluster state may be silent before it is removed from the list. Default: 15 min. At
-    /// least 4 × `suspect_after`.
+    /// How long a member that is not in the cluster state may be silent before it is removed from the list.
+    /// Default: 15 min. At least 4 × `suspect_after`.
     pub forget_after: Duration,
-    /// The probability, in thousandths, that a round also contacts a seed or a member that is down. Default: 250. Without these
-    /// probes, two halves of a cluster that consider each other down after a network partition would never talk again.
+    /// The probability, in thousandths, that a round also contacts a seed or a member that is down.
+    /// Default: 250. Without these probes, two halves of a cluster that consider each other down after a
+    /// network partition would never talk again.
     pub probe_per_mille: u32,
-    /// The peer addresses to contact first. A seed that is the address of a known member is not contacted separately.
+    /// The peer addresses to contact first. A seed that is the address of a known member is not contacted
+    /// separately.
     pub seeds: Vec<String>,
 }
 

@@ -1,15 +1,15 @@
 //! [`Conflict`]: two nodes that use one id.
 //!
-//! This happens when a data directory is copied, or when an older copy of it is restored. A restored node repeats an
-//! earlier generation of itself. Three signs distinguish a conflict from a restart:
+//! This happens when a data directory is copied, or when an older copy of it is restored. A restored node
+//! repeats an earlier generation of itself. Three signs distinguish a conflict from a restart:
 //! - gossip about this node's own id names a generation that this node did not have;
 //! - one generation has two incarnations (actors of its store) or two addresses;
 //! - an old generation still sends messages after a newer one is known.
 //!
 //! This module only reports a conflict and keeps the `MemberInfo` of both nodes. The node decides what to do.
 //!
-//! Two nodes with one id do not gossip with each other. Members that receive messages from both tell each of them about
-//! the other.
+//! Two nodes with one id do not gossip with each other. Members that receive messages from both tell each of
+//! them about the other.
 
 use super::gossip::Entry;
 use super::info::MemberInfo;
@@ -76,8 +76,9 @@ impl Conflicts {
         Some(conflict)
     }
 
-    /// Whether a node of an older generation still runs although a newer generation is known. One message is no proof, because it
-    /// may have been delayed. A second message with a higher heartbeat must arrive at least `suspect_after` later.
+    /// Whether a node of an older generation still runs although a newer generation is known. One message is
+    /// no proof, because it may have been delayed. A second message with a higher heartbeat must arrive at
+    /// least `suspect_after` later.
     pub(super) fn old_generation_runs(
         &mut self,
         now: Duration,
@@ -101,7 +102,8 @@ impl Conflicts {
         self.duplicates.insert(duplicate.info.id, (duplicate.clone(), now));
     }
 
-    /// Returns the entries of nodes that have sent this node a message under another member's id within the last `suspect_after`.
+    /// Returns the entries of nodes that have sent this node a message under another member's id within the
+    /// last `suspect_after`.
     pub(super) fn duplicates(&self, now: Duration, suspect_after: Duration) -> impl Iterator<Item = Entry> {
         let lately = move |(_, heard): &&(Entry, Duration)| now.saturating_sub(*heard) < suspect_after;
         self.duplicates.values().filter(lately).map(|(duplicate, _)| duplicate.clone())

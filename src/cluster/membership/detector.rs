@@ -1,8 +1,8 @@
 //! The failure detector: suspects silent members and declares them down.
 //!
-//! One observer is not enough to declare a member down: the observer or its connection may have failed instead. Two live
-//! members, of which this node may be one, must report the same last heartbeat, and this node must not know a later one.
-//! If no other member is alive, this node's own report suffices.
+//! One observer is not enough to declare a member down: the observer or its connection may have failed
+//! instead. Two live members, of which this node may be one, must report the same last heartbeat, and this
+//! node must not know a later one. If no other member is alive, this node's own report suffices.
 
 use super::member::{Liveness, Member};
 use super::state::Change;
@@ -37,8 +37,8 @@ pub(super) fn restart_observation(members: &mut BTreeMap<NodeId, Member>, now: D
     }
 }
 
-/// Declares a member down if enough live members report it as silent. Repeats until nothing changes, because each member that
-/// goes down can no longer report, and may lower the number of reports needed.
+/// Declares a member down if enough live members report it as silent. Repeats until nothing changes, because
+/// each member that goes down can no longer report, and may lower the number of reports needed.
 pub(super) fn declare_down(members: &mut BTreeMap<NodeId, Member>, me: NodeId, changes: &mut Vec<Change>) {
     loop {
         if members.values().all(|member| member.liveness == Liveness::Down || member.observers.is_empty()) {

@@ -11,9 +11,10 @@
 //! text        length v │ UTF-8
 //! ```
 //!
-//! Fixed numbers are little-endian. `v` and each count are LEB128 numbers of at most ten bytes. Nothing follows the
-//! last mark. A decoder allocates at most a small multiple of the input's length. It rejects a list of more than
-//! [`MEMBERS_MAX`] items, more than [`OBSERVERS_MAX`] observers of one member, and texts of more than [`TEXT_MAX`] bytes.
+//! Fixed numbers are little-endian. `v` and each count are LEB128 numbers of at most ten bytes. Nothing
+//! follows the last mark. A decoder allocates at most a small multiple of the input's length. It rejects a
+//! list of more than [`MEMBERS_MAX`] items, more than [`OBSERVERS_MAX`] observers of one member, and texts of
+//! more than [`TEXT_MAX`] bytes.
 
 use super::config::{MEMBERS_MAX, TEXT_MAX};
 use super::gossip::{Entry, Gossip, OBSERVERS_MAX, Suspicion};
@@ -28,7 +29,8 @@ const READY: u8 = 1;
 const WRITABLE: u8 = 2;
 const SEALED: u8 = 4;
 
-/// The smallest size of an entry: three fixed numbers, a byte for each of five texts and seven varints, and the flags.
+/// The smallest size of an entry: three fixed numbers, a byte for each of five texts and seven varints, and
+/// the flags.
 const ENTRY_MIN: usize = 3 * 8 + 5 + 7 + 1;
 /// The smallest size of a suspicion: the suspect, two varints and a count.
 const SUSPICION_MIN: usize = 8 + 2 + 1;
@@ -64,7 +66,8 @@ impl fmt::Display for MalformedGossip {
 
 impl std::error::Error for MalformedGossip {}
 
-/// Encodes `gossip` and appends it to `out`. Members, suspicions and marks beyond [`MEMBERS_MAX`] are left out.
+/// Encodes `gossip` and appends it to `out`. Members, suspicions and marks beyond [`MEMBERS_MAX`] are left
+/// out.
 pub fn encode(gossip: &Gossip, out: &mut Vec<u8>) {
     let w = &mut Writer::new(out);
     w.u8(VERSION);

@@ -1,9 +1,9 @@
 //! [`Gossip`]: the message that members exchange.
 //!
-//! A message holds the newest known description and heartbeat of each member, and *suspicions*: reports that a member is silent.
-//! A suspicion names the generation and heartbeat after which the member fell silent. That fact never becomes false. So
-//! suspicions of the same heartbeat are simply merged, and the next heartbeat voids them all. Late, repeated and reordered
-//! messages therefore do no harm.
+//! A message holds the newest known description and heartbeat of each member, and *suspicions*: reports that
+//! a member is silent. A suspicion names the generation and heartbeat after which the member fell silent.
+//! That fact never becomes false. So suspicions of the same heartbeat are simply merged, and the next
+//! heartbeat voids them all. Late, repeated and reordered messages therefore do no harm.
 
 use super::info::MemberInfo;
 use crate::NodeId;
@@ -11,8 +11,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The largest number of observers in a suspicion. Two are enough to declare a member down. More are sent because the receiver
-/// ignores observers that it considers down.
+/// The largest number of observers in a suspicion. Two are enough to declare a member down. More are sent
+/// because the receiver ignores observers that it considers down.
 pub const OBSERVERS_MAX: usize = 8;
 
 /// Everything that a node knows of the members.
@@ -28,9 +28,9 @@ pub struct Gossip {
     pub members: Vec<Entry>,
     /// Members that are silent, and who reported it.
     pub suspicions: Vec<Suspicion>,
-    /// The highest mark that the sender remembers for each member's store. A mark grows with each write, so a store whose own
-    /// mark is lower is an older copy. Entries with non-member ids carry fields that 0.1.0 does not know; see
-    /// `WIRE.md`.
+    /// The highest mark that the sender remembers for each member's store. A mark grows with each write, so a
+    /// store whose own mark is lower is an older copy. Entries with non-member ids carry fields that 0.1.0
+    /// does not know; see `WIRE.md`.
     pub marks: Vec<(NodeId, u64)>,
 }
 

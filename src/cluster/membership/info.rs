@@ -1,7 +1,8 @@
 //! [`MemberInfo`]: a node's description of itself.
 //!
-//! Only the node itself changes its description. Other nodes pass it on unchanged. The incarnation and the peer address never
-//! change within one generation, so two descriptions that differ in them come from different nodes.
+//! Only the node itself changes its description. Other nodes pass it on unchanged. The incarnation and the
+//! peer address never change within one generation, so two descriptions that differ in them come from
+//! different nodes.
 
 use crate::NodeId;
 
@@ -12,7 +13,8 @@ pub struct MemberInfo {
     pub id: NodeId,
     /// The generation. It grows with each start of the node, and with some changes of its identity.
     pub generation: u64,
-    /// The actor of its store: the part of each write's id that names the store. It changes when the store may have lost writes.
+    /// The actor of its store: the part of each write's id that names the store. It changes when the store
+    /// may have lost writes.
     pub incarnation: u64,
     /// Its address for other nodes.
     pub peer: String,

@@ -1,8 +1,8 @@
 //! [`Member`]: what this node knows of a member.
 //!
 //! Invariants:
-//! - `observers` lists the nodes that suspect the member at its current version, which is its generation and heartbeat.
-//!   Each new version clears the list.
+//! - `observers` lists the nodes that suspect the member at its current version, which is its generation and
+//!   heartbeat. Each new version clears the list.
 //! - A member that is down stays down until fresh news of it arrives.
 
 use super::gossip::Entry;
@@ -18,7 +18,8 @@ use std::time::Duration;
 pub enum Liveness {
     /// Its heartbeat advances.
     Alive,
-    /// This node has not seen the member's heartbeat advance for too long, but too few other members confirm that.
+    /// This node has not seen the member's heartbeat advance for too long, but too few other members confirm
+    /// that.
     Suspect,
     /// Enough members report that its heartbeat does not advance.
     Down,
@@ -106,8 +107,9 @@ impl Member {
         Entry { info: self.info.clone(), heartbeat: self.heartbeat, silent: self.silent(now) }
     }
 
-    /// Merges an entry of this member if it is newer. An entry that other nodes have known for `suspect_after` or longer
-    /// does not show that the member is alive, so it does not revive a member that is down.
+    /// Merges an entry of this member if it is newer. An entry that other nodes have known for
+    /// `suspect_after` or longer does not show that the member is alive, so it does not revive a member that
+    /// is down.
     pub(super) fn merge(&mut self, now: Duration, entry: &Entry, suspect_after: Duration) -> MergeResult {
         let same_generation = entry.info.generation == self.info.generation;
         if same_generation && !entry.info.same_life(&self.info) {
@@ -121,8 +123,8 @@ impl Member {
             return MergeResult::Unchanged;
         }
         if entry.version() == self.version() {
-            // Keep the longest reported age of the heartbeat, because a suspended machine's clock stands still and reports too
-            // little. This makes all nodes remove a dead member at the same time.
+            // Keep the longest reported age of the heartbeat, because a suspended machine's clock stands
+            // still and reports too little. This makes all nodes remove a dead member at the same time.
             self.age_then = self.age_then.saturating_add(entry.silent.saturating_sub(self.silent(now)));
             return MergeResult::Unchanged;
         }
@@ -132,7 +134,8 @@ impl Member {
         MergeResult::Newer { restarted, updated, revived }
     }
 
-    /// Replaces the entry by a newer one. Returns whether a suspected member, or one that was down, is alive again.
+    /// Replaces the entry by a newer one. Returns whether a suspected member, or one that was down, is alive
+    /// again.
     fn advance(&mut self, now: Duration, entry: &Entry, suspect_after: Duration) -> bool {
         if !entry.info.same_life(&self.info) {
             self.skew = Skew::default();

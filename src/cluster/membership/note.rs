@@ -1,8 +1,8 @@
 //! [`Note`]: the status fields that were added after 0.1.0.
 //!
-//! Nodes of 0.1.0 reject gossip with unknown fields. But they ignore entries of `Gossip::marks` whose id is not a
-//! member's. So a note is encoded as marks with pseudo ids, which are hashes of the sender's id. Each node sends only its own
-//! note.
+//! Nodes of 0.1.0 reject gossip with unknown fields. But they ignore entries of `Gossip::marks` whose id is
+//! not a member's. So a note is encoded as marks with pseudo ids, which are hashes of the sender's id. Each
+//! node sends only its own note.
 
 use super::CopyProgress;
 use crate::NodeId;
@@ -40,9 +40,9 @@ pub struct Note {
     pub leaves: bool,
     /// Whether the node wants to leave the cluster, and all others have its data.
     pub drained: bool,
-    /// The current epoch if the node is ready for the next step of a ring change, and 0 otherwise. Depending on the step, ready
-    /// means that the node has copied the partitions that it gains, has compared its data with the other replicas, or wants to
-    /// leave.
+    /// The current epoch if the node is ready for the next step of a ring change, and 0 otherwise. Depending
+    /// on the step, ready means that the node has copied the partitions that it gains, has compared its data
+    /// with the other replicas, or wants to leave.
     pub compared: u64,
     /// The node's status as a voter on cluster states.
     pub vote: Vote,
@@ -83,7 +83,8 @@ impl Note {
         always.into_iter().chain(self.copying.map(|progress| (fourth, progress.to_number())))
     }
 
-    /// Decodes the note of `node` from the marks that it sent. Ignores unknown flags, which a later release may add.
+    /// Decodes the note of `node` from the marks that it sent. Ignores unknown flags, which a later release
+    /// may add.
     pub(super) fn among(marks: &[(NodeId, u64)], node: NodeId) -> Option<Note> {
         let [first, second, third, fourth] = pseudo_ids(node);
         let number = |id| marks.iter().find(|(mark, _)| *mark == id).map(|(_, number)| *number);

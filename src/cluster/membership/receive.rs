@@ -1,4 +1,5 @@
-//! How a node handles gossip: it merges newer entries and suspicions, and answers with what the sender did not know.
+//! How a node handles gossip: it merges newer entries and suspicions, and answers with what the sender did
+//! not know.
 
 use super::config::MEMBERS_MAX;
 use super::detector;
@@ -10,8 +11,8 @@ use crate::NodeId;
 use std::time::Duration;
 
 impl Membership {
-    /// Merges a gossip message. Adds an answer to `out` if the sender knew less than this node, unless `gossip` is itself an
-    /// answer.
+    /// Merges a gossip message. Adds an answer to `out` if the sender knew less than this node, unless
+    /// `gossip` is itself an answer.
     ///
     /// # Errors
     /// Fails if the sender belongs to another cluster. Nothing is merged then.
@@ -93,8 +94,9 @@ impl Membership {
         }
     }
 
-    /// Adds an unknown member, unless the list is full. A member that is not in the cluster state (not permanent) is also ignored
-    /// if it has been silent for `forget_after`, or if it was removed recently and has sent no heartbeat since.
+    /// Adds an unknown member, unless the list is full. A member that is not in the cluster state (not
+    /// permanent) is also ignored if it has been silent for `forget_after`, or if it was removed recently and
+    /// has sent no heartbeat since.
     fn add_member(&mut self, now: Duration, entry: &Entry, changes: &mut Vec<Change>) {
         let id = entry.info.id;
         let ghost = self.forgotten.covers(id, entry.version()) || entry.silent >= self.config.forget_after;
@@ -107,8 +109,8 @@ impl Membership {
         changes.push(Change::Joined(id));
     }
 
-    /// Handles an entry with this node's own id. It comes from an old message of this node, from an earlier generation, or
-    /// from another node with the same id.
+    /// Handles an entry with this node's own id. It comes from an old message of this node, from an earlier
+    /// generation, or from another node with the same id.
     fn merge_own(&mut self, entry: &Entry, changes: &mut Vec<Change>) {
         let me = &self.me;
         let echo = entry.info.same_life(&me.info) && entry.heartbeat <= me.heartbeat;
@@ -123,9 +125,9 @@ impl Membership {
         }
     }
 
-    /// Checks whether two running nodes use the sender's id. If the message has an older generation than the known one, it is
-    /// either late, or the old generation still runs. If it has the same generation but a different description, it comes from a
-    /// second node.
+    /// Checks whether two running nodes use the sender's id. If the message has an older generation than the
+    /// known one, it is either late, or the old generation still runs. If it has the same generation but a
+    /// different description, it comes from a second node.
     fn check_duplicate_id(&mut self, now: Duration, from: &Entry, changes: &mut Vec<Change>) {
         let id = from.info.id;
         let Some(known) = self.member(id).map(|member| member.info.clone()) else { return };
@@ -139,9 +141,9 @@ impl Membership {
         }
     }
 
-    /// Adds the observers from each suspicion that names its member's current heartbeat. Only nodes in `members` count as
-    /// observers. That map excludes this node, so reports from this node's own earlier generation are ignored when other nodes
-    /// pass them on.
+    /// Adds the observers from each suspicion that names its member's current heartbeat. Only nodes in
+    /// `members` count as observers. That map excludes this node, so reports from this node's own earlier
+    /// generation are ignored when other nodes pass them on.
     fn merge_suspicions(&mut self, gossip: &Gossip) {
         for suspicion in &gossip.suspicions {
             let said = suspicion.observers.iter().copied();
@@ -154,7 +156,8 @@ impl Membership {
         }
     }
 
-    /// Answers `gossip` with the entries and suspicions that its sender lacks. Sends nothing if the sender is up to date.
+    /// Answers `gossip` with the entries and suspicions that its sender lacks. Sends nothing if the sender is
+    /// up to date.
     fn answer(&mut self, now: Duration, wall_ms: u64, gossip: &Gossip, out: &mut Vec<(Target, Gossip)>) {
         let from = &gossip.from;
         let mut theirs: Vec<(NodeId, (u64, u64))> =

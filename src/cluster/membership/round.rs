@@ -1,4 +1,5 @@
-//! The periodic work of gossip: suspecting silent members, declaring them down, removing them, and sending each round's messages.
+//! The periodic work of gossip: suspecting silent members, declaring them down, removing them, and sending
+//! each round's messages.
 
 use super::detector;
 use super::gossip::{Entry, Gossip, OBSERVERS_MAX, Suspicion, Target};
@@ -9,13 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Membership {
-    /// Does everything that is due at `now` and adds messages to `out`. May be called at any time, but not later than
-    /// [`Membership::next_wake`] says.
+    /// Does everything that is due at `now` and adds messages to `out`. May be called at any time, but not
+    /// later than [`Membership::next_wake`] says.
     pub fn tick(&mut self, now: Duration, wall_ms: u64, out: &mut Vec<(Target, Gossip)>) -> Vec<Change> {
         let mut changes = Vec::new();
         let suspect_after = self.config.suspect_after;
         if now.saturating_sub(self.last_tick) > suspect_after / 2 {
-            // This node was suspended or had no processor time. It cannot say whether others were silent meanwhile.
+            // This node was suspended or had no processor time. It cannot say whether others were silent
+            // meanwhile.
             detector::restart_observation(&mut self.members, now);
             self.unheard.values_mut().for_each(|unheard| unheard.since = now);
         }
@@ -30,8 +32,9 @@ impl Membership {
         changes
     }
 
-    /// Declares members of the cluster state down if nothing has been heard of them since this node started. First waits as long
-    /// as a suspicion and its confirmation would take. By then, any node with news of the member would have sent it.
+    /// Declares members of the cluster state down if nothing has been heard of them since this node started.
+    /// First waits as long as a suspicion and its confirmation would take. By then, any node with news of the
+    /// member would have sent it.
     fn declare_missing(&mut self, now: Duration, changes: &mut Vec<Change>) {
         let missing_after = self.config.suspect_after * 2;
         for (id, unheard) in &mut self.unheard {
@@ -105,8 +108,9 @@ impl Membership {
         Gossip { cluster: self.cluster, answer: true, from, members, suspicions, marks }
     }
 
-    /// Chooses the recipients of a round: random members that are not down. Sometimes adds a member that is down, or a seed that
-    /// is not a member yet. If all other members are down, chooses up to `fanout` recipients among them and the seeds.
+    /// Chooses the recipients of a round: random members that are not down. Sometimes adds a member that is
+    /// down, or a seed that is not a member yet. If all other members are down, chooses up to `fanout`
+    /// recipients among them and the seeds.
     fn choose_targets(&mut self) -> Vec<Target> {
         let mut near: Vec<NodeId> = Vec::new();
         let mut far: Vec<Target> = Vec::new();
@@ -132,8 +136,8 @@ impl Membership {
         near.into_iter().map(Target::Node).chain(far).collect()
     }
 
-    /// Returns the suspicions to gossip. Each lists this node first and live members next, in case its observers must be
-    /// truncated.
+    /// Returns the suspicions to gossip. Each lists this node first and live members next, in case its
+    /// observers must be truncated.
     pub(super) fn suspicions(&self) -> Vec<Suspicion> {
         let me = self.me.info.id;
         let suspected = self.members.iter().filter(|(_, member)| !member.observers.is_empty());

@@ -1,8 +1,8 @@
 //! [`Skew`]: estimates how far another node's wall clock differs from this one's.
 //!
-//! A message carries its sender's time. The difference between that time and the arrival time is the skew minus the unknown
-//! transit time. Slow messages must not make equal clocks look different. So of the last few differences, the one closest to zero
-//! is the estimate.
+//! A message carries its sender's time. The difference between that time and the arrival time is the skew
+//! minus the unknown transit time. Slow messages must not make equal clocks look different. So of the last
+//! few differences, the one closest to zero is the estimate.
 
 const SAMPLES: usize = 8;
 
@@ -14,7 +14,8 @@ pub(super) struct Skew {
 }
 
 impl Skew {
-    /// Adds a sample: a message was sent at `theirs` by the other node's clock, and arrived at `ours` by this node's clock.
+    /// Adds a sample: a message was sent at `theirs` by the other node's clock, and arrived at `ours` by this
+    /// node's clock.
     pub(super) fn note(&mut self, theirs: u64, ours: u64) {
         let difference = i128::from(theirs) - i128::from(ours);
         let bounded = difference.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64;

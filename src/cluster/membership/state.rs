@@ -69,8 +69,8 @@ pub(super) struct Unheard {
 }
 
 impl Membership {
-    /// Creates the membership list of the node `me`, without other members. `now` and all later times count from one
-    /// fixed moment of this process.
+    /// Creates the membership list of the node `me`, without other members. `now` and all later times count
+    /// from one fixed moment of this process.
     ///
     /// # Errors
     /// Fails if the settings do not fit together, or if the info is too long for other nodes.
@@ -132,8 +132,8 @@ impl Membership {
         self.member(id).map(Member::info)
     }
 
-    /// The state of a member. `None` if this node has not heard of it yet, or has removed it. A permanent member
-    /// without news counts as down after a while.
+    /// The state of a member. `None` if this node has not heard of it yet, or has removed it. A permanent
+    /// member without news counts as down after a while.
     pub fn liveness(&self, id: NodeId) -> Option<Liveness> {
         let is_missing = || self.unheard.get(&id).is_some_and(|unheard| unheard.is_down);
         self.member(id).map(Member::liveness).or_else(|| is_missing().then_some(Liveness::Down))
@@ -149,7 +149,8 @@ impl Membership {
         self.members().filter(|member| member.liveness == liveness).count()
     }
 
-    /// A member's wall clock minus this node's, in milliseconds. `None` until the member has sent gossip to this node.
+    /// A member's wall clock minus this node's, in milliseconds. `None` until the member has sent gossip to
+    /// this node.
     pub fn skew_ms(&self, id: NodeId) -> Option<i64> {
         self.member(id).and_then(Member::skew_ms)
     }
@@ -186,8 +187,9 @@ impl Membership {
         }
     }
 
-    /// Starts a new generation without a restart, for a node whose data directory turns out to be an old copy. `generation` must
-    /// be higher than both the current generation and any that other nodes remember. Otherwise returns false and changes nothing.
+    /// Starts a new generation without a restart, for a node whose data directory turns out to be an old
+    /// copy. `generation` must be higher than both the current generation and any that other nodes remember.
+    /// Otherwise returns false and changes nothing.
     pub fn renew(&mut self, generation: u64, incarnation: u64) -> bool {
         let remembered = self.remembered().map_or(0, |info| info.generation);
         if generation <= self.me.info.generation.max(remembered) {
@@ -201,9 +203,9 @@ impl Membership {
         true
     }
 
-    /// Returns the newest description that other nodes have under this node's id, and that this process did not send. If its
-    /// generation is at least this node's, then either this node started from an older copy of its directory, or another node
-    /// runs on a copy.
+    /// Returns the newest description that other nodes have under this node's id, and that this process did
+    /// not send. If its generation is at least this node's, then either this node started from an older copy
+    /// of its directory, or another node runs on a copy.
     pub fn remembered(&self) -> Option<&MemberInfo> {
         self.remembered.as_ref().map(|entry| &*entry.info)
     }
@@ -249,8 +251,8 @@ impl Membership {
         self.config.seeds = addresses;
     }
 
-    /// Returns the marks for a gossip message: this node's encoded note, followed by all known marks. The note comes first
-    /// because the encoder drops the last entries if there are too many.
+    /// Returns the marks for a gossip message: this node's encoded note, followed by all known marks. The
+    /// note comes first because the encoder drops the last entries if there are too many.
     pub(super) fn marks_to_send(&self) -> Vec<(NodeId, u64)> {
         let me = self.me.info.id;
         let traits = self.traits(me).map(|traits| (id_of_traits(me), traits));
@@ -267,7 +269,8 @@ impl Membership {
         self.conflicts.get(id)
     }
 
-    /// Forgets the conflict for `id` after it has been handled. If the conflict persists, it is detected again.
+    /// Forgets the conflict for `id` after it has been handled. If the conflict persists, it is detected
+    /// again.
     pub fn clear_conflict(&mut self, id: NodeId) {
         self.conflicts.clear(id);
     }

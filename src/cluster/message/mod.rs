@@ -13,7 +13,8 @@ use crate::state::ClusterState;
 use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, Record, StoreFailure, Vote};
 use esker::{Durability, Slice};
 
-/// Identifies a *question*: a request from one node to another. The sender chooses the number, and the answer repeats it.
+/// Identifies a *question*: a request from one node to another. The sender chooses the number, and the answer
+/// repeats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuestionId(pub u64);
 
@@ -55,18 +56,19 @@ pub enum Message {
         /// The sender's number for the question.
         probe: u64,
     },
-    /// The answer to `SealProbe` from a node that knows of no sealed ring. A node that knows of one does not answer.
+    /// The answer to `SealProbe` from a node that knows of no sealed ring. A node that knows of one does not
+    /// answer.
     NotSealed {
         /// The number of the question.
         probe: u64,
     },
-    /// The sender wants to lead from `epoch` on, and asks the receiver to promise to reject cluster states of earlier epochs.
-    /// With epoch 0, the sender only asks for the receiver's state and promise.
+    /// The sender wants to lead from `epoch` on, and asks the receiver to promise to reject cluster states of
+    /// earlier epochs. With epoch 0, the sender only asks for the receiver's state and promise.
     Claim {
         /// The epoch.
         epoch: u64,
-        /// The sender's cluster state. It may contain a new address of the sender that the receiver does not know yet. `None` if
-        /// `epoch` is 0.
+        /// The sender's cluster state. It may contain a new address of the sender that the receiver does not
+        /// know yet. `None` if `epoch` is 0.
         state: Option<ClusterState>,
     },
     /// The answer to [`Claim`](Message::Claim).
@@ -90,7 +92,8 @@ pub enum Message {
         keyspace: KeyspaceId,
         /// The user key.
         key: Slice,
-        /// Whether to send all values. Otherwise the answer has only short ones, which are part of the record.
+        /// Whether to send all values. Otherwise the answer has only short ones, which are part of the
+        /// record.
         bodies: bool,
     },
     /// The answer to [`Read`](Message::Read) and [`Known`](Message::Known).
@@ -114,20 +117,20 @@ pub enum Message {
         durability: Durability,
         /// If given, the receiver is a fallback for this absent replica.
         stands_in_for: Option<NodeId>,
-        /// Whether the set may replace a record that the receiver cannot read. Set only if enough other replicas contributed to
-        /// the set.
+        /// Whether the set may replace a record that the receiver cannot read. Set only if enough other
+        /// replicas contributed to the set.
         heals: bool,
     },
-    /// The answer to [`Write`](Message::Write) and [`Clear`](Message::Clear). The replica sends it once the write is as durable
-    /// as requested, or was refused.
+    /// The answer to [`Write`](Message::Write) and [`Clear`](Message::Clear). The replica sends it once the
+    /// write is as durable as requested, or was refused.
     WriteAnswer {
         /// The number of the question.
         question: QuestionId,
         /// `Ok` if the write is as durable as requested.
         result: Result<(), Refusal>,
     },
-    /// Asks a replica of a linearizable keyspace to take part in consensus. The answer is a `PageAnswer` for [`Vote::Prepare`],
-    /// and a `WriteAnswer` for [`Vote::Accept`].
+    /// Asks a replica of a linearizable keyspace to take part in consensus. The answer is a `PageAnswer` for
+    /// [`Vote::Prepare`], and a `WriteAnswer` for [`Vote::Accept`].
     Vote {
         /// The sender's number for the question.
         question: QuestionId,
@@ -140,7 +143,8 @@ pub enum Message {
     },
     /// An unsolicited Paxos promise for the write that the sender forwards next. This message has no answer.
     EarlyPromise(EarlyPromise),
-    /// Asks for the highest ballot that the receiver has promised. Sent by a node whose store may have lost its own promises.
+    /// Asks for the highest ballot that the receiver has promised. Sent by a node whose store may have lost
+    /// its own promises.
     PromiseWanted {
         /// The sender's number for the question.
         question: QuestionId,
@@ -156,8 +160,8 @@ pub enum Message {
     Forward {
         /// The sender's number for the question.
         question: QuestionId,
-        /// The receiver's generation, as the sender knows it. A receiver that has restarted since cannot know whether it already
-        /// executed the request. It answers that the outcome is unknown.
+        /// The receiver's generation, as the sender knows it. A receiver that has restarted since cannot know
+        /// whether it already executed the request. It answers that the outcome is unknown.
         life: u64,
         /// The request, with its remaining timeout.
         request: Request,
@@ -169,8 +173,8 @@ pub enum Message {
         /// The response to the client.
         response: Response,
     },
-    /// Asks for the records of some leaves (ranges of keys) in the order of their storage keys, to copy them. The answer is a
-    /// [`PageAnswer`](Message::PageAnswer).
+    /// Asks for the records of some leaves (ranges of keys) in the order of their storage keys, to copy them.
+    /// The answer is a [`PageAnswer`](Message::PageAnswer).
     CopyLeaves {
         /// The sender's number for the question.
         question: QuestionId,
@@ -207,15 +211,16 @@ pub enum Message {
         /// The records.
         result: Result<Page, Refusal>,
     },
-    /// Asks for a clock that covers every write that the receiver has in a keyspace. The answer is a `ReadAnswer` with
-    /// this clock and no siblings. Sent only to nodes that support it.
+    /// Asks for a clock that covers every write that the receiver has in a keyspace. The answer is a
+    /// `ReadAnswer` with this clock and no siblings. Sent only to nodes that support it.
     Known {
         /// The sender's number for the question.
         question: QuestionId,
         /// The keyspace.
         keyspace: KeyspaceId,
     },
-    /// Asks for digests of the leaves (ranges of keys) that sender and receiver both store. Sent only to nodes that support it.
+    /// Asks for digests of the leaves (ranges of keys) that sender and receiver both store. Sent only to
+    /// nodes that support it.
     Compare {
         /// The sender's number for the question.
         question: QuestionId,
@@ -223,7 +228,8 @@ pub enum Message {
         keyspace: KeyspaceId,
         /// The ranges of leaves.
         ranges: Vec<DigestRange>,
-        /// The last settled period that the sender knows. The digests leave out what was deleted or expired before it.
+        /// The last settled period that the sender knows. The digests leave out what was deleted or expired
+        /// before it.
         settled: Period,
     },
     /// The answer to [`Compare`](Message::Compare): 16 digests for each range, one for each part of it.
@@ -233,7 +239,8 @@ pub enum Message {
         /// The digests, in the order of the ranges.
         result: Result<Vec<Parts>, Refusal>,
     },
-    /// Asks for the keys of leaves (ranges of keys), because their digests differ. Sent only to nodes that support it.
+    /// Asks for the keys of leaves (ranges of keys), because their digests differ. Sent only to nodes that
+    /// support it.
     ListKeys {
         /// The sender's number for the question.
         question: QuestionId,
@@ -251,8 +258,8 @@ pub enum Message {
         /// The keys.
         result: Result<KeyList, Refusal>,
     },
-    /// Deletes, in one keyspace, every write that a clock covers. The answer is a `WriteAnswer`. Sent only to nodes that
-    /// support it.
+    /// Deletes, in one keyspace, every write that a clock covers. The answer is a `WriteAnswer`. Sent only to
+    /// nodes that support it.
     Clear {
         /// The sender's number for the question.
         question: QuestionId,
@@ -264,8 +271,8 @@ pub enum Message {
 }
 
 impl Message {
-    /// Builds a synced `Write` that sends the sibling set of `key` to one of its replicas. If `heals` is true, the set may
-    /// replace an unreadable record.
+    /// Builds a synced `Write` that sends the sibling set of `key` to one of its replicas. If `heals` is
+    /// true, the set may replace an unreadable record.
     pub(crate) fn known(
         question: QuestionId,
         keyspace: KeyspaceId,
@@ -277,8 +284,8 @@ impl Message {
         Message::Write { question, keyspace, key, set, durability, stands_in_for, heals }
     }
 
-    /// Whether the message belongs to a client request: it is a kind of request that coordinators send, or an answer for this
-    /// node's coordinator. This is true for most messages.
+    /// Whether the message belongs to a client request: it is a kind of request that coordinators send, or an
+    /// answer for this node's coordinator. This is true for most messages.
     pub(crate) fn is_of_a_request(&self) -> bool {
         match self {
             Message::Read { .. }
@@ -309,11 +316,12 @@ impl Message {
     }
 }
 
-/// A Paxos promise that a replica sends unasked. It is the answer to a [`Vote::Prepare`] whose ballot the replica chose itself.
+/// A Paxos promise that a replica sends unasked. It is the answer to a [`Vote::Prepare`] whose ballot the
+/// replica chose itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EarlyPromise {
-    /// The id of the newest vote request that the sender got from the receiver. It gives the receiver a bound on the promise's
-    /// age.
+    /// The id of the newest vote request that the sender got from the receiver. It gives the receiver a bound
+    /// on the promise's age.
     pub quoted: QuestionId,
     /// The keyspace.
     pub keyspace: KeyspaceId,
@@ -334,13 +342,15 @@ pub enum WantedChange {
         name: String,
         /// How it resolves concurrent writes.
         mode: ConflictMode,
-        /// The number of replicas of each key. Values above the highest supported replication factor are clamped.
+        /// The number of replicas of each key. Values above the highest supported replication factor are
+        /// clamped.
         replicas: u8,
     },
-    /// Removes a member that has no data yet, or that is down and gone for good. For a member that is leaving, cancels the
-    /// departure instead: the member stays.
+    /// Removes a member that has no data yet, or that is down and gone for good. For a member that is
+    /// leaving, cancels the departure instead: the member stays.
     Forget(NodeId),
-    /// Lets a node at another address take over this member's identity, even though the node's directory is a copy.
+    /// Lets a node at another address take over this member's identity, even though the node's directory is a
+    /// copy.
     AllowMove(NodeId),
     /// Replaces a member that is down by a new node, which has an empty directory and asks to join.
     Replace {
@@ -375,8 +385,8 @@ pub struct JoinAnswer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The replica cannot answer yet. It knows no sealed ring, has not verified its identity, is being rebuilt, or does not run
-    /// at the address that the cluster has recorded for it.
+    /// The replica cannot answer yet. It knows no sealed ring, has not verified its identity, is being
+    /// rebuilt, or does not run at the address that the cluster has recorded for it.
     NotReady,
     /// It is not a replica of the key.
     NotReplica,

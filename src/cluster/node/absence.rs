@@ -1,12 +1,13 @@
 //! How partitions move while a member is down.
 //!
-//! A member that has been down for a while is *absent*. A change of the ring goes on without it if the member keeps exactly its
-//! partitions, and the others are a majority of each; see [`ClusterState::can_do_without`]. The leader plans new changes that way.
-//! Any other change waits for the member.
+//! A member that has been down for a while is *absent*. A change of the ring goes on without it if the member
+//! keeps exactly its partitions, and the others are a majority of each; see [`ClusterState::can_do_without`].
+//! The leader plans new changes that way. Any other change waits for the member.
 //!
-//! An absent member may still run, behind a broken link, and use a ring that is several changes old. So a node that goes on
-//! without it refuses its requests until it has caught up. The node does so before it compares its data. Every write that such a
-//! member had acknowledged is on one of the others, so their comparisons carry it to the new replicas.
+//! An absent member may still run, behind a broken link, and use a ring that is several changes old. So a
+//! node that goes on without it refuses its requests until it has caught up. The node does so before it
+//! compares its data. Every write that such a member had acknowledged is on one of the others, so their
+//! comparisons carry it to the new replicas.
 
 use super::peers::Peers;
 use crate::cluster_view::ClusterView;
@@ -27,14 +28,14 @@ pub(super) struct Absence {
     long_down: BTreeSet<NodeId>,
     /// The epoch for which `ClusterView::absent` was computed.
     epoch: u64,
-    /// Requests of members with an older epoch are refused. This is the last epoch that all members had, except absent ones. A
-    /// node does not know that epoch after a start, and takes its own.
+    /// Requests of members with an older epoch are refused. This is the last epoch that all members had,
+    /// except absent ones. A node does not know that epoch after a start, and takes its own.
     pub(super) least_epoch: u64,
 }
 
 impl Absence {
-    /// The members that the leader does not wait for. While no change runs, these are all that have been down for long: the next
-    /// change begins only if it can do without them.
+    /// The members that the leader does not wait for. While no change runs, these are all that have been down
+    /// for long: the next change begins only if it can do without them.
     pub(super) fn for_leader(&self, state: &ClusterState, absent: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         if state.has_running_change() { absent.clone() } else { self.long_down.clone() }
     }

@@ -21,7 +21,8 @@ pub(super) struct AddressRequest {
 }
 
 impl AddressRequest {
-    /// If the cluster has recorded another address for this node, asks all members to record the one in `mine`.
+    /// If the cluster has recorded another address for this node, asks all members to record the one in
+    /// `mine`.
     pub(super) fn tick(&mut self, mine: &MemberInfo, cluster: &mut Cluster, out: &mut Outbox<'_>) {
         let now = out.now.monotonic;
         if !cluster.view.address_mismatch || now < self.next_at || !protected!(cluster.config, Moves) {
@@ -48,19 +49,20 @@ pub(super) fn on_moved_member(cluster: &mut Cluster, info: &MemberInfo, now: Dur
         return false;
     }
     if let Some(list) = &mut cluster.peers.list {
-        // Gossip with the new address too. If all members have moved, none is reachable at its recorded address.
+        // Gossip with the new address too. If all members have moved, none is reachable at its recorded
+        // address.
         list.add_seed(info.peer.clone());
     }
     cluster.formation.request_address_change(info, now);
     true
 }
 
-/// Whether this node refuses requests from the node `from` at the address `at`. A removed or replaced node may not know its
-/// status yet, and would count its own store towards quorums. Such a quorum might not overlap the members' quorums. The same
-/// holds for a member that [missed a change](super::absence).
+/// Whether this node refuses requests from the node `from` at the address `at`. A removed or replaced node
+/// may not know its status yet, and would count its own store towards quorums. Such a quorum might not
+/// overlap the members' quorums. The same holds for a member that [missed a change](super::absence).
 pub(super) fn is_fenced(cluster: &Cluster, from: NodeId, at: &Address) -> bool {
-    // A sender at an unrecorded address is harmless if it knows this epoch. It then knows that the cluster records another
-    // address for it, and does not count its own store.
+    // A sender at an unrecorded address is harmless if it knows this epoch. It then knows that the cluster
+    // records another address for it, and does not count its own store.
     let knows = |info: &MemberInfo| *info.peer == **at && info.status.ring_epoch == cluster.view.epoch;
     let knows_epoch = || cluster.peers.info(from).is_some_and(knows);
     let is_member = cluster.view.address(from).is_some_and(|recorded| recorded == at || knows_epoch());

@@ -1,5 +1,5 @@
-//! [`Cluster`]: what this node knows of its cluster. The agreed state and gossip are the sources, and the [`ClusterView`] is made
-//! from both.
+//! [`Cluster`]: what this node knows of its cluster. The agreed state and gossip are the sources, and the
+//! [`ClusterView`] is made from both.
 
 use super::absence::Absence;
 use super::peers::Peers;
@@ -54,7 +54,8 @@ impl Cluster {
         self.view.others().all(|node| self.peers.note(node).is_some_and(|note| note.resizes))
     }
 
-    /// The time of the slowest wall clock of all members, in milliseconds since 1970. 0 if a member has not been heard from.
+    /// The time of the slowest wall clock of all members, in milliseconds since 1970. 0 if a member has not
+    /// been heard from.
     pub(super) fn reached_millis(&self) -> u64 {
         let of = |node| self.peers.info(node).map_or(0, |info| info.wall_ms);
         self.view.others().map(of).fold(self.clocks.walls.own_millis, u64::min)
@@ -88,15 +89,15 @@ impl Cluster {
         self.formation.waiting_reason(&self.config, &self.view.unreachable, now)
     }
 
-    /// Returns this node's status as a voter on cluster states. The status is `Lost` until the node's identity is verified,
-    /// because its directory may be an older copy that lacks promises.
+    /// Returns this node's status as a voter on cluster states. The status is `Lost` until the node's
+    /// identity is verified, because its directory may be an older copy that lacks promises.
     pub(super) fn vote(&self, identity: &Identity) -> Vote {
         let is_unverified = self.formation.is_sealed() && !identity.vouched;
         if is_unverified { Vote::Lost } else { self.formation.vote() }
     }
 
-    /// Returns a message for the operator if this node may have forgotten promises, and cannot recover them because a member is
-    /// down.
+    /// Returns a message for the operator if this node may have forgotten promises, and cannot recover them
+    /// because a member is down.
     pub(super) fn forgotten_text(&self) -> Option<String> {
         let node = self.formation.forgotten().find(|node| self.peers.is_down(*node))?;
         Some(format!(
@@ -141,7 +142,8 @@ impl Cluster {
             gossip.marks.insert(0, (NodeId::default(), said));
             let address = match target {
                 Target::Address(address) => Some(Address::from(address.as_str())),
-                // Another cluster may have the address of a former member now, and would take the gossip for a claim.
+                // Another cluster may have the address of a former member now, and would take the gossip for
+                // a claim.
                 Target::Node(node) if !self.view.members.contains_key(&node) && !membership.alive(node) => {
                     None
                 }
@@ -162,13 +164,14 @@ impl Cluster {
             let (address, ready, writable, empty) = if member.id == me {
                 (here, replica.ready, replica.read_only.is_none(), is_empty)
             } else {
-                // A member that has not been heard from yet counts as up. If it is not ready, it will refuse requests.
+                // A member that has not been heard from yet counts as up. If it is not ready, it will refuse
+                // requests.
                 let (ready, writable) =
                     info.map_or((true, true), |info| (info.status.ready, info.status.writable));
                 // A member of 0.1.0 does not say why it is not ready, so it may be empty.
                 let empty = !ready && note.is_none_or(|note| note.empty);
-                // Use the recorded address, not the one from gossip. A node that runs on a copy of the member's data directory
-                // would gossip a different address.
+                // Use the recorded address, not the one from gossip. A node that runs on a copy of the
+                // member's data directory would gossip a different address.
                 (&member.peer_address, ready, writable, empty)
             };
             let entry = MemberView {
@@ -192,7 +195,8 @@ impl Cluster {
         self.view.follow(state);
     }
 
-    /// Compares this node's clock with the others, checks whether a majority can be reached, and finds the absent members.
+    /// Compares this node's clock with the others, checks whether a majority can be reached, and finds the
+    /// absent members.
     pub(super) fn tick(&mut self, out: &mut Outbox<'_>) {
         let members = &self.view.members;
         self.clocks
@@ -213,8 +217,8 @@ impl Cluster {
         }
     }
 
-    /// Checks that an epoch has only one state. If this node and another one have different states of the same epoch,
-    /// their keyspace numbers may mean different keyspaces. The leader's state is the valid one.
+    /// Checks that an epoch has only one state. If this node and another one have different states of the
+    /// same epoch, their keyspace numbers may mean different keyspaces. The leader's state is the valid one.
     pub(super) fn compare_states(&self, info: &MemberInfo, out: &mut Outbox<'_>) {
         let Some(state) = self.formation.state() else { return };
         let Status { ring_epoch, ring_digest, .. } = info.status;

@@ -1,7 +1,8 @@
 //! [`Copying`]: when this node copies data from others, and how far it is. `rebuild` does the copying.
 //!
-//! A store that lost data, or joins, copies all that it stores. A store in use copies the partitions that it gains while a member
-//! leaves or a keyspace gets more copies. Each node measures its own progress, and gossip tells the others.
+//! A store that lost data, or joins, copies all that it stores. A store in use copies the partitions that it
+//! gains while a member leaves or a keyspace gets more copies. Each node measures its own progress, and
+//! gossip tells the others.
 
 use super::cluster::Cluster;
 use crate::anti_entropy::AntiEntropy;
@@ -15,7 +16,8 @@ use crate::replica::Replica;
 use crate::state::Reshaping;
 use std::time::Duration;
 
-/// The time between two measurements. A node that copies data checks its timers after each page, which is too often to measure.
+/// The time between two measurements. A node that copies data checks its timers after each page, which is too
+/// often to measure.
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 
 /// The copy that is under way.
@@ -42,8 +44,8 @@ impl Copying {
     /// Copies all data into a store that lacks some. Returns true once, when the store has it all.
     pub(super) fn tick_whole(&mut self, cluster: &Cluster, replica: &Replica, out: &mut Outbox<'_>) -> bool {
         let view = &cluster.view;
-        // Do not rebuild at an unrecorded address. The directory may be a copy, and the leader recognises a copy by its missing
-        // data.
+        // Do not rebuild at an unrecorded address. The directory may be a copy, and the leader recognises a
+        // copy by its missing data.
         if replica.ready || view.ring.is_none() || view.address_mismatch {
             return false;
         }
@@ -51,7 +53,8 @@ impl Copying {
         self.rebuild.take_if(|rebuild| rebuild.is_of_gained() || rebuild.needs_other_sources(view));
         let joins = view.joining == Some(view.me);
         if joins && self.rebuild.is_none() && !view.is_agreed {
-            // Start copying only once all members know the state. From then on, this node receives every new write.
+            // Start copying only once all members know the state. From then on, this node receives every new
+            // write.
             return false;
         }
         let rebuild = self.rebuild.get_or_insert_with(|| {
@@ -76,8 +79,8 @@ impl Copying {
         self.rebuild.is_none()
     }
 
-    /// Copies the leaves in which anti-entropy has found many keys missing. Any trouble ends the copy, and leaves the rest to
-    /// anti-entropy.
+    /// Copies the leaves in which anti-entropy has found many keys missing. Any trouble ends the copy, and
+    /// leaves the rest to anti-entropy.
     pub(super) fn tick_repair(
         &mut self,
         cluster: &Cluster,
@@ -130,8 +133,8 @@ impl Copying {
         };
         self.rebuild.take_if(|rebuild| rebuild.is_of_gained() && rebuild.needs_other_sources(view));
         let is_first = self.rebuild.is_none();
-        // Start copying only once all members know the state. From then on, this node receives every new write to these
-        // partitions.
+        // Start copying only once all members know the state. From then on, this node receives every new
+        // write to these partitions.
         let waits = is_first && !view.is_agreed;
         if self.has_copied.is_some() || !replica.ready || view.address_mismatch || waits {
             return;

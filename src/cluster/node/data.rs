@@ -1,5 +1,5 @@
-//! [`Data`]: the parts of a node that read and write records. Answers and the store's outcomes go from here to the part that
-//! waits for them.
+//! [`Data`]: the parts of a node that read and write records. Answers and the store's outcomes go from here
+//! to the part that waits for them.
 
 use super::cluster::Cluster;
 use super::copying::Copying;
@@ -82,8 +82,9 @@ impl Data {
         }
     }
 
-    /// Whether this node now takes part in *settling*: finding the period up to which all members have all writes. A node takes
-    /// part even before it has all its data, so that it learns early which period is settled.
+    /// Whether this node now takes part in *settling*: finding the period up to which all members have all
+    /// writes. A node takes part even before it has all its data, so that it learns early which period is
+    /// settled.
     fn settles(&self, Cluster { config, view, .. }: &Cluster) -> bool {
         protected!(config, AntiEntropy)
             && view.ring.is_some()
@@ -181,8 +182,8 @@ impl Data {
         let view = &cluster.view;
         match component_of(ticket.0) {
             Component::Replica => {
-                // A copy stored for an absent replica is a hint. Count it now, because a listing of hints that was requested
-                // earlier may lack it.
+                // A copy stored for an absent replica is a hint. Count it now, because a listing of hints
+                // that was requested earlier may lack it.
                 if let Some(target) = self.replica.stands_in_for(ticket)
                     && !matches!(outcome, StoreOutcome::Failed(_))
                 {
@@ -228,9 +229,9 @@ impl Data {
         }
     }
 
-    /// Compares the sender's clear digest with this node's. The digest is a hash of the whole-keyspace deletions that a node
-    /// knows, and travels in `Gossip::marks` under id 0. If the digests differ, one node has missed a clear, so this node sends
-    /// all of its own.
+    /// Compares the sender's clear digest with this node's. The digest is a hash of the whole-keyspace
+    /// deletions that a node knows, and travels in `Gossip::marks` under id 0. If the digests differ, one
+    /// node has missed a clear, so this node sends all of its own.
     pub(super) fn compare_clear_digest(
         &mut self,
         gossip: &Gossip,

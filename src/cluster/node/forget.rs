@@ -1,4 +1,5 @@
-//! An operator's request to go on without members that are gone for good. `formation/lost.rs` says what the cluster does then.
+//! An operator's request to go on without members that are gone for good. `formation/lost.rs` says what the
+//! cluster does then.
 
 use super::cluster::Cluster;
 use crate::id::NodeId;
@@ -17,7 +18,8 @@ pub(super) struct Cost {
     pub(super) risks: Vec<String>,
 }
 
-/// Does the work of [`Node::forget`](crate::Node::forget). `is_ready` says whether this node has all its data.
+/// Does the work of [`Node::forget`](crate::Node::forget). `is_ready` says whether this node has all its
+/// data.
 pub(super) fn forget(
     cluster: &mut Cluster,
     gone: &[NodeId],
@@ -54,7 +56,8 @@ pub(super) fn forget(
     Ok(())
 }
 
-/// Checks that the members that are up can lose these nodes together, and beside the change that is under way.
+/// Checks that the members that are up can lose these nodes together, and beside the change that is under
+/// way.
 fn check_releases(cluster: &Cluster, state: &ClusterState, gone: &[NodeId]) -> Result<(), String> {
     // Every release can cancel the drain of a node that is down.
     let lost =
@@ -107,7 +110,8 @@ pub(super) fn cost_of_forgetting(
         None => gone.contains(&state.founder),
         Some(_) => up < majority(voters),
     };
-    // Of two members, only the leader can go on without the other. It knows that it still leads if the other had its epoch.
+    // Of two members, only the leader can go on without the other. It knows that it still leads if the other
+    // had its epoch.
     let has_epoch = |node: NodeId| {
         let info = cluster.peers.info(node);
         node == cluster.view.me || info.is_some_and(|info| info.status.ring_epoch == state.epoch)
@@ -138,8 +142,9 @@ pub(super) fn cost_of_forgetting(
     Cost { lacks_majority: lacks_majority && !gone.is_empty(), risks }
 }
 
-/// The partitions that have no replica without the members `gone`, and those others in which a write may have been acknowledged
-/// only by replicas that are gone or lack data. Such a write had a quorum of all replicas, or of those in one data centre.
+/// The partitions that have no replica without the members `gone`, and those others in which a write may have
+/// been acknowledged only by replicas that are gone or lack data. Such a write had a quorum of all replicas,
+/// or of those in one data centre.
 fn partitions_at_risk(
     cluster: &Cluster,
     state: &ClusterState,

@@ -1,10 +1,10 @@
 //! [`OwnIdentity`]: how a node verifies its own identity after a start, and changes it.
 //!
-//! The data directory may have been replaced in place by an older copy. Other members can detect that: they remember this node's
-//! generation and the *mark* of its store, a number that grows with each write. Until the members have reported both numbers, the
-//! node's own replica answers no reads and creates no versions. If the members remember higher numbers than the store has, the
-//! store is rebuilt. Whenever the store may have lost writes, it takes a new *actor*: the part of each write id that identifies
-//! the store.
+//! The data directory may have been replaced in place by an older copy. Other members can detect that: they
+//! remember this node's generation and the *mark* of its store, a number that grows with each write. Until
+//! the members have reported both numbers, the node's own replica answers no reads and creates no versions.
+//! If the members remember higher numbers than the store has, the store is rebuilt. Whenever the store may
+//! have lost writes, it takes a new *actor*: the part of each write id that identifies the store.
 //!
 //! | heard from | the node continues |
 //! |---|---|
@@ -38,14 +38,16 @@ pub(super) struct OwnIdentity {
     next: Option<Identity>,
     /// The source of new actors, and of the seeds of other parts.
     pub(super) random: Random,
-    /// The deadline for other members to report the generation and the write counter that they remember for this node.
+    /// The deadline for other members to report the generation and the write counter that they remember for
+    /// this node.
     pub(super) verify_until: Duration,
-    /// The generations under which this process has run. Gossip can force a running node to take a higher generation. The skipped
-    /// generations may belong to other processes.
+    /// The generations under which this process has run. Gossip can force a running node to take a higher
+    /// generation. The skipped generations may belong to other processes.
     generations: Vec<u64>,
     /// Whether this node continued without hearing from any other member.
     isolated: bool,
-    /// Whether the store was rebuilt since this node started. If so, it has all the writes that other members remember it having.
+    /// Whether the store was rebuilt since this node started. If so, it has all the writes that other members
+    /// remember it having.
     pub(super) rebuilt: bool,
     /// Whether the store is an older copy: other members remember a higher mark (write counter) than it has.
     pub(super) store_is_old: bool,
@@ -54,8 +56,8 @@ pub(super) struct OwnIdentity {
     /// A mark that is being made durable.
     pending_mark: Option<(Ticket, u64)>,
     mark_at: Duration,
-    /// An unresolved conflict with a node that uses this node's id and has a later cluster state. Only that state can tell which
-    /// of the two nodes is the real member.
+    /// An unresolved conflict with a node that uses this node's id and has a later cluster state. Only that
+    /// state can tell which of the two nodes is the real member.
     pub(super) open_conflict: Option<Conflict>,
 }
 
@@ -82,8 +84,8 @@ impl OwnIdentity {
         Actor(self.random.next_u64())
     }
 
-    /// Returns an error message if the node cannot start, because its store has lost the cluster state and there are no `join`
-    /// addresses to fetch the state from.
+    /// Returns an error message if the node cannot start, because its store has lost the cluster state and
+    /// there are no `join` addresses to fetch the state from.
     pub(super) fn missing_state_reason(&self, cluster: &Cluster) -> Option<String> {
         let lost = cluster.state().is_none() && self.stored.cluster != 0 && !self.stored.alone;
         (lost && cluster.config.join.is_empty()).then(|| {
@@ -116,18 +118,21 @@ impl OwnIdentity {
         self.adopting = Some((ticket, identity));
     }
 
-    /// Returns the identity that the operation `ticket` stores, if it stores one. Pass it to [`take_up`](Self::take_up).
+    /// Returns the identity that the operation `ticket` stores, if it stores one. Pass it to
+    /// [`take_up`](Self::take_up).
     pub(super) fn adopted_by(&mut self, ticket: Ticket) -> Option<Identity> {
         Some(self.adopting.take_if(|(expected, _)| *expected == ticket)?.1)
     }
 
-    /// Begins to use `identity`, which the store has now. Returns whether the node has joined a cluster with it.
+    /// Begins to use `identity`, which the store has now. Returns whether the node has joined a cluster with
+    /// it.
     pub(super) fn take_up(&mut self, identity: Identity, list: Option<&mut Membership>) -> bool {
         let list = list.filter(|_| identity.node == self.stored.node);
         let Identity { generation, actor, .. } = identity;
         self.stored = identity;
         let Some(list) = list else {
-            // Another process may have accepted writes under this id, so forget the generations from before the join.
+            // Another process may have accepted writes under this id, so forget the generations from before
+            // the join.
             self.generations = vec![generation];
             return true;
         };
@@ -150,7 +155,8 @@ impl OwnIdentity {
         }
     }
 
-    /// Stores the identity that this node has in `state`, as the member `you`. Returns false if it has that identity already.
+    /// Stores the identity that this node has in `state`, as the member `you`. Returns false if it has that
+    /// identity already.
     pub(super) fn adopt_for(
         &mut self,
         state: &ClusterState,
@@ -201,20 +207,21 @@ impl OwnIdentity {
         let mine = cluster.config.peer_address.as_str();
         let is_my_past = conflict.other.peer == mine;
         if !is_my_past && recorded.is_none_or(|member| member.peer_address != mine) {
-            // The cluster has recorded another address for this member, so this node runs on a copy of the directory.
+            // The cluster has recorded another address for this member, so this node runs on a copy of the
+            // directory.
             return out.stop(conflict.to_string());
         }
         if !is_my_past && conflict.other.status.ring_epoch > cluster.view.epoch {
-            // The other node may have replaced this one. If this node raised its generation, all members would ignore the
-            // replacement.
+            // The other node may have replaced this one. If this node raised its generation, all members
+            // would ignore the replacement.
             self.open_conflict = Some(conflict.clone());
             return;
         }
         let mut identity = self.latest().clone();
         identity.generation = conflict.other.generation.max(identity.generation) + 1;
         if is_my_past && protected!(cluster.config, Incarnations) {
-            // The other members remember a later generation at this address, so the data directory is an older copy of
-            // itself.
+            // The other members remember a later generation at this address, so the data directory is an
+            // older copy of itself.
             identity.actor = self.new_actor();
             identity.ready = false;
             cluster.formation.set_directory_lost();
@@ -223,8 +230,8 @@ impl OwnIdentity {
         self.adopt(identity, out);
     }
 
-    /// Checks, after gossip from a member, whether other members remember a higher mark (write counter) than this store has. If so,
-    /// the store is an older copy, and the node takes a new identity and rebuilds.
+    /// Checks, after gossip from a member, whether other members remember a higher mark (write counter) than
+    /// this store has. If so, the store is an older copy, and the node takes a new identity and rebuilds.
     pub(super) fn check_remembered_mark(
         &mut self,
         cluster: &mut Cluster,
@@ -262,8 +269,9 @@ impl OwnIdentity {
         self.adopt(identity, out);
     }
 
-    /// Whether to ignore `message` because it is part of a read across nodes and this node is *isolated*: it has heard from no
-    /// other member since it started. An isolated node's store may have lost writes that clients have seen.
+    /// Whether to ignore `message` because it is part of a read across nodes and this node is *isolated*: it
+    /// has heard from no other member since it started. An isolated node's store may have lost writes that
+    /// clients have seen.
     pub(super) fn is_blocked_by_isolation(&self, message: &Message) -> bool {
         let of_reads = match message {
             Message::Vote { .. }
@@ -308,7 +316,8 @@ impl OwnIdentity {
         }
     }
 
-    /// Periodically stores the known marks (write counters) of all members. The store replies with its own current mark.
+    /// Periodically stores the known marks (write counters) of all members. The store replies with its own
+    /// current mark.
     pub(super) fn tick_marks(&mut self, cluster: &Cluster, replica: &Replica, out: &mut Outbox<'_>) {
         let Some(membership) = &cluster.peers.list else { return };
         if self.pending_mark.is_some() || out.now.monotonic < self.mark_at || replica.read_only.is_some() {
@@ -335,8 +344,8 @@ impl OwnIdentity {
         let Some((_, mark)) = self.pending_mark.take_if(|(expected, _)| *expected == ticket) else {
             return;
         };
-        // Wait until all other members have reported, because a new mark could hide the older mark that they remember. A node at
-        // an unrecorded address may run on a copy, and must announce nothing.
+        // Wait until all other members have reported, because a new mark could hide the older mark that they
+        // remember. A node at an unrecorded address may run on a copy, and must announce nothing.
         if is_durable
             && self.stored.vouched
             && cluster.view.others().all(|node| cluster.has_heard(node))

@@ -1,4 +1,5 @@
-//! How a node dispatches messages: each goes to the part that handles it. Gossip concerns many parts, and is handled here.
+//! How a node dispatches messages: each goes to the part that handles it. Gossip concerns many parts, and is
+//! handled here.
 
 use super::Node;
 use super::address::{is_fenced, on_moved_member};
@@ -49,7 +50,8 @@ impl Node {
             } else if let Some(list) = &mut cluster.peers.list
                 && list.info(info.id).is_none_or(|known| known.peer != info.peer)
             {
-                // If all members have moved, the sender may have nobody to gossip with. Seeds are tried seldom.
+                // If all members have moved, the sender may have nobody to gossip with. Seeds are tried
+                // seldom.
                 let gossip = list.introduce(info.peer.clone(), cluster.clocks.walls.own_millis);
                 cluster.send_gossip(vec![gossip], &mut self.data.replica, out);
             }
@@ -194,7 +196,8 @@ impl Node {
             }
             Message::NotSealed { probe } => self.queue.on_not_sealed(from, probe),
             Message::StateKept { epoch } => formation.on_stored_by(from, epoch, peers.knows_promises(from)),
-            // A node that may run on a copy of a member's directory makes no promises until its new address is ready to be recorded.
+            // A node that may run on a copy of a member's directory makes no promises until its new address
+            // is ready to be recorded.
             Message::Claim { epoch, state }
                 if identity.stored.vouched && (!view.address_mismatch || formation.is_moving(view.me)) =>
             {

@@ -1,11 +1,11 @@
 //! [`Node`]: one member of a cluster. It combines all other modules.
 //!
-//! [`step`](Node::step) takes one event and adds the resulting effects to a list. Everything from outside arrives in
-//! events, so the same events in the same order always have the same effects.
+//! [`step`](Node::step) takes one event and adds the resulting effects to a list. Everything from outside
+//! arrives in events, so the same events in the same order always have the same effects.
 //!
-//! The node holds parts. Each part owns its state, and gets what it needs of the others as arguments. The node's own methods only
-//! route: this file has events and timers, `messages` has what other nodes send, `stored` has new states and identities, and
-//! `operator` has the calls between events.
+//! The node holds parts. Each part owns its state, and gets what it needs of the others as arguments. The
+//! node's own methods only route: this file has events and timers, `messages` has what other nodes send,
+//! `stored` has new states and identities, and `operator` has the calls between events.
 
 mod absence;
 mod address;
@@ -86,12 +86,12 @@ pub struct Node {
 const TICK_PAUSE: Duration = Duration::from_millis(1);
 
 impl Node {
-    /// Creates a node for a store with this identity. Three arguments come from the store: `kept` is the cluster state, `hints`
-    /// is the number of hints for each target, and `marks` is the last known mark of each member. A mark is a number that grows
-    /// with each write to a store.
+    /// Creates a node for a store with this identity. Three arguments come from the store: `kept` is the
+    /// cluster state, `hints` is the number of hints for each target, and `marks` is the last known mark of
+    /// each member. A mark is a number that grows with each write to a store.
     ///
-    /// `kept` is the result of [`crate::formation::kept`]. It is ignored if its cluster differs from the identity's, which
-    /// happens when a crash interrupts a join.
+    /// `kept` is the result of [`crate::formation::kept`]. It is ignored if its cluster differs from the
+    /// identity's, which happens when a crash interrupts a join.
     pub fn new(
         config: NodeConfig,
         identity: Identity,
@@ -151,8 +151,9 @@ impl Node {
         node
     }
 
-    /// Restores the decisions that were stored with the cluster state; see [`kept_decisions`](crate::formation::kept_decisions).
-    /// Without them, the node could forget that it has promised to follow another leader.
+    /// Restores the decisions that were stored with the cluster state; see
+    /// [`kept_decisions`](crate::formation::kept_decisions). Without them, the node could forget that it has
+    /// promised to follow another leader.
     #[must_use]
     pub fn with_decisions(mut self, decisions: Decisions) -> Node {
         self.cluster.formation.set_decisions(decisions);
@@ -217,8 +218,8 @@ impl Node {
             Event::AllowMove(node) => self.sender.want(WantedChange::AllowMove(node)),
             Event::Replace { member, address } => self.sender.want(WantedChange::Replace { member, address }),
             Event::ChangeKeyspace { name, mode, replicas } => {
-                // A resize in progress proves that all members support resizing. So it can be cancelled even if a member is
-                // silent.
+                // A resize in progress proves that all members support resizing. So it can be cancelled even
+                // if a member is silent.
                 if cluster.view.resize.is_some() || cluster.all_resize() {
                     self.sender.want(WantedChange::ChangeKeyspace { name, mode, replicas });
                 }
@@ -260,8 +261,8 @@ impl Node {
         }
     }
 
-    /// Whether `event` belongs to a client request, or to one of the many records that hints, repairs and rebuilds move. After such
-    /// an event, the node skips checking its timers.
+    /// Whether `event` belongs to a client request, or to one of the many records that hints, repairs and
+    /// rebuilds move. After such an event, the node skips checking its timers.
     fn concerns_only_requests(&self, event: &Event) -> bool {
         match event {
             Event::Request { .. } => self.cluster.formation.is_open(),

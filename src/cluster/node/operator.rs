@@ -23,7 +23,8 @@ impl Node {
         NodeView { cluster, view, data, departure, strangers, sender, has_done_its_part, verify_until, now }
     }
 
-    /// How many bytes of keys and values a member has lately copied in a second. `None` if it copies nothing, or does not tell.
+    /// How many bytes of keys and values a member has lately copied in a second. `None` if it copies nothing,
+    /// or does not tell.
     pub fn copy_rate(&self, member: NodeId) -> Option<u64> {
         self.cluster.peers.traits(member).map(rate_of_traits).filter(|rate| *rate > 0)
     }
@@ -33,9 +34,10 @@ impl Node {
         self.data.copying.rebuild.as_ref().is_some_and(|rebuild| rebuild.has_copied())
     }
 
-    /// Takes records that the node has [gathered](crate::NodeConfig::copy_buffer_bytes). The driver passes them to
-    /// [`Store::ingest`](crate::store::Store::ingest), and reports the outcome under the ticket. The copy waits until then. So a driver
-    /// whose store [stalls](crate::store::Store::is_stalled) can call this later.
+    /// Takes records that the node has [gathered](crate::NodeConfig::copy_buffer_bytes). The driver passes
+    /// them to [`Store::ingest`](crate::store::Store::ingest), and reports the outcome under the ticket. The
+    /// copy waits until then. So a driver whose store [stalls](crate::store::Store::is_stalled) can call this
+    /// later.
     pub fn take_copied(&mut self) -> Option<(Ticket, CopiedRecords)> {
         self.data.copying.rebuild.as_mut()?.take_copied()
     }
@@ -45,8 +47,8 @@ impl Node {
         report::status(&self.seen())
     }
 
-    /// Everything that this node knows to be wrong with itself or its cluster. `level` is the level of its clients' requests.
-    /// This looks at every partition, so do not call it for each request.
+    /// Everything that this node knows to be wrong with itself or its cluster. `level` is the level of its
+    /// clients' requests. This looks at every partition, so do not call it for each request.
     pub fn problems(&self, level: Level) -> Vec<Problem> {
         report::problems(&self.seen(), level)
     }
@@ -61,17 +63,20 @@ impl Node {
         self.cluster.state()
     }
 
-    /// The keyspaces of the cluster state that cannot be used yet, because a majority may not have stored their definitions.
+    /// The keyspaces of the cluster state that cannot be used yet, because a majority may not have stored
+    /// their definitions.
     ///
-    /// A node that has lost its directory names none, because they may be old and have data. It refuses their requests as not ready.
+    /// A node that has lost its directory names none, because they may be old and have data. It refuses their
+    /// requests as not ready.
     pub fn undecided_keyspaces(&self) -> &BTreeSet<KeyspaceId> {
         static NONE: BTreeSet<KeyspaceId> = BTreeSet::new();
         let formation = &self.cluster.formation;
         if formation.vote() == Vote::Lost { &NONE } else { formation.undecided() }
     }
 
-    /// Asks for a new replicated keyspace. The request is handled with the next event. An existing keyspace of this name stays as
-    /// it is. The new one can be used once the member that leads and a majority have stored its definition.
+    /// Asks for a new replicated keyspace. The request is handled with the next event. An existing keyspace
+    /// of this name stays as it is. The new one can be used once the member that leads and a majority have
+    /// stored its definition.
     ///
     /// # Errors
     /// If this node belongs to no cluster yet.
@@ -95,14 +100,14 @@ impl Node {
         self.cluster.peers.drivers_traits = bits << DRIVER_SHIFT;
     }
 
-    /// What each other member has [announced](Node::announce). Members that are down, that have not been heard from, or whose
-    /// release announces nothing are left out.
+    /// What each other member has [announced](Node::announce). Members that are down, that have not been
+    /// heard from, or whose release announces nothing are left out.
     pub fn announced(&self) -> Vec<(NodeId, u64)> {
         report::traits_of_others(&self.cluster).map(|(node, traits)| (node, traits >> DRIVER_SHIFT)).collect()
     }
 
-    /// Asks the cluster to go on without the members `gone`. Each must be down, unless it has no data yet. The request is handled
-    /// with the next event. Repeat it until none of them is a member any more.
+    /// Asks the cluster to go on without the members `gone`. Each must be down, unless it has no data yet.
+    /// The request is handled with the next event. Repeat it until none of them is a member any more.
     ///
     /// If there are [risks](Node::risks_of_forgetting), the request needs `force`.
     ///
@@ -112,8 +117,8 @@ impl Node {
         forget(&mut self.cluster, gone, force, self.data.replica.ready, &mut self.sender)
     }
 
-    /// Says what may be lost if the cluster goes on without the members `gone`, in a sentence for each risk: acknowledged writes
-    /// may be only on those members, or the remaining ones may be no majority.
+    /// Says what may be lost if the cluster goes on without the members `gone`, in a sentence for each risk:
+    /// acknowledged writes may be only on those members, or the remaining ones may be no majority.
     pub fn risks_of_forgetting(&self, gone: &[NodeId]) -> Vec<String> {
         self.cluster.state().map_or_else(Vec::new, |state| {
             cost_of_forgetting(&self.cluster, state, gone, self.data.replica.ready).risks
@@ -130,7 +135,8 @@ impl Node {
         }
     }
 
-    /// Starts leaving the cluster. If this node can be removed at once, without moving data, asks the leader to remove it.
+    /// Starts leaving the cluster. If this node can be removed at once, without moving data, asks the leader
+    /// to remove it.
     pub(super) fn drain(&mut self, may_lose_copies: bool) {
         self.departure.drain(may_lose_copies, &self.cluster);
         let me = self.id();
@@ -139,8 +145,8 @@ impl Node {
         }
     }
 
-    /// Keeps this node in the cluster after all. The request is handled with the next event. If partitions have begun to move,
-    /// repeat it until [`ClusterState::leaving`] no longer names this node.
+    /// Keeps this node in the cluster after all. The request is handled with the next event. If partitions
+    /// have begun to move, repeat it until [`ClusterState::leaving`] no longer names this node.
     pub fn cancel_drain(&mut self) {
         if self.cluster.view.leaving == Some(self.cluster.view.me) {
             self.forget_one(self.cluster.view.me)

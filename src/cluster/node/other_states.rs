@@ -1,5 +1,5 @@
-//! What this node knows of the other members, as [`OtherStates`] for formation: which epochs they have, how far they are with a
-//! change, and which of them can lead. `formation/leadership.rs` has the protocol.
+//! What this node knows of the other members, as [`OtherStates`] for formation: which epochs they have, how
+//! far they are with a change, and which of them can lead. `formation/leadership.rs` has the protocol.
 
 use super::peers::Peers;
 use crate::causality::Actor;
@@ -12,7 +12,8 @@ use crate::state::ClusterState;
 use crate::tree::CollectTree;
 use std::collections::BTreeSet;
 
-/// Summarises what the other members have reported. `vote` is this node's status as a voter, and `actor` that of its store.
+/// Summarises what the other members have reported. `vote` is this node's status as a voter, and `actor` that
+/// of its store.
 pub(super) fn other_states(
     state: &ClusterState,
     view: &ClusterView,
@@ -56,9 +57,9 @@ pub(super) fn other_states(
     }
 }
 
-/// Fills in which members can lead, and which can vote. Normally the leader handles changes. It needs a successor if it is
-/// down, has lost its directory, runs at a new address or is leaving. The successor is the first voter that is not leaving
-/// and can make promises, at its recorded address if there is one.
+/// Fills in which members can lead, and which can vote. Normally the leader handles changes. It needs a
+/// successor if it is down, has lost its directory, runs at a new address or is leaving. The successor is the
+/// first voter that is not leaving and can make promises, at its recorded address if there is one.
 fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> OtherStates {
     let note = |node: NodeId| peers.note(node).unwrap_or_default();
     let is_up = |node: NodeId| node == me || peers.liveness(node).is_some_and(|l| l != Liveness::Down);
@@ -75,7 +76,8 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
     };
     let is_at_home = |node: &NodeId| new_address(*node).is_none();
     let able = || state.voters().filter(|node| is_up(*node)).filter(promises);
-    // A node at another address may be a copy of the member. So it is asked for a promise only if there is no majority without it.
+    // A node at another address may be a copy of the member. So it is asked for a promise only if there is no
+    // majority without it.
     let are_too_few = able().filter(is_at_home).count() < majority(state.voters().count());
     let promising: BTreeSet<NodeId> = able().filter(|node| are_too_few || is_at_home(node)).collect_tree();
     let leaves = |node: NodeId| note(node).drained || note(node).leaves || state.leaving() == Some(node);
@@ -84,8 +86,8 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
     let is_reachable = is_at_home(&state.founder) || are_too_few;
     let can_lead = stays(&state.founder) && vote(state.founder) != Vote::Lost && is_reachable;
     let successor = || {
-        // A node at another address needs a majority to take over. Until then it would only keep the leader from
-        // recording that address.
+        // A node at another address needs a majority to take over. Until then it would only keep the leader
+        // from recording that address.
         let can_win = promising.len() >= majority(state.voters().count());
         let candidates = promising.iter().copied().filter(stays).filter(|node| can_win || is_at_home(node));
         candidates.min_by_key(|node| !is_at_home(node)).unwrap_or(state.founder)

@@ -6,7 +6,8 @@ use crate::membership::{Liveness, MemberInfo, Membership, Note, Vote};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The trait of a node that understands a lost node beside a join or another removal. Every node of this release has it.
+/// The trait of a node that understands a lost node beside a join or another removal. Every node of this
+/// release has it.
 pub(super) const MENDS: u64 = 1;
 /// The trait of a node that waits for `accept-loss`, or for a member that is down.
 pub(super) const AWAITS_LOSS: u64 = 2;
@@ -14,7 +15,8 @@ pub(super) const AWAITS_LOSS: u64 = 2;
 pub(super) const DECIDED: u64 = 4;
 /// The trait of a node that answers its clients later than before a copy began.
 pub(super) const DELAYED: u64 = 8;
-/// From this bit on, the traits have the rate of the node's copy: its highest `RATE_BITS` bits, and as many for their place.
+/// From this bit on, the traits have the rate of the node's copy: its highest `RATE_BITS` bits, and as many
+/// for their place.
 const RATE_SHIFT: u32 = 4;
 const RATE_BITS: u32 = 6;
 /// The traits below this bit are the node's own. The others are [its driver's](crate::Node::announce).
@@ -39,8 +41,8 @@ pub(super) struct Peers {
     pub(super) list: Option<Membership>,
     /// Members that have gossiped with this node since it started.
     pub(super) heard_from: BTreeSet<NodeId>,
-    /// The epoch that each member reported last, and the actor of this node's store as the member knew it then. The store takes a
-    /// new actor when it may have lost data.
+    /// The epoch that each member reported last, and the actor of this node's store as the member knew it
+    /// then. The store takes a new actor when it may have lost data.
     pub(super) reported_epochs: BTreeMap<NodeId, (u64, Actor)>,
     /// Whether a majority of the members was reachable at any time since this node started.
     pub(super) had_majority: bool,

@@ -1,5 +1,5 @@
-//! [`Queue`]: how a node begins requests. It coordinates them, or queues them until the ring is sealed or their keyspace has its
-//! new mode.
+//! [`Queue`]: how a node begins requests. It coordinates them, or queues them until the ring is sealed or
+//! their keyspace has its new mode.
 
 use super::cluster::Cluster;
 use super::data::Data;
@@ -23,8 +23,8 @@ struct QueuedRequest {
     requester: Requester,
     request: Request,
     until: Duration,
-    /// The id of the last `SealProbe` sent before the request arrived. Only answers to later probes are recent enough for the
-    /// request.
+    /// The id of the last `SealProbe` sent before the request arrived. Only answers to later probes are
+    /// recent enough for the request.
     probe: u64,
 }
 
@@ -32,8 +32,8 @@ struct QueuedRequest {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     requests: VecDeque<QueuedRequest>,
-    /// The members that answered the last `SealProbe`: they know of no sealed ring. If they and this node form a majority,
-    /// nothing has been written yet, and queued reads get an empty result.
+    /// The members that answered the last `SealProbe`: they know of no sealed ring. If they and this node
+    /// form a majority, nothing has been written yet, and queued reads get an empty result.
     unsealed: BTreeSet<NodeId>,
     probe_at: Duration,
     /// The id of the last `SealProbe`.
@@ -104,8 +104,9 @@ impl Queue {
         self.requests.push_back(QueuedRequest { requester, request, until, probe: self.probe });
     }
 
-    /// Queues a request until the pause of its keyspace ends. Rejects a forwarded request instead, because queuing it would
-    /// deadlock: the forwarding node waits for the answer, and the pause cannot end until that node's requests have ended.
+    /// Queues a request until the pause of its keyspace ends. Rejects a forwarded request instead, because
+    /// queuing it would deadlock: the forwarding node waits for the answer, and the pause cannot end until
+    /// that node's requests have ended.
     fn hold(&mut self, requester: Requester, request: Request, cluster: &Cluster, out: &mut Outbox<'_>) {
         let rejection = if !requester.is_client() || request.timeout.is_zero() {
             Rejection::NotReady(PAUSED.to_owned())
@@ -118,8 +119,8 @@ impl Queue {
         requester.answer(Response::Rejected(rejection), out);
     }
 
-    /// Starts the queued requests once a majority has the sealed ring. Until then, rejects requests that have timed out, and
-    /// gives reads an empty result if a majority knows of no sealed ring.
+    /// Starts the queued requests once a majority has the sealed ring. Until then, rejects requests that have
+    /// timed out, and gives reads an empty result if a majority knows of no sealed ring.
     pub(super) fn tick(&mut self, cluster: &Cluster, data: &mut Data, out: &mut Outbox<'_>) {
         if self.requests.is_empty() {
             return;

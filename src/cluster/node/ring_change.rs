@@ -1,10 +1,11 @@
-//! [`RingChange`]: this node's part in a change of the ring. It tracks who knows the new state, and runs *full comparisons*: the
-//! node compares all its data with all other members, until nothing differs. Changes of the ring wait for these comparisons;
-//! see `formation/growth.rs` and `formation/shrinking.rs`.
+//! [`RingChange`]: this node's part in a change of the ring. It tracks who knows the new state, and runs
+//! *full comparisons*: the node compares all its data with all other members, until nothing differs. Changes
+//! of the ring wait for these comparisons; see `formation/growth.rs` and `formation/shrinking.rs`.
 //!
-//! - A node that leaves its cluster creates no more versions, and compares its data. Then it announces that it is drained.
-//! - Every member compares its data when partitions move, or when the number of copies or the mode of a keyspace changes. It begins
-//!   once all members know of the change.
+//! - A node that leaves its cluster creates no more versions, and compares its data. Then it announces that
+//!   it is drained.
+//! - Every member compares its data when partitions move, or when the number of copies or the mode of a
+//!   keyspace changes. It begins once all members know of the change.
 
 use super::cluster::Cluster;
 use super::data::Data;
@@ -35,19 +36,22 @@ struct FullComparison {
 pub(super) struct RingChange {
     /// The id of the coordinator's last task that may have begun in an earlier epoch.
     pub(super) last_old_task: u64,
-    /// Whether this node has learned, since it started, that all members have stored a state with its address.
+    /// Whether this node has learned, since it started, that all members have stored a state with its
+    /// address.
     was_agreed: bool,
     comparison: Option<FullComparison>,
 }
 
 impl RingChange {
-    /// Whether this node may have replaced a node that still runs, and whose requests some members still accept. The two nodes
-    /// must not both count towards quorums. So this node acknowledges no writes until all members know its address.
+    /// Whether this node may have replaced a node that still runs, and whose requests some members still
+    /// accept. The two nodes must not both count towards quorums. So this node acknowledges no writes until
+    /// all members know its address.
     pub(super) fn may_have_twin(&self, view: &ClusterView, is_ready: bool) -> bool {
         !is_ready && !self.was_agreed && view.joining != Some(view.me)
     }
 
-    /// Tracks whether a majority, and later all members, know the current state. Drops the former ring once all members do.
+    /// Tracks whether a majority, and later all members, know the current state. Drops the former ring once
+    /// all members do.
     pub(super) fn tick_agreement(&mut self, cluster: &mut Cluster, data: &Data) {
         let Cluster { view, peers, .. } = cluster;
         self.was_agreed &= !view.address_mismatch;
@@ -81,12 +85,13 @@ impl RingChange {
         }
     }
 
-    /// Starts a comparison if one is needed. Starts over if the members have changed since, or if some could not be compared.
+    /// Starts a comparison if one is needed. Starts over if the members have changed since, or if some could
+    /// not be compared.
     pub(super) fn tick_comparison(&mut self, cluster: &Cluster, data: &mut Data, out: &mut Outbox<'_>) {
         let (view, now) = (&cluster.view, out.now.monotonic);
-        // A comparison waits until all members know of a move. From then on, every write needs enough replicas of both rings.
-        // Before a change of the conflict mode, the comparison also waits for this node's earlier requests, so that it sees their
-        // writes.
+        // A comparison waits until all members know of a move. From then on, every write needs enough
+        // replicas of both rings. Before a change of the conflict mode, the comparison also waits for this
+        // node's earlier requests, so that it sees their writes.
         let is_pause = view.resize.is_some_and(|resize| resize.is_pause());
         let waits = !view.is_agreed || is_pause && !data.coordinator.has_ended(self.last_old_task);
         let has_swept = data.sweep_journals(!waits, cluster, out);
@@ -105,14 +110,16 @@ impl RingChange {
         }
     }
 
-    /// Whether a new comparison is needed: none has begun, or the epoch or the members have changed since it began.
+    /// Whether a new comparison is needed: none has begun, or the epoch or the members have changed since it
+    /// began.
     fn is_comparison_outdated(&self, cluster: &Cluster) -> bool {
         self.comparison.as_ref().is_none_or(|comparison| {
             comparison.epoch != cluster.view.epoch || cluster.peers.changed_at > comparison.since
         })
     }
 
-    /// Whether the members have the same data as this node, and it keeps no hints for them. Absent members do not count.
+    /// Whether the members have the same data as this node, and it keeps no hints for them. Absent members do
+    /// not count.
     fn has_compared(&self, cluster: &Cluster, data: &Data) -> bool {
         let repair = data.anti_entropy.repair_status();
         !self.is_comparison_outdated(cluster)
@@ -125,8 +132,8 @@ impl RingChange {
         cluster.view.retires && data.coordinator.open() == 0 && self.has_compared(cluster, data)
     }
 
-    /// Whether this node is ready for the next step of the current ring change. If no change is under way, returns whether this
-    /// node wants to start one by leaving and moving its partitions to other members.
+    /// Whether this node is ready for the next step of the current ring change. If no change is under way,
+    /// returns whether this node wants to start one by leaving and moving its partitions to other members.
     pub(super) fn has_done_its_part(&self, cluster: &Cluster, data: &Data, departure: &Departure) -> bool {
         let view = &cluster.view;
         match view.copied_change() {

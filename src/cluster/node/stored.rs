@@ -36,8 +36,8 @@ impl Node {
             None => return,
         };
         let Some(state) = self.cluster.state() else { return };
-        // A node that already gossips applies the state at once, under its old identity. Otherwise the node waits until the new
-        // identity is stored.
+        // A node that already gossips applies the state at once, under its old identity. Otherwise the node
+        // waits until the new identity is stored.
         if !self.identity.adopt_for(state, you, generation, out) || self.cluster.peers.list.is_some() {
             self.apply_state(now, effects);
         }
@@ -108,7 +108,8 @@ impl Node {
         self.take_place(now, effects);
     }
 
-    /// Updates the view, and reacts to this node's place in the new state: it may leave, be removed, or have another address.
+    /// Updates the view, and reacts to this node's place in the new state: it may leave, be removed, or have
+    /// another address.
     fn take_place(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         let (was_away, leaver) = (self.cluster.view.address_mismatch, self.cluster.view.leaving);
         self.update_view();
@@ -146,8 +147,9 @@ impl Node {
         }
     }
 
-    /// Whether this node must first empty its identity before it may adopt `state`, because it lacks partitions that it has there.
-    /// If so, begins that. The store's watermark would make it take every old write of those partitions for a replaced one.
+    /// Whether this node must first empty its identity before it may adopt `state`, because it lacks
+    /// partitions that it has there. If so, begins that. The store's watermark would make it take every old
+    /// write of those partitions for a replaced one.
     pub(super) fn must_rebuild_for(
         &mut self,
         now: Moment,

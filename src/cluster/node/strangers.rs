@@ -5,8 +5,8 @@
 //! cluster, and new nodes may join that one. At a claim, a cluster without data dissolves, and its nodes join
 //! the first one. A cluster with data never does: its claimed node is not ready, and takes no new node.
 //!
-//! A node of a cluster with data answers strangers with a *notice*: a sentence that says why they get nothing else. It travels as
-//! the answer to a forwarded request with the number 0, which 0.1.0 and 0.1.1 ignore.
+//! A node of a cluster with data answers strangers with a *notice*: a sentence that says why they get nothing
+//! else. It travels as the answer to a forwarded request with the number 0, which 0.1.0 and 0.1.1 ignore.
 
 use super::cluster::Cluster;
 use super::identity::OwnIdentity;
@@ -38,8 +38,8 @@ pub(super) struct Strangers {
 }
 
 impl Strangers {
-    /// Handles a message whose cluster is not this node's. Either of the two may have none yet. Returns the message if it is a
-    /// request to join, or the answer to one, that this node should handle.
+    /// Handles a message whose cluster is not this node's. Either of the two may have none yet. Returns the
+    /// message if it is a request to join, or the answer to one, that this node should handle.
     pub(super) fn screen(
         &mut self,
         envelope: Envelope,
@@ -64,7 +64,8 @@ impl Strangers {
             ) => {
                 cluster.formation.on_join_delayed(theirs, reply_to.clone(), why.clone(), out.now.monotonic);
             }
-            // A member may mistake this empty node for the leader, and pass on a request to join. A refusal would stop its sender.
+            // A member may mistake this empty node for the leader, and pass on a request to join. A refusal
+            // would stop its sender.
             (0, _) => {}
             (_, _) if theirs == 0 => {}
             (mine, Message::Join(_)) => {
@@ -82,7 +83,8 @@ impl Strangers {
             {
                 self.dissolve(reply_to, cluster, identity, out);
             }
-            // A refusal from a member's address shows that this member is in the wrong cluster, not this node.
+            // A refusal from a member's address shows that this member is in the wrong cluster, not this
+            // node.
             (_, Message::Joined(Err(_))) if !is_members => {
                 if !self.has_dissolved {
                     self.dissolve(reply_to, cluster, identity, out);
@@ -144,8 +146,8 @@ impl Strangers {
         ))
     }
 
-    /// Begins to give up this node's cluster in order to join the one at `address`. Does nothing if the cluster has data, or is
-    /// about to change.
+    /// Begins to give up this node's cluster in order to join the one at `address`. Does nothing if the
+    /// cluster has data, or is about to change.
     fn dissolve(
         &mut self,
         address: &Address,
@@ -168,7 +170,8 @@ impl Strangers {
         self.dissolves.is_some()
     }
 
-    /// Returns what the node knows of strangers once it has begun anew, and makes it ask the cluster that it is to join.
+    /// Returns what the node knows of strangers once it has begun anew, and makes it ask the cluster that it
+    /// is to join.
     pub(super) fn after_dissolving(self, cluster: &mut Cluster) -> Strangers {
         self.dissolves.iter().for_each(|address| cluster.formation.on_invited(address, &cluster.config));
         Strangers { has_dissolved: true, ..Strangers::default() }

@@ -143,7 +143,8 @@ impl Bench {
         self.receive(from, Message::Gossip(gossip));
     }
 
-    /// Returns this node's entry as another member would gossip it, with the current actor (incarnation) of this node's store.
+    /// Returns this node's entry as another member would gossip it, with the current actor (incarnation) of
+    /// this node's store.
     fn itself(&self) -> Vec<Entry> {
         let identity = &self.node.identity.stored;
         let mut known = entry(identity.node.0, identity.generation, 1, Status::default());
@@ -426,8 +427,8 @@ fn a_forwarded_write_that_arrives_twice_is_executed_once() {
     }
     assert_eq!(taken(&mut bench), 2, "the other two replicas are told");
     assert_eq!(taken(&mut bench), 0);
-    // The node learns of a later generation of its directory while it runs. It still remembers which writes it
-    // executed.
+    // The node learns of a later generation of its directory while it runs. It still remembers which writes
+    // it executed.
     let later = entry(1, life + 50, 3, Status { ready: true, ..Status::default() });
     bench.receive_gossip(2, Status::default(), &[], vec![later]);
     assert!(bench.node.identity.stored.generation > life + 50);

@@ -13,10 +13,11 @@ use crate::window::Window;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The largest number of leaves (small ranges of keys) in one request for a page. If there is little data, one page holds the records
-/// of many leaves.
+/// The largest number of leaves (small ranges of keys) in one request for a page. If there is little data,
+/// one page holds the records of many leaves.
 const ASKED_LEAVES: usize = 4096;
-/// The number of records in a page that is stored record by record, while there are clients. Their requests wait meanwhile.
+/// The number of records in a page that is stored record by record, while there are clients. Their requests
+/// wait meanwhile.
 const RECORDS_IN_USE: usize = 64;
 /// A source fills its buffer with at least so many pages.
 const PAGES_OF_A_LOAD: usize = 2;
@@ -46,7 +47,8 @@ impl Rebuild {
         }
     }
 
-    /// The keyspace of which a page is due from `node`, if any. Passes those in which it has nothing left to send.
+    /// The keyspace of which a page is due from `node`, if any. Passes those in which it has nothing left to
+    /// send.
     fn next_keyspace(
         &mut self,
         node: NodeId,
@@ -107,7 +109,8 @@ impl Rebuild {
         source.asked_at = now;
     }
 
-    /// A long page delays the messages behind it. So beside clients, a page has only what the limit needs in a round trip.
+    /// A long page delays the messages behind it. So beside clients, a page has only what the limit needs in
+    /// a round trip.
     fn records_of_page(&self, source: &SourceProgress) -> usize {
         let needed = match self.throttle.limit {
             Some(_) if self.buffer_bytes == 0 => return RECORDS_IN_USE,
@@ -131,8 +134,9 @@ fn of_one_request(ranges: impl Iterator<Item = Range<u32>>) -> impl Iterator<Ite
     })
 }
 
-/// Whether the rebuild of this whole store may skip the leaves for which `node` has the same digests. Only a member with all its data
-/// answers such a request, and 0.1.0 does not. While a ring changes, the shared leaves are not all that both store.
+/// Whether the rebuild of this whole store may skip the leaves for which `node` has the same digests. Only a
+/// member with all its data answers such a request, and 0.1.0 does not. While a ring changes, the shared
+/// leaves are not all that both store.
 fn compares_with(node: NodeId, view: &ClusterView) -> bool {
     let is_steady =
         view.other_ring.is_none() && view.resize.is_none() && !view.is_copying && view.former_ring.is_none();
@@ -156,8 +160,8 @@ impl SourceProgress {
         }
     }
 
-    /// Returns the request for the next page. Selected leaves must lie `before` a place. It first asks the store for its digests of
-    /// them, and returns `None` until they have arrived.
+    /// Returns the request for the next page. Selected leaves must lie `before` a place. It first asks the
+    /// store for its digests of them, and returns `None` until they have arrived.
     fn next_question(
         &mut self,
         node: NodeId,

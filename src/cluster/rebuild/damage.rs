@@ -1,8 +1,9 @@
 //! What a [`Rebuild`] does about records that its sources cannot read.
 //!
-//! A read of a damaged record fails. A copy without that record would answer "not found" instead. So the rebuild
-//! notes the leaves with damage, and reads them from their other replicas too. If the replicas that have not
-//! sent a leaf whole are a quorum, an acknowledged write may be missing. The rebuild then waits for an operator.
+//! A read of a damaged record fails. A copy without that record would answer "not found" instead. So the
+//! rebuild notes the leaves with damage, and reads them from their other replicas too. If the replicas that
+//! have not sent a leaf whole are a quorum, an acknowledged write may be missing. The rebuild then waits for
+//! an operator.
 
 use super::{Obstacle, Rebuild, SourceProgress};
 use crate::cluster_view::ClusterView;
@@ -111,8 +112,8 @@ impl Rebuild {
         self.damage.obstacle.is_none()
     }
 
-    /// A source whose damage may hide an acknowledged write. Such a write had a quorum of the leaf's replicas,
-    /// or of those in one data centre.
+    /// A source whose damage may hide an acknowledged write. Such a write had a quorum of the leaf's
+    /// replicas, or of those in one data centre.
     fn decisive_damage(
         &self,
         state: &ClusterState,

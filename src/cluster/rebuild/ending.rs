@@ -6,12 +6,13 @@ use crate::id::NodeId;
 use crate::request::majority;
 use std::time::Duration;
 
-/// Members must be absent for this long before an operator is asked about them. Nodes that restart together come up one by one,
-/// and advice that is withdrawn a moment later would invite a needless loss.
+/// Members must be absent for this long before an operator is asked about them. Nodes that restart together
+/// come up one by one, and advice that is withdrawn a moment later would invite a needless loss.
 const ABSENCE_PATIENCE: Duration = Duration::from_secs(10);
 
 impl Rebuild {
-    /// Returns whether all partitions of this node are done, in every keyspace. If they cannot be, notes the obstacle.
+    /// Returns whether all partitions of this node are done, in every keyspace. If they cannot be, notes the
+    /// obstacle.
     pub(crate) fn check_done(&mut self, view: &ClusterView, now: Duration) -> bool {
         self.obstacle = None;
         let absent_since = self.absent_since.take().unwrap_or(now);
@@ -41,7 +42,8 @@ impl Rebuild {
         let Some(lacking) = sets.filter_map(|set| self.lacking_quorum(set.oldest(), view)).next() else {
             return true;
         };
-        // A source that has finished its own rebuild since has all that is left. If an operator accepted the loss there, that counts.
+        // A source that has finished its own rebuild since has all that is left. If an operator accepted the
+        // loss there, that counts.
         let is_whole_now =
             |node: NodeId, source: &SourceProgress| source.was_rebuilding && view.is_readable(node);
         let again = self.sources.iter_mut().filter(|(node, source)| is_whole_now(**node, source));
@@ -55,8 +57,8 @@ impl Rebuild {
         self.sources.get(&node).is_some_and(|source| source.done)
     }
 
-    /// Whether enough replicas of one preference list were read: all that are left, or enough complete ones to find every write
-    /// that a quorum acknowledged.
+    /// Whether enough replicas of one preference list were read: all that are left, or enough complete ones
+    /// to find every write that a quorum acknowledged.
     fn is_list_done(&self, list: &[NodeId], view: &ClusterView) -> bool {
         let others: Vec<NodeId> = list.iter().copied().filter(|node| *node != view.me).collect();
         let is_read = |node: &NodeId| self.is_read(*node) || !view.members.contains_key(node);
@@ -65,10 +67,12 @@ impl Rebuild {
         others.iter().all(is_read) || view.have_acknowledged_writes(&others, view.me, is_whole, is_read)
     }
 
-    /// Returns the replicas in `row` that lack data, if this node is among them and they may have been the only ones with an
-    /// acknowledged write. Such a write had a quorum of the row, or of its part in this data centre.
+    /// Returns the replicas in `row` that lack data, if this node is among them and they may have been the
+    /// only ones with an acknowledged write. Such a write had a quorum of the row, or of its part in this
+    /// data centre.
     ///
-    /// Directories that were all restored from copies are no such loss: an operator went back to the copies on purpose.
+    /// Directories that were all restored from copies are no such loss: an operator went back to the copies
+    /// on purpose.
     fn lacking_quorum(&self, row: &[NodeId], view: &ClusterView) -> Option<Vec<NodeId>> {
         let lacks_data = |node: &NodeId| match self.sources.get(node).filter(|source| source.done) {
             Some(source) => source.was_rebuilding,

@@ -1,8 +1,9 @@
-//! [`Known`]: this store's digests of the leaves that it requests next. The source sends only the leaves whose digests differ. So
-//! after a restart, or when it reads a second member, the store does not copy the same data again.
+//! [`Known`]: this store's digests of the leaves that it requests next. The source sends only the leaves
+//! whose digests differ. So after a restart, or when it reads a second member, the store does not copy the
+//! same data again.
 //!
-//! The store reads fresh digests for each page. With stale digests, it would copy every range again that clients have written to
-//! in the meantime.
+//! The store reads fresh digests for each page. With stale digests, it would copy every range again that
+//! clients have written to in the meantime.
 
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -67,8 +68,8 @@ impl Known {
     }
 }
 
-/// Returns the indexes of the smallest [`DigestRange`]s that contain `leaves`. Each element of `leaves` overlaps one or two of
-/// them.
+/// Returns the indexes of the smallest [`DigestRange`]s that contain `leaves`. Each element of `leaves`
+/// overlaps one or two of them.
 fn digest_ranges(leaves: &[CopiedLeaves]) -> Vec<u32> {
     let ends = leaves.iter().flat_map(|copied| [copied.leaves.start, copied.leaves.end - 1]);
     let mut indexes: Vec<u32> = ends.map(|leaf| leaf / WIDTH).collect();

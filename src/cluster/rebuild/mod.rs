@@ -1,30 +1,33 @@
 //! Rebuild: a store that lost data fetches all its data from the other replicas.
 //!
-//! Until the rebuild is done, the store creates no versions, and only other rebuilds may read it. It takes writes of other
-//! coordinators once all members know its address; see `node/ring_change.rs`.
+//! Until the rebuild is done, the store creates no versions, and only other rebuilds may read it. It takes
+//! writes of other coordinators once all members know its address; see `node/ring_change.rs`.
 //!
-//! A partition is done when the rebuild has read enough of its other replicas to find every write that a quorum acknowledged.
-//! That takes N − Q + 1 complete replicas, where Q is a quorum of N. The rebuild must also have read every member that answers
-//! reads. It reads each member (a *source*) once, keyspace by keyspace, in the order of the storage keys.
+//! A partition is done when the rebuild has read enough of its other replicas to find every write that a
+//! quorum acknowledged. That takes N − Q + 1 complete replicas, where Q is a quorum of N. The rebuild must
+//! also have read every member that answers reads. It reads each member (a *source*) once, keyspace by
+//! keyspace, in the order of the storage keys.
 //!
-//! After a restore of all directories from a backup, all nodes are rebuilt at the same time and read each other. So a
-//! partition is also done when all its other replicas were read, because there is no more data.
+//! After a restore of all directories from a backup, all nodes are rebuilt at the same time and read each
+//! other. So a partition is also done when all its other replicas were read, because there is no more data.
 //!
-//! A rebuild does not end by itself if acknowledged writes may be gone. That is so if a quorum of a partition's replicas lacks
-//! data, and one of them is lost or started with an empty directory. The store then answers no reads until an operator
-//! [accepts](Rebuild::accept) the loss.
+//! A rebuild does not end by itself if acknowledged writes may be gone. That is so if a quorum of a
+//! partition's replicas lacks data, and one of them is lost or started with an empty directory. The store
+//! then answers no reads until an operator [accepts](Rebuild::accept) the loss.
 //!
-//! If a record of this store itself is damaged, the rebuild skips it. Reads of that key are refused until the record is
-//! healed. For records that a source cannot read, see `damage.rs`.
+//! If a record of this store itself is damaged, the rebuild skips it. Reads of that key are refused until the
+//! record is healed. For records that a source cannot read, see `damage.rs`.
 //!
-//! A store that began empty reads each range from the nearest source first. The others follow behind it, and send only the ranges
-//! whose digests differ. Any other store may have lost what its digests still count, so it reads all sources in full.
+//! A store that began empty reads each range from the nearest source first. The others follow behind it, and
+//! send only the ranges whose digests differ. Any other store may have lost what its digests still count, so
+//! it reads all sources in full.
 //!
-//! A store that joins a cluster copies each key from one member. If it becomes a replica of every key, it then
-//! compares its data with each member, and copies the ranges that differ.
+//! A store that joins a cluster copies each key from one member. If it becomes a replica of every key, it
+//! then compares its data with each member, and copies the ranges that differ.
 //!
-//! A store that is already serving requests and gains partitions copies only those partitions. It copies each from one member
-//! that has it. If that member fails, the copy begins again with another one, and skips what the store has by then.
+//! A store that is already serving requests and gains partitions copies only those partitions. It copies each
+//! from one member that has it. If that member fails, the copy begins again with another one, and skips what
+//! the store has by then.
 //!
 //! A store in which anti-entropy finds many keys missing copies the differing leaves in the same way.
 
@@ -80,12 +83,13 @@ struct SourceProgress {
     usual_page_bytes: usize,
     /// The number of records in a page.
     window: Window<COPIED_RECORDS, MAX_COPIED_RECORDS>,
-    /// Whether it waits for the store, for a nearer source to deliver the next leaves, or for its first gossip.
+    /// Whether it waits for the store, for a nearer source to deliver the next leaves, or for its first
+    /// gossip.
     is_held_back: bool,
     next_try: Duration,
     asked_at: Duration,
-    /// The leaves to request next, with this store's digests of them. Set from the time the store is asked for the digests until
-    /// the request is sent.
+    /// The leaves to request next, with this store's digests of them. Set from the time the store is asked
+    /// for the digests until the request is sent.
     known: Option<Known>,
     done: bool,
     /// The leaves to copy. `None` for all data.
@@ -94,7 +98,8 @@ struct SourceProgress {
     incomplete: bool,
     /// Whether the source was being rebuilt itself.
     was_rebuilding: bool,
-    /// Whether this store has adopted the highest Paxos ballot that the source has promised; see `promises.rs`.
+    /// Whether this store has adopted the highest Paxos ballot that the source has promised; see
+    /// `promises.rs`.
     has_promises: bool,
     /// The ticket of the store operation that records the source's ballot.
     promising: Option<Ticket>,
@@ -118,9 +123,9 @@ pub(crate) struct Rebuild {
     /// Whether this rebuild copies only newly gained leaves into a store that is already serving requests.
     is_of_gained: bool,
     sources: BTreeMap<NodeId, SourceProgress>,
-    /// The second pass of a joining store: the leaves to read from each member once all `sources` were read. Its requests carry
-    /// this store's digests, so that members send only the leaves that differ. Damage in a source
-    /// causes such a pass too.
+    /// The second pass of a joining store: the leaves to read from each member once all `sources` were read.
+    /// Its requests carry this store's digests, so that members send only the leaves that differ. Damage in a
+    /// source causes such a pass too.
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
     /// Whether the second pass has begun: all data was copied once, and `rest` has replaced `sources`.
     reads_rest: bool,
@@ -177,9 +182,9 @@ impl Rebuild {
         Rebuild { keyspaces: vec![keyspace], is_of_gained: true, sources, ..Rebuild::default() }
     }
 
-    /// Begins to copy the data for a store that joins the cluster. The first pass copies each leaf from one member. That member
-    /// may lack a write that a quorum acknowledged. So if the store becomes a replica of every key, a second pass reads the
-    /// differing leaves from all members.
+    /// Begins to copy the data for a store that joins the cluster. The first pass copies each leaf from one
+    /// member. That member may lack a write that a quorum acknowledged. So if the store becomes a replica of
+    /// every key, a second pass reads the differing leaves from all members.
     pub(crate) fn of_new(state: &ClusterState, view: &ClusterView) -> Rebuild {
         let first = Rebuild::of_gained(state, view);
         let all: KeyspaceLeaves =
@@ -189,8 +194,8 @@ impl Rebuild {
         Rebuild { keyspaces, is_of_gained: false, rest, ..first }
     }
 
-    /// Whether to begin again with other sources: a source of gained leaves cannot send them, and the members have changed since
-    /// it was chosen. Or a member may now have the records that were damaged.
+    /// Whether to begin again with other sources: a source of gained leaves cannot send them, and the members
+    /// have changed since it was chosen. Or a member may now have the records that were damaged.
     pub(crate) fn needs_other_sources(&self, view: &ClusterView) -> bool {
         let unread = || self.sources.iter().filter(|(_, source)| source.gained.is_some() && !source.done);
         let is_gone = |node: &NodeId| !view.members.contains_key(node);
@@ -201,7 +206,8 @@ impl Rebuild {
                 && !view.readable().eq(self.senders.iter().copied())
     }
 
-    /// Returns whether this rebuild copies only newly gained leaves into a store that is already serving requests.
+    /// Returns whether this rebuild copies only newly gained leaves into a store that is already serving
+    /// requests.
     pub(crate) fn is_of_gained(&self) -> bool {
         self.is_of_gained
     }
@@ -211,8 +217,9 @@ impl Rebuild {
         self.rest.is_empty() && self.sources.values().all(|source| source.done)
     }
 
-    /// Accepts the loss of data that cannot be found. Members that cannot be reached are no longer waited for. Does nothing while
-    /// there is no obstacle: the operator cannot have meant a loss that nobody has reported.
+    /// Accepts the loss of data that cannot be found. Members that cannot be reached are no longer waited
+    /// for. Does nothing while there is no obstacle: the operator cannot have meant a loss that nobody has
+    /// reported.
     pub(crate) fn accept(&mut self) {
         self.accepted |= self.obstacle().is_some();
     }
@@ -262,8 +269,9 @@ impl Rebuild {
         }
     }
 
-    /// Adds members that joined after the rebuild began as sources, because they may now be replicas of this store's keys. Drops
-    /// the sources that were forgotten before they were read. Applies only to the rebuild of a whole store.
+    /// Adds members that joined after the rebuild began as sources, because they may now be replicas of this
+    /// store's keys. Drops the sources that were forgotten before they were read. Applies only to the rebuild
+    /// of a whole store.
     fn follow_members(&mut self, view: &ClusterView) {
         if self.sources.values().any(|source| source.gained.is_none()) {
             self.sources.retain(|node, source| source.done || view.members.contains_key(node));
@@ -296,7 +304,8 @@ impl Rebuild {
     }
 }
 
-/// Creates the initial progress for each source in `gained`, which maps a member to the leaves to copy from it.
+/// Creates the initial progress for each source in `gained`, which maps a member to the leaves to copy from
+/// it.
 fn sources_of(gained: BTreeMap<NodeId, KeyspaceLeaves>) -> BTreeMap<NodeId, SourceProgress> {
     let source = |gained| SourceProgress { gained: Some(gained), ..SourceProgress::default() };
     gained.into_iter().map(|(node, gained)| (node, source(gained))).collect_tree()

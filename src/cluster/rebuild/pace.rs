@@ -1,7 +1,7 @@
 //! [`Pace`]: estimates the time that a copy still needs, from its recent speed.
 //!
-//! Only the recent speed counts. After a restart, a node quickly skips the data that it already has, which would distort an
-//! overall average.
+//! Only the recent speed counts. After a restart, a node quickly skips the data that it already has, which
+//! would distort an overall average.
 
 use std::time::Duration;
 
@@ -26,8 +26,9 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Records that the fraction `share` of the work, from 0 to 1, is done at `now`. Returns the estimated seconds until the work
-    /// is complete. Returns `None` if the work has just begun, makes no progress, or is complete.
+    /// Records that the fraction `share` of the work, from 0 to 1, is done at `now`. Returns the estimated
+    /// seconds until the work is complete. Returns `None` if the work has just begun, makes no progress, or
+    /// is complete.
     pub(crate) fn seconds_left(&mut self, share: f64, now: Duration) -> Option<u32> {
         let sample = Sample { at: now, share };
         let (previous, current) = self.windows.get_or_insert((sample, sample));

@@ -1,8 +1,8 @@
 //! Restores Paxos promises during a rebuild.
 //!
-//! A store that lost data may also have lost its promises to the proposers of linearizable keyspaces. A proposal needs promises
-//! from a majority, so some source of the rebuild knows the ballot of each proposal. The store therefore promises the highest
-//! ballot of each source before it copies that source's records.
+//! A store that lost data may also have lost its promises to the proposers of linearizable keyspaces. A
+//! proposal needs promises from a majority, so some source of the rebuild knows the ballot of each proposal.
+//! The store therefore promises the highest ballot of each source before it copies that source's records.
 
 use super::{RETRY_DELAY, Rebuild, SourceProgress};
 use crate::cluster_view::ClusterView;
@@ -16,7 +16,8 @@ use crate::store::StoreOperation;
 use std::time::Duration;
 
 impl SourceProgress {
-    /// Asks the source for its highest promised ballot, if this store still needs it. Returns whether a request was sent.
+    /// Asks the source for its highest promised ballot, if this store still needs it. Returns whether a
+    /// request was sent.
     pub(super) fn ask_for_promises(
         &mut self,
         node: NodeId,

@@ -1,7 +1,7 @@
 //! How much of a [`Rebuild`] is done.
 //!
-//! Keys are hashed, so the leaves of a keyspace are about equally large. The sizes of the keyspaces are not known here, so all
-//! keyspaces have the same weight.
+//! Keys are hashed, so the leaves of a keyspace are about equally large. The sizes of the keyspaces are not
+//! known here, so all keyspaces have the same weight.
 
 use super::{Rebuild, SourceProgress};
 use crate::store::{KeyspaceId, LEAVES};

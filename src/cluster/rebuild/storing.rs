@@ -1,7 +1,8 @@
-//! How a [`Rebuild`] stores the pages that arrive. It gathers them, and lets the store ingest one *load* while the next one arrives.
+//! How a [`Rebuild`] stores the pages that arrive. It gathers them, and lets the store ingest one *load*
+//! while the next one arrives.
 //!
-//! Sources that send different leaves advance side by side, and a load has their records up to a common key. So its tables overlap
-//! no earlier ones, and the engine need not compact them.
+//! Sources that send different leaves advance side by side, and a load has their records up to a common key.
+//! So its tables overlap no earlier ones, and the engine need not compact them.
 
 use super::gathered::Gathered;
 use super::{RETRY_DELAY, Rebuild, SourceProgress};
@@ -20,7 +21,8 @@ use std::time::Duration;
 
 /// Records are worth a table if they fill 1/`TABLE_SHARE` of the buffer.
 const TABLE_SHARE: usize = 64;
-/// A restart loses up to two loads. Each has about 1/`RISKED_SHARE` of the whole copy at most, or a page from each source.
+/// A restart loses up to two loads. Each has about 1/`RISKED_SHARE` of the whole copy at most, or a page from
+/// each source.
 const RISKED_SHARE: f64 = 64.0;
 
 /// A load that takes longer than this is stuck.
@@ -62,8 +64,8 @@ impl Rebuild {
         let found = self.sources.iter_mut().find(|(_, source)| source.asked == Some(question));
         let Some((&node, source)) = found else { return };
         source.asked = None;
-        // Accept gained leaves only from a source that has all its data. A full rebuild also accepts pages from sources that lack
-        // data.
+        // Accept gained leaves only from a source that has all its data. A full rebuild also accepts pages
+        // from sources that lack data.
         let Some(page) = result.ok().filter(|_| ready || source.gained.is_none()) else {
             (source.next_try, self.has_failed) = (now + RETRY_DELAY, true);
             return;
@@ -156,8 +158,8 @@ impl Rebuild {
         self.load.copied.take()
     }
 
-    /// Handles the outcome of storing records. After a failure their pages are requested again, unless this store's own
-    /// record is damaged.
+    /// Handles the outcome of storing records. After a failure their pages are requested again, unless this
+    /// store's own record is damaged.
     pub(crate) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome, now: Duration) {
         let mut known = self.sources.values_mut().filter_map(|source| source.known.as_mut());
         let is_of_digests = known.any(|known| known.on_store_outcome(ticket, outcome));

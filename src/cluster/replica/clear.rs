@@ -17,11 +17,12 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The number of records in one step of collecting a clock. Such a step takes a few milliseconds.
 const CLOCK_RECORDS: usize = 10_000;
 
-/// The number of records in one step of removing cleared records. The step blocks all writers, and takes a few milliseconds.
+/// The number of records in one step of removing cleared records. The step blocks all writers, and takes a
+/// few milliseconds.
 const TIDY_RECORDS: usize = 1000;
 
-/// The step that begins at the key `from`, in collecting a clock that covers every write that this store has as a replica in a
-/// keyspace.
+/// The step that begins at the key `from`, in collecting a clock that covers every write that this store has
+/// as a replica in a keyspace.
 pub(super) fn collect_clock(
     keyspace: KeyspaceId,
     clock: VectorClock,
@@ -47,9 +48,9 @@ impl Replica {
             .push_back((operation, PendingOperation::internal(OperationKind::RemoveCleared(keyspace), out)));
     }
 
-    /// Returns this node's *clear digest* for gossip: the `SUPPORTS_CLEAR` bit, which announces support for [`Message::Clear`],
-    /// and a hash of all clears that the store knows. The first call only starts reading the clears from the store, and returns
-    /// just the bit.
+    /// Returns this node's *clear digest* for gossip: the `SUPPORTS_CLEAR` bit, which announces support for
+    /// [`Message::Clear`], and a hash of all clears that the store knows. The first call only starts reading
+    /// the clears from the store, and returns just the bit.
     pub(crate) fn clear_digest(&mut self, out: &mut Outbox<'_>) -> u64 {
         let Some(cleared) = &self.cleared else {
             self.cleared = Some(BTreeMap::new());

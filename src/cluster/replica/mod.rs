@@ -2,10 +2,12 @@
 //!
 //! Invariants:
 //! - A write is acknowledged only when it is as durable as requested.
-//! - A read is answered only when every write that it shows is as durable as requested. So a power loss never removes a
-//!   synced write that a reader has seen.
-//! - If a visible write failed to become durable, reads of its key are refused until the store accepts writes again.
-//! - A record that cannot be read never counts as missing. A read of its key is refused, and a page reports it.
+//! - A read is answered only when every write that it shows is as durable as requested. So a power loss never
+//!   removes a synced write that a reader has seen.
+//! - If a visible write failed to become durable, reads of its key are refused until the store accepts writes
+//!   again.
+//! - A record that cannot be read never counts as missing. A read of its key is refused, and a page reports
+//!   it.
 
 mod clear;
 mod pending;
@@ -36,7 +38,8 @@ pub(crate) struct DamagedRecord {
     pub(crate) node: NodeId,
 }
 
-/// Counts the records sent to other nodes that copy data: nodes that join, take over partitions, rebuild, or lack single keys.
+/// Counts the records sent to other nodes that copy data: nodes that join, take over partitions, rebuild, or
+/// lack single keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopiedCounters {
     /// Records that were sent.
@@ -62,12 +65,14 @@ pub(crate) struct Replica {
     steps: VecDeque<(StoreOperation, PendingOperation)>,
     /// What was sent to nodes that copy data, since this node started.
     pub(crate) copied: CopiedCounters,
-    /// The number of reads and writes of single keys, since this node started. Most of them are for clients' requests.
+    /// The number of reads and writes of single keys, since this node started. Most of them are for clients'
+    /// requests.
     pub(crate) served: u64,
     /// Whether this node has all its data.
     pub(crate) ready: bool,
-    /// Whether the node has verified its identity. That is so if the other members have reported what they remember of its store,
-    /// if there was no need to ask them, or if the store took a new actor without their reports.
+    /// Whether the node has verified its identity. That is so if the other members have reported what they
+    /// remember of its store, if there was no need to ask them, or if the store took a new actor without
+    /// their reports.
     pub(crate) identity_verified: bool,
     /// Why the store is read-only, if it is.
     pub(crate) read_only: Option<String>,
@@ -118,7 +123,8 @@ impl Replica {
         self.pending.insert(ticket, pending);
     }
 
-    /// Starts the next queued step of an operation over all records. Operations that arrived since the last step run first.
+    /// Starts the next queued step of an operation over all records. Operations that arrived since the last
+    /// step run first.
     pub(crate) fn tick(&mut self, out: &mut Outbox<'_>) {
         if let Some((operation, pending)) = self.steps.pop_front() {
             self.begin(operation, pending, out);
@@ -130,14 +136,14 @@ impl Replica {
         !self.steps.is_empty()
     }
 
-    /// Returns the absent replica for which the operation `ticket` stores a write, if this node acts as a fallback in that
-    /// operation.
+    /// Returns the absent replica for which the operation `ticket` stores a write, if this node acts as a
+    /// fallback in that operation.
     pub(crate) fn stands_in_for(&self, ticket: Ticket) -> Option<NodeId> {
         self.pending.get(&ticket).and_then(|pending| pending.stands_in_for)
     }
 
-    /// Handles the outcome of a store operation. Returns the outcome of a new version, with its question: this node's coordinator
-    /// needs it before the version is durable.
+    /// Handles the outcome of a store operation. Returns the outcome of a new version, with its question:
+    /// this node's coordinator needs it before the version is durable.
     pub(crate) fn on_store_outcome(
         &mut self,
         ticket: Ticket,
@@ -199,7 +205,8 @@ impl Replica {
                 let Some(undurable) = self.undurable.get_mut(&key) else {
                     return out.send(&reply_to, message);
                 };
-                // A driver may run operations out of order. So the answer also waits for writes with later tickets.
+                // A driver may run operations out of order. So the answer also waits for writes with later
+                // tickets.
                 let read = undurable.writes.last().map_or(read, |last| Ticket(last.0 + 1));
                 return undurable.waiting.push(WaitingAnswer { read, reply_to, message });
             }
@@ -207,7 +214,8 @@ impl Replica {
                 let result = self.page_for(reader, keyspace, page, view);
                 let message =
                     Message::PageAnswer { question, ready: was_ready && self.answers_reads(), result };
-                // A driver may read a page beside other operations. So the answer also waits for writes with later tickets.
+                // A driver may read a page beside other operations. So the answer also waits for writes with
+                // later tickets.
                 let read = self.pending.keys().next_back().map_or(read, |last| Ticket(last.0 + 1));
                 return self.send_after_writes(WaitingAnswer { read, reply_to, message }, out);
             }
@@ -228,7 +236,8 @@ impl Replica {
                 return self.tidy(keyspace, next, out);
             }
             (_, StoreOutcome::Promised(ballot)) => Message::Promised { question, ballot },
-            // Comparisons may show writes that are not durable yet. That does no harm: they only decide what is exchanged.
+            // Comparisons may show writes that are not durable yet. That does no harm: they only decide what
+            // is exchanged.
             (_, StoreOutcome::Keys(list)) => Message::KeyList { question, result: Ok(list) },
             // Without digests, the store must recompute them first: they may be wrong.
             (_, StoreOutcome::Digests(parts)) => {

@@ -32,7 +32,8 @@ impl PendingOperation {
         PendingOperation::new(out.sender.reply_to.clone(), QuestionId(0), kind)
     }
 
-    /// Sends a refusal, in the kind of message that the asker expects. `ready` says whether this replica answers reads.
+    /// Sends a refusal, in the kind of message that the asker expects. `ready` says whether this replica
+    /// answers reads.
     pub(super) fn refuse(&self, refusal: Refusal, ready: bool, out: &mut Outbox<'_>) {
         use OperationKind::*;
         let question = self.question;
@@ -44,7 +45,8 @@ impl PendingOperation {
             ListKeys => Message::KeyList { question, result: Err(refusal) },
             // The other node asks again.
             Promised => return,
-            // The removal of cleared records continues when the clears are read again, at the latest after a restart.
+            // The removal of cleared records continues when the clears are read again, at the latest after a
+            // restart.
             ReadClears | RemoveCleared(_) => return,
         };
         out.send(&self.reply_to, answer);
@@ -144,7 +146,8 @@ pub(super) struct WaitingAnswer {
 /// The writes of one key that are not durable yet, and the answers that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct UndurableWrites {
-    /// The tickets of the writes, in ascending order. There is nearly always only one, which needs no allocation.
+    /// The tickets of the writes, in ascending order. There is nearly always only one, which needs no
+    /// allocation.
     pub(super) writes: WriteTickets,
     /// Answers to reads of the key.
     pub(super) waiting: Vec<WaitingAnswer>,

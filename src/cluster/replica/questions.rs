@@ -1,4 +1,5 @@
-//! How a replica takes the questions of other nodes: it turns each into an operation of the store, or refuses it.
+//! How a replica takes the questions of other nodes: it turns each into an operation of the store, or refuses
+//! it.
 
 use super::Replica;
 use super::clear::collect_clock;
@@ -17,7 +18,8 @@ use crate::store::{
 const PAGE_RECORDS: usize = 1000;
 
 impl Replica {
-    /// Why the node refuses a request for records, whatever its store has. `limit` is the most operations that it runs at once.
+    /// Why the node refuses a request for records, whatever its store has. `limit` is the most operations
+    /// that it runs at once.
     pub(crate) fn refusal(
         &self,
         message: &Message,
@@ -39,7 +41,8 @@ impl Replica {
         }
     }
 
-    /// Passes a request for records, or for the highest promise, to the store. With a `refusal`, answers with that instead.
+    /// Passes a request for records, or for the highest promise, to the store. With a `refusal`, answers with
+    /// that instead.
     pub(crate) fn answer(
         &mut self,
         message: Message,
@@ -86,7 +89,8 @@ impl Replica {
     ) {
         let refusal = refusal.or_else(|| match &pending.kind {
             OperationKind::Write(_) | OperationKind::Clear(..) | OperationKind::Promised => None,
-            // A node that is being rebuilt lacks data. It serves pages only to replicas that fetch records, not to scans.
+            // A node that is being rebuilt lacks data. It serves pages only to replicas that fetch records,
+            // not to scans.
             OperationKind::Page(_, PageReader::Replica(_)) => None,
             _ if !self.answers_reads() => Some(Refusal::NotReady),
             OperationKind::Read(key) if self.failed_keys.contains(key) => Some(self.doubt()),

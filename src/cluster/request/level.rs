@@ -139,7 +139,8 @@ impl Quota {
         Quota { also: Some(Box::new(other)), ..self }
     }
 
-    /// The number of replicas that are needed. If [two quotas](Quota::and) must be met, the higher number is returned.
+    /// The number of replicas that are needed. If [two quotas](Quota::and) must be met, the higher number is
+    /// returned.
     pub fn need(&self) -> usize {
         self.also.as_ref().map_or(self.total, |also| self.total.max(also.need()))
     }
@@ -149,8 +150,8 @@ impl Quota {
         self.counted.contains(&node) || self.also.as_ref().is_some_and(|also| also.counts(node))
     }
 
-    /// How many of these nodes count. If [two quotas](Quota::and) must be met, they may count different nodes. The lower
-    /// number is returned.
+    /// How many of these nodes count. If [two quotas](Quota::and) must be met, they may count different
+    /// nodes. The lower number is returned.
     pub fn have(&self, nodes: &[NodeId]) -> usize {
         let have = nodes.iter().filter(|node| self.counted.contains(node)).count();
         self.also.as_ref().map_or(have, |also| have.min(also.have(nodes)))
@@ -164,11 +165,12 @@ impl Quota {
             && self.also.as_ref().is_none_or(|also| also.is_met(nodes))
     }
 
-    /// Chooses the fewest replicas that meet the quota. `preferred` lists the candidates, best first. With [two
-    /// quotas](Quota::and), the result may have a few more replicas than necessary.
+    /// Chooses the fewest replicas that meet the quota. `preferred` lists the candidates, best first. With
+    /// [two quotas](Quota::and), the result may have a few more replicas than necessary.
     pub fn choose(&self, preferred: &[NodeId]) -> Vec<NodeId> {
         if let Some(also) = &self.also {
-            // The two quotas differ in few replicas. So taking replicas in order until both are met is nearly the best choice.
+            // The two quotas differ in few replicas. So taking replicas in order until both are met is nearly
+            // the best choice.
             let counts = |node: &&NodeId| self.counts(**node);
             let counted: Vec<NodeId> = preferred.iter().filter(counts).copied().collect();
             let enough = (also.total..counted.len()).find(|count| self.is_met(&counted[..*count]));

@@ -1,8 +1,8 @@
 //! Client requests and their results.
 //!
-//! A [`Request`] has a [`Level`], which says which replicas must answer. A [`Quota`] applies the level to the replicas of one
-//! key. A [`Response`] is a result, a rejection without effect, or *unknown*, which means that the write may or may not take
-//! effect.
+//! A [`Request`] has a [`Level`], which says which replicas must answer. A [`Quota`] applies the level to the
+//! replicas of one key. A [`Response`] is a result, a rejection without effect, or *unknown*, which means
+//! that the write may or may not take effect.
 
 mod level;
 #[allow(clippy::module_inception, reason = "the main type has the name of its module")]

@@ -23,9 +23,9 @@ pub enum Operation {
         key: Slice,
         /// The new value, or a delete.
         change: Change,
-        /// If given, the write replaces what this context covers, and in causal mode nothing else. Without a context, the
-        /// write replaces everything that the coordinating replica has. In a linearizable keyspace, a write with a context is a
-        /// compare-and-set: see [`Rejection::Conflict`].
+        /// If given, the write replaces what this context covers, and in causal mode nothing else. Without a
+        /// context, the write replaces everything that the coordinating replica has. In a linearizable
+        /// keyspace, a write with a context is a compare-and-set: see [`Rejection::Conflict`].
         context: Option<Context>,
     },
     /// Reads keys in the order of their tokens, a page at a time.
@@ -37,18 +37,21 @@ pub enum Operation {
         /// Whether to return values.
         values: bool,
     },
-    /// Deletes all earlier writes to the keyspace. Concurrent writes may survive. Rejected as invalid unless all nodes are known
-    /// to support it. Nodes of 0.1.0 do not, so a cluster that has any must delete the keys one by one.
+    /// Deletes all earlier writes to the keyspace. Concurrent writes may survive. Rejected as invalid unless
+    /// all nodes are known to support it. Nodes of 0.1.0 do not, so a cluster that has any must delete the
+    /// keys one by one.
     Clear,
-    /// Reads or changes keys of one [group](crate::consensus::Group) in one step. Only for linearizable keyspaces.
+    /// Reads or changes keys of one [group](crate::consensus::Group) in one step. Only for linearizable
+    /// keyspaces.
     ///
-    /// If there are changes and all conditions hold, the response is [`Response::Written`]. Otherwise nothing changes, and the
-    /// response is [`Response::Scanned`], with what each key holds, in the order of `keys`.
+    /// If there are changes and all conditions hold, the response is [`Response::Written`]. Otherwise nothing
+    /// changes, and the response is [`Response::Scanned`], with what each key holds, in the order of `keys`.
     Atomic {
         /// Distinct keys: at least one, and at most [`MAX_KEYS`](crate::consensus::MAX_KEYS).
         keys: Vec<AtomicKey>,
-        /// How many earlier attempts of this client failed their conditions. If this is above 0 and the conditions fail again,
-        /// requests from other nodes wait briefly for the client's next attempt. This keeps clients from starving.
+        /// How many earlier attempts of this client failed their conditions. If this is above 0 and the
+        /// conditions fail again, requests from other nodes wait briefly for the client's next attempt. This
+        /// keeps clients from starving.
         losses: u8,
     },
 }
@@ -87,7 +90,8 @@ impl AtomicKey {
 pub enum Condition {
     /// Anything.
     Any,
-    /// The value with this [dot](Version::dot), or no value. After a failure of a replica, a value may get a new dot.
+    /// The value with this [dot](Version::dot), or no value. After a failure of a replica, a value may get a
+    /// new dot.
     Holds(Option<Dot>),
 }
 
@@ -100,8 +104,8 @@ pub struct Request {
     pub operation: Operation,
     /// The consistency level.
     pub level: Level,
-    /// Whether a write also goes to fallbacks, in place of absent replicas (a sloppy quorum). Fallbacks count only at levels
-    /// ANY and ONE.
+    /// Whether a write also goes to fallbacks, in place of absent replicas (a sloppy quorum). Fallbacks count
+    /// only at levels ANY and ONE.
     pub sloppy: bool,
     /// How durable a write must be at each replica that counts.
     pub durability: Durability,
@@ -110,7 +114,8 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns the id that ties the contexts of this request and its response to the key. Only gets and writes use contexts.
+    /// Returns the id that ties the contexts of this request and its response to the key. Only gets and
+    /// writes use contexts.
     pub fn context_key(&self) -> ContextKey {
         match &self.operation {
             Operation::Get { key, .. } | Operation::Write { key, .. } => self.keyspace.context_key(key),
@@ -144,8 +149,8 @@ pub enum Response {
         /// The number of replicas that answered.
         replied: u32,
     },
-    /// The write succeeded: enough replicas for the level have acknowledged it, each with the requested durability. Fallbacks are
-    /// included at the levels where they count.
+    /// The write succeeded: enough replicas for the level have acknowledged it, each with the requested
+    /// durability. Fallbacks are included at the levels where they count.
     Written {
         /// What the client has seen now, including the write.
         context: Context,

@@ -16,13 +16,14 @@ const MAX_TEXT: usize = 256 << 10;
 /// The number of hexadecimal digits per number in a token's text.
 const DIGITS: usize = 16;
 
-/// Records the writes that a client has recently made or read. A read with the token returns nothing older, at any level.
+/// Records the writes that a client has recently made or read. A read with the token returns nothing older,
+/// at any level.
 ///
-/// The token names the writes of about 64 keys, and forgets a write once all replicas have it, after some minutes. Further keys
-/// are read and written at QUORUM. Linearizable keyspaces need no token.
+/// The token names the writes of about 64 keys, and forgets a write once all replicas have it, after some
+/// minutes. Further keys are read and written at QUORUM. Linearizable keyspaces need no token.
 ///
-/// Its text consists of hexadecimal numbers of 16 digits: a checksum, `quorum_until`, and for each write a hash of its key, its
-/// actor and its counter. The text of a new token is `0`.
+/// Its text consists of hexadecimal numbers of 16 digits: a checksum, `quorum_until`, and for each write a
+/// hash of its key, its actor and its counter. The text of a new token is `0`.
 ///
 /// ```
 /// use esker_cluster::request::SessionToken;
@@ -33,8 +34,8 @@ const DIGITS: usize = 16;
 pub struct SessionToken {
     /// The session's writes that some replica may still lack, indexed by a hash of their key.
     seen: BTreeMap<u64, VectorClock>,
-    /// The highest counter among the writes that did not fit into `seen`, or 0. A quorum has these writes. New keys use a quorum
-    /// until this counter is settled.
+    /// The highest counter among the writes that did not fit into `seen`, or 0. A quorum has these writes.
+    /// New keys use a quorum until this counter is settled.
     quorum_until: u64,
 }
 
@@ -46,7 +47,8 @@ pub struct PendingToken {
 }
 
 impl SessionToken {
-    /// Changes a get or a write so that it keeps the guarantees of the session. Other requests stay as they are.
+    /// Changes a get or a write so that it keeps the guarantees of the session. Other requests stay as they
+    /// are.
     pub fn apply(self, request: &mut Request) -> PendingToken {
         let (Operation::Get { key, .. } | Operation::Write { key, .. }) = &request.operation else {
             return self.unused();
@@ -79,8 +81,8 @@ impl SessionToken {
         PendingToken { token: self, key: None }
     }
 
-    /// Whether the token can record the writes of this key. After an overflow it accepts no new key, because the session may
-    /// already have used that key without recording it.
+    /// Whether the token can record the writes of this key. After an overflow it accepts no new key, because
+    /// the session may already have used that key without recording it.
     fn has_room_for(&self, key: u64) -> bool {
         let writes = || self.seen.values().map(VectorClock::len).sum::<usize>();
         self.seen.contains_key(&key) || self.quorum_until == 0 && writes() < FULL
@@ -174,8 +176,8 @@ mod tests {
     use esker::{Durability, Slice};
     use std::time::Duration;
 
-    /// Simulates a read of `key` at ONE that finds the write `counter`. Returns the level that the session used, and the minimum
-    /// counter that the read demanded.
+    /// Simulates a read of `key` at ONE that finds the write `counter`. Returns the level that the session
+    /// used, and the minimum counter that the read demanded.
     fn read(token: &mut SessionToken, key: u64, counter: u64, watermark: u64) -> (Level, u64) {
         let operation = Operation::Get { key: Slice::copy_from(&key.to_le_bytes()), context: None };
         let (durability, timeout) = (Durability::Synced, Duration::from_secs(1));

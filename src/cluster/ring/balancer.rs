@@ -1,26 +1,28 @@
-//! [`Balancer`]: moves places between members until each has its share, and moves as few replicas as possible.
+//! [`Balancer`]: moves places between members until each has its share, and moves as few replicas as
+//! possible.
 //!
-//! A *place* is one position in a partition's preference list, which is called its *row*. A *trade* takes a place of
-//! one row from a member and gives it to a member that is not in the row. The row must still satisfy the [`Spread`].
-//! A replica has *moved* if the previous ring did not have it on that node. The *cost* of a trade is the change in the
-//! number of moved replicas: 1, 0, or -1 if the trade undoes an earlier move.
+//! A *place* is one position in a partition's preference list, which is called its *row*. A *trade* takes a
+//! place of one row from a member and gives it to a member that is not in the row. The row must still satisfy
+//! the [`Spread`]. A replica has *moved* if the previous ring did not have it on that node. The *cost* of a
+//! trade is the change in the number of moved replicas: 1, 0, or -1 if the trade undoes an earlier move.
 //!
-//! The members are the vertices of a graph. The graph has an edge from v to w if any row allows v to give a place to w,
-//! and the edge costs as much as the cheapest such trade. A path from a member with too many places to one with too few
-//! corrects both by one place:
+//! The members are the vertices of a graph. The graph has an edge from v to w if any row allows v to give a
+//! place to w, and the edge costs as much as the cheapest such trade. A path from a member with too many
+//! places to one with too few corrects both by one place:
 //!
 //! ```text
 //!   row 17:  a b c         a has one place too many, d one too few. Only row 17 can take d, and there only b can give.
 //!   row 40:  a e f         So the path is  a ──(row 40: a gives to b)──► b ──(row 17: b gives to d)──► d
 //! ```
 //!
-//! Initially the rows have as few moved replicas as possible. Some moves are unavoidable: one for each place that a member gains
-//! over the previous ring. The *price* of a path is its number of avoidable moves: the path's cost, minus the places that it
-//! makes members gain over the previous ring.
+//! Initially the rows have as few moved replicas as possible. Some moves are unavoidable: one for each place
+//! that a member gains over the previous ring. The *price* of a path is its number of avoidable moves: the
+//! path's cost, minus the places that it makes members gain over the previous ring.
 //!
-//! The algorithm takes the cheapest paths first, and the shortest among equals (successive shortest paths). Single trades
-//! suffice, because the valid rows are the bases of a matroid. The algorithm takes a path with a price above 0 in only two cases:
-//! a member would otherwise miss its share by more than the promised tolerance, or few such paths were taken so far.
+//! The algorithm takes the cheapest paths first, and the shortest among equals (successive shortest paths).
+//! Single trades suffice, because the valid rows are the bases of a matroid. The algorithm takes a path with
+//! a price above 0 in only two cases: a member would otherwise miss its share by more than the promised
+//! tolerance, or few such paths were taken so far.
 //!
 //! Invariant: every row satisfies the [`Spread`] at all times.
 
@@ -32,14 +34,15 @@ use super::spread::Spread;
 /// The number of possible costs: -1, 0 and 1.
 const CLASSES: usize = 3;
 
-/// The weights that make up a path's length. `MOVE` counts for each moved replica, `UNFAIR` for each end of the path that takes a
-/// member further from its share, and `STEP` for each trade. The weights are so far apart that no total of a smaller weight
-/// reaches the next larger one.
+/// The weights that make up a path's length. `MOVE` counts for each moved replica, `UNFAIR` for each end of
+/// the path that takes a member further from its share, and `STEP` for each trade. The weights are so far
+/// apart that no total of a smaller weight reaches the next larger one.
 const MOVE: i64 = 1 << 32;
 const UNFAIR: i64 = 1 << 16;
 const STEP: i64 = 1;
 
-/// Limits avoidable moves, which only improve the balance, to 1/`SPENT_FOR_BALANCE` of the places that members have gained.
+/// Limits avoidable moves, which only improve the balance, to 1/`SPENT_FOR_BALANCE` of the places that
+/// members have gained.
 const SPENT_FOR_BALANCE: i64 = 50;
 
 pub(super) struct Balancer<'a> {
@@ -58,15 +61,16 @@ pub(super) struct Balancer<'a> {
     row_seed: u64,
 }
 
-/// The members at which a path may begin (`give`) or end (`take`), by index. `Some` holds a penalty that is added to the path's
-/// length. `None` excludes the member.
+/// The members at which a path may begin (`give`) or end (`take`), by index. `Some` holds a penalty that is
+/// added to the path's length. `None` excludes the member.
 struct Ends {
     give: Vec<Option<i64>>,
     take: Vec<Option<i64>>,
 }
 
 impl<'a> Balancer<'a> {
-    /// Creates a balancer. `rows` must be full, satisfy `spread`, and keep as many previous replicas as possible.
+    /// Creates a balancer. `rows` must be full, satisfy `spread`, and keep as many previous replicas as
+    /// possible.
     pub(super) fn new(spread: &'a Spread, previous_rows: &'a PreviousRows, rows: Vec<u16>) -> Balancer<'a> {
         let n = spread.places as usize;
         let members = spread.members();
@@ -116,15 +120,17 @@ impl<'a> Balancer<'a> {
         }
     }
 
-    /// Trades places only until every member is within the promised tolerance, and moves as little as possible.
+    /// Trades places only until every member is within the promised tolerance, and moves as little as
+    /// possible.
     pub(super) fn balance_minimally(&mut self, shares: &[u32]) {
-        // Pretend that every member had the maximum number of places before. Then no trade counts as a gain, so only the number
-        // of moves decides between paths.
+        // Pretend that every member had the maximum number of places before. Then no trade counts as a gain,
+        // so only the number of moves decides between paths.
         self.before.fill(u32::MAX);
         self.trade_all(|balancer| Some((balancer.broken(shares), i64::MAX)));
     }
 
-    /// Returns whether the moved replicas exceed the unavoidable moves (the places that members gained) by more than 4 %.
+    /// Returns whether the moved replicas exceed the unavoidable moves (the places that members gained) by
+    /// more than 4 %.
     pub(super) fn is_wasteful(&self) -> bool {
         self.previous_rows.is_some() && self.moved * 25 > self.grown() * 26
     }
@@ -134,14 +140,16 @@ impl<'a> Balancer<'a> {
         self.moved
     }
 
-    /// Returns the total number of places that members have gained over the previous ring. Members that lost places count as 0.
+    /// Returns the total number of places that members have gained over the previous ring. Members that lost
+    /// places count as 0.
     fn grown(&self) -> i64 {
         let grown = |(new, old): (&u32, &u32)| i64::from(new.saturating_sub(*old));
         self.places.iter().zip(&self.before).map(grown).sum()
     }
 
-    /// Trades along one path after another, until no path is left. Before each path, `ends` returns the allowed ends and the
-    /// highest allowed price, or `None` to stop. Each path corrects one place, so the number of places bounds the loop.
+    /// Trades along one path after another, until no path is left. Before each path, `ends` returns the
+    /// allowed ends and the highest allowed price, or `None` to stop. Each path corrects one place, so the
+    /// number of places bounds the loop.
     fn trade_all(&mut self, ends: impl Fn(&Self) -> Option<(Ends, i64)>) {
         for _ in 0..self.rows.len() {
             match ends(self) {
@@ -167,7 +175,8 @@ impl<'a> Balancer<'a> {
         i64::from(self.places[taker] >= self.before[taker])
     }
 
-    /// Returns the ends for paths that lead from members with more places than their share to members with fewer.
+    /// Returns the ends for paths that lead from members with more places than their share to members with
+    /// fewer.
     fn unsettled(&self, shares: &[u32]) -> Ends {
         let members = || shares.iter().copied().enumerate();
         let gives = |(at, share)| (self.places[at] > share).then(|| self.shrinks(at) * MOVE);
@@ -175,9 +184,9 @@ impl<'a> Balancer<'a> {
         Ends { give: members().map(gives).collect(), take: members().map(takes).collect() }
     }
 
-    /// Returns the ends for paths that begin or end at a member whose places miss its share by more than the promised tolerance.
-    /// The member at the other end may move away from its own share, within the tolerance. But members that move closer to their
-    /// share are preferred.
+    /// Returns the ends for paths that begin or end at a member whose places miss its share by more than the
+    /// promised tolerance. The member at the other end may move away from its own share, within the
+    /// tolerance. But members that move closer to their share are preferred.
     fn broken(&self, shares: &[u32]) -> Ends {
         let mut ends = Ends { give: Vec::new(), take: Vec::new() };
         let missing = |(has, share): (&u32, &u32)| has + tolerance(*share) < *share;
@@ -196,9 +205,9 @@ impl<'a> Balancer<'a> {
         ends
     }
 
-    /// Makes direct trades (paths of one edge) that cost `cost`, many at a time, as long as they add no avoidable move. Each
-    /// giver distributes its surplus over all takers, in proportion to the places that they lack. So no member gets all its new
-    /// places from a single giver.
+    /// Makes direct trades (paths of one edge) that cost `cost`, many at a time, as long as they add no
+    /// avoidable move. Each giver distributes its surplus over all takers, in proportion to the places that
+    /// they lack. So no member gets all its new places from a single giver.
     fn trade_directly(&mut self, shares: &[u32], cost: i64) {
         let mut part = 4;
         while part > 0 {
@@ -232,8 +241,8 @@ impl<'a> Balancer<'a> {
         let Some(path) = self.shortest_path(ends, limit) else { return false };
         for (step, pair) in path.windows(2).enumerate() {
             let (giver, taker) = (usize::from(pair[0]), usize::from(pair[1]));
-            // An earlier trade on this path may have changed the row that this trade needs. In that case stop here. A later path
-            // will start from this giver.
+            // An earlier trade on this path may have changed the row that this trade needs. In that case stop
+            // here. A later path will start from this giver.
             let Some(cost) = self.cheapest(giver, taker) else { return step > 0 };
             self.give(giver, taker, cost);
         }
@@ -291,8 +300,8 @@ impl<'a> Balancer<'a> {
         (-1..=1).find(|cost| self.possible[self.index(giver, taker, *cost)] > 0)
     }
 
-    /// Moves one place from `giver` to `taker`, in a pseudo-randomly chosen row that allows this trade at `cost`. The caller has
-    /// checked that such a row exists.
+    /// Moves one place from `giver` to `taker`, in a pseudo-randomly chosen row that allows this trade at
+    /// `cost`. The caller has checked that such a row exists.
     fn give(&mut self, giver: usize, taker: usize, cost: i64) {
         self.row_seed += 1;
         let count = self.count();
@@ -355,7 +364,8 @@ impl<'a> Balancer<'a> {
     }
 }
 
-/// A member's situation in one row: whether its zone and its data centre can give up a place there, or take one more.
+/// A member's situation in one row: whether its zone and its data centre can give up a place there, or take
+/// one more.
 struct Position {
     zone: u16,
     dc: u16,

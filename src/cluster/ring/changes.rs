@@ -6,10 +6,10 @@ use crate::NodeId;
 use std::collections::BTreeSet;
 
 impl Ring {
-    /// Makes a ring with `replicas` replicas of every partition, or fewer if there are fewer members. If there is a
-    /// `previous` ring, as few replicas as possible move. This is a pure function: the same arguments give the same
-    /// ring on every machine, and the order of the members does not matter. The [module's documentation](super)
-    /// describes the result.
+    /// Makes a ring with `replicas` replicas of every partition, or fewer if there are fewer members. If
+    /// there is a `previous` ring, as few replicas as possible move. This is a pure function: the same
+    /// arguments give the same ring on every machine, and the order of the members does not matter. The
+    /// [module's documentation](super) describes the result.
     ///
     /// # Errors
     /// Fails if the numbers or the members are invalid; see [`RingError`].
@@ -22,8 +22,8 @@ impl Ring {
         placement::place(partitions, replicas, members, previous)
     }
 
-    /// Returns a ring with `member` added as the last replica of every partition. All other replicas keep their places. Call this
-    /// only while there are fewer members than requested replicas.
+    /// Returns a ring with `member` added as the last replica of every partition. All other replicas keep
+    /// their places. Call this only while there are fewer members than requested replicas.
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
@@ -39,8 +39,8 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Returns a ring with `member` added, in which the new member has its share of the data. In each row it replaces at most one
-    /// replica. All other replicas keep their places.
+    /// Returns a ring with `member` added, in which the new member has its share of the data. In each row it
+    /// replaces at most one replica. All other replicas keep their places.
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
@@ -60,9 +60,9 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Returns the replica of partition `p` that the member `new` replaces. The candidates are the replicas that `balanced` drops
-    /// from the row, which may be several. Prefers a replica in the new member's data centre and zone, so that the row stays
-    /// spread over data centres and zones.
+    /// Returns the replica of partition `p` that the member `new` replaces. The candidates are the replicas
+    /// that `balanced` drops from the row, which may be several. Prefers a replica in the new member's data
+    /// centre and zone, so that the row stays spread over data centres and zones.
     fn leaving(&self, p: Partition, new: &RingMember, balanced: &Ring) -> Option<NodeId> {
         let leaving = self.preference_list(p).filter(|node| !balanced.is_replica(p, *node));
         leaving
@@ -71,8 +71,8 @@ impl Ring {
             .map(|member| member.id)
     }
 
-    /// Returns a ring without the member `id`. In each row that had this member, another member takes its place, if enough
-    /// members remain. All other replicas keep their order.
+    /// Returns a ring without the member `id`. In each row that had this member, another member takes its
+    /// place, if enough members remain. All other replicas keep their order.
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
@@ -89,9 +89,9 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Changes this ring, which follows `previous`, so that the members `absent` keep exactly their places. A place that one of
-    /// them would gain goes to the member with the least data among those that keep the row spread over zones. If there is none,
-    /// the place stays as it is.
+    /// Changes this ring, which follows `previous`, so that the members `absent` keep exactly their places. A
+    /// place that one of them would gain goes to the member with the least data among those that keep the row
+    /// spread over zones. If there is none, the place stays as it is.
     pub(crate) fn sparing(mut self, previous: &Ring, absent: &BTreeSet<NodeId>) -> Ring {
         let replicas = self.replicas();
         if absent.is_empty() || replicas != previous.replicas() {
@@ -126,8 +126,8 @@ impl Ring {
         self
     }
 
-    /// Returns a ring with `replicas` replicas of each partition. If the number shrinks, each row keeps its first replicas. If it
-    /// grows, the new replicas come last.
+    /// Returns a ring with `replicas` replicas of each partition. If the number shrinks, each row keeps its
+    /// first replicas. If it grows, the new replicas come last.
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).

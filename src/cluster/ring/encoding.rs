@@ -20,8 +20,8 @@
 //!     1 B if m <= 256, else 2 B
 //! ```
 //!
-//! A decoder trusts nothing: it checks the checksum, and then every number. It allocates no more memory than the
-//! input's length allows.
+//! A decoder trusts nothing: it checks the checksum, and then every number. It allocates no more memory than
+//! the input's length allows.
 
 use super::{MAX_MEMBERS, MAX_PARTITIONS, MAX_REPLICAS, Ring, RingError, RingMember};
 use crate::bytes::{Reader, append_checksum};

@@ -1,12 +1,14 @@
 //! The order of the replicas within a row.
 //!
-//! Reads prefer the first replica of a row. So each member should be first in a number of rows that is proportional to
-//! its weight. Reordering a row moves no data, but sends reads to a replica with a cold cache. So when the ring
-//! changes, members keep their positions in a row unless that would unbalance the first places.
+//! Reads prefer the first replica of a row. So each member should be first in a number of rows that is
+//! proportional to its weight. Reordering a row moves no data, but sends reads to a replica with a cold
+//! cache. So when the ring changes, members keep their positions in a row unless that would unbalance the
+//! first places.
 //!
-//! To balance the first places, this module searches for a *path*: a chain of members that leads from one with too many
-//! first places to one with too few. Each member of the chain swaps positions with the next one, in a row where it is
-//! first. So only the two ends of the path lose or gain a first place. `balancer` balances all places in a similar way.
+//! To balance the first places, this module searches for a *path*: a chain of members that leads from one
+//! with too many first places to one with too few. Each member of the chain swaps positions with the next
+//! one, in a row where it is first. So only the two ends of the path lose or gain a first place. `balancer`
+//! balances all places in a similar way.
 
 use super::previous_rows::{GONE, PreviousRows};
 use super::{RingMember, scatter, shares};
@@ -40,8 +42,8 @@ pub(super) fn arrange(
     while firsts.settle_one(&shares, slack) {}
 }
 
-/// Reorders `row` so that members that were in the previous row `old` keep their positions. The other members fill the free
-/// positions in their current order.
+/// Reorders `row` so that members that were in the previous row `old` keep their positions. The other members
+/// fill the free positions in their current order.
 fn stay(row: &mut [u16], old: &[u16]) {
     let mut sorted = vec![GONE; row.len()];
     let mut others = Vec::new();
@@ -57,7 +59,8 @@ fn stay(row: &mut [u16], old: &[u16]) {
     }
 }
 
-/// Counts the rows in which each member is the first replica, and tracks which members could take over those first places.
+/// Counts the rows in which each member is the first replica, and tracks which members could take over those
+/// first places.
 struct Firsts<'a> {
     places: &'a mut [u16],
     n: usize,
@@ -86,8 +89,8 @@ impl Firsts<'_> {
         }
     }
 
-    /// Finds a member whose number of first places misses its share by more than `slack`, and corrects it by one. Returns whether
-    /// it made a correction.
+    /// Finds a member whose number of first places misses its share by more than `slack`, and corrects it by
+    /// one. Returns whether it made a correction.
     fn settle_one(&mut self, shares: &[u32], slack: impl Fn(u32) -> u32) -> bool {
         let of = |wrong: &dyn Fn(u32, u32) -> bool| -> Vec<bool> {
             self.first.iter().zip(shares).map(|(has, share)| wrong(*has, *share)).collect()
@@ -104,7 +107,8 @@ impl Firsts<'_> {
         true
     }
 
-    /// Breadth-first search from all members that may give a first place to the nearest one that may take one.
+    /// Breadth-first search from all members that may give a first place to the nearest one that may take
+    /// one.
     fn shortest_path(&self, give: &[bool], take: &[bool]) -> Option<Vec<u16>> {
         let members = self.first.len();
         let mut from: Vec<Option<u16>> = vec![None; members];
@@ -134,7 +138,8 @@ impl Firsts<'_> {
         None
     }
 
-    /// Swaps the members `first` and `other` in a pseudo-randomly chosen row that begins with `first` and contains `other`.
+    /// Swaps the members `first` and `other` in a pseudo-randomly chosen row that begins with `first` and
+    /// contains `other`.
     fn step_back(&mut self, first: u16, other: u16) {
         self.row_seed += 1;
         let rows = self.places.len() / self.n;

@@ -1,14 +1,15 @@
 //! Placement: creates a ring from members, and optionally a previous ring.
 //!
 //! 1. [`shares`] computes the number of places of each member.
-//! 2. Each row keeps as many previous replicas as its [`Spread`] allows. The free places are then filled row by row. At
-//!    every point, each member has about its share of the places filled so far, with some variation.
+//! 2. Each row keeps as many previous replicas as its [`Spread`] allows. The free places are then filled row
+//!    by row. At every point, each member has about its share of the places filled so far, with some
+//!    variation.
 //! 3. [`Balancer`] trades places until all members have their shares, and moves as few replicas as possible.
 //! 4. [`order`] sorts the replicas within each row.
 //!
-//! The variation is a jitter that comes from a fixed hash of the partition and the member's id. It keeps two nodes from sharing
-//! more rows than they must. If they did, later changes would have to move more replicas than the number of places that members
-//! gain.
+//! The variation is a jitter that comes from a fixed hash of the partition and the member's id. It keeps two
+//! nodes from sharing more rows than they must. If they did, later changes would have to move more replicas
+//! than the number of places that members gain.
 
 use super::balancer::Balancer;
 use super::previous_rows::{GONE, PreviousRows};
@@ -20,7 +21,8 @@ use std::cmp::Reverse;
 /// The number 1 in the fixed-point format that this file uses to count places.
 const ONE: u64 = 1 << 16;
 
-/// The largest pseudo-random offset that `fill` adds to the number of places that a member is owed: three places.
+/// The largest pseudo-random offset that `fill` adds to the number of places that a member is owed: three
+/// places.
 const JITTER: u64 = 3 * ONE;
 
 pub(super) fn place(
@@ -47,8 +49,8 @@ pub(super) fn place(
     let mut balancer = Balancer::new(&spread, &previous_rows, draft.clone());
     balancer.balance(&shares);
     if balancer.is_wasteful() {
-        // The rules force more moves than the shares grow by. A ring that is balanced only within the tolerance may move
-        // fewer replicas.
+        // The rules force more moves than the shares grow by. A ring that is balanced only within the
+        // tolerance may move fewer replicas.
         let mut minimal = Balancer::new(&spread, &previous_rows, draft);
         minimal.balance_minimally(&shares);
         if minimal.moved() < balancer.moved() {
@@ -97,8 +99,8 @@ struct Draft {
     rows: Vec<Vec<u16>>,
 }
 
-/// Builds a draft that keeps as many replicas of each previous row as possible. If a row must drop replicas, it first drops
-/// members that have more than their share.
+/// Builds a draft that keeps as many replicas of each previous row as possible. If a row must drop replicas,
+/// it first drops members that have more than their share.
 fn keep(spread: &Spread, shares: &[u32], before: &[u32], previous_rows: &PreviousRows) -> Draft {
     let mut tally = Tally::new(spread, 1);
     let mut seen = vec![0u64; spread.members()];
@@ -126,8 +128,9 @@ fn keep(spread: &Spread, shares: &[u32], before: &[u32], previous_rows: &Previou
     Draft { n: spread.places as usize, rows }
 }
 
-/// Fills the free places of `draft`, and returns all rows in one vector. Each place goes to the member that is furthest behind
-/// its share of the places filled so far. A pseudo-random offset of up to [`JITTER`] varies the choice.
+/// Fills the free places of `draft`, and returns all rows in one vector. Each place goes to the member that
+/// is furthest behind its share of the places filled so far. A pseudo-random offset of up to [`JITTER`]
+/// varies the choice.
 fn fill(mut draft: Draft, spread: &Spread, shares: &[u32], members: &[RingMember]) -> Vec<u16> {
     let mut wanted: Vec<u64> = shares.iter().copied().map(u64::from).collect();
     for at in draft.rows.iter().flatten() {

@@ -30,8 +30,8 @@ impl PreviousRows {
         previous_rows.width = previous.replicas();
         previous_rows.split = partitions.div_ceil(previous.partitions);
         for p in 0..partitions {
-            // A partition that results from splitting or merging begins with the row of the first partition that it
-            // overlaps.
+            // A partition that results from splitting or merging begins with the row of the first partition
+            // that it overlaps.
             let from = u64::from(p) * u64::from(previous.partitions) / u64::from(partitions);
             previous_rows
                 .rows
@@ -59,8 +59,9 @@ impl PreviousRows {
         places
     }
 
-    /// Returns whether the previous rows can stay unchanged: they satisfy `spread`, and each member's places are close enough to
-    /// its best share. The tolerance is wider after partitions were split, because a split multiplies the old rounding errors.
+    /// Returns whether the previous rows can stay unchanged: they satisfy `spread`, and each member's places
+    /// are close enough to its best share. The tolerance is wider after partitions were split, because a
+    /// split multiplies the old rounding errors.
     pub(super) fn holds(&self, spread: &Spread, shares: &[u32]) -> bool {
         let close = |(had, best): (u32, &u32)| had.abs_diff(*best) <= tolerance(*best).max(self.split - 1);
         self.places().into_iter().zip(shares).all(close)

@@ -1,13 +1,13 @@
 //! The number of places that each member should have: its share.
 //!
-//! The best shares satisfy the constraints and minimise the sum of `places² / weight` over all members. Without
-//! constraints they are proportional to the weights. With constraints they are the result of water-filling: no member
-//! has more than one place in each row, each zone and data centre stays within its bounds, and the others share the
-//! difference in proportion to their weights.
+//! The best shares satisfy the constraints and minimise the sum of `places² / weight` over all members.
+//! Without constraints they are proportional to the weights. With constraints they are the result of
+//! water-filling: no member has more than one place in each row, each zone and data centre stays within its
+//! bounds, and the others share the difference in proportion to their weights.
 //!
-//! The algorithm gives out places one by one, each to the member for which the sum grows least. One more place adds
-//! (2·places + 1) / weight to the sum. Greedy selection is exact because the rows are bases of a matroid. For the same
-//! reason a member that cannot take a place can never take one later.
+//! The algorithm gives out places one by one, each to the member for which the sum grows least. One more
+//! place adds (2·places + 1) / weight to the sum. Greedy selection is exact because the rows are bases of a
+//! matroid. For the same reason a member that cannot take a place can never take one later.
 
 use super::spread::{Spread, Tally};
 use std::cmp::Ordering;
@@ -16,12 +16,12 @@ use std::collections::BinaryHeap;
 /// A member that could take the next place.
 #[derive(PartialEq, Eq)]
 struct Candidate {
-    /// 2·places + 1, where `places` is what the member has so far. Giving it one more place adds `rank / weight` to the sum to
-    /// minimise.
+    /// 2·places + 1, where `places` is what the member has so far. Giving it one more place adds
+    /// `rank / weight` to the sum to minimise.
     rank: u64,
     weight: u64,
-    /// The number of places in the previous ring. Among equals the member that had more comes first, so that fewer
-    /// replicas move.
+    /// The number of places in the previous ring. Among equals the member that had more comes first, so that
+    /// fewer replicas move.
     before: u32,
     member: u16,
 }
@@ -50,8 +50,8 @@ fn candidates(weights: &[u32], before: &[u32]) -> BinaryHeap<Candidate> {
     weights.iter().zip(before).enumerate().map(candidate).collect()
 }
 
-/// Returns the best number of places for each member, in a ring with `rows` rows. `before` has each member's number of places in
-/// the previous ring, and breaks ties.
+/// Returns the best number of places for each member, in a ring with `rows` rows. `before` has each member's
+/// number of places in the previous ring, and breaks ties.
 pub(super) fn places(spread: &Spread, weights: &[u32], rows: u32, before: &[u32]) -> Vec<u32> {
     let mut tally = Tally::new(spread, rows);
     let mut candidates = candidates(weights, before);
@@ -64,8 +64,8 @@ pub(super) fn places(spread: &Spread, weights: &[u32], rows: u32, before: &[u32]
     (0..weights.len()).map(|member| tally.of_member(member as u16)).collect()
 }
 
-/// Returns for each member the number of rows, out of `rows`, in which it should be the first replica. No member gets more than
-/// its entry in `places`.
+/// Returns for each member the number of rows, out of `rows`, in which it should be the first replica. No
+/// member gets more than its entry in `places`.
 pub(super) fn first_places(places: &[u32], weights: &[u32], rows: u32, before: &[u32]) -> Vec<u32> {
     let mut first = vec![0; weights.len()];
     let mut candidates = candidates(weights, before);
@@ -84,8 +84,8 @@ pub(super) fn first_places(places: &[u32], weights: &[u32], rows: u32, before: &
     first
 }
 
-/// Returns by how many places a member may miss its best share, `share`. This is a little less than the 5 % that `Ring::place`
-/// promises.
+/// Returns by how many places a member may miss its best share, `share`. This is a little less than the 5 %
+/// that `Ring::place` promises.
 pub(super) fn tolerance(share: u32) -> u32 {
     (share / 22).saturating_sub(1)
 }

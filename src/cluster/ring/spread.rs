@@ -1,11 +1,12 @@
-//! [`Spread`]: how many replicas of a partition each data centre and each zone takes. [`Tally`]: gives out places
-//! within these bounds.
+//! [`Spread`]: how many replicas of a partition each data centre and each zone takes. [`Tally`]: gives out
+//! places within these bounds.
 //!
-//! The n places of a row are distributed by water-filling: as evenly as possible, with at most one place for each node.
-//! Every data centre takes L places, or one for each node if it has fewer than L nodes. L is the greatest number for
-//! which these places sum up to at most n. The remaining places go to data centres with more than L nodes, one to each.
-//! Within a data centre the places are distributed over its zones in the same way. So each data centre and each zone
-//! takes one of at most two numbers, `least` and `most`. These bounds do not depend on the partition:
+//! The n places of a row are distributed by water-filling: as evenly as possible, with at most one place for
+//! each node. Every data centre takes L places, or one for each node if it has fewer than L nodes. L is the
+//! greatest number for which these places sum up to at most n. The remaining places go to data centres with
+//! more than L nodes, one to each. Within a data centre the places are distributed over its zones in the same
+//! way. So each data centre and each zone takes one of at most two numbers, `least` and `most`. These bounds
+//! do not depend on the partition:
 //!
 //! ```text
 //!   n = 5           east: zones a (9 nodes), b (1), c (4)     west: zone d (3)
@@ -13,11 +14,11 @@
 //!   zones           a 0..=1   b 0..=1   c 0..=1               d 2..=3
 //! ```
 //!
-//! Rows within these bounds are the bases of a matroid, because the bounded sets (data centres, zones, nodes) are
-//! nested. The rest of this module depends on two consequences:
+//! Rows within these bounds are the bases of a matroid, because the bounded sets (data centres, zones, nodes)
+//! are nested. The rest of this module depends on two consequences:
 //! - Greedy filling finds the best row. A node that cannot take a place can never take one later.
-//! - The shares can be computed before the rows. Multiply the bounds by the number of rows. If the shares satisfy these
-//!   totals, then there are rows that give every member its share.
+//! - The shares can be computed before the rows. Multiply the bounds by the number of rows. If the shares
+//!   satisfy these totals, then there are rows that give every member its share.
 
 use super::RingMember;
 use std::collections::BTreeMap;
@@ -94,8 +95,8 @@ impl Spread {
     }
 }
 
-/// Distributes `amount` places as evenly as possible over groups with the capacities `sizes` (water-filling), and returns the
-/// bounds for each group. `amount.most` may exceed `amount.least` by one.
+/// Distributes `amount` places as evenly as possible over groups with the capacities `sizes` (water-filling),
+/// and returns the bounds for each group. `amount.most` may exceed `amount.least` by one.
 fn pour(sizes: &[u32], amount: Bounds) -> Vec<Bounds> {
     let filled = |level: u32| sizes.iter().map(|size| (*size).min(level)).sum::<u32>();
     let highest = sizes.iter().copied().max().unwrap_or(0);
@@ -114,7 +115,8 @@ pub(super) struct Tally<'a> {
     rows: u32,
     members: Vec<u32>,
     zones: Vec<u32>,
-    /// For each data centre, the places that its zones have, plus those that they still need to reach their minimum.
+    /// For each data centre, the places that its zones have, plus those that they still need to reach their
+    /// minimum.
     dcs: Vec<u32>,
     /// The places that all data centres have, plus those that they still need to reach their minimum.
     bound: u32,
@@ -145,8 +147,8 @@ impl<'a> Tally<'a> {
         self.dcs[dc].max(self.spread.dcs[dc].least * self.rows)
     }
 
-    /// Gives a place to `member`. Returns false and changes nothing if the rows could then no longer be completed within the
-    /// bounds.
+    /// Gives a place to `member`. Returns false and changes nothing if the rows could then no longer be
+    /// completed within the bounds.
     pub(super) fn add(&mut self, member: u16) -> bool {
         let zone = usize::from(self.spread.zone(member));
         let dc = usize::from(self.spread.dc(member));
@@ -155,8 +157,8 @@ impl<'a> Tally<'a> {
         {
             return false;
         }
-        // Places up to a zone's minimum are already reserved in `dcs` and `bound`. Only places beyond the minimum need room
-        // there.
+        // Places up to a zone's minimum are already reserved in `dcs` and `bound`. Only places beyond the
+        // minimum need room there.
         if self.zones[zone] >= zone_bounds.least * self.rows {
             let before = self.taken(dc);
             if self.dcs[dc] == self.spread.dcs[dc].most * self.rows {

@@ -9,11 +9,11 @@
 //! ```
 //!
 //! Invariants:
-//! - The number of partitions is a power of two. So all partitions have the same size, and the top bits of a token are
-//!   its partition.
+//! - The number of partitions is a power of two. So all partitions have the same size, and the top bits of a
+//!   token are its partition.
 //! - Members are sorted by id. A row holds their indexes, each at most once.
-//! - Every row has as many places as there are replicas: the requested number, or the number of members if that is
-//!   lower.
+//! - Every row has as many places as there are replicas: the requested number, or the number of members if
+//!   that is lower.
 
 use super::{Partition, Token, scatter};
 use crate::NodeId;
@@ -25,14 +25,15 @@ pub struct RingMember {
     pub id: NodeId,
     /// Its share of the data, relative to others. At least 1.
     pub weight: u32,
-    /// Its zone: machines that fail together, such as a rack or an availability zone. Zones with the same name in two
-    /// data centres are different zones.
+    /// Its zone: machines that fail together, such as a rack or an availability zone. Zones with the same
+    /// name in two data centres are different zones.
     pub zone: String,
     /// The data centre.
     pub dc: String,
 }
 
-/// Which nodes store which part of the token space: a table with one row for each partition; see the diagram above.
+/// Which nodes store which part of the token space: a table with one row for each partition; see the diagram
+/// above.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring {
     pub(super) partitions: u32,
@@ -93,27 +94,29 @@ impl Ring {
         u64::MAX >> self.partitions.trailing_zeros()
     }
 
-    /// The preference list of a partition: its replicas, which are distinct nodes, in order of preference. Empty if the
-    /// ring has no such partition.
+    /// The preference list of a partition: its replicas, which are distinct nodes, in order of preference.
+    /// Empty if the ring has no such partition.
     pub fn preference_list(&self, p: Partition) -> impl Iterator<Item = NodeId> + '_ {
         self.row(p).iter().map(|at| self.members[usize::from(*at)].id)
     }
 
-    /// The nodes that store a partition for a keyspace with `count` replicas: the start of the preference list.
+    /// The nodes that store a partition for a keyspace with `count` replicas: the start of the preference
+    /// list.
     pub(crate) fn first_replicas(&self, p: Partition, count: u8) -> impl Iterator<Item = NodeId> + '_ {
         self.preference_list(p).take(usize::from(count))
     }
 
-    /// The members that are not replicas of a partition, in the order in which they act as fallbacks. The order differs
-    /// between partitions, so that the load of an absent node is spread. Members with a higher weight tend to come
-    /// earlier.
+    /// The members that are not replicas of a partition, in the order in which they act as fallbacks. The
+    /// order differs between partitions, so that the load of an absent node is spread. Members with a higher
+    /// weight tend to come earlier.
     pub fn fallbacks(&self, p: Partition) -> impl Iterator<Item = NodeId> + '_ {
         let row = self.row(p);
         let mut others: Vec<(u64, &RingMember)> = (self.members.iter().enumerate())
             .filter(|(at, _)| !row.contains(&(*at as u16)))
             .map(|(_, member)| (scatter(member.id.0, u64::from(p.0)), member))
             .collect();
-        // Sort the members by their pseudo-random number divided by their weight. Cross-multiplying avoids the division.
+        // Sort the members by their pseudo-random number divided by their weight. Cross-multiplying avoids
+        // the division.
         others.sort_by(|(a, x), (b, y)| {
             let left = u128::from(*a) * u128::from(y.weight);
             let right = u128::from(*b) * u128::from(x.weight);
@@ -127,8 +130,8 @@ impl Ring {
         self.preference_list(p).any(|id| id == node)
     }
 
-    /// Returns for each member, sorted by id: its id, the number of partitions that it stores, and the number of partitions of
-    /// which it is the first replica.
+    /// Returns for each member, sorted by id: its id, the number of partitions that it stores, and the number
+    /// of partitions of which it is the first replica.
     pub fn shares(&self) -> Vec<(NodeId, u32, u32)> {
         let mut shares: Vec<_> = self.members.iter().map(|member| (member.id, 0, 0)).collect();
         for row in self.places.chunks_exact(self.replicas()) {
@@ -140,8 +143,8 @@ impl Ring {
         shares
     }
 
-    /// Returns the replicas that need data when this ring replaces `previous`. Each pair has a partition, and a node that stores
-    /// the partition now but did not store all of it before.
+    /// Returns the replicas that need data when this ring replaces `previous`. Each pair has a partition, and
+    /// a node that stores the partition now but did not store all of it before.
     pub fn gained<'a>(&'a self, previous: &'a Ring) -> impl Iterator<Item = (Partition, NodeId)> + 'a {
         (0..self.partitions).map(Partition).flat_map(move |p| {
             let first = previous.partition_of(self.first_token(p));

@@ -7,9 +7,9 @@
 //!   +---------------+---------------------------------------+
 //! ```
 //!
-//! The slot is that of Redis Cluster, with support for hash tags. So an ordinary cluster client, which knows only
-//! slots, can contact a replica directly, and keys with the same hash tag are neighbours. The other bits come from the
-//! whole key, so keys are spread evenly within their slot.
+//! The slot is that of Redis Cluster, with support for hash tags. So an ordinary cluster client, which knows
+//! only slots, can contact a replica directly, and keys with the same hash tag are neighbours. The other bits
+//! come from the whole key, so keys are spread evenly within their slot.
 //!
 //! Invariant: the token of a key never changes, because it is part of the storage key.
 
@@ -35,7 +35,8 @@ impl Token {
         (self.0 >> (u64::BITS - SLOT_BITS)) as u16
     }
 
-    /// Returns the token in big-endian order, as the prefix of a storage key. The bytes sort in the same order as the tokens.
+    /// Returns the token in big-endian order, as the prefix of a storage key. The bytes sort in the same
+    /// order as the tokens.
     pub fn to_be_bytes(self) -> [u8; 8] {
         self.0.to_be_bytes()
     }
@@ -45,8 +46,8 @@ impl Token {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Partition(pub u32);
 
-/// The slot of a key in Redis Cluster. If the key contains a `{` and later a `}` with at least one byte between them,
-/// only the bytes between the first `{` and the next `}` count. Otherwise the whole key counts.
+/// The slot of a key in Redis Cluster. If the key contains a `{` and later a `}` with at least one byte
+/// between them, only the bytes between the first `{` and the next `}` count. Otherwise the whole key counts.
 pub fn slot_of_key(key: &[u8]) -> u16 {
     crc16(hash_tag(key).unwrap_or(key)) % SLOTS
 }

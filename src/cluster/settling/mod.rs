@@ -1,15 +1,16 @@
-//! Settling: finds the latest period such that all members have all earlier writes. Tombstones from before that period can then
-//! be removed.
+//! Settling: finds the latest period such that all members have all earlier writes. Tombstones from before
+//! that period can then be removed.
 //!
-//! 1. Each member *prepares* the current period: it creates no more writes from before that period, and delivers all hints that
-//!    its store keeps.
-//! 2. When all members have prepared a period, each member *verifies* the period. Anti-entropy compares every range of keys with
-//!    each other replica. No new writes from before the period can appear. So once a range was equal, this store has all such
-//!    writes that the other replica has in that range.
+//! 1. Each member *prepares* the current period: it creates no more writes from before that period, and
+//!    delivers all hints that its store keeps.
+//! 2. When all members have prepared a period, each member *verifies* the period. Anti-entropy compares every
+//!    range of keys with each other replica. No new writes from before the period can appear. So once a range
+//!    was equal, this store has all such writes that the other replica has in that range.
 //! 3. When all members have verified a period, it is *settled*.
 //!
-//! In its gossip, each member reports its last prepared, verified and settled period. There is no leader. While a member is
-//! absent, no further period is settled. Periods count in the [time of writes](crate::clocks).
+//! In its gossip, each member reports its last prepared, verified and settled period. There is no leader.
+//! While a member is absent, no further period is settled. Periods count in the [time of
+//! writes](crate::clocks).
 //!
 //! [`crate::store::Settlement`] says what the store does with a settled period.
 
@@ -40,8 +41,8 @@ pub(crate) struct Settling {
     /// The progress that the store keeps.
     stored: Settlement,
     storing: Option<Ticket>,
-    /// The last period that this node has prepared: it promised to create no more writes from before the period, and its store
-    /// had no hints left. This field is not persisted.
+    /// The last period that this node has prepared: it promised to create no more writes from before the
+    /// period, and its store had no hints left. This field is not persisted.
     prepared: Period,
     next_operation: Duration,
     /// The shift that the store keeps, and the last one that it was asked to keep.
@@ -68,8 +69,9 @@ impl Settling {
         (settled, self.periods.map_or(0, |periods| periods.watermark(settled)))
     }
 
-    /// Returns whether this store has promised or settled every period that another member reports as settled. If not, the store
-    /// could create a write from before a settled period, and other replicas would drop that write.
+    /// Returns whether this store has promised or settled every period that another member reports as
+    /// settled. If not, the store could create a write from before a settled period, and other replicas would
+    /// drop that write.
     pub(crate) fn knows_settled(&self, view: &ClusterView) -> bool {
         let Settlement { promised, settled, .. } = self.stored;
         let mut others = view.members.values().filter_map(|member| member.periods);
@@ -89,8 +91,8 @@ impl Settling {
         is_behind.then_some(node)
     }
 
-    /// Keeps the clocks and the store in step. Returns whether a [`tick`](Self::tick) is due. None is before the
-    /// store has the latest shift, because the members' reports may rest on that.
+    /// Keeps the clocks and the store in step. Returns whether a [`tick`](Self::tick) is due. None is before
+    /// the store has the latest shift, because the members' reports may rest on that.
     pub(crate) fn tick_clocks(
         &mut self,
         clocks: &mut Clocks,
@@ -116,9 +118,9 @@ impl Settling {
         shift == self.shift
     }
 
-    /// Promises, verifies and settles periods as far as the members' reports allow. `reached_millis` is a time
-    /// that the wall clocks of all members have reached. A settled period ends expired values for good, so the
-    /// node goes no further than that time plus the shift.
+    /// Promises, verifies and settles periods as far as the members' reports allow. `reached_millis` is a
+    /// time that the wall clocks of all members have reached. A settled period ends expired values for good,
+    /// so the node goes no further than that time plus the shift.
     pub(crate) fn tick(
         &mut self,
         reached_millis: u64,
@@ -131,8 +133,8 @@ impl Settling {
         let reports = || view.reports().filter_map(|(_, report)| report);
         let mut next = self.stored;
         next.settled = reports().map(|other| other.settled).fold(next.settled, Period::max);
-        // Promise and verify only if every member has sent a report. A member without a report may run 0.1.0, which
-        // does not support watermarks.
+        // Promise and verify only if every member has sent a report. A member without a report may run 0.1.0,
+        // which does not support watermarks.
         if reports().count() == view.others().count() {
             let reached = reached_millis.saturating_add(self.shift.millis(periods));
             let dates_back =
@@ -151,8 +153,9 @@ impl Settling {
             let verified = reports().map(|other| other.verified).fold(self.stored.verified, Period::min);
             next.settled = next.settled.max(verified.min(present));
         }
-        // A promised period counts as prepared once this node's store has no hints left. The node learns that only from the
-        // outcome of `StoreOperation::Settle`, so it repeats the operation until the hints are gone.
+        // A promised period counts as prepared once this node's store has no hints left. The node learns that
+        // only from the outcome of `StoreOperation::Settle`, so it repeats the operation until the hints are
+        // gone.
         if next != self.stored || self.prepared < self.stored.promised {
             self.store(next, out);
         }
@@ -167,8 +170,8 @@ impl Settling {
         self.next_operation = out.now.monotonic + PAUSE;
     }
 
-    /// Handles an outcome of the store. After a failure, a later tick tries again. Returns the nodes for which
-    /// the store still keeps hints.
+    /// Handles an outcome of the store. After a failure, a later tick tries again. Returns the nodes for
+    /// which the store still keeps hints.
     pub(crate) fn on_store_outcome(
         &mut self,
         ticket: Ticket,

@@ -1,7 +1,8 @@
 //! A model of settling, for one key on a few replicas. A breadth-first search tries all orders of its steps.
 //!
-//! A write begins on one replica, and copies bring it to the others in any order. A copy may also arrive very late, like a hint that
-//! waited for weeks, or bring back an old state, like a restored backup. Compaction drops what the watermark allows.
+//! A write begins on one replica, and copies bring it to the others in any order. A copy may also arrive very
+//! late, like a hint that waited for weeks, or bring back an old state, like a restored backup. Compaction
+//! drops what the watermark allows.
 
 use crate::causality::{
     Actor, ConflictMode, Context, Dot, MILLIS_SHIFT, Period, Periods, Sibling, SiblingSet,
@@ -126,7 +127,8 @@ impl State {
         let floor = if keeps_promises { replica.promised.max(replica.settled) } else { Period::default() };
         // Simulate clock skew: the clock of replica `at` is `at` periods behind.
         let clock = u64::from(self.now.0.saturating_sub(at as u32)) << MILLIS_SHIFT;
-        // The new counter is above this replica's own last counter. It ignores the counters of other replicas.
+        // The new counter is above this replica's own last counter. It ignores the counters of other
+        // replicas.
         let last = self.writes.iter().filter(|(dot, _)| dot.actor == actor).map(|(dot, _)| dot.counter).max();
         let counter = clock.max(PERIODS.watermark(floor)).max(last.unwrap_or(0)) + 1;
         let dot = Dot { actor, counter };

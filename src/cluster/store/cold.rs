@@ -1,4 +1,5 @@
-//! Tells a driver which operations on single keys would wait for the device, so that it can let another thread do the waiting.
+//! Tells a driver which operations on single keys would wait for the device, so that it can let another
+//! thread do the waiting.
 
 use super::keyspace::KeyspaceId;
 use super::layout::storage_key_of;
@@ -19,8 +20,8 @@ pub enum Probe {
 }
 
 impl StoreOperation {
-    /// The slot of the keys, for a read, a write or a vote on the store's own records. Such operations depend on each other only
-    /// within a slot.
+    /// The slot of the keys, for a read, a write or a vote on the store's own records. Such operations depend
+    /// on each other only within a slot.
     pub fn slot(&self) -> Option<u16> {
         self.reads()?.1.next().map(|key| slot_of_key(key))
     }
@@ -63,7 +64,8 @@ impl Store {
         Probe::Warm
     }
 
-    /// Reads the records of a [cold](Probe::Cold) operation into memory, and changes nothing. Returns the outcome if it is a read.
+    /// Reads the records of a [cold](Probe::Cold) operation into memory, and changes nothing. Returns the
+    /// outcome if it is a read.
     pub fn load(&self, operation: &StoreOperation) -> Option<StoreOutcome> {
         let (keyspace, keys, bodies) = operation.reads()?;
         for key in keys {

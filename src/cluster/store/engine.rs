@@ -55,25 +55,26 @@ pub(crate) fn existing(db: &Db, name: &str) -> esker::Result<Option<Keyspace>> {
     }
 }
 
-/// Returns options for a write that goes on when the disk is full. A node cannot start or delete without its bookkeeping and its
-/// tombstones. Writes of values give up that right.
+/// Returns options for a write that goes on when the disk is full. A node cannot start or delete without its
+/// bookkeeping and its tombstones. Writes of values give up that right.
 pub(crate) fn unlimited(durability: Durability) -> WriteOptions {
     WriteOptions::new(durability).unlimited(true)
 }
 
-/// Returns options for a write that must not wait for the engine's background work. The engine refuses such a write instead of
-/// stalling it.
+/// Returns options for a write that must not wait for the engine's background work. The engine refuses such a
+/// write instead of stalling it.
 pub(crate) fn no_stall(durability: Durability) -> WriteOptions {
     unlimited(durability).no_stall(true)
 }
 
-/// Like [`no_stall`], but the engine defers making the write durable until its commit, or a later one, is begun. This lets the
-/// driver make many writes durable together.
+/// Like [`no_stall`], but the engine defers making the write durable until its commit, or a later one, is
+/// begun. This lets the driver make many writes durable together.
 pub(crate) fn deferred(durability: Durability) -> WriteOptions {
     no_stall(durability).deferred(true)
 }
 
-/// Returns the options for reads that pass over many records once. Such reads leave the block cache to the keys that clients use.
+/// Returns the options for reads that pass over many records once. Such reads leave the block cache to the
+/// keys that clients use.
 pub(crate) fn uncached() -> ReadOptions {
     ReadOptions::new().fill_cache(false)
 }

@@ -10,20 +10,22 @@ use crate::consensus::Ballot;
 use esker::Commit;
 
 impl Store {
-    /// Executes `operation`. If the result has a [`Commit`], the driver must [begin](Commit::begin) that commit, or a later one
-    /// of the same durability. The driver must then wait for the returned commit, and report its result to the node. Without a
-    /// commit there is nothing to wait for.
+    /// Executes `operation`. If the result has a [`Commit`], the driver must [begin](Commit::begin) that
+    /// commit, or a later one of the same durability. The driver must then wait for the returned commit, and
+    /// report its result to the node. Without a commit there is nothing to wait for.
     ///
     /// Callbacks of commits may run during this call, while locks are held. They must not call the store.
     pub fn execute(&self, operation: StoreOperation) -> (StoreOutcome, Option<Commit>) {
         self.run(operation).unwrap_or_else(|failure| (StoreOutcome::Failed(failure), None))
     }
 
-    /// Does a [`Join`](StoreOperation::Join) for each of the records, but writes them together, as tables if they are enough, all or none. Skips the keys whose
-    /// own records are damaged. The outcome is [`StoreOutcome::Done`], once they are durable.
+    /// Does a [`Join`](StoreOperation::Join) for each of the records, but writes them together, as tables if
+    /// they are enough, all or none. Skips the keys whose own records are damaged. The outcome is
+    /// [`StoreOutcome::Done`], once they are durable.
     ///
-    /// It takes no locks of keys: nothing else may write to their [slots](CopiedRecords::slots) meanwhile. Operations on all keys wait
-    /// for it. Other writes go on until it calls `before_pause`. From then on they may wait, or fail as busy.
+    /// It takes no locks of keys: nothing else may write to their [slots](CopiedRecords::slots) meanwhile.
+    /// Operations on all keys wait for it. Other writes go on until it calls `before_pause`. From then on
+    /// they may wait, or fail as busy.
     pub fn ingest(&self, copied: CopiedRecords, before_pause: impl FnOnce()) -> StoreOutcome {
         self.records.ingest(copied, before_pause).map_or_else(StoreOutcome::Failed, |()| StoreOutcome::Done)
     }
@@ -130,7 +132,8 @@ impl Store {
         Ok((outcome, None))
     }
 
-    /// Removes a batch of records whose separate values expired before the watermark. Then deals with damaged hints and tables.
+    /// Removes a batch of records whose separate values expired before the watermark. Then deals with damaged
+    /// hints and tables.
     fn remove_ended(&self, wall_millis: u64) -> Result<StoreOutcome, StoreFailure> {
         let wants_gaps = wall_millis & Gaps::WANTED != 0;
         let wall_millis = wall_millis & !Gaps::WANTED;

@@ -13,18 +13,19 @@ pub(crate) type Result<T, E = StoreFailure> = std::result::Result<T, E>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StoreFailure {
-    /// The record or a value is damaged. Or a file of the engine is missing, so the store does not know whether the key has a
-    /// record.
+    /// The record or a value is damaged. Or a file of the engine is missing, so the store does not know
+    /// whether the key has a record.
     Unreadable(String),
     /// The store is read-only: the disk is full, a write or sync failed, or the store was closed.
     ReadOnly(String),
-    /// The key already has as many siblings as allowed. To replace them, read the key and write with the returned context.
+    /// The key already has as many siblings as allowed. To replace them, read the key and write with the
+    /// returned context.
     TooManySiblings {
         /// The number of siblings.
         siblings: usize,
     },
-    /// The writer's context lists a write as unseen (an *exception*), and this store does not know that write. The store must
-    /// fetch the write first.
+    /// The writer's context lists a write as unseen (an *exception*), and this store does not know that
+    /// write. The store must fetch the write first.
     BehindContext {
         /// The unknown write.
         missing: Dot,
@@ -34,7 +35,8 @@ pub enum StoreFailure {
         /// How far, in milliseconds.
         lead_millis: u64,
     },
-    /// The engine's background work is so far behind that the write would have to wait, or digests cannot be compared yet.
+    /// The engine's background work is so far behind that the write would have to wait, or digests cannot be
+    /// compared yet.
     Busy(String),
     /// The store refuses a ballot. A proposer may try again with a ballot above this one.
     Outvoted(Ballot),
@@ -91,8 +93,8 @@ pub(crate) fn of_write(error: Error) -> StoreFailure {
     }
 }
 
-/// Converts an engine error from a read into a `StoreFailure`. Only proven damage becomes `Unreadable`, which makes the node heal
-/// the record from other replicas. After any other error a later read may succeed.
+/// Converts an engine error from a read into a `StoreFailure`. Only proven damage becomes `Unreadable`, which
+/// makes the node heal the record from other replicas. After any other error a later read may succeed.
 pub(crate) fn of_read(error: Error) -> StoreFailure {
     match error {
         Error::Corruption { .. } | Error::MissingFile { .. } => StoreFailure::Unreadable(error.to_string()),

@@ -18,18 +18,20 @@ pub(crate) const HINTS: &str = "esker.hints";
 pub(crate) const HEADS: &str = ".heads";
 pub(crate) const BODIES: &str = ".bodies";
 
-/// The longest user key, in bytes. With a token before it and a dot after it, it must still fit into a key of the engine.
+/// The longest user key, in bytes. With a token before it and a dot after it, it must still fit into a key of
+/// the engine.
 pub const MAX_USER_KEY_LEN: usize = MAX_KEY_LEN - TOKEN_LEN - DOT_LEN;
 pub(crate) const TOKEN_LEN: usize = 8;
 const DOT_LEN: usize = 16;
 const HINT_PREFIX_LEN: usize = 12;
 
-/// The number of leaves. A leaf is never larger than a partition, so a replica stores either all of it or nothing.
+/// The number of leaves. A leaf is never larger than a partition, so a replica stores either all of it or
+/// nothing.
 pub const LEAVES: u32 = 1 << 16;
 const _: () = assert!(LEAVES >= MAX_PARTITIONS);
 
-/// Whether the name of an engine keyspace is reserved for the cluster's own records and metadata. No other code may
-/// create, read or write such a keyspace.
+/// Whether the name of an engine keyspace is reserved for the cluster's own records and metadata. No other
+/// code may create, read or write such a keyspace.
 pub fn is_internal(name: &str) -> bool {
     name.starts_with("esker.") || name.ends_with(HEADS) || name.ends_with(BODIES)
 }
@@ -135,13 +137,15 @@ pub(crate) fn parse_hint_key(key: &Slice) -> Option<(NodeId, KeyspaceId, Slice)>
     Some((NodeId(target), KeyspaceId(keyspace), user_key))
 }
 
-/// Whether `key` names a page of a Redis collection. It is stored and copied like any key, but is neither listed nor counted.
+/// Whether `key` names a page of a Redis collection. It is stored and copied like any key, but is neither
+/// listed nor counted.
 pub fn is_collection_page(key: &[u8]) -> bool {
     key.starts_with(b"\xff\xffesker-page\x9c\x41\xe7\x0b\xd2\x58{\0")
 }
 
-/// How many bytes of a pair count towards [`max_pair_bytes`](crate::NodeConfig::max_pair_bytes). The key of a page is longer than
-/// the key that the client chose, and must not take room from an element. So a page's key and value each have the whole limit.
+/// How many bytes of a pair count towards [`max_pair_bytes`](crate::NodeConfig::max_pair_bytes). The key of a
+/// page is longer than the key that the client chose, and must not take room from an element. So a page's key
+/// and value each have the whole limit.
 pub fn counted_pair_bytes(key: &[u8], value_len: usize) -> usize {
     if is_collection_page(key) { key.len().max(value_len) } else { key.len() + value_len }
 }

@@ -1,4 +1,5 @@
-//! Takes locks, even if another thread panicked while it held them: the guarded data is valid between any two statements.
+//! Takes locks, even if another thread panicked while it held them: the guarded data is valid between any two
+//! statements.
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 

@@ -1,5 +1,5 @@
-//! Access to the data directory of a stopped node. [`Offline`] reads its replicated keyspaces. [`DirectoryOptions`] provides the
-//! engine options for compacting it.
+//! Access to the data directory of a stopped node. [`Offline`] reads its replicated keyspaces.
+//! [`DirectoryOptions`] provides the engine options for compacting it.
 
 use super::engine::existing;
 use super::failure::{self, OpenError, StoreFailure};
@@ -14,8 +14,8 @@ use crate::ring::Token;
 use esker::{Db, KeyspaceOptions, ReadOptions};
 use std::sync::Arc;
 
-/// Read-only access to the replicated keyspaces of a data directory. Writes are not offered, because the cluster would not know
-/// of a record that was written without a node.
+/// Read-only access to the replicated keyspaces of a data directory. Writes are not offered, because the
+/// cluster would not know of a record that was written without a node.
 #[derive(Debug)]
 pub struct Offline {
     db: Db,
@@ -83,8 +83,8 @@ impl Offline {
         Ok(set)
     }
 
-    /// All records of a keyspace with their values, in the order of their tokens, from one snapshot. Empty if there is
-    /// no such keyspace.
+    /// All records of a keyspace with their values, in the order of their tokens, from one snapshot. Empty if
+    /// there is no such keyspace.
     pub fn records(&self, name: &str) -> impl DoubleEndedIterator<Item = Result<Record, StoreFailure>> + '_ {
         let snapshot = self.db.snapshot();
         self.named(name).into_iter().flat_map(move |keyspace| {
@@ -97,10 +97,11 @@ impl Offline {
     }
 }
 
-/// The options of the engine's keyspaces in the directory of a node, for a program that compacts it while no node runs.
+/// The options of the engine's keyspaces in the directory of a node, for a program that compacts it while no
+/// node runs.
 ///
-/// Like [`options_for`](super::options_for), but compaction removes deleted and expired records that no replica needs. Expired
-/// values that are stored separately stay until the node runs again.
+/// Like [`options_for`](super::options_for), but compaction removes deleted and expired records that no
+/// replica needs. Expired values that are stored separately stay until the node runs again.
 #[derive(Clone, Debug, Default)]
 pub struct DirectoryOptions(Arc<Watermark>);
 
@@ -110,8 +111,8 @@ impl DirectoryOptions {
         options::options_with(name, &self.0)
     }
 
-    /// Loads the watermark from `db`, which tells compaction which records no replica needs. Before this call, and if the store
-    /// was just repaired, compaction removes no records.
+    /// Loads the watermark from `db`, which tells compaction which records no replica needs. Before this
+    /// call, and if the store was just repaired, compaction removes no records.
     ///
     /// # Errors
     /// If the engine cannot be read, or an entry is damaged.

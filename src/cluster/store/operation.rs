@@ -1,8 +1,8 @@
 //! [`StoreOperation`]: the operations that a node requests from its store, with their outcomes.
 //!
 //! The node never calls the engine itself. It emits an operation with a ticket, the driver executes it with
-//! [`super::Store::execute`], and the outcome returns as an event. Operations on one key are atomic: the store
-//! runs one read-modify-write of a key at a time.
+//! [`super::Store::execute`], and the outcome returns as an event. Operations on one key are atomic: the
+//! store runs one read-modify-write of a key at a time.
 
 use super::digests::{DigestRange, KeyList, Parts};
 use super::failure::StoreFailure;
@@ -20,8 +20,8 @@ use std::ops::Range;
 pub struct CopiedLeaves {
     /// The leaves.
     pub leaves: Range<u32>,
-    /// The digest of the data that the copying node already has in these leaves; 0 if it has none. If the source has the same
-    /// digest, it skips the leaves.
+    /// The digest of the data that the copying node already has in these leaves; 0 if it has none. If the
+    /// source has the same digest, it skips the leaves.
     pub digest: u64,
 }
 
@@ -73,7 +73,8 @@ pub enum Vote {
         ballot: Ballot,
         /// The keys and their changes.
         writes: Vec<(Slice, Change)>,
-        /// For each key, the dot of the write that the key must still hold. Set only for the proposer's own store.
+        /// For each key, the dot of the write that the key must still hold. Set only for the proposer's own
+        /// store.
         expected: Option<Vec<Option<Dot>>>,
     },
 }
@@ -109,8 +110,8 @@ pub enum StoreOperation {
         /// Whether to load values that are stored separately. Short values are part of the record.
         bodies: bool,
     },
-    /// Creates a new version of a key: assigns a dot to a write and stores it. The outcome is [`StoreOutcome::Minted`].
-    /// The write is visible then, but not durable yet.
+    /// Creates a new version of a key: assigns a dot to a write and stores it. The outcome is
+    /// [`StoreOutcome::Minted`]. The write is visible then, but not durable yet.
     Mint {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -127,7 +128,8 @@ pub enum StoreOperation {
         /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
-    /// Joins a sibling set from another store into this store's copy. The outcome is [`StoreOutcome::Joined`].
+    /// Joins a sibling set from another store into this store's copy. The outcome is
+    /// [`StoreOutcome::Joined`].
     Join {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -142,8 +144,8 @@ pub enum StoreOperation {
         /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
-    /// Heals a key: joins the merged record of enough other replicas into this store's record, and replaces any unreadable part.
-    /// The write is synced. The outcome is [`StoreOutcome::Joined`].
+    /// Heals a key: joins the merged record of enough other replicas into this store's record, and replaces
+    /// any unreadable part. The write is synced. The outcome is [`StoreOutcome::Joined`].
     Heal {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -154,7 +156,8 @@ pub enum StoreOperation {
         /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
-    /// Runs an acceptor step of Paxos for keys of a linearizable keyspace. Each variant of [`Vote`] documents its outcome.
+    /// Runs an acceptor step of Paxos for keys of a linearizable keyspace. Each variant of [`Vote`] documents
+    /// its outcome.
     Vote {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -199,8 +202,8 @@ pub enum StoreOperation {
         /// The largest number of records.
         records: usize,
     },
-    /// Deletes all writes that a clock covers, including those that arrive later. The write is synced. The outcome is
-    /// [`StoreOutcome::Joined`]. [`Tidy`](StoreOperation::Tidy) frees the space.
+    /// Deletes all writes that a clock covers, including those that arrive later. The write is synced. The
+    /// outcome is [`StoreOutcome::Joined`]. [`Tidy`](StoreOperation::Tidy) frees the space.
     Clear {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -209,8 +212,8 @@ pub enum StoreOperation {
         /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
-    /// Removes from a range of records the writes that [`Clear`](StoreOperation::Clear) deleted. The outcome is
-    /// [`StoreOutcome::Tidied`].
+    /// Removes from a range of records the writes that [`Clear`](StoreOperation::Clear) deleted. The outcome
+    /// is [`StoreOutcome::Tidied`].
     Tidy {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -219,7 +222,8 @@ pub enum StoreOperation {
         /// The largest number of records.
         records: usize,
     },
-    /// Returns digests, to compare them with those of another replica. The outcome is [`StoreOutcome::Digests`].
+    /// Returns digests, to compare them with those of another replica. The outcome is
+    /// [`StoreOutcome::Digests`].
     Digests {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -227,7 +231,8 @@ pub enum StoreOperation {
         ranges: Vec<DigestRange>,
         /// The leaves that both replicas store, in ascending order. The digests leave out all other leaves.
         shared: Vec<Range<u32>>,
-        /// The last settled period. Both replicas must know the same one, or their digests leave out different writes.
+        /// The last settled period. Both replicas must know the same one, or their digests leave out
+        /// different writes.
         settled: Period,
     },
     /// Lists the keys of leaves. The outcome is [`StoreOutcome::Keys`].
@@ -245,23 +250,24 @@ pub enum StoreOperation {
     Recount {
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// `Some` marks the digest of this leaf as possibly wrong. `None` runs one step of the recount: it reads the next records
-        /// of the marked leaves, and corrects their digests.
+        /// `Some` marks the digest of this leaf as possibly wrong. `None` runs one step of the recount: it
+        /// reads the next records of the marked leaves, and corrects their digests.
         leaf: Option<u16>,
     },
-    /// Stores the node's progress towards settled periods. A stored period that is later than the given one stays unchanged. The
-    /// outcome is [`StoreOutcome::Settled`]. When the operation returns, the progress and all earlier writes are durable.
+    /// Stores the node's progress towards settled periods. A stored period that is later than the given one
+    /// stays unchanged. The outcome is [`StoreOutcome::Settled`]. When the operation returns, the progress
+    /// and all earlier writes are durable.
     Settle {
         /// The progress.
         settlement: Settlement,
         /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
-    /// Removes a batch of records whose separate values expired before the settled period. Then runs the next step of replacing
-    /// each damaged table. The outcome is [`StoreOutcome::Removed`].
+    /// Removes a batch of records whose separate values expired before the settled period. Then runs the next
+    /// step of replacing each damaged table. The outcome is [`StoreOutcome::Removed`].
     RemoveEnded {
-        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong. The highest
-        /// bit is reserved for the node.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong. The
+        /// highest bit is reserved for the node.
         wall_millis: u64,
     },
     /// Removes keys of partitions that this node gave up. The outcome is [`StoreOutcome::Tidied`].
@@ -273,8 +279,9 @@ pub enum StoreOperation {
         /// The first storage key; empty for the beginning.
         from: Vec<u8>,
     },
-    /// Deletes the dirty buckets of a replica: the notes that hints for it were dropped for lack of space. They are not needed
-    /// once anti-entropy has found all replicas equal. The outcome is [`StoreOutcome::Done`].
+    /// Deletes the dirty buckets of a replica: the notes that hints for it were dropped for lack of space.
+    /// They are not needed once anti-entropy has found all replicas equal. The outcome is
+    /// [`StoreOutcome::Done`].
     ForgetOverflows(NodeId),
     /// Reads the clocks of all [`Clear`](StoreOperation::Clear)s. The outcome is [`StoreOutcome::Cleared`].
     Cleared,
@@ -311,19 +318,20 @@ pub enum StoreOperation {
         bytes: Vec<u8>,
         /// The replicated keyspaces of the state. Missing ones are created.
         keyspaces: Vec<super::KeyspaceDefinition>,
-        /// The leaves that this store gains because a member leaves or a keyspace gets more copies. The store lacks the earlier
-        /// writes of these leaves. An empty map means that the store lacks no writes. `None` means that the store gains no leaves
-        /// now, but may still lack writes of the leaves that it was gaining before.
+        /// The leaves that this store gains because a member leaves or a keyspace gets more copies. The store
+        /// lacks the earlier writes of these leaves. An empty map means that the store lacks no writes.
+        /// `None` means that the store gains no leaves now, but may still lack writes of the leaves that it
+        /// was gaining before.
         gained: Option<super::KeyspaceLeaves>,
     },
     /// Records that the node has left its cluster, and that the other members have its data. The outcome is
     /// [`StoreOutcome::Done`], once it is durable.
     KeepLeft,
-    /// Stores the known marks of the members, and reads the mark of this store: a number that grows with each write. The
-    /// outcome is [`StoreOutcome::Mark`]. The marks become durable later.
+    /// Stores the known marks of the members, and reads the mark of this store: a number that grows with each
+    /// write. The outcome is [`StoreOutcome::Mark`]. The marks become durable later.
     ///
-    /// A mark with a reserved id comes alone, and says how far the time of writes is ahead of the time of day.
-    /// Its outcome is [`StoreOutcome::Done`].
+    /// A mark with a reserved id comes alone, and says how far the time of writes is ahead of the time of
+    /// day. Its outcome is [`StoreOutcome::Done`].
     KeepMarks(Vec<(NodeId, u64)>),
     /// Replaces the identity of the store. The outcome is [`StoreOutcome::Done`], once it is durable.
     Adopt(super::Identity),
@@ -347,8 +355,8 @@ pub struct Hint {
     pub key: HintKey,
     /// The stamp of the hint; see [`StoreOperation::DropHint`].
     pub stamp: u64,
-    /// What to send, with the bytes of every value: this store's current record, the copy that it keeps as a fallback for the
-    /// target, or both joined.
+    /// What to send, with the bytes of every value: this store's current record, the copy that it keeps as a
+    /// fallback for the target, or both joined.
     pub set: SiblingSet,
 }
 
@@ -367,7 +375,8 @@ pub struct Record {
 pub struct CopiedRecords {
     /// The keyspace.
     pub keyspace: KeyspaceId,
-    /// The records, with distinct keys and the bytes of every value. Each page is in the order of the storage keys.
+    /// The records, with distinct keys and the bytes of every value. Each page is in the order of the storage
+    /// keys.
     pub pages: Vec<Vec<Record>>,
     /// Changes of fewer bytes are not worth a table, and go through the log.
     pub least_table_bytes: usize,
@@ -436,7 +445,8 @@ pub enum StoreOutcome {
     },
     /// A sibling set was joined.
     Joined {
-        /// Whether the stored set changed. Even if it did not, earlier writes of the key may not be durable yet.
+        /// Whether the stored set changed. Even if it did not, earlier writes of the key may not be durable
+        /// yet.
         changed: bool,
     },
     /// A page of records.
@@ -455,8 +465,8 @@ pub enum StoreOutcome {
     },
     /// The clocks of all clears, by keyspace.
     Cleared(Vec<(KeyspaceId, VectorClock)>),
-    /// The digests of the parts of each range, in the order of the ranges. `None` if they may be wrong and must be
-    /// [recomputed](StoreOperation::Recount).
+    /// The digests of the parts of each range, in the order of the ranges. `None` if they may be wrong and
+    /// must be [recomputed](StoreOperation::Recount).
     Digests(Option<Vec<Parts>>),
     /// The keys of leaves.
     Keys(KeyList),
@@ -469,8 +479,8 @@ pub enum StoreOutcome {
     Hinted {
         /// The number of hints for the target.
         waiting: u64,
-        /// Whether there was no room for the hint. The replica then misses the write until anti-entropy or a read
-        /// repairs it.
+        /// Whether there was no room for the hint. The replica then misses the write until anti-entropy or a
+        /// read repairs it.
         overflowed: bool,
     },
     /// A list of hints.
@@ -482,11 +492,12 @@ pub enum StoreOutcome {
     },
     /// The store removed some expired records, and took the next steps to replace damaged tables.
     Removed {
-        /// When the oldest tombstone was written or the oldest expired value expired, in milliseconds since 1970, rounded up.
-        /// This counts only those that the store must keep because a replica may lack them. `None` if there are none.
+        /// When the oldest tombstone was written or the oldest expired value expired, in milliseconds since
+        /// 1970, rounded up. This counts only those that the store must keep because a replica may lack them.
+        /// `None` if there are none.
         oldest: Option<u64>,
-        /// Keys with damaged values, which other replicas must heal. A node also asks for entries of the keyspace
-        /// `u32::MAX`, which describe damaged tables.
+        /// Keys with damaged values, which other replicas must heal. A node also asks for entries of the
+        /// keyspace `u32::MAX`, which describe damaged tables.
         unreadable: Vec<(KeyspaceId, Slice)>,
         /// Whether more work is ready, so that the operation can be repeated immediately.
         more: bool,
@@ -502,7 +513,8 @@ pub enum StoreOutcome {
     },
     /// The mark of this store: a number that grows with each write.
     Mark(u64),
-    /// A ballot that is at least as high as every promise of the store, and every counter that it has written.
+    /// A ballot that is at least as high as every promise of the store, and every counter that it has
+    /// written.
     Promised(Ballot),
     /// The writes of a proposal are stored, but not durable yet.
     Accepted,
@@ -515,7 +527,8 @@ pub enum StoreOutcome {
 /// The outcome of an operation, and the commit that makes its writes durable.
 pub(crate) type Executed = Result<(StoreOutcome, Option<Commit>), StoreFailure>;
 
-/// The result of a join. Even if it changed nothing it needs a commit, because an earlier write may not be durable yet.
+/// The result of a join. Even if it changed nothing it needs a commit, because an earlier write may not be
+/// durable yet.
 pub(crate) fn joined(changed: bool, commit: Commit) -> Executed {
     Ok((StoreOutcome::Joined { changed }, Some(commit)))
 }

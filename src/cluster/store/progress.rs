@@ -1,4 +1,5 @@
-//! [`Progress`]: moves the [watermark](super::watermark) of a store forward, and withdraws it when the store loses data.
+//! [`Progress`]: moves the [watermark](super::watermark) of a store forward, and withdraws it when the store
+//! loses data.
 
 use super::engine::{no_stall, unlimited};
 use super::failure::{self, Result, StoreFailure};
@@ -24,8 +25,8 @@ pub(crate) struct Progress {
     pub(crate) watermark: Arc<Watermark>,
     /// The stored progress. Lock this before the stripes.
     settlement: Mutex<Settlement>,
-    /// The period in which a damaged table was last found or replaced. Verifications of this and earlier periods do not count.
-    /// `u32::MAX` while the engine replaces a damaged table.
+    /// The period in which a damaged table was last found or replaced. Verifications of this and earlier
+    /// periods do not count. `u32::MAX` while the engine replaces a damaged table.
     pub(crate) lost_since: AtomicU32,
 }
 
@@ -38,9 +39,9 @@ impl Progress {
         *locked(&self.settlement)
     }
 
-    /// Merges the node's `progress` into the stored progress, and returns the result. Ignores `progress.verified` if a damaged
-    /// table was found or replaced in that period or later, or if the store is [empty](super::Identity::empty). When this
-    /// returns, the result and all earlier writes are durable.
+    /// Merges the node's `progress` into the stored progress, and returns the result. Ignores
+    /// `progress.verified` if a damaged table was found or replaced in that period or later, or if the store
+    /// is [empty](super::Identity::empty). When this returns, the result and all earlier writes are durable.
     pub(crate) fn settle(
         &self,
         progress: Settlement,
@@ -63,8 +64,8 @@ impl Progress {
         }
         let counter_floor = settlement.counter_floor(periods);
         if counter_floor > stored.counter_floor(periods) {
-            // A write holds its stripe lock from the time it gets its counter until it is visible. So if the floor is raised
-            // under all stripe locks, no write with a lower counter can appear afterwards.
+            // A write holds its stripe lock from the time it gets its counter until it is visible. So if the
+            // floor is raised under all stripe locks, no write with a lower counter can appear afterwards.
             let _stripes = self.records.stripes.lock_all();
             self.records.author.set_counter_floor(counter_floor);
         }
@@ -80,7 +81,8 @@ impl Progress {
         self.withdraw(&mut locked(&self.settlement))
     }
 
-    /// Replaces the identity of the store. Withdraws the watermark first if the identity says that the store is empty.
+    /// Replaces the identity of the store. Withdraws the watermark first if the identity says that the store
+    /// is empty.
     pub(crate) fn adopt(&self, identity: Identity) -> Result<()> {
         // The lock keeps a verification from being stored in between.
         let mut stored = locked(&self.settlement);

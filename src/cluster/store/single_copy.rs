@@ -1,8 +1,8 @@
-//! Reads and writes of keyspaces with one replica, on a node that is the only member of its cluster. They need no coordinator, so
-//! the server calls them directly.
+//! Reads and writes of keyspaces with one replica, on a node that is the only member of its cluster. They
+//! need no coordinator, so the server calls them directly.
 //!
-//! Tombstones and expired values normally stay until all replicas have them, because a replica that missed a delete must learn of
-//! it. If there is only one replica, they can be removed at once.
+//! Tombstones and expired values normally stay until all replicas have them, because a replica that missed a
+//! delete must learn of it. If there is only one replica, they can be removed at once.
 
 use super::engine::{Engine, deferred, no_stall};
 use super::failure::StoreFailure;
@@ -58,14 +58,14 @@ pub struct Pair {
     pub expires_at: Option<u64>,
 }
 
-/// Identifies one state of a key, for conditional updates. The version changes with each write of the key, and sometimes without
-/// a write. So a conditional update may fail needlessly, but never succeeds wrongly.
+/// Identifies one state of a key, for conditional updates. The version changes with each write of the key,
+/// and sometimes without a write. So a conditional update may fail needlessly, but never succeeds wrongly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyVersion {
     clock: VectorClock,
     has_siblings: bool,
-    /// If the key has no siblings, the count of removals in its stripe; otherwise 0. Without it, the version would be unchanged
-    /// after a record was created and removed again.
+    /// If the key has no siblings, the count of removals in its stripe; otherwise 0. Without it, the version
+    /// would be unchanged after a record was created and removed again.
     removals: u64,
     /// Later removals than this one were of other keys.
     last_removal: u64,
@@ -92,8 +92,9 @@ impl KeyVersion {
         Ok(KeyVersion { clock, has_siblings: false, removals, last_removal })
     }
 
-    /// Whether the key was not written since it had the version `earlier`. For a version that [`Store::update_all`] has given,
-    /// this is more exact than `==`: it ignores some ten thousand removals of other keys.
+    /// Whether the key was not written since it had the version `earlier`. For a version that
+    /// [`Store::update_all`] has given, this is more exact than `==`: it ignores some ten thousand removals
+    /// of other keys.
     pub fn is_unwritten_since(&self, earlier: &KeyVersion) -> bool {
         self.clock == earlier.clock
             && self.has_siblings == earlier.has_siblings
@@ -126,7 +127,8 @@ impl Store {
     /// Reads a key. Returns its newest visible value, and when that expires.
     ///
     /// # Errors
-    /// `NoSuchKeyspace`; `Unreadable` if the record or the value is damaged; `Engine` for other errors of the engine.
+    /// `NoSuchKeyspace`; `Unreadable` if the record or the value is damaged; `Engine` for other errors of the
+    /// engine.
     pub fn get(
         &self,
         keyspace: KeyspaceId,
@@ -165,16 +167,16 @@ impl Store {
     pub fn see(&self, keyspace: KeyspaceId, key: &[u8], wall_millis: u64) -> Result<Seen, StoreFailure> {
         let (replicated, token) = (self.records.keyspaces.get(keyspace)?, Token::of_key(key));
         let storage_key = layout::storage_key_of(token, key);
-        // Read the removal counter before the record. If the record is removed during this call, the returned version then
-        // differs from the key's next version.
+        // Read the removal counter before the record. If the record is removed during this call, the returned
+        // version then differs from the key's next version.
         let removals = self.records.stripes.lock(Stripes::index_of(token)).removals.count;
         let set = self.records.read_at(&replicated, &storage_key, true)?;
         let value = replicated.newest_value(&storage_key, &set, wall_millis, &ReadOptions::new())?;
         Ok(Seen { value, version: KeyVersion::of(&replicated, &storage_key, &set, || (removals, removals))? })
     }
 
-    /// Lists keys that have a value, in the order of their storage keys, from `from` on. Returns up to `limit` keys and
-    /// reads at most `records` records. For keyspaces with one replica.
+    /// Lists keys that have a value, in the order of their storage keys, from `from` on. Returns up to
+    /// `limit` keys and reads at most `records` records. For keyspaces with one replica.
     ///
     /// # Errors
     /// `NoSuchKeyspace`; `Unreadable` if a record is damaged; `Engine` for other errors of the engine.
@@ -189,7 +191,8 @@ impl Store {
         pages::keys(&*self.records.keyspaces.get(keyspace)?, from, (limit, records), wall_millis)
     }
 
-    /// Lists the [pages of collections](super::is_collection_page) among `records` records, from the storage key `from` on.
+    /// Lists the [pages of collections](super::is_collection_page) among `records` records, from the storage
+    /// key `from` on.
     ///
     /// # Errors
     ///
@@ -229,14 +232,16 @@ impl Store {
         self.records.remove(&replicated, stripe, &before, deferred(durability)).map(drop)
     }
 
-    /// Reads `key`, calls `change` with its newest value, and writes the result. This is atomic: no other write of the key can
-    /// interleave. The write replaces all siblings.
+    /// Reads `key`, calls `change` with its newest value, and writes the result. This is atomic: no other
+    /// write of the key can interleave. The write replaces all siblings.
     ///
-    /// `change` runs under a lock. It must be quick and must not use the store. Returns the second value that `change` returned,
-    /// and a [`Commit`] that reports when the write is durable. There is no commit if nothing was written.
+    /// `change` runs under a lock. It must be quick and must not use the store. Returns the second value that
+    /// `change` returned, and a [`Commit`] that reports when the write is durable. There is no commit if
+    /// nothing was written.
     ///
     /// # Errors
-    /// Those of [`get`](Store::get); `TooLong`; `ReadOnly`; `Busy` if the engine is too far behind. Nothing was written then.
+    /// Those of [`get`](Store::get); `TooLong`; `ReadOnly`; `Busy` if the engine is too far behind. Nothing
+    /// was written then.
     pub fn update<T>(
         &self,
         keyspace: KeyspaceId,
@@ -248,7 +253,8 @@ impl Store {
         self.update_with(keyspace, key, wall_millis, WriteOptions::new(durability), change)
     }
 
-    /// Like [`update`](Store::update), with options for the write. So it can be [deferred](WriteOptions::deferred).
+    /// Like [`update`](Store::update), with options for the write. So it can be
+    /// [deferred](WriteOptions::deferred).
     ///
     /// # Errors
     /// Those of [`update`](Store::update).
@@ -288,12 +294,12 @@ impl Store {
         Ok((given, Some(commit)))
     }
 
-    /// Reads `keys`, calls `change` with their values, and writes the updates that it returns. This is atomic: no other write of
-    /// these keys can interleave, and all updates become visible and durable together. If a key occurs more than once, the last
-    /// of its updates that changes something wins.
+    /// Reads `keys`, calls `change` with their values, and writes the updates that it returns. This is
+    /// atomic: no other write of these keys can interleave, and all updates become visible and durable
+    /// together. If a key occurs more than once, the last of its updates that changes something wins.
     ///
-    /// `change` runs under locks. It must be quick and must not use the store. The [`Commit`] reports when the writes
-    /// are durable; there is none if nothing was written.
+    /// `change` runs under locks. It must be quick and must not use the store. The [`Commit`] reports when
+    /// the writes are durable; there is none if nothing was written.
     ///
     /// # Errors
     /// Those of [`update`](Store::update), and the error of `change`. Nothing was written then.
@@ -308,7 +314,8 @@ impl Store {
         self.update_all_with(keyspace, keys, wall_millis, WriteOptions::new(durability), change)
     }
 
-    /// Like [`update_all`](Store::update_all), with options for the write. So it can be [deferred](WriteOptions::deferred).
+    /// Like [`update_all`](Store::update_all), with options for the write. So it can be
+    /// [deferred](WriteOptions::deferred).
     ///
     /// # Errors
     /// Those of [`update_all`](Store::update_all).
@@ -350,9 +357,9 @@ impl Store {
         Ok((given, self.submit_any(&replicated, &batch, options.no_stall(true))?))
     }
 
-    /// Writes `pairs` atomically. If a key occurs more than once, its last pair wins. Each write replaces all siblings of its
-    /// key. Returns a [`Commit`], or `None` if `pairs` is empty. The caller must [begin](Commit::begin) the commit, which then
-    /// makes the writes durable and reports when they are.
+    /// Writes `pairs` atomically. If a key occurs more than once, its last pair wins. Each write replaces all
+    /// siblings of its key. Returns a [`Commit`], or `None` if `pairs` is empty. The caller must
+    /// [begin](Commit::begin) the commit, which then makes the writes durable and reports when they are.
     ///
     /// # Errors
     /// Those of [`update`](Store::update). Nothing was written then.
@@ -370,8 +377,8 @@ impl Store {
             let token = Token::of_key(&pair.key);
             order.push((Stripes::index_of(token), token, at));
         }
-        // Stripes are locked in ascending order, so that two such calls cannot deadlock. Pairs with the same key keep
-        // their order.
+        // Stripes are locked in ascending order, so that two such calls cannot deadlock. Pairs with the same
+        // key keep their order.
         order
             .sort_unstable_by(|a, b| (a.0, a.1, &pairs[a.2].key, a.2).cmp(&(b.0, b.1, &pairs[b.2].key, b.2)));
         let (mut held, mut last) = (Vec::new(), None);
@@ -405,11 +412,13 @@ impl Store {
             .transpose()
     }
 
-    /// Reads up to `records` records from the storage key `from` on, and removes those without a visible value. For keyspaces
-    /// with one replica. If `from` is empty, and no key has expired or was deleted since the last sweep, this returns at once.
+    /// Reads up to `records` records from the storage key `from` on, and removes those without a visible
+    /// value. For keyspaces with one replica. If `from` is empty, and no key has expired or was deleted since
+    /// the last sweep, this returns at once.
     ///
     /// # Errors
-    /// `NoSuchKeyspace`; `Unreadable` if a record is damaged; `ReadOnly`; `Engine` for other errors of the engine.
+    /// `NoSuchKeyspace`; `Unreadable` if a record is damaged; `ReadOnly`; `Engine` for other errors of the
+    /// engine.
     pub fn sweep(
         &self,
         keyspace: KeyspaceId,
@@ -423,7 +432,8 @@ impl Store {
             if wall_millis < sweep_at.load(Ordering::Relaxed) {
                 return Ok(Swept::default());
             }
-            // Writers note an expiry while their stripe is locked. So this sweep sees each write, or the write notes it again.
+            // Writers note an expiry while their stripe is locked. So this sweep sees each write, or the
+            // write notes it again.
             let _stripes = self.records.stripes.lock_all();
             sweep_at.store(u64::MAX, Ordering::Relaxed);
         }

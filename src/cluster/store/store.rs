@@ -1,7 +1,7 @@
 //! [`Store`]: a node's store on top of the engine. It opens its parts, holds them, and closes them.
 //!
-//! The new identity is durable before the store can be used. So whatever happens later, the next opening can tell that the store
-//! was opened before.
+//! The new identity is durable before the store can be used. So whatever happens later, the next opening can
+//! tell that the store was opened before.
 
 use super::config::StoreConfig;
 use super::damage::Mender;
@@ -31,8 +31,8 @@ use std::sync::Arc;
 
 /// The store of a node. All methods may be called from any thread.
 ///
-/// The store reads no clock and uses no randomness of its own. So in a deterministic environment the same calls have
-/// the same results.
+/// The store reads no clock and uses no randomness of its own. So in a deterministic environment the same
+/// calls have the same results.
 pub struct Store {
     pub(super) engine: Engine,
     pub(super) records: Arc<Records>,
@@ -49,8 +49,8 @@ pub struct Store {
 impl Store {
     /// Opens the store in this directory, or creates it.
     ///
-    /// `entropy` is the seed for ids and actors. It must be different for each opening, so that two copies of a
-    /// directory never generate the same ids. `wall_millis` is the time in milliseconds since 1970.
+    /// `entropy` is the seed for ids and actors. It must be different for each opening, so that two copies of
+    /// a directory never generate the same ids. `wall_millis` is the time in milliseconds since 1970.
     ///
     /// # Errors
     /// If the engine fails, or the store cannot read one of its own entries.
@@ -64,8 +64,9 @@ impl Store {
         Store::open_by(Db::builder(), path, config, continuity, entropy, wall_millis)
     }
 
-    /// Like [`open`](Store::open), with further options of the engine, such as a [key](Builder::encryption_key). The environment, the
-    /// budget and the options of keyspaces are those of `config`.
+    /// Like [`open`](Store::open), with further options of the engine, such as a
+    /// [key](Builder::encryption_key). The environment, the budget and the options of keyspaces are those of
+    /// `config`.
     ///
     /// # Errors
     /// Those of [`open`](Store::open).
@@ -93,8 +94,8 @@ impl Store {
         let engine = Engine { db, node, config };
         let ids = Random::new(entropy ^ wall_millis.rotate_left(32));
         let (author, settlement, ends) = Author::open(&engine, continuity, seqno, ids)?;
-        // Set the gained leaves before the watermark, because they are exempt from it. Compaction may remove records as soon as
-        // there is a watermark.
+        // Set the gained leaves before the watermark, because they are exempt from it. Compaction may remove
+        // records as soon as there is a watermark.
         watermark.set_gained(Gained::load(&engine.node)?);
         watermark.set_ends(ends);
         watermark.set(settlement);
@@ -114,12 +115,13 @@ impl Store {
     /// Closes the store and records that it was closed properly, so that it can keep its actor.
     ///
     /// # Errors
-    /// If something could not be made durable. The store is closed nevertheless, and takes a new actor when it is opened
-    /// again.
+    /// If something could not be made durable. The store is closed nevertheless, and takes a new actor when
+    /// it is opened again.
     pub fn close(&self) -> Result<(), StoreFailure> {
         let keyspaces = self.records.keyspaces.all().clone();
         keyspaces.values().for_each(|replicated| replicated.digests.stop_counting());
-        // A thread that holds a stripe may have taken a dot whose write is not submitted yet. So this waits for all stripes.
+        // A thread that holds a stripe may have taken a dot whose write is not submitted yet. So this waits
+        // for all stripes.
         let _stripes = self.records.stripes.lock_all();
         self.records.author.close()
     }
@@ -129,8 +131,8 @@ impl Store {
         self.records.author.identity()
     }
 
-    /// Takes a new actor, for a store that has lost data. `ready` says whether it may answer reads. The change is
-    /// durable when this returns.
+    /// Takes a new actor, for a store that has lost data. `ready` says whether it may answer reads. The
+    /// change is durable when this returns.
     ///
     /// # Errors
     /// If the store cannot write. It keeps its identity then.
@@ -168,12 +170,13 @@ impl Store {
         self.records.keyspaces.all().values().map(|replicated| replicated.definition.clone()).collect()
     }
 
-    /// Sets engine options by keyspace name. The options apply to existing plain keyspaces, and to replicated keyspaces,
-    /// including those that are created later. The engine stores the options. Keyspaces that are not in `options` do not change.
+    /// Sets engine options by keyspace name. The options apply to existing plain keyspaces, and to replicated
+    /// keyspaces, including those that are created later. The engine stores the options. Keyspaces that are
+    /// not in `options` do not change.
     ///
     /// # Errors
-    /// `Invalid` if an option is invalid, or does not suit replicated keyspaces, such as a time to live; errors of the
-    /// engine.
+    /// `Invalid` if an option is invalid, or does not suit replicated keyspaces, such as a time to live;
+    /// errors of the engine.
     pub fn set_keyspace_options(&self, options: BTreeMap<String, KeyspaceOptions>) -> esker::Result<()> {
         self.placement.set_keyspace_options(options)
     }
@@ -183,8 +186,8 @@ impl Store {
         &self.engine.db
     }
 
-    /// Runs one piece of the engine's background work, if its environment leaves that to the caller. Returns `false` if
-    /// there was nothing to do.
+    /// Runs one piece of the engine's background work, if its environment leaves that to the caller. Returns
+    /// `false` if there was nothing to do.
     ///
     /// # Errors
     /// The error of the work. The store is read-only after it.
@@ -205,9 +208,9 @@ impl Store {
         self.engine.db.is_stalled()
     }
 
-    /// Applies backpressure: sleeps as long as the engine would delay a write of `bytes` bytes, a few milliseconds at most. Call
-    /// this before [`execute`](Store::execute). The engine never delays the writes of `execute`; it refuses them if it is too far
-    /// behind.
+    /// Applies backpressure: sleeps as long as the engine would delay a write of `bytes` bytes, a few
+    /// milliseconds at most. Call this before [`execute`](Store::execute). The engine never delays the writes
+    /// of `execute`; it refuses them if it is too far behind.
     pub fn keep_step(&self, bytes: usize) {
         // Ignore errors. If the engine has failed, the write that follows reports the failure.
         let _ = self.engine.db.keep_step(bytes);
@@ -218,19 +221,19 @@ impl Store {
         self.hints.waiting()
     }
 
-    /// Returns the parts of the ring in which other nodes missed writes whose hints did not fit. Each pair has the node, and the
-    /// top 12 bits of the affected tokens.
+    /// Returns the parts of the ring in which other nodes missed writes whose hints did not fit. Each pair
+    /// has the node, and the top 12 bits of the affected tokens.
     pub fn dirty_buckets(&self) -> Vec<(NodeId, u16)> {
         self.hints.dirty_buckets()
     }
 
-    /// Reads a page of records in the order of their storage keys, from `from` on. It ends after `records` records or
-    /// `bytes` bytes of keys and values, but has at least one record if there is any. All records come from one
-    /// snapshot. Unreadable records are skipped, and the page reports them.
+    /// Reads a page of records in the order of their storage keys, from `from` on. It ends after `records`
+    /// records or `bytes` bytes of keys and values, but has at least one record if there is any. All records
+    /// come from one snapshot. Unreadable records are skipped, and the page reports them.
     ///
     /// # Errors
-    /// `NoSuchKeyspace`; `Engine` if a read failed without proof of damage. A rebuild skips damaged records, but retries
-    /// after this error.
+    /// `NoSuchKeyspace`; `Engine` if a read failed without proof of damage. A rebuild skips damaged records,
+    /// but retries after this error.
     pub fn page(
         &self,
         keyspace: KeyspaceId,
@@ -243,8 +246,8 @@ impl Store {
         self.page_of(keyspace, &[all], from, (records, bytes), bodies)
     }
 
-    /// Like [`page`](Self::page), but reads only the records in `leaves`, which must be in ascending order. Skips a range of
-    /// leaves if its `digest` is not 0 and equals this store's digest of the range.
+    /// Like [`page`](Self::page), but reads only the records in `leaves`, which must be in ascending order.
+    /// Skips a range of leaves if its `digest` is not 0 and equals this store's digest of the range.
     ///
     /// # Errors
     /// Those of [`page`](Self::page).
@@ -260,9 +263,9 @@ impl Store {
         pages::read(&replicated, &snapshot, leaves, from, (records, bytes), bodies)
     }
 
-    /// The number of keys that have a value in this store, and how many of them expire. Keys that only other replicas
-    /// know are not included. The first query reads all records. Later ones read none, unless the keyspace was cleared
-    /// beside a writer, the store removed partitions, or the wall clock went back.
+    /// The number of keys that have a value in this store, and how many of them expire. Keys that only other
+    /// replicas know are not included. The first query reads all records. Later ones read none, unless the
+    /// keyspace was cleared beside a writer, the store removed partitions, or the wall clock went back.
     ///
     /// # Errors
     /// `NoSuchKeyspace`; `Unreadable` if a record is damaged; `Engine` for other errors of the engine.
@@ -272,8 +275,8 @@ impl Store {
         key_counter.count(self.db(), heads, cleared, wall_millis, || self.records.stripes.lock_all())
     }
 
-    /// Estimates the average size of the given `partitions` of `keyspace`. `all` is the total number of partitions in the
-    /// cluster. Reads only a sample of the records, and no separate values.
+    /// Estimates the average size of the given `partitions` of `keyspace`. `all` is the total number of
+    /// partitions in the cluster. Reads only a sample of the records, and no separate values.
     ///
     /// # Errors
     /// `NoSuchKeyspace`.

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 /// The options for opening a store. The defaults suit most stores.
 ///
-/// Most of these options, such as durability, memory budget and threads, apply only until the store is closed. Keyspace options
-/// are recorded in the store; see [`KeyspaceOptions`].
+/// Most of these options, such as durability, memory budget and threads, apply only until the store is
+/// closed. Keyspace options are recorded in the store; see [`KeyspaceOptions`].
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -82,23 +82,24 @@ impl Builder {
         self
     }
 
-    /// Whether a store may be created in a directory that holds other files. That of another engine is refused all the same. Default
-    /// false, which catches a mistyped path.
+    /// Whether a store may be created in a directory that holds other files. That of another engine is
+    /// refused all the same. Default false, which catches a mistyped path.
     pub fn allow_other_files(mut self, yes: bool) -> Self {
         self.settings.allow_other_files = yes;
         self
     }
 
-    /// Whether the store becomes read-only when somebody removes its log or its directory. If not, writes succeed until it needs a new
-    /// file, and are lost when it is closed. Default true.
+    /// Whether the store becomes read-only when somebody removes its log or its directory. If not, writes
+    /// succeed until it needs a new file, and are lost when it is closed. Default true.
     #[doc(hidden)]
     pub fn stop_if_removed(mut self, yes: bool) -> Self {
         self.settings.stop_if_removed = yes;
         self
     }
 
-    /// Opens the store for reading only, and locks writers out. The log is replayed in memory, and nothing on disk changes. Several
-    /// programs may do so at once. To read beside a writer, use [`open_reader`](Builder::open_reader). Default false.
+    /// Opens the store for reading only, and locks writers out. The log is replayed in memory, and nothing on
+    /// disk changes. Several programs may do so at once. To read beside a writer, use
+    /// [`open_reader`](Builder::open_reader). Default false.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -113,47 +114,51 @@ impl Builder {
         self
     }
 
-    /// The memory budget in bytes. Memtables get at most half of it. The block cache gets a quarter, plus the unused part of
-    /// the memtables' half. Compaction and open tables get the rest. Memory maps of files belong to the operating system and do
-    /// not count. A commit above half of the budget is [a large one](crate#large-commits). Default 256 MiB, at least
-    /// [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    /// The memory budget in bytes. Memtables get at most half of it. The block cache gets a quarter, plus the
+    /// unused part of the memtables' half. Compaction and open tables get the rest. Memory maps of files
+    /// belong to the operating system and do not count. A commit above half of the budget is [a large
+    /// one](crate#large-commits). Default 256 MiB, at least [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
     #[doc(alias("block_cache", "cache_size"))]
     pub fn memory_budget(mut self, bytes: usize) -> Self {
         self.settings.memory_budget = bytes;
         self
     }
 
-    /// Keeps all memtables together near this many bytes, if that is less than half of the [budget](Builder::memory_budget). Use it
-    /// for a large cache beside small memtables. It counts as at least half of [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    /// Keeps all memtables together near this many bytes, if that is less than half of the
+    /// [budget](Builder::memory_budget). Use it for a large cache beside small memtables. It counts as at
+    /// least half of [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
     #[doc(alias = "write_buffer_size")]
     pub fn max_memtable_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_memtable_bytes = bytes;
         self
     }
 
-    /// Flushes the memtables that keep more than about this many bytes of the log on disk, which an opening after a crash must read.
-    /// At most and by default the [budget](Builder::memory_budget), and at least [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    /// Flushes the memtables that keep more than about this many bytes of the log on disk, which an opening
+    /// after a crash must read. At most and by default the [budget](Builder::memory_budget), and at least
+    /// [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
     #[doc(alias("wal", "max_total_wal_size"))]
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_log_bytes = bytes;
         self
     }
 
-    /// Lets the store keep its blocks in this cache, and not in its own or its pool's. The [budget](Builder::memory_budget) then limits only
-    /// memtables, batches and compactions.
+    /// Lets the store keep its blocks in this cache, and not in its own or its pool's. The
+    /// [budget](Builder::memory_budget) then limits only memtables, batches and compactions.
     pub fn cache(mut self, cache: &Cache) -> Self {
         self.settings.cache = Some(cache.clone());
         self
     }
 
-    /// Lets the store's compactions share a limit with those of other stores. By default it has [its own](Db::set_compaction_rate).
+    /// Lets the store's compactions share a limit with those of other stores. By default it has [its
+    /// own](Db::set_compaction_rate).
     pub fn compaction_rate(mut self, limit: &RateLimit) -> Self {
         self.settings.compaction_rate = Some(limit.clone());
         self
     }
 
-    /// Whether the store holds a [reserve](crate#a-full-disk) of disk space. Turn it off if the file system has more room than it reports, as
-    /// ext4 has for root. The store then writes until the disk refuses, and may have no room left to compact. Default `true`.
+    /// Whether the store holds a [reserve](crate#a-full-disk) of disk space. Turn it off if the file system
+    /// has more room than it reports, as ext4 has for root. The store then writes until the disk refuses, and
+    /// may have no room left to compact. Default `true`.
     pub fn reserve_space(mut self, yes: bool) -> Self {
         self.settings.reserve_space = yes;
         self
@@ -172,9 +177,10 @@ impl Builder {
         self
     }
 
-    /// Whether reads of single blocks poll the device instead of sleeping until it answers (Linux only). On virtual
-    /// machines with a fast disk, this makes lookups in a store larger than memory up to a third faster, for twice the
-    /// processor time. At most half of the processors poll, and no read polls for longer than 0.2 ms. Default false.
+    /// Whether reads of single blocks poll the device instead of sleeping until it answers (Linux only). On
+    /// virtual machines with a fast disk, this makes lookups in a store larger than memory up to a third
+    /// faster, for twice the processor time. At most half of the processors poll, and no read polls for
+    /// longer than 0.2 ms. Default false.
     pub fn poll_reads(mut self, yes: bool) -> Self {
         self.settings.poll_reads = yes;
         self
@@ -186,9 +192,9 @@ impl Builder {
         self
     }
 
-    /// Adds a table format to the built-in ones. Tables of this format can then be read, and [`KeyspaceOptions::format`]
-    /// can name it. A store does not open if it has a table of an unknown format. The format may take the name of any built-in one
-    /// but `block` and `plain`.
+    /// Adds a table format to the built-in ones. Tables of this format can then be read, and
+    /// [`KeyspaceOptions::format`] can name it. A store does not open if it has a table of an unknown format.
+    /// The format may take the name of any built-in one but `block` and `plain`.
     pub fn table_format(mut self, format: Arc<dyn TableFormat>) -> Self {
         self.settings.formats.push(format);
         self
@@ -213,32 +219,35 @@ impl Builder {
         self
     }
 
-    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter of
-    /// [`max_log_bytes`](Builder::max_log_bytes), but at least 1 MiB and at most 64 MiB.
+    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter
+    /// of [`max_log_bytes`](Builder::max_log_bytes), but at least 1 MiB and at most 64 MiB.
     pub fn segment_bytes(mut self, bytes: u64) -> Self {
         self.settings.segment_bytes = Some(bytes);
         self
     }
 
-    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only flushes and the others
-    /// compact. If the system supports it, all of them then run at a lower priority than the program's own threads, and the
-    /// compaction threads at the lowest. By default one thread compacts for each core that the process may use, and for each
-    /// 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction is divided among those that are free,
-    /// but takes all cores only if writers wait for it. A flush starts up to this number of threads for itself, if one cannot
-    /// keep up with the writers, or if the program has called `flush`.
+    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only
+    /// flushes and the others compact. If the system supports it, all of them then run at a lower priority
+    /// than the program's own threads, and the compaction threads at the lowest. By default one thread
+    /// compacts for each core that the process may use, and for each 32 MiB of the
+    /// [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction is divided among those
+    /// that are free, but takes all cores only if writers wait for it. A flush starts up to this number of
+    /// threads for itself, if one cannot keep up with the writers, or if the program has called `flush`.
     pub fn background_threads(mut self, threads: usize) -> Self {
         self.settings.background_threads = Some(threads);
         self
     }
 
-    /// Lets the store use the memory and the threads of a pool, instead of its own [budget](Builder::memory_budget) and
-    /// [threads](Builder::background_threads). [`pool_with_budget`](Builder::pool_with_budget) also limits its part.
+    /// Lets the store use the memory and the threads of a pool, instead of its own
+    /// [budget](Builder::memory_budget) and [threads](Builder::background_threads).
+    /// [`pool_with_budget`](Builder::pool_with_budget) also limits its part.
     pub fn pool(self, pool: &Pool) -> Self {
         self.pool_with_budget(pool, usize::MAX)
     }
 
     /// Like [`pool`](Builder::pool), but the store's memtables, batches and compactions also stay within a
-    /// [budget](Builder::memory_budget) of `bytes`. So one busy store cannot take the whole pool. The block cache stays the pool's.
+    /// [budget](Builder::memory_budget) of `bytes`. So one busy store cannot take the whole pool. The block
+    /// cache stays the pool's.
     pub fn pool_with_budget(mut self, pool: &Pool, bytes: usize) -> Self {
         self.settings.pool_share = bytes;
         self.pool = Some(pool.clone());
@@ -246,14 +255,16 @@ impl Builder {
     }
 
     /// Sets the default options for all keyspaces, including those that are created while the store is open.
-    /// The defaults do not apply to a keyspace that gets [its own options](Builder::keyspace_options) from this builder. An
-    /// option that was ever set explicitly for a keyspace overrides its default. The store records the defaults. They stay in
-    /// effect until the store is opened with other defaults, or with options for that keyspace. A keyspace takes no default that
-    /// conflicts with its own options, such as a time to live if it has a fold.
+    /// The defaults do not apply to a keyspace that gets [its own options](Builder::keyspace_options) from
+    /// this builder. An option that was ever set explicitly for a keyspace overrides its default. The store
+    /// records the defaults. They stay in effect until the store is opened with other defaults, or with
+    /// options for that keyspace. A keyspace takes no default that conflicts with its own options, such as a
+    /// time to live if it has a fold.
     ///
-    /// A time to live or a FIFO limit that the store already has as a default does not spread to a keyspace that was created
-    /// without it, for example by another program. [`set_options`](crate::Keyspace::set_options) gives it to that keyspace. The
-    /// store records defaults only in the keyspaces that took them. If none has, they count as new, and spread.
+    /// A time to live or a FIFO limit that the store already has as a default does not spread to a keyspace
+    /// that was created without it, for example by another program.
+    /// [`set_options`](crate::Keyspace::set_options) gives it to that keyspace. The store records defaults
+    /// only in the keyspaces that took them. If none has, they count as new, and spread.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -268,14 +279,14 @@ impl Builder {
         self
     }
 
-    /// Sets options for the keyspace `name`. Pass its hooks, which the store cannot record, and any options that you
-    /// want to change. Other options that were set for this keyspace keep their values. Its recorded
-    /// [defaults](Builder::keyspace_defaults) are dropped. This does not create the keyspace, but applies if it is
-    /// created later; see [`Db::keyspace_or_create`].
+    /// Sets options for the keyspace `name`. Pass its hooks, which the store cannot record, and any options
+    /// that you want to change. Other options that were set for this keyspace keep their values. Its recorded
+    /// [defaults](Builder::keyspace_defaults) are dropped. This does not create the keyspace, but applies if
+    /// it is created later; see [`Db::keyspace_or_create`].
     ///
     /// If the program then gives an option another value, with [`Db::create_keyspace`] or
-    /// [`set_options`](crate::Keyspace::set_options), that value wins. It also wins at later openings, until the builder's value
-    /// for that option changes.
+    /// [`set_options`](crate::Keyspace::set_options), that value wins. It also wins at later openings, until
+    /// the builder's value for that option changes.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -293,14 +304,16 @@ impl Builder {
         self
     }
 
-    /// Whether an option that [`set_options`](crate::Keyspace::set_options) has changed in an earlier run still wins over the same
-    /// [`keyspace_options`](Builder::keyspace_options) as then. Default true. With `false`, those hold from the start, also if they delete more.
+    /// Whether an option that [`set_options`](crate::Keyspace::set_options) has changed in an earlier run
+    /// still wins over the same [`keyspace_options`](Builder::keyspace_options) as then. Default true. With
+    /// `false`, those hold from the start, also if they delete more.
     pub fn keep_changed_options(mut self, yes: bool) -> Self {
         self.settings.keep_changed_options = yes;
         self
     }
 
-    /// Opens the keyspace `name` with its compactions [paused](crate::Keyspace::pause_compaction), if it exists.
+    /// Opens the keyspace `name` with its compactions [paused](crate::Keyspace::pause_compaction), if it
+    /// exists.
     pub fn pause_compaction(mut self, name: impl Into<String>) -> Self {
         self.settings.paused.push(name.into());
         self
@@ -308,11 +321,12 @@ impl Builder {
 
     /// Chooses the options of keyspaces by name, for keyspaces without
     /// [`keyspace_options`](Builder::keyspace_options). If `choose` returns `None`, the
-    /// [defaults](Builder::keyspace_defaults) apply. This is meant for layers that create keyspaces by a naming scheme
-    /// and do not know which exist before the store is open. Options with a [kind](KeyspaceOptions::kind) apply only to
-    /// keyspaces of that kind.
+    /// [defaults](Builder::keyspace_defaults) apply. This is meant for layers that create keyspaces by a
+    /// naming scheme and do not know which exist before the store is open. Options with a
+    /// [kind](KeyspaceOptions::kind) apply only to keyspaces of that kind.
     ///
-    /// `choose` is called while the store is opened, and when a keyspace is created or renamed. It must not use the store.
+    /// `choose` is called while the store is opened, and when a keyspace is created or renamed. It must not
+    /// use the store.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -359,12 +373,13 @@ impl Builder {
     /// Opens the store in this directory.
     ///
     /// # Errors
-    /// `Locked` if the store is already open, in this process or another. `NoStore` if there is none and it may not be
-    /// created. `NotEmpty` if the path is a file, if the directory holds something else, or if it holds a store although
-    /// [`error_if_exists`](Builder::error_if_exists) is set. `Corruption` or `MissingFile` if the store is damaged.
-    /// `Unsupported` if it needs a newer version or an unknown table format. `Invalid` if an option is not valid, or if the
-    /// options lack the fold or collector that a keyspace was written with. `WrongKey` if the [key](Builder::encryption_key) is wrong or
-    /// missing. `Io` if the operating system fails.
+    /// `Locked` if the store is already open, in this process or another. `NoStore` if there is none and it
+    /// may not be created. `NotEmpty` if the path is a file, if the directory holds something else, or if it
+    /// holds a store although [`error_if_exists`](Builder::error_if_exists) is set. `Corruption` or
+    /// `MissingFile` if the store is damaged. `Unsupported` if it needs a newer version or an unknown table
+    /// format. `Invalid` if an option is not valid, or if the options lack the fold or collector that a
+    /// keyspace was written with. `WrongKey` if the [key](Builder::encryption_key) is wrong or missing. `Io`
+    /// if the operating system fails.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

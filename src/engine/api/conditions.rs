@@ -1,4 +1,5 @@
-//! Writes that happen only if some keys have not changed. A layer with its own rules for transactions builds on these.
+//! Writes that happen only if some keys have not changed. A layer with its own rules for transactions builds
+//! on these.
 
 use super::{Keyspace, Snapshot, Spilled, large};
 use crate::batch::WriteBatch;
@@ -9,8 +10,9 @@ use crate::write::committer::Until;
 use esker_table::LookupKey;
 
 impl Snapshot {
-    /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had. Only if the key
-    /// had no value and has none again, a flush or a compaction may have removed all traces of that.
+    /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had.
+    /// Only if the key had no value and has none again, a flush or a compaction may have removed all traces
+    /// of that.
     ///
     /// # Errors
     /// `Invalid` if the keyspace belongs to another store. Those of [`Keyspace::get`].
@@ -28,8 +30,9 @@ impl Snapshot {
             && !newest.has(&key, Some(&point), &options.tables)?)
     }
 
-    /// Writes the batch, unless one of `keys` has changed. Each comes with the [sequence number](crate::Db::seqno) after which changes
-    /// count. A number below the snapshot's counts as the snapshot's. The check and the write are one atomic step.
+    /// Writes the batch, unless one of `keys` has changed. Each comes with the [sequence
+    /// number](crate::Db::seqno) after which changes count. A number below the snapshot's counts as the
+    /// snapshot's. The check and the write are one atomic step.
     ///
     /// ```
     /// # let db = esker::Db::in_memory()?;
@@ -43,8 +46,8 @@ impl Snapshot {
     /// ```
     ///
     /// # Errors
-    /// `Conflict`, even if the batch is empty: nothing was written. `Invalid` if a keyspace belongs to another store. Those of
-    /// [`Db::write_with`](crate::Db::write_with) and [`Keyspace::get`].
+    /// `Conflict`, even if the batch is empty: nothing was written. `Invalid` if a keyspace belongs to
+    /// another store. Those of [`Db::write_with`](crate::Db::write_with) and [`Keyspace::get`].
     pub fn write_if_unchanged(
         &self,
         keys: &[(&Keyspace, &[u8], u64)],
@@ -53,7 +56,8 @@ impl Snapshot {
     ) -> Result<()> {
         let (core, handle) = (self.default.core(), &self.default.handle);
         core.store.health.origin.check()?;
-        // The commit checks all keys from one number on. Keys with older numbers are first checked up to there.
+        // The commit checks all keys from one number on. Keys with older numbers are first checked up to
+        // there.
         let mut reads = ReadSet::default();
         reads.since = keys.iter().map(|key| key.2).fold(self.seqno(), u64::max).min(core.committer.visible());
         for &(keyspace, key, since) in keys {

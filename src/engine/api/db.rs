@@ -17,15 +17,17 @@ use std::sync::Arc;
 
 /// An embedded, ordered, durable key-value store in one directory.
 ///
-/// Handles are cheap to clone and share the store. The store is closed by [`close`](Db::close), which reports errors, or
-/// when the last handle is dropped; a [`Keyspace`] and a [`Snapshot`] are handles too. All methods may be called from any
-/// thread. A forked child cannot use a store that it has inherited: its calls fail with [`Forked`](crate::Error::Forked), its statistics
-/// are empty, and closing it leaves the parent's files alone. The child can open a [reader](Db::open_reader), or other stores.
+/// Handles are cheap to clone and share the store. The store is closed by [`close`](Db::close), which reports
+/// errors, or when the last handle is dropped; a [`Keyspace`] and a [`Snapshot`] are handles too. All methods
+/// may be called from any thread. A forked child cannot use a store that it has inherited: its calls fail
+/// with [`Forked`](crate::Error::Forked), its statistics are empty, and closing it leaves the parent's files
+/// alone. The child can open a [reader](Db::open_reader), or other stores.
 ///
-/// A store has one or more keyspaces. The methods of [`Keyspace`] can also be called on a `Db`, and then use the keyspace
-/// [`DEFAULT_KEYSPACE_NAME`], which always exists. The exceptions are [`Db::flush`], [`Db::pause_compaction`] and
-/// [`Db::resume_compaction`], which apply to all keyspaces. So for [`get`](Keyspace::get), [`put`](Keyspace::put) and
-/// [`range`](Keyspace::range), see [`Keyspace`]. [Where to look](crate#where-to-look) names a method for each task.
+/// A store has one or more keyspaces. The methods of [`Keyspace`] can also be called on a `Db`, and then use
+/// the keyspace [`DEFAULT_KEYSPACE_NAME`], which always exists. The exceptions are [`Db::flush`],
+/// [`Db::pause_compaction`] and [`Db::resume_compaction`], which apply to all keyspaces. So for
+/// [`get`](Keyspace::get), [`put`](Keyspace::put) and [`range`](Keyspace::range), see [`Keyspace`]. [Where to
+/// look](crate#where-to-look) names a method for each task.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -89,13 +91,14 @@ impl Db {
 /// Use [`write`](Db::write), or [`submit`](Db::submit) in async code. If the writes depend on reads, use a
 /// [transaction](Db::transaction).
 impl Db {
-    /// Writes a batch atomically: after a crash, either all of it or none of it exists. Returns when the batch is visible and
-    /// has the requested durability. Above [`max_batch_bytes`](Db::max_batch_bytes), it is a [large commit](crate#large-commits).
+    /// Writes a batch atomically: after a crash, either all of it or none of it exists. Returns when the
+    /// batch is visible and has the requested durability. Above [`max_batch_bytes`](Db::max_batch_bytes), it
+    /// is a [large commit](crate#large-commits).
     ///
     /// # Errors
-    /// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Invalid`: nothing was written. `Corruption`: the
-    /// write had to wait for a compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`: the
-    /// batch may or may not exist after the store is opened again. `Closed`.
+    /// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Invalid`: nothing was written.
+    /// `Corruption`: the write had to wait for a compaction that a damaged table blocks, and nothing was
+    /// written. `Io`, `ReadOnly`: the batch may or may not exist after the store is opened again. `Closed`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -131,11 +134,12 @@ impl Db {
         self.run_write(None, &ops, options, Until::Durable).map(drop)
     }
 
-    /// Writes a batch without waiting for its durability. The batch is visible when this returns. The returned handle tells
-    /// when it is as durable as requested, so an event loop never has to block on an fsync. The call may still be slowed or
-    /// have to wait if flushes or compactions are behind, and it waits while an ingest, a checkpoint or the drop of a
-    /// keyspace pauses writers. With `no_stall` it is never slowed, and fails with `Busy` instead of waiting. Use
-    /// [`deferred`](WriteOptions::deferred) to submit many batches at once.
+    /// Writes a batch without waiting for its durability. The batch is visible when this returns. The
+    /// returned handle tells when it is as durable as requested, so an event loop never has to block on an
+    /// fsync. The call may still be slowed or have to wait if flushes or compactions are behind, and it waits
+    /// while an ingest, a checkpoint or the drop of a keyspace pauses writers. With `no_stall` it is never
+    /// slowed, and fails with `Busy` instead of waiting. Use [`deferred`](WriteOptions::deferred) to submit
+    /// many batches at once.
     ///
     /// # Errors
     /// Those of [`write_with`](Db::write_with), except for errors of making the batch durable.
@@ -165,9 +169,10 @@ impl Db {
         Ok(Commit::submitted(&core.committer, committed, options))
     }
 
-    /// The largest [`byte_len`](WriteBatch::byte_len) of a batch with several operations that goes through the log: half the memory
-    /// budget, at most 2 GiB. A larger one is a [large commit](crate#large-commits). [`submit`](Db::submit), writes with `no_stall` and
-    /// stores with a size limit refuse it with `BatchTooLarge`.
+    /// The largest [`byte_len`](WriteBatch::byte_len) of a batch with several operations that goes through
+    /// the log: half the memory budget, at most 2 GiB. A larger one is a [large commit](crate#large-commits).
+    /// [`submit`](Db::submit), writes with `no_stall` and stores with a size limit refuse it with
+    /// `BatchTooLarge`.
     pub fn max_batch_bytes(&self) -> usize {
         self.core().committer.limits.batch_bytes
     }
@@ -177,9 +182,9 @@ impl Db {
 ///
 /// Use [`sync`](Db::sync), or [`barrier`](Db::barrier) in async code.
 impl Db {
-    /// Makes everything written so far survive a power loss, whatever durability the writes asked for. Does not cover
-    /// keyspaces without a log, which need [`flush`](Db::flush). Flushes the keyspaces that have [unlogged](WriteOptions::unlogged)
-    /// writes in memory.
+    /// Makes everything written so far survive a power loss, whatever durability the writes asked for. Does
+    /// not cover keyspaces without a log, which need [`flush`](Db::flush). Flushes the keyspaces that have
+    /// [unlogged](WriteOptions::unlogged) writes in memory.
     ///
     /// # Errors
     /// `ReadOnly`, `Closed`, `Io`.
@@ -200,9 +205,10 @@ impl Db {
         self.sync_log()
     }
 
-    /// Returns a handle that reports when all earlier writes have reached `durability`, whichever thread made them and whatever
-    /// durability they asked for. Use it before you answer a request with data that another thread may have written. It does not cover
-    /// keyspaces without a log. It writes nothing and does not wait, unless [unlogged](WriteOptions::unlogged) writes must be flushed.
+    /// Returns a handle that reports when all earlier writes have reached `durability`, whichever thread made
+    /// them and whatever durability they asked for. Use it before you answer a request with data that another
+    /// thread may have written. It does not cover keyspaces without a log. It writes nothing and does not
+    /// wait, unless [unlogged](WriteOptions::unlogged) writes must be flushed.
     ///
     /// # Errors
     /// `ReadOnly`, `Closed`. `Io` if that flush fails.
@@ -233,7 +239,8 @@ impl Db {
         let core = self.core();
         core.store.health.check_writable()?;
         let synced = core.committer.sync_to_device(core.committer.log_end().0);
-        // Run pending callbacks. Another thread may have synced the log already without being able to run them.
+        // Run pending callbacks. Another thread may have synced the log already without being able to run
+        // them.
         core.committer.notify_done();
         synced
     }
@@ -284,8 +291,9 @@ impl Db {
         stats::stats(self.core())
     }
 
-    /// Whether a write would have to wait or be slowed because flushes or compactions are behind. A thread that must not
-    /// block can check this before it writes, and leave the waiting to another thread; see [`keep_step`](Db::keep_step).
+    /// Whether a write would have to wait or be slowed because flushes or compactions are behind. A thread
+    /// that must not block can check this before it writes, and leave the waiting to another thread; see
+    /// [`keep_step`](Db::keep_step).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -317,17 +325,19 @@ impl Db {
 
 /// # Close or remove a store
 impl Db {
-    /// Closes the store. Stops background work, even in the middle of a compaction, makes everything durable and releases
-    /// the directory. Other handles then return `Error::Closed`. Unlogged writes are flushed. So are large memtables,
-    /// which the next opening then need not replay.
+    /// Closes the store. Stops background work, even in the middle of a compaction, makes everything durable
+    /// and releases the directory. Other handles then return `Error::Closed`. Unlogged writes are flushed. So
+    /// are large memtables, which the next opening then need not replay.
     ///
-    /// A close abandons running compactions. But if the store was written to and is closed within 30 seconds of its opening, it
-    /// first does some that are due: 64 MiB of them, and one more of up to 2 GiB. Otherwise a program that always runs briefly would never
-    /// compact. [`pause_compaction`](Db::pause_compaction) or a rate limit prevents that.
+    /// A close abandons running compactions. But if the store was written to and is closed within 30 seconds
+    /// of its opening, it first does some that are due: 64 MiB of them, and one more of up to 2 GiB.
+    /// Otherwise a program that always runs briefly would never compact.
+    /// [`pause_compaction`](Db::pause_compaction) or a rate limit prevents that.
     ///
     /// # Errors
-    /// `Io` if the log could not be synced, a table could not be written, or the disk is still full. `ReadOnly` if an earlier
-    /// failure made the store read-only. After an error the store is closed too, and writes that were not durable may be lost.
+    /// `Io` if the log could not be synced, a table could not be written, or the disk is still full.
+    /// `ReadOnly` if an earlier failure made the store read-only. After an error the store is closed too, and
+    /// writes that were not durable may be lost.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -344,8 +354,8 @@ impl Db {
     /// Removes a store and all of its files.
     ///
     /// # Errors
-    /// `NoStore` if there is none. `Locked` if it is in use. `NotEmpty` if the directory also holds other files; nothing
-    /// is removed then. `Io`.
+    /// `NoStore` if there is none. `Locked` if it is in use. `NotEmpty` if the directory also holds other
+    /// files; nothing is removed then. `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -17,7 +17,8 @@ use std::sync::atomic::Ordering;
 
 /// # Keyspaces
 ///
-/// Use [`keyspace_or_create`](Db::keyspace_or_create) for bytes, and [`typed_keyspace`](Db::typed_keyspace) for Rust types.
+/// Use [`keyspace_or_create`](Db::keyspace_or_create) for bytes, and [`typed_keyspace`](Db::typed_keyspace)
+/// for Rust types.
 impl Db {
     /// Opens the keyspace of this name.
     ///
@@ -53,9 +54,9 @@ impl Db {
         self.core().all_keyspaces().iter().map(|keyspace| keyspace.name().to_owned()).collect()
     }
 
-    /// Creates a keyspace and makes it durable. What `options` does not set comes from the store's builder, as it will at the next
-    /// opening: from its [options for this name](crate::Builder::keyspace_options), or else from its
-    /// [defaults](crate::Builder::keyspace_defaults). This includes hooks.
+    /// Creates a keyspace and makes it durable. What `options` does not set comes from the store's builder,
+    /// as it will at the next opening: from its [options for this name](crate::Builder::keyspace_options), or
+    /// else from its [defaults](crate::Builder::keyspace_defaults). This includes hooks.
     ///
     /// # Errors
     /// `KeyspaceExists`; `Invalid` if the name or an option is not acceptable; `ReadOnly`; `Closed`; `Io`.
@@ -105,12 +106,13 @@ impl Db {
         Ok(Keyspace::new(self.default.handle.clone(), keyspace))
     }
 
-    /// Opens the keyspace of this name, or creates it if there is none. If it exists, changes the given options like
-    /// [`set_options`](Keyspace::set_options). So a program can state its options in one place.
+    /// Opens the keyspace of this name, or creates it if there is none. If it exists, changes the given
+    /// options like [`set_options`](Keyspace::set_options). So a program can state its options in one place.
     ///
     /// # Errors
     /// Those of [`create_keyspace`](Db::create_keyspace), apart from `KeyspaceExists`, and of
-    /// [`set_options`](Keyspace::set_options). In a [reader](Db::open_reader), `NoSuchKeyspace` until it has caught up with the creation.
+    /// [`set_options`](Keyspace::set_options). In a [reader](Db::open_reader), `NoSuchKeyspace` until it has
+    /// caught up with the creation.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -144,16 +146,19 @@ impl Db {
         }
     }
 
-    /// Gives a keyspace another name, atomically and durably, after a [`sync`](Db::sync). It keeps its data, its options and its types.
-    /// Its handles stay valid, and feeds that begin later show all its changes under the new name. Existing tables are not rewritten, so
-    /// a repair without the MANIFEST may bring the old name back.
+    /// Gives a keyspace another name, atomically and durably, after a [`sync`](Db::sync). It keeps its data,
+    /// its options and its types. Its handles stay valid, and feeds that begin later show all its changes
+    /// under the new name. Existing tables are not rewritten, so a repair without the MANIFEST may bring the
+    /// old name back.
     ///
     /// # Errors
     /// `NoSuchKeyspace`, `KeyspaceExists`, `ReadOnly`, `Closed`, `Io`. `Invalid`:
     /// - for the default keyspace, or if the name is not acceptable;
-    /// - if the [builder](crate::Builder::keyspace_options) would give the keyspace other options under the new name;
-    /// - while the store has a feed, a watch or a subscription, because those know keyspaces by name. For the same reason, a
-    ///   [reader](Db::open_reader) must drop its feeds before it can catch up with the new name.
+    /// - if the [builder](crate::Builder::keyspace_options) would give the keyspace other options under the
+    ///   new name;
+    /// - while the store has a feed, a watch or a subscription, because those know keyspaces by name. For the
+    ///   same reason, a [reader](Db::open_reader) must drop its feeds before it can catch up with the new
+    ///   name.
     ///
     /// ```
     /// let db = esker::Db::in_memory()?;
@@ -165,7 +170,8 @@ impl Db {
     pub fn rename_keyspace(&self, from: &str, to: &str) -> Result<()> {
         let core = self.core();
         check_name(to)?;
-        // A new name often says that a load is complete. So it must not survive a power loss that the load does not.
+        // A new name often says that a load is complete. So it must not survive a power loss that the load
+        // does not.
         self.sync()?;
         let _ddl = std_lock(&core.locks.ddl);
         let keyspace = core.keyspace(from)?;
@@ -194,8 +200,8 @@ impl Db {
         Ok(())
     }
 
-    /// Drops a keyspace and everything in it. This takes the same time for any size. Reads in progress continue, and new
-    /// ones fail with `NoSuchKeyspace`.
+    /// Drops a keyspace and everything in it. This takes the same time for any size. Reads in progress
+    /// continue, and new ones fail with `NoSuchKeyspace`.
     ///
     /// # Errors
     /// `NoSuchKeyspace`; `Invalid` for the default keyspace; `ReadOnly`; `Closed`; `Io`.
@@ -234,8 +240,8 @@ impl Db {
             keyspace.stop.store(is_ending, Ordering::Release);
         };
         end(true);
-        // Compactions of this keyspace now end early. Wait for them and for flushes, because no tables may be installed after
-        // the drop.
+        // Compactions of this keyspace now end early. Wait for them and for flushes, because no tables may be
+        // installed after the drop.
         let _compacting = keyspace.claims.claim_all();
         drop(std_lock(&keyspace.flushing));
         let edit = |_, _| KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() };
@@ -250,7 +256,8 @@ impl Db {
         drop(bypass);
         core.keyspaces.remove(name);
         keyspace.forget_contents();
-        // Writers that waited because of this keyspace now find that it is gone. Other writers may have space again.
+        // Writers that waited because of this keyspace now find that it is gone. Other writers may have space
+        // again.
         core.committer.backpressure.progress.signal();
         core.committer.workers.wake();
         Ok(keyspace.id)
@@ -259,9 +266,9 @@ impl Db {
 
 /// # Read and change the options
 impl Keyspace {
-    /// The current options: the recorded ones, and the hooks that this program gave. `to_string` shows only the options that
-    /// were set. The handle keeps all options that it has returned until it is dropped. So a program that changes and reads them
-    /// all the time should read them through a clone.
+    /// The current options: the recorded ones, and the hooks that this program gave. `to_string` shows only
+    /// the options that were set. The handle keeps all options that it has returned until it is dropped. So a
+    /// program that changes and reads them all the time should read them through a clone.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -275,15 +282,17 @@ impl Keyspace {
         self.lent_options.lend(newest.as_ref().unwrap_or(&self.state).options())
     }
 
-    /// Changes the given options and keeps all others. The new options are recorded, and every later flush and compaction
-    /// uses them. Existing tables are rewritten only when they are compacted.
+    /// Changes the given options and keeps all others. The new options are recorded, and every later flush
+    /// and compaction uses them. Existing tables are rewritten only when they are compacted.
     ///
-    /// The log option and the kind cannot change after creation. The fold and the collector cannot change while the store
-    /// is open. A merge operator can be added, but not replaced. A change of the time to live syncs the log.
+    /// The log option and the kind cannot change after creation. The fold and the collector cannot change
+    /// while the store is open. A merge operator can be added, but not replaced. A change of the time to live
+    /// syncs the log.
     ///
     /// # Errors
-    /// `Invalid` if an option is not valid or cannot change. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`. After an error
-    /// nothing has changed, except that after `Io` only the next opening shows which options were recorded.
+    /// `Invalid` if an option is not valid or cannot change. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
+    /// After an error nothing has changed, except that after `Io` only the next opening shows which options
+    /// were recorded.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -16,7 +16,8 @@ type Answer = Result<Option<Slice>>;
 
 /// The future that [`Keyspace::fetch`] returns. Its output is that of [`Keyspace::get`].
 ///
-/// Like a cursor, it keeps the tables of its moment, but does not keep the store open. Dropping it cancels a read that has not begun.
+/// Like a cursor, it keeps the tables of its moment, but does not keep the store open. Dropping it cancels a
+/// read that has not begun.
 #[must_use = "await it, or ask `if_ready`"]
 pub struct Fetch(Stage);
 
@@ -35,14 +36,17 @@ struct Request {
 
 /// # Read in async code
 impl Keyspace {
-    /// Like [`get`](Keyspace::get), but does not wait for the device. If the answer is in memory, the result [has it](Fetch::if_ready)
-    /// at once. Otherwise await the result, with any runtime. One of up to 64 threads of the store then reads the value that the key
-    /// had during this call. If no thread can be started, the awaiting task reads it.
+    /// Like [`get`](Keyspace::get), but does not wait for the device. If the answer is in memory, the result
+    /// [has it](Fetch::if_ready) at once. Otherwise await the result, with any runtime. One of up to 64
+    /// threads of the store then reads the value that the key had during this call. If no thread can be
+    /// started, the awaiting task reads it.
     ///
-    /// This call opens no file. It takes what the page cache has if the system can tell that: Linux can for files of the process's
-    /// user, on most file systems. If in doubt, it says that a get would wait. It can still wait itself in these cases:
-    /// - The system has evicted a page of a memory map since the store saw it in memory. Nothing tells the store of that. Once the
-    ///   tables exceed memory, this concerns only indexes and filters. [`TableIo::Pread`](crate::TableIo::Pread) avoids maps.
+    /// This call opens no file. It takes what the page cache has if the system can tell that: Linux can for
+    /// files of the process's user, on most file systems. If in doubt, it says that a get would wait. It can
+    /// still wait itself in these cases:
+    /// - The system has evicted a page of a memory map since the store saw it in memory. Nothing tells the
+    ///   store of that. Once the tables exceed memory, this concerns only indexes and filters.
+    ///   [`TableIo::Pread`](crate::TableIo::Pread) avoids maps.
     /// - The system has swapped out memory of the process.
     /// - A compaction replaces tables during the call. The last reader of a table closes it.
     /// - The files come from an [`Env`](crate::Env) of your own, which the store reads as usual.

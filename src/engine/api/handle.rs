@@ -18,16 +18,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// If more segments than this were replayed, their entries are flushed. Otherwise a store that is opened often and seldom
-/// written would keep one more segment for each opening.
+/// If more segments than this were replayed, their entries are flushed. Otherwise a store that is opened
+/// often and seldom written would keep one more segment for each opening.
 const REPLAYED_SEGMENTS: usize = 8;
 
-/// A close flushes memtables of this many bytes in all, and of this many for each keyspace on average. Smaller ones are replayed in
-/// about the time that the syncs of a flush take.
+/// A close flushes memtables of this many bytes in all, and of this many for each keyspace on average.
+/// Smaller ones are replayed in about the time that the syncs of a flush take.
 const WORTH_A_FLUSH: usize = 1 << 20;
 const WORTH_A_TABLE: usize = 128 << 10;
 
-/// What all `Db`, `Keyspace` and `Snapshot` handles of an open store share. Dropping the last handle closes the store.
+/// What all `Db`, `Keyspace` and `Snapshot` handles of an open store share. Dropping the last handle closes
+/// the store.
 // The alignment keeps its reference count out of the cache lines that lookups read.
 #[repr(align(64))]
 pub(crate) struct Handle {
@@ -104,7 +105,8 @@ impl Handle {
         if ops.iter().any(|op| has_log(op.keyspace)) { self.core.durability } else { Durability::Buffered }
     }
 
-    /// Sends operations through the [write path](crate::write::committer::Committer::write), within the limit if there is one.
+    /// Sends operations through the [write path](crate::write::committer::Committer::write), within the limit
+    /// if there is one.
     #[inline]
     pub(crate) fn write(
         &self,
@@ -185,7 +187,8 @@ impl Handle {
             Ok(()) => background::flush_unlogged(core),
             // Nothing was written, or the store is closed already.
             Err(_) if core.read_only || health.check_open().is_err() => Ok(()),
-            // The disk is still full, or an earlier write or sync failed. Data that is only in memory is lost.
+            // The disk is still full, or an earlier write or sync failed. Data that is only in memory is
+            // lost.
             Err(error) => Err(error),
         };
         if result.is_ok() && health.check_writable().is_ok() {
@@ -205,11 +208,12 @@ impl Handle {
             return Ok(());
         }
         background::save_scrubbing(core);
-        // Writers in progress finish first. Later ones find the store closed. Nobody writes to the log after the
-        // directory is released.
+        // Writers in progress finish first. Later ones find the store closed. Nobody writes to the log after
+        // the directory is released.
         let pause = committer.pause();
         if !core.read_only {
-            // Background work may have failed since the first look. Unlogged entries written since then must be in tables too.
+            // Background work may have failed since the first look. Unlogged entries written since then must
+            // be in tables too.
             result = result.and(committer.resume().and_then(|()| background::flush_unlogged(core)));
             result = result.and(health.check_writable().and_then(|()| close_log(core)));
             if health.check_writable().is_ok() {
@@ -266,7 +270,8 @@ fn shorten_log(core: &Core, replayed: usize) {
     if replayed > REPLAYED_SEGMENTS {
         // The store opens even if this fails. It can be read, and reports why it cannot be written.
         let _ = core.all_keyspaces().iter().try_for_each(|keyspace| {
-            // The segments of earlier openings may have taken the room for this flush, and only it frees them.
+            // The segments of earlier openings may have taken the room for this flush, and only it frees
+            // them.
             core.reserve.file.set_floor(MIN_FLOOR / 2);
             background::flush_keyspace(core, keyspace)
         });
@@ -289,11 +294,13 @@ fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
     (is_worth && has_space && keyspaces.iter().all(has_room)).then_some(keyspaces)
 }
 
-/// Closes the log and records its end in the MANIFEST. If a part of the log is lost later, the next opening notices.
-/// Also records what has expired, so that it stays expired if the next opening gives a longer time to live.
+/// Closes the log and records its end in the MANIFEST. If a part of the log is lost later, the next opening
+/// notices. Also records what has expired, so that it stays expired if the next opening gives a longer time
+/// to live.
 fn close_log(core: &Core) -> Result<()> {
     if let Some(keyspaces) = worth_a_flush(core) {
-        // The sync comes first, because a failed flush makes the store read-only. That costs only the time of a replay.
+        // The sync comes first, because a failed flush makes the store read-only. That costs only the time of
+        // a replay.
         core.sync_log()?;
         let _ = background::flush_keyspaces(core, &keyspaces);
     }

@@ -12,8 +12,9 @@ const MIN_BUDGET: u64 = 4 << 20;
 
 /// # Keep a store in memory
 impl Db {
-    /// Creates an empty store in memory, without a size limit. It works like any other store, but touches no file. Its contents are
-    /// gone with its last handle. A [`checkpoint`](Db::checkpoint) saves them as a store on disk.
+    /// Creates an empty store in memory, without a size limit. It works like any other store, but touches no
+    /// file. Its contents are gone with its last handle. A [`checkpoint`](Db::checkpoint) saves them as a
+    /// store on disk.
     ///
     /// # Errors
     /// `Io` if the system gives no memory or no thread.
@@ -70,31 +71,34 @@ impl Builder {
         Db::open_with(settings, pool, DIRECTORY.as_ref(), limit)
     }
 
-    /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. Each key-value
-    /// pair counts as the length of its value, plus twice the length of its key, plus 128 bytes. Pairs that have expired or outlived
-    /// their keyspace's time to live do not count.
+    /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`.
+    /// Each key-value pair counts as the length of its value, plus twice the length of its key, plus 128
+    /// bytes. Pairs that have expired or outlived their keyspace's time to live do not count.
     ///
-    /// A write that exceeds the limit evicts other keys before it returns. If that cannot make enough room, it fails with
-    /// [`Error::Full`] and changes nothing. Deletes, and other writes that need no more room, always work. A merge operand
-    /// counts as if it were appended to the value, until the store reads the value to learn its real size. The store reads a
-    /// value when its operands have added a sixteenth. It reads those of up to 64 KiB also before it refuses a write, for
-    /// [`memory_usage`](Db::memory_usage), and after every merge if the operator has made more of an operand than its length.
-    /// If a write with [`no_stall`](crate::WriteOptions::no_stall) would have to wait for its evictions, it leaves them to the next write.
+    /// A write that exceeds the limit evicts other keys before it returns. If that cannot make enough room,
+    /// it fails with [`Error::Full`] and changes nothing. Deletes, and other writes that need no more room,
+    /// always work. A merge operand counts as if it were appended to the value, until the store reads the
+    /// value to learn its real size. The store reads a value when its operands have added a sixteenth. It
+    /// reads those of up to 64 KiB also before it refuses a write, for [`memory_usage`](Db::memory_usage),
+    /// and after every merge if the operator has made more of an operand than its length. If a write with
+    /// [`no_stall`](crate::WriteOptions::no_stall) would have to wait for its evictions, it leaves them to
+    /// the next write.
     ///
-    /// An eviction is an ordinary delete. Snapshots still see the key, and a transaction that has read it conflicts.
+    /// An eviction is an ordinary delete. Snapshots still see the key, and a transaction that has read it
+    /// conflicts.
     ///
-    /// The process needs up to about 2.5 times the limit, because old values stay until a compaction. Snapshots, ranges,
-    /// subscriptions and [`Slice`](crate::Slice)s keep more memory in use. A very large value may be in memory several times. A
-    /// keyspace with [`Fifo`](crate::CompactionStrategy::Fifo) keeps old values up to its own limit. The [memory
-    /// budget](Builder::memory_budget) is lowered to an eighth of the limit, or to 4 MiB if that is more. Writers run one at a
-    /// time, and lookups share one lock.
+    /// The process needs up to about 2.5 times the limit, because old values stay until a compaction.
+    /// Snapshots, ranges, subscriptions and [`Slice`](crate::Slice)s keep more memory in use. A very large
+    /// value may be in memory several times. A keyspace with [`Fifo`](crate::CompactionStrategy::Fifo) keeps
+    /// old values up to its own limit. The [memory budget](Builder::memory_budget) is lowered to an eighth of
+    /// the limit, or to 4 MiB if that is more. Writers run one at a time, and lookups share one lock.
     ///
-    /// For [feeds](crate::Changes) that are not read, the store keeps a log of up to half the limit, or 4 MiB if that is more. A
-    /// feed that needs more ends with [`Error::ChangesGone`].
+    /// For [feeds](crate::Changes) that are not read, the store keeps a log of up to half the limit, or 4 MiB
+    /// if that is more. A feed that needs more ends with [`Error::ChangesGone`].
     ///
     /// # Errors
-    /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0. No keyspace of such a store can have a
-    /// [fold](crate::Fold).
+    /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0. No keyspace of such a store
+    /// can have a [fold](crate::Fold).
     ///
     /// ```
     /// use esker::{Db, Eviction};

@@ -1,7 +1,8 @@
-//! [`IngestWriter`]: writes sorted entries directly to tables, without the log and the memtable, and adds them atomically.
+//! [`IngestWriter`]: writes sorted entries directly to tables, without the log and the memtable, and adds
+//! them atomically.
 //!
-//! Reads and writes continue while the tables are built. All their entries count as written with one sequence number, which the
-//! MANIFEST records when the tables are [added](super::new_runs).
+//! Reads and writes continue while the tables are built. All their entries count as written with one sequence
+//! number, which the MANIFEST records when the tables are [added](super::new_runs).
 
 use super::Keyspace;
 use super::new_runs::{NewRun, NewRuns};
@@ -21,9 +22,9 @@ const CHECK_SPACE_EVERY: u64 = 256 << 10;
 /// Takes the entries of one [`Keyspace::ingest`], in ascending order of their keys, and one for each key.
 ///
 /// # Errors
-/// `Invalid` if the key is not greater than the one before or the keyspace refuses this kind of entry, `KeyTooLong`, `ValueTooLong`,
-/// `Full`: this entry was not added, and more can be added. `Io`, `Closed`: the ingest cannot continue. Return the error from the
-/// closure, so that nothing is added.
+/// `Invalid` if the key is not greater than the one before or the keyspace refuses this kind of entry,
+/// `KeyTooLong`, `ValueTooLong`, `Full`: this entry was not added, and more can be added. `Io`, `Closed`: the
+/// ingest cannot continue. Return the error from the closure, so that nothing is added.
 pub struct IngestWriter<'a> {
     keyspace: &'a Keyspace,
     run: NewRun,
@@ -47,8 +48,8 @@ impl IngestWriter<'_> {
         self.add(key.as_ref(), Entry::lasting(value.as_ref()))
     }
 
-    /// Sets a key to a value that expires. A duration counts from this call. The table format must be able to hold it, as the built-in
-    /// ones are.
+    /// Sets a key to a value that expires. A duration counts from this call. The table format must be able to
+    /// hold it, as the built-in ones are.
     pub fn put_expiring(
         &mut self,
         key: impl AsRef<[u8]>,
@@ -137,13 +138,15 @@ impl std::fmt::Debug for IngestWriter<'_> {
 
 /// # Load sorted entries in bulk
 impl Keyspace {
-    /// Builds tables from the sorted entries that `fill` writes, without the log and the memtable, and adds them
-    /// atomically. When this returns, all of them are visible and durable, or none exist. Returns the number of entries.
+    /// Builds tables from the sorted entries that `fill` writes, without the log and the memtable, and adds
+    /// them atomically. When this returns, all of them are visible and durable, or none exist. Returns the
+    /// number of entries.
     ///
     /// # Errors
-    /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a [`crate::Fold`],
-    /// because the fold would not see these entries. After an error nothing was added. There is one exception: if the
-    /// MANIFEST could not be written, only the next opening shows whether the entries were added.
+    /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a
+    /// [`crate::Fold`], because the fold would not see these entries. After an error nothing was added. There
+    /// is one exception: if the MANIFEST could not be written, only the next opening shows whether the
+    /// entries were added.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -168,7 +171,8 @@ impl Keyspace {
         self.ingest_above(Fragments::default(), fill)
     }
 
-    /// Also deletes the ranges of `tombstones`, which have the sequence number 0. They do not hide the new entries.
+    /// Also deletes the ranges of `tombstones`, which have the sequence number 0. They do not hide the new
+    /// entries.
     pub(super) fn ingest_above<E: From<Error>>(
         &self,
         tombstones: Fragments,

@@ -12,15 +12,17 @@ use esker_table::{Fragments, Kind};
 ///
 /// For sorted entries of one keyspace, use [`ingest`](crate::Keyspace::ingest).
 impl Db {
-    /// Like [`write`](Db::write), but builds tables, as an [`ingest`](Keyspace::ingest) does. The pairs bypass the log, and are
-    /// durable when this returns. It suits large batches: each call flushes their keyspaces, and adds a run to each.
+    /// Like [`write`](Db::write), but builds tables, as an [`ingest`](Keyspace::ingest) does. The pairs
+    /// bypass the log, and are durable when this returns. It suits large batches: each call flushes their
+    /// keyspaces, and adds a run to each.
     ///
-    /// The batch may have puts and deletes, in any order and for any keyspaces, but only one for each key. A [`Fold`](crate::Fold)
-    /// sees them when compactions combine them with older entries.
+    /// The batch may have puts and deletes, in any order and for any keyspaces, but only one for each key. A
+    /// [`Fold`](crate::Fold) sees them when compactions combine them with older entries.
     ///
     /// # Errors
-    /// Those of [`write`](Db::write). `Invalid` for any other batch, and in a store with a size limit. Nothing was added then. But if
-    /// the MANIFEST could not be written, only the next opening shows whether the batch was added.
+    /// Those of [`write`](Db::write). `Invalid` for any other batch, and in a store with a size limit.
+    /// Nothing was added then. But if the MANIFEST could not be written, only the next opening shows whether
+    /// the batch was added.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -36,8 +38,9 @@ impl Db {
         self.ingest_batch_with(batch, || {})
     }
 
-    /// Like [`ingest_batch`](Db::ingest_batch), and calls `before_pause` once the tables are built. From then until this returns,
-    /// other writes may have to wait for several syncs. An event loop can hold its writes back meanwhile.
+    /// Like [`ingest_batch`](Db::ingest_batch), and calls `before_pause` once the tables are built. From then
+    /// until this returns, other writes may have to wait for several syncs. An event loop can hold its writes
+    /// back meanwhile.
     ///
     /// # Errors
     /// Those of [`ingest_batch`](Db::ingest_batch).

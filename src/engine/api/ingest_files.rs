@@ -14,18 +14,20 @@ use std::sync::{Arc, Mutex};
 
 /// # Load table files
 impl Keyspace {
-    /// Adds the contents of table files, atomically like [`ingest`](Keyspace::ingest). The files may have any format that the store
-    /// knows: with the feature `rocksdb`, those of RocksDB's `SstFileWriter`. They may come in any order, but their key ranges must not
-    /// overlap. Their deletes, range deletes and operands apply to what the keyspace has.
+    /// Adds the contents of table files, atomically like [`ingest`](Keyspace::ingest). The files may have any
+    /// format that the store knows: with the feature `rocksdb`, those of RocksDB's `SstFileWriter`. They may
+    /// come in any order, but their key ranges must not overlap. Their deletes, range deletes and operands
+    /// apply to what the keyspace has.
     ///
-    /// The newest entry of each key is copied into a table of the keyspace's own format. The files are only read, and can be removed
-    /// afterwards. Returns the number of entries, without range deletes.
+    /// The newest entry of each key is copied into a table of the keyspace's own format. The files are only
+    /// read, and can be removed afterwards. Returns the number of entries, without range deletes.
     ///
     /// # Errors
-    /// Those of [`ingest`](Keyspace::ingest). `Invalid` if two files overlap, or have operands for a keyspace without a merge operator.
-    /// `Corruption`. `Unsupported` if a file has an unknown format, keeps values in other files, or has an operand above another entry
-    /// of its key. Also for a table of Esker whose entries would lose their meaning: a value table, or one from a keyspace with a time to
-    /// live, a fold, other types or another merge operator.
+    /// Those of [`ingest`](Keyspace::ingest). `Invalid` if two files overlap, or have operands for a keyspace
+    /// without a merge operator. `Corruption`. `Unsupported` if a file has an unknown format, keeps values in
+    /// other files, or has an operand above another entry of its key. Also for a table of Esker whose entries
+    /// would lose their meaning: a value table, or one from a keyspace with a time to live, a fold, other
+    /// types or another merge operator.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -47,14 +49,16 @@ impl Keyspace {
 
 /// # Load table files
 impl Db {
-    /// Like [`ingest_files`](Keyspace::ingest_files), for several keyspaces in one atomic step. Their files are read side by side.
+    /// Like [`ingest_files`](Keyspace::ingest_files), for several keyspaces in one atomic step. Their files
+    /// are read side by side.
     ///
-    /// The files of a keyspace may overlap. They are then merged, and of equal keys the later file wins. So a program can sort a large
-    /// load in pieces, and add all of them at once.
+    /// The files of a keyspace may overlap. They are then merged, and of equal keys the later file wins. So a
+    /// program can sort a large load in pieces, and add all of them at once.
     ///
     /// # Errors
-    /// Those of [`ingest_files`](Keyspace::ingest_files). `Invalid` if a keyspace is named twice or is of another store, if a file with
-    /// range deletes overlaps another, if an earlier file has the key of an operand, or if the store has a size limit.
+    /// Those of [`ingest_files`](Keyspace::ingest_files). `Invalid` if a keyspace is named twice or is of
+    /// another store, if a file with range deletes overlaps another, if an earlier file has the key of an
+    /// operand, or if the store has a size limit.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -70,11 +74,12 @@ impl Db {
         self.ingest_parts(parts, || Ok(()))
     }
 
-    /// Like [`ingest_files_in`](Db::ingest_files_in), but never replaces or deletes a pair, even one that is written meanwhile.
+    /// Like [`ingest_files_in`](Db::ingest_files_in), but never replaces or deletes a pair, even one that is
+    /// written meanwhile.
     ///
     /// # Errors
-    /// Those of [`ingest_files_in`](Db::ingest_files_in). `Invalid` if two files of a keyspace overlap, or if it has a key within the range
-    /// of a file.
+    /// Those of [`ingest_files_in`](Db::ingest_files_in). `Invalid` if two files of a keyspace overlap, or if
+    /// it has a key within the range of a file.
     pub fn ingest_files_in_gaps(&self, parts: &[(&Keyspace, &[PathBuf])]) -> Result<u64> {
         let mut surveys = Vec::new();
         for (keyspace, paths) in parts {

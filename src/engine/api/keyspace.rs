@@ -15,12 +15,15 @@ use esker_table::LookupKey;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// A named, ordered map of keys to values, with its own options. Handles are cheap to clone and keep the store open.
+/// A named, ordered map of keys to values, with its own options. Handles are cheap to clone and keep the
+/// store open.
 ///
-/// The traits [`Readable`](crate::Readable), [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic) add more methods, such as `len`,
-/// `delete_prefix` and `pop_first`. [`Typed`](crate::Typed) has the same for keys and values with types.
+/// The traits [`Readable`](crate::Readable), [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic) add
+/// more methods, such as `len`, `delete_prefix` and `pop_first`. [`Typed`](crate::Typed) has the same for
+/// keys and values with types.
 ///
-/// Keys are byte strings of up to [`crate::MAX_KEY_LEN`] bytes, ordered bytewise. Values have up to [`crate::MAX_VALUE_LEN`] bytes.
+/// Keys are byte strings of up to [`crate::MAX_KEY_LEN`] bytes, ordered bytewise. Values have up to
+/// [`crate::MAX_VALUE_LEN`] bytes.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -114,8 +117,9 @@ impl Keyspace {
     /// The value of a key.
     ///
     /// # Errors
-    /// `Corruption`, `MissingFile` or `Io` if a table cannot be read. `Unsupported` if a table needs a newer version.
-    /// `Unmergeable`. `NoSuchKeyspace` if the keyspace was dropped. `Closed`. The same holds for all other reads.
+    /// `Corruption`, `MissingFile` or `Io` if a table cannot be read. `Unsupported` if a table needs a newer
+    /// version. `Unmergeable`. `NoSuchKeyspace` if the keyspace was dropped. `Closed`. The same holds for all
+    /// other reads.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -149,8 +153,9 @@ impl Keyspace {
     /// Returns the value of a key and its expiry time, if it has one. For scans, see
     /// [`Cursor::expires_at`](crate::Cursor::expires_at).
     ///
-    /// That is the entry's [own time](Keyspace::put_expiring) or the end of its [time to live](KeyspaceOptions::ttl), whichever comes first.
-    /// Writes that follow closely can put off the latter by up to a 32nd of the time to live.
+    /// That is the entry's [own time](Keyspace::put_expiring) or the end of its [time to
+    /// live](KeyspaceOptions::ttl), whichever comes first. Writes that follow closely can put off the latter
+    /// by up to a 32nd of the time to live.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get).
@@ -189,7 +194,8 @@ impl Keyspace {
         })
     }
 
-    /// The values of several keys, in the order of the keys, all from the same moment. Cheaper than single lookups.
+    /// The values of several keys, in the order of the keys, all from the same moment. Cheaper than single
+    /// lookups.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -258,10 +264,11 @@ impl Keyspace {
 
 /// # Read ranges
 ///
-/// Use [`range`](Keyspace::range) or [`prefix`](Keyspace::prefix). A [`cursor`](Keyspace::cursor) can also seek.
+/// Use [`range`](Keyspace::range) or [`prefix`](Keyspace::prefix). A [`cursor`](Keyspace::cursor) can also
+/// seek.
 impl Keyspace {
-    /// The entries of a key range: `a..b`, `a..=b`, `a..`, `..b`, `..=b` or `..`. All of them come from the same moment.
-    /// Can be iterated from both ends.
+    /// The entries of a key range: `a..b`, `a..=b`, `a..`, `..b`, `..=b` or `..`. All of them come from the
+    /// same moment. Can be iterated from both ends.
     ///
     /// If a read fails, the iterator yields the error and ends.
     ///
@@ -432,8 +439,8 @@ impl Keyspace {
         self.state.name()
     }
 
-    /// Its number: 0 for the default keyspace, and then ascending in the order of creation. It never changes, and a store does not use
-    /// it again after a drop.
+    /// Its number: 0 for the default keyspace, and then ascending in the order of creation. It never changes,
+    /// and a store does not use it again after a drop.
     pub fn id(&self) -> u32 {
         self.state.id
     }
@@ -453,12 +460,14 @@ impl Keyspace {
         &self.state.options.kind
     }
 
-    /// The name of the [merge operator](KeyspaceOptions::merge_operator) that is recorded for it, even if this program lacks the operator.
+    /// The name of the [merge operator](KeyspaceOptions::merge_operator) that is recorded for it, even if
+    /// this program lacks the operator.
     pub fn operator_name(&self) -> Option<String> {
         self.state.record_and_options().0.merge_operator.clone()
     }
 
-    /// The approximate size of a range on disk, in bytes. Memtables count only for `..`, the range of the whole keyspace.
+    /// The approximate size of a range on disk, in bytes. Memtables count only for `..`, the range of the
+    /// whole keyspace.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get).
@@ -487,8 +496,8 @@ impl Keyspace {
         Ok(super::stats::keyspace_stats(self.core(), &*self.newest()?))
     }
 
-    /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put and delete that is
-    /// in no table yet.
+    /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put
+    /// and delete that is in no table yet.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get).

@@ -1,7 +1,8 @@
-//! Commits that are too large for the log and the memtables. Their [spills](super::spilled) are compacted into tables, which are
-//! [added](super::new_runs) by one edit of the MANIFEST.
+//! Commits that are too large for the log and the memtables. Their [spills](super::spilled) are compacted
+//! into tables, which are [added](super::new_runs) by one edit of the MANIFEST.
 //!
-//! Other writers go on during the compaction. So the tables get sequence numbers from far ahead, and the store skips to them:
+//! Other writers go on during the compaction. So the tables get sequence numbers from far ahead, and the
+//! store skips to them:
 //!
 //! ```text
 //!   ├── writes so far ──┼─── writes in the meantime ──┼── skipped ──┼── the entries ──┼ one mark for each keyspace
@@ -25,8 +26,8 @@ use crate::write::committer::Committed;
 use esker_table::SeqNo;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-/// Commits the `count` operations of `spilled`, durably. Fails with `Conflict` if `reads` have changed. With `checks_writes`, the same
-/// holds for the keys of the operations since `reads.since`.
+/// Commits the `count` operations of `spilled`, durably. Fails with `Conflict` if `reads` have changed. With
+/// `checks_writes`, the same holds for the keys of the operations since `reads.since`.
 pub(crate) fn commit(
     core: &Core,
     spilled: &mut Spilled,
@@ -38,7 +39,8 @@ pub(crate) fn commit(
     // Two such compactions at once would overtake each other.
     let _one = std_lock(&core.locks.large_commit);
     let mut since = checks_writes.then_some(reads.since);
-    // Other threads write less than one operation for each byte that is compacted, unless the compaction is held up.
+    // Other threads write less than one operation for each byte that is compacted, unless the compaction is
+    // held up.
     let mut lead = spilled.bytes() + u64::from(count);
     loop {
         let (base, mut new) =
@@ -69,7 +71,8 @@ pub(crate) fn commit(
 }
 
 impl SpilledKeyspace {
-    /// The end for range deletes that have none: it lies after every key. Empty if there is no such range delete.
+    /// The end for range deletes that have none: it lies after every key. Empty if there is no such range
+    /// delete.
     fn open_end(&self) -> Result<Vec<u8>> {
         let open = self.range_deletes.iter().filter(|(_, end, _)| end.is_empty());
         let Some(starts) = open.map(|(start, ..)| len_after(start)).max() else { return Ok(Vec::new()) };
@@ -105,8 +108,8 @@ impl SpilledKeyspace {
 }
 
 impl Spilled {
-    /// Fails with `Conflict` if somebody has written one of the keys after `since`, and otherwise moves `since` to `visible`. Reads the
-    /// new writes instead of the own ones, because they are usually fewer.
+    /// Fails with `Conflict` if somebody has written one of the keys after `since`, and otherwise moves
+    /// `since` to `visible`. Reads the new writes instead of the own ones, because they are usually fewer.
     fn check_unwritten(&mut self, since: &mut Option<SeqNo>, visible: SeqNo) -> Result<()> {
         let Some(after) = since.filter(|&after| after < visible) else { return Ok(()) };
         for keyspace in self.keyspaces().cloned().collect::<Vec<_>>() {

@@ -1,7 +1,7 @@
 //! The public handles [`Db`], [`Keyspace`] and [`Snapshot`], and the [`Builder`] that opens a store.
 //!
-//! The modules above this one add their own methods to the handles: `transaction`, `changes`, `tools`, `scope`, `typed`,
-//! `maintenance` and `layers`.
+//! The modules above this one add their own methods to the handles: `transaction`, `changes`, `tools`,
+//! `scope`, `typed`, `maintenance` and `layers`.
 
 // Rustdoc shows `impl` blocks in the order of their modules. Blank lines keep rustfmt from sorting them.
 mod builder;

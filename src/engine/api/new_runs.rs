@@ -1,7 +1,8 @@
 //! [`NewRuns`]: adds tables that were built beside the log and the memtables, all at once.
 //!
-//! Writers pause while the memtables of the keyspaces are flushed and the tables are recorded in the MANIFEST. The tables of each
-//! keyspace become its newest run of level 0, so that their entries hide all older ones.
+//! Writers pause while the memtables of the keyspaces are flushed and the tables are recorded in the
+//! MANIFEST. The tables of each keyspace become its newest run of level 0, so that their entries hide all
+//! older ones.
 
 use crate::background::{self, Bypass, Effect};
 use crate::batch::Op;
@@ -65,8 +66,9 @@ impl NewRuns<'_> {
         if self.runs.is_empty() { Ok(()) } else { self.add(|last| Ok(Some(last))).map(drop) }
     }
 
-    /// Adds the tables. `prepare` runs while writers are paused, and gets the last sequence number so far. It returns the highest
-    /// one in the tables, the same one if the entries have none yet, or `None` to give up. Returns the sequence number of the change.
+    /// Adds the tables. `prepare` runs while writers are paused, and gets the last sequence number so far. It
+    /// returns the highest one in the tables, the same one if the entries have none yet, or `None` to give
+    /// up. Returns the sequence number of the change.
     pub(super) fn add(
         mut self,
         prepare: impl FnOnce(SeqNo) -> Result<Option<SeqNo>>,
@@ -81,8 +83,8 @@ impl NewRuns<'_> {
             is_unlimited: false,
         };
         background::make_room(core, 0, effect, false)?;
-        // This lock keeps the keyspaces from being dropped. It also orders such changes, so that their sequence numbers, runs and
-        // file numbers ascend together.
+        // This lock keeps the keyspaces from being dropped. It also orders such changes, so that their
+        // sequence numbers, runs and file numbers ascend together.
         let _ddl = std_lock(&core.locks.ddl);
         core.store.health.check_writable()?;
         if let Some(dropped) = keyspaces.iter().find(|keyspace| keyspace.is_dropped()) {
@@ -98,8 +100,8 @@ impl NewRuns<'_> {
         let installed = self.install(&bypass, before, highest);
         let was_begun = !matches!(installed, Err(Error::ReadOnly { .. }));
         if installed.is_ok() || (was_begun && core.store.versions.has_failed()) {
-            // Keep the files. After a success they belong to the store. After a failed edit, only the next opening shows
-            // whether they do.
+            // Keep the files. After a success they belong to the store. After a failed edit, only the next
+            // opening shows whether they do.
             let bytes = self.runs.drain(..).flat_map(|run| run.files).map(|file| file.meta.size).sum();
             core.store.metrics.write.user_bytes.add(bytes);
             core.store.metrics.write.flush_bytes.add(bytes);
@@ -108,8 +110,9 @@ impl NewRuns<'_> {
         installed.map(Some)
     }
 
-    /// Gives the files their temporary names. Tables get higher numbers than all tables with older entries: if the MANIFEST is lost, a
-    /// repair orders ingested tables by these numbers. `seqno` becomes the sequence number of all entries, if there is one.
+    /// Gives the files their temporary names. Tables get higher numbers than all tables with older entries:
+    /// if the MANIFEST is lost, a repair orders ingested tables by these numbers. `seqno` becomes the
+    /// sequence number of all entries, if there is one.
     fn rename(&mut self, seqno: Option<SeqNo>) -> Result<()> {
         let StoreContext { env, dir, versions, .. } = &*self.core.store;
         for file in self.runs.iter_mut().flat_map(|run| &mut run.files) {
@@ -131,12 +134,14 @@ impl NewRuns<'_> {
         env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
     }
 
-    /// Makes the change, whose entries have sequence numbers above `before`. Its marks get the numbers after `highest`.
+    /// Makes the change, whose entries have sequence numbers above `before`. Its marks get the numbers after
+    /// `highest`.
     fn install(&self, bypass: &Bypass<'_>, before: SeqNo, highest: SeqNo) -> Result<SeqNo> {
         let (core, now) = (self.core, self.core.store.env.now_millis());
         let edit = |index: usize, last| {
             let NewRun { keyspace, files, first_expiry, .. } = &self.runs[index];
-            // The first note ends the TTL bucket of earlier writes, and the second gives all new entries one age.
+            // The first note ends the TTL bucket of earlier writes, and the second gives all new entries one
+            // age.
             keyspace.ttl_buckets.note_write(before + 1, false, || now);
             keyspace.ttl_buckets.note_write(last, false, || now);
             if let Some(millis) = *first_expiry {

@@ -7,23 +7,26 @@ use std::path::Path;
 
 /// # Read a store that another process writes
 impl Db {
-    /// Opens a store for reading, whether or not a writer has it open. Any number of readers may do so, in any processes.
+    /// Opens a store for reading, whether or not a writer has it open. Any number of readers may do so, in
+    /// any processes.
     ///
-    /// A reader sees all writes up to one moment: at least those that had returned before this call. It stays there until it
-    /// [catches up](Db::catch_up). Writes that are not in the log appear only after their flush. Like any `Buffered` write, what a
-    /// reader has seen may be lost with the power. It judges expiry by the clock, so an entry that the writer has renewed may expire in a
-    /// reader that is behind.
+    /// A reader sees all writes up to one moment: at least those that had returned before this call. It stays
+    /// there until it [catches up](Db::catch_up). Writes that are not in the log appear only after their
+    /// flush. Like any `Buffered` write, what a reader has seen may be lost with the power. It judges expiry
+    /// by the clock, so an entry that the writer has renewed may expire in a reader that is behind.
     ///
-    /// A reader needs its own handles: open keyspaces on it, also [typed](Db::typed_keyspace) ones, with no options or with the
-    /// writer's. Its writes and commits fail with `ReadOnly`.
+    /// A reader needs its own handles: open keyspaces on it, also [typed](Db::typed_keyspace) ones, with no
+    /// options or with the writer's. Its writes and commits fail with `ReadOnly`.
     ///
-    /// A reader takes no lock and writes nothing, so it needs no right to write. Writers come and go without regard to it. It keeps
-    /// the files of its moment open, so their space is free only when it catches up or ends. It can keep 5/8 of
-    /// `vm.max_map_count` tables. A read of a further one that the writer has removed fails with `Io`. Reader and writer must be on one machine,
-    /// because a network file system does not keep a removed file for its readers.
+    /// A reader takes no lock and writes nothing, so it needs no right to write. Writers come and go without
+    /// regard to it. It keeps the files of its moment open, so their space is free only when it catches up or
+    /// ends. It can keep 5/8 of `vm.max_map_count` tables. A read of a further one that the writer has
+    /// removed fails with `Io`. Reader and writer must be on one machine, because a network file system does
+    /// not keep a removed file for its readers.
     ///
     /// # Errors
-    /// Those of [`Builder::open`], but never `Locked`. `Busy` if the writer changes its files faster than they can be listed.
+    /// Those of [`Builder::open`], but never `Locked`. `Busy` if the writer changes its files faster than
+    /// they can be listed.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -41,21 +44,22 @@ impl Db {
         Builder::new().open_reader(path)
     }
 
-    /// Moves a [reader](Db::open_reader) to the present, in all keyspaces at once. Returns whether there were new writes; a new
-    /// keyspace alone is none. Its handles stay valid. Its snapshots, ranges and cursors stay where they are, and keep their files open.
+    /// Moves a [reader](Db::open_reader) to the present, in all keyspaces at once. Returns whether there were
+    /// new writes; a new keyspace alone is none. Its handles stay valid. Its snapshots, ranges and cursors
+    /// stay where they are, and keep their files open.
     ///
-    /// It lists the directory, and reads what is new in the log and the MANIFEST. Snapshots share the memtables. If a keyspace was
-    /// flushed, its entries that are still unflushed are copied to new memtables. It waits for a checkpoint, a backup or a verification
-    /// by this reader.
+    /// It lists the directory, and reads what is new in the log and the MANIFEST. Snapshots share the
+    /// memtables. If a keyspace was flushed, its entries that are still unflushed are copied to new
+    /// memtables. It waits for a checkpoint, a backup or a verification by this reader.
     ///
-    /// Rarely, it reads the whole log again, which is at most about as long as the writer's memory budget. That happens after an error, after
-    /// a keyspace has got another name or other options, and with a new MANIFEST. A writer begins one at each opening, and after
-    /// 1 MiB or more of edits.
+    /// Rarely, it reads the whole log again, which is at most about as long as the writer's memory budget.
+    /// That happens after an error, after a keyspace has got another name or other options, and with a new
+    /// MANIFEST. A writer begins one at each opening, and after 1 MiB or more of edits.
     ///
     /// # Errors
-    /// `Invalid` if the store was not opened as a reader, or if it was repaired since, or if another store has taken its path: open it
-    /// again. A reader stays with a directory that was only moved or destroyed. `Closed`. Those of
-    /// [`open_reader`](Db::open_reader). After an error, the reader stays where it was.
+    /// `Invalid` if the store was not opened as a reader, or if it was repaired since, or if another store
+    /// has taken its path: open it again. A reader stays with a directory that was only moved or destroyed.
+    /// `Closed`. Those of [`open_reader`](Db::open_reader). After an error, the reader stays where it was.
     #[doc(alias = "try_catch_up_with_primary")]
     pub fn catch_up(&self) -> Result<bool> {
         let core = self.core();
@@ -68,9 +72,11 @@ impl Db {
 
 /// # Read a store that another process writes
 impl Builder {
-    /// Sets whether a reader keeps to its [memory budget](Builder::memory_budget) at any price. A reader cannot flush, so it must hold all that
-    /// its writer has not flushed: up to half of the writer's budget. If that exceeds its own budget, it tells its listeners and goes on. With this
-    /// option, the opening or [`catch_up`](Db::catch_up) fails with `Invalid` instead, until the writer has flushed. Default `false`.
+    /// Sets whether a reader keeps to its [memory budget](Builder::memory_budget) at any price. A reader
+    /// cannot flush, so it must hold all that its writer has not flushed: up to half of the writer's budget.
+    /// If that exceeds its own budget, it tells its listeners and goes on. With this option, the opening or
+    /// [`catch_up`](Db::catch_up) fails with `Invalid` instead, until the writer has flushed. Default
+    /// `false`.
     pub fn strict_budget(mut self, yes: bool) -> Self {
         self.settings.strict_budget = yes;
         self

@@ -6,14 +6,17 @@ use crate::error::Result;
 use crate::read::{Cursor, KeyRange, Keys, Range, ReadOptions, SnapshotGuard};
 use std::sync::Arc;
 
-/// A consistent view of the whole store at one moment. Compactions keep what it sees until it is dropped. Cloning is cheap.
+/// A consistent view of the whole store at one moment. Compactions keep what it sees until it is dropped.
+/// Cloning is cheap.
 ///
-/// It is [`Readable`](crate::Readable) in the default keyspace, and [`keyspace`](Snapshot::keyspace) gives the same methods for another one.
+/// It is [`Readable`](crate::Readable) in the default keyspace, and [`keyspace`](Snapshot::keyspace) gives
+/// the same methods for another one.
 ///
-/// Time stands still for a snapshot: it sees the entries that had not expired when it was taken, however long it is held.
+/// Time stands still for a snapshot: it sees the entries that had not expired when it was taken, however long
+/// it is held.
 ///
-/// Entries that are overwritten, deleted or expired still take disk space while a snapshot sees them, so drop snapshots that are
-/// no longer needed. A snapshot does not survive the closing of the store.
+/// Entries that are overwritten, deleted or expired still take disk space while a snapshot sees them, so drop
+/// snapshots that are no longer needed. A snapshot does not survive the closing of the store.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;

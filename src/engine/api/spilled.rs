@@ -31,7 +31,8 @@ pub(super) struct SpilledKeyspace {
     pub(super) range_deletes: Vec<(Vec<u8>, Vec<u8>, SeqNo)>,
 }
 
-/// This many spills of one depth are joined, so that reads and open files grow only with the logarithm of the size.
+/// This many spills of one depth are joined, so that reads and open files grow only with the logarithm of the
+/// size.
 const JOINED: usize = 32;
 
 /// An operation that is being sorted: its keyspace, the first bytes of its key, and its place in the batch.

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::Ordering;
 
-/// Numbers about the contents of a store, and about its work since it was opened. Counters may be slightly behind.
+/// Numbers about the contents of a store, and about its work since it was opened. Counters may be slightly
+/// behind.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Stats {
@@ -16,12 +17,13 @@ pub struct Stats {
     pub keyspaces: Vec<KeyspaceStats>,
     /// Operations written.
     pub writes: u64,
-    /// Bytes of keys and values written by users, in the encoding of the log. Ingested entries count with the size of their
-    /// tables.
+    /// Bytes of keys and values written by users, in the encoding of the log. Ingested entries count with the
+    /// size of their tables.
     pub user_bytes: u64,
     /// Bytes written to the log.
     pub wal_bytes: u64,
-    /// How many times records of the log were handed to the operating system. Commits in a group share one write.
+    /// How many times records of the log were handed to the operating system. Commits in a group share one
+    /// write.
     pub wal_writes: u64,
     /// Bytes written to tables by flushes and ingests.
     pub flush_bytes: u64,
@@ -39,10 +41,11 @@ pub struct Stats {
     pub fsyncs: u64,
     /// Bytes written to disk for each byte written by users; 0 before anything was written.
     pub write_amplification: f64,
-    /// The size of all tables, divided by the size of those in the last level of their keyspace. 0 without tables.
+    /// The size of all tables, divided by the size of those in the last level of their keyspace. 0 without
+    /// tables.
     pub space_amplification: f64,
-    /// The average number of tables that a point lookup searches, including those that their filters excluded. 0 before
-    /// the first lookup.
+    /// The average number of tables that a point lookup searches, including those that their filters
+    /// excluded. 0 before the first lookup.
     pub read_amplification: f64,
     /// How many times a write was stopped until background work made progress.
     pub stalls: u64,
@@ -66,7 +69,8 @@ pub struct Stats {
     pub cache_misses: u64,
     /// Bytes that the block cache holds, including [`pair_cache_bytes`](Stats::pair_cache_bytes).
     pub cache_bytes: u64,
-    /// How many times the cache of pairs answered in place of a table. Only a store that is larger than memory uses it.
+    /// How many times the cache of pairs answered in place of a table. Only a store that is larger than
+    /// memory uses it.
     pub pair_cache_hits: u64,
     /// Bytes of the block cache that hold hot pairs. In a pool, those of all its stores.
     pub pair_cache_bytes: u64,
@@ -78,7 +82,8 @@ pub struct Stats {
     pub open_tables: u64,
     /// Heap memory of open tables in bytes.
     pub open_table_bytes: u64,
-    /// The part of that in the filters that let scans of a prefix skip tables. At most a sixteenth of the budget.
+    /// The part of that in the filters that let scans of a prefix skip tables. At most a sixteenth of the
+    /// budget.
     pub prefix_filter_bytes: u64,
     /// Bytes in active memtables.
     pub memtable_bytes: u64,
@@ -94,11 +99,13 @@ pub struct Stats {
     pub slowed_rate: Option<u64>,
     /// Segments of the log on disk, the current one included.
     pub wal_segments: u64,
-    /// Damaged tables that compaction leaves out; see [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables).
+    /// Damaged tables that compaction leaves out; see
+    /// [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables).
     pub unreadable_tables: u64,
     /// Why the store is read-only. `None` if it accepts writes or is closed.
     pub read_only: Option<String>,
-    /// Whether the store refuses writes that add data, because the [disk is full](crate#a-full-disk). Deletes and compactions go on.
+    /// Whether the store refuses writes that add data, because the [disk is full](crate#a-full-disk). Deletes
+    /// and compactions go on.
     pub is_disk_full: bool,
     /// The state of its keys. `None` if the store is not encrypted.
     pub encryption: Option<EncryptionStats>,
@@ -106,7 +113,8 @@ pub struct Stats {
     pub backup: Option<BackupStats>,
 }
 
-/// How far an [encrypted](crate::encryption) store is with its current key. [`Db::retire_keys`](crate::Db::retire_keys) does the rest.
+/// How far an [encrypted](crate::encryption) store is with its current key.
+/// [`Db::retire_keys`](crate::Db::retire_keys) does the rest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EncryptionStats {

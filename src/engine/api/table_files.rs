@@ -1,7 +1,7 @@
 //! [`TableFiles`]: reads the entries of table files that were written elsewhere, for an ingest.
 //!
-//! The entries are copied into new tables. So every block is verified first, the keyspace's format and hooks apply, and nothing that
-//! happens to the files later concerns the store.
+//! The entries are copied into new tables. So every block is verified first, the keyspace's format and hooks
+//! apply, and nothing that happens to the files later concerns the store.
 
 use super::{IngestWriter, Keyspace};
 use crate::entry::Entry;
@@ -50,7 +50,8 @@ fn lost_meaning(properties: &Properties, to: &KeyspaceRecord) -> Option<String> 
     None
 }
 
-/// Opens a table in any format that the store knows. A merge may read more files at once than the process has descriptors.
+/// Opens a table in any format that the store knows. A merge may read more files at once than the process has
+/// descriptors.
 fn open(core: &Core, path: &Path) -> Result<Arc<dyn TableReader>> {
     let source = BlockSource::new(
         LazyFile::open(&core.store.env, path).map_err(|error| Error::io(path, "open", error))?,
@@ -110,7 +111,8 @@ impl<'a> TableFile<'a> {
     }
 }
 
-/// A position among the entries of a file. It stands on the newest entry of a key, unless the file's own range deletes hide that.
+/// A position among the entries of a file. It stands on the newest entry of a key, unless the file's own
+/// range deletes hide that.
 struct Position<'f> {
     file: &'f TableFile<'f>,
     cursor: Box<dyn TableCursor>,
@@ -172,7 +174,8 @@ impl<'f> Position<'f> {
         Ok(matches!(entry, Some(Entry::Operand { .. })))
     }
 
-    /// Goes on to the next key after `key`. Returns whether it has passed a further entry of `key` that counts.
+    /// Goes on to the next key after `key`. Returns whether it has passed a further entry of `key` that
+    /// counts.
     fn pass(&mut self, key: &[u8]) -> Result<bool> {
         let mut has_older = false;
         loop {
@@ -193,7 +196,8 @@ impl<'f> Position<'f> {
 /// Adds the newest entry of each key in `files`. Each file overlaps one before it.
 fn merge(core: &Core, files: &[TableFile<'_>], writer: &mut IngestWriter<'_>) -> Result<()> {
     let mut positions = files.iter().map(|file| Position::first(core, file)).collect::<Result<Vec<_>>>()?;
-    // The indexes of those that are not at their end. The last has the least key, and of that key the newest entry.
+    // The indexes of those that are not at their end. The last has the least key, and of that key the newest
+    // entry.
     let mut order = Vec::from_iter((0..files.len()).filter(|&index| !positions[index].run.is_empty()));
     fn rank<'p>(position: &'p Position<'_>) -> (Reverse<&'p [u8]>, usize) {
         (Reverse(position.key()), position.file.place)

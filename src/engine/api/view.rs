@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 /// A consistent view of a keyspace. Every entry is in exactly one live table or among the unflushed entries.
 ///
-/// Overwritten and deleted entries are included until a compaction or a fold removes them. So a key that was written twice may
-/// appear twice.
+/// Overwritten and deleted entries are included until a compaction or a fold removes them. So a key that was
+/// written twice may appear twice.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -54,11 +54,11 @@ pub struct TableInfo {
     pub min_seqno: u64,
     /// The greatest one.
     pub max_seqno: u64,
-    /// The sequence number of all its entries, if the table was ingested. The collector saw the sequence number 0 for these
-    /// entries.
+    /// The sequence number of all its entries, if the table was ingested. The collector saw the sequence
+    /// number 0 for these entries.
     pub seqno: Option<u64>,
-    /// The bytes that the keyspace's collector stored in it. `None` if there is no collector, or if the table was written
-    /// without it.
+    /// The bytes that the keyspace's collector stored in it. `None` if there is no collector, or if the table
+    /// was written without it.
     pub collected: Option<Vec<u8>>,
 }
 
@@ -88,7 +88,8 @@ impl View {
         Ok(View { state, seqno, tables })
     }
 
-    /// The newest sequence number that was visible when the view was taken. The view has every write up to it.
+    /// The newest sequence number that was visible when the view was taken. The view has every write up to
+    /// it.
     pub fn seqno(&self) -> u64 {
         self.seqno
     }
@@ -98,8 +99,8 @@ impl View {
         &self.tables
     }
 
-    /// The ranges of the range deletes that the keyspace still keeps, in any order. Elsewhere, no range delete hides an entry of the
-    /// view.
+    /// The ranges of the range deletes that the keyspace still keeps, in any order. Elsewhere, no range
+    /// delete hides an entry of the view.
     ///
     /// # Errors
     /// `Io` or `Corruption` if a table cannot be read.
@@ -113,8 +114,8 @@ impl View {
         Ok(ranges)
     }
 
-    /// Every put and delete that is in no table yet. Range deletes are left out. Memtables come newest first, and each in the
-    /// order of its keys. Entries of the same key come newest first.
+    /// Every put and delete that is in no table yet. Range deletes are left out. Memtables come newest first,
+    /// and each in the order of its keys. Entries of the same key come newest first.
     pub fn unflushed(&self) -> Unflushed {
         let mut cursors: Vec<MemtableCursor> = self.state.memtables().map(|mem| mem.cursor()).collect();
         cursors.reverse();

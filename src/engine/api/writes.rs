@@ -1,4 +1,5 @@
-//! The puts, deletes and merges of a [`Keyspace`], alone or in a batch. Each one enters the write path in `Keyspace::run_write`.
+//! The puts, deletes and merges of a [`Keyspace`], alone or in a batch. Each one enters the write path in
+//! `Keyspace::run_write`.
 
 use super::Keyspace;
 use crate::batch::WriteBatch;
@@ -18,9 +19,10 @@ impl Keyspace {
     /// Sets a key to a value, with the store's default durability.
     ///
     /// # Errors
-    /// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Full`: nothing was written. `Corruption`: the write had to wait for a
-    /// compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`: the write may or may not exist
-    /// after the store is opened again. `Closed`. [With options](Keyspace::with), also `Busy`, and `Invalid` for a `Synced` write without a log.
+    /// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Full`: nothing was written. `Corruption`: the write
+    /// had to wait for a compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`:
+    /// the write may or may not exist after the store is opened again. `Closed`. [With
+    /// options](Keyspace::with), also `Busy`, and `Invalid` for a `Synced` write without a log.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -70,15 +72,16 @@ impl Keyspace {
         self.write_one(key.as_ref(), Entry::Delete, options)
     }
 
-    /// Deletes every key in a range. This writes at most two entries, however many keys the range has. Scans skip deleted
-    /// ranges, with two exceptions:
-    /// - Deleted entries that a snapshot still needed at their flush, if that flush also wrote the range delete and newer
-    ///   entries. Scans step over the deleted entries until the snapshot is dropped and a compaction runs.
-    /// - Deleted entries in the same memtable as a small range delete, which covers at most 16,384 of them. Scans may step over
-    ///   them until the memtable is flushed.
+    /// Deletes every key in a range. This writes at most two entries, however many keys the range has. Scans
+    /// skip deleted ranges, with two exceptions:
+    /// - Deleted entries that a snapshot still needed at their flush, if that flush also wrote the range
+    ///   delete and newer entries. Scans step over the deleted entries until the snapshot is dropped and a
+    ///   compaction runs.
+    /// - Deleted entries in the same memtable as a small range delete, which covers at most 16,384 of them.
+    ///   Scans may step over them until the memtable is flushed.
     ///
-    /// A range without an end is stored, and shown to [feeds](crate::Changes), with an end that lies after all keys of the
-    /// keyspace: a series of 0xff bytes.
+    /// A range without an end is stored, and shown to [feeds](crate::Changes), with an end that lies after
+    /// all keys of the keyspace: a series of 0xff bytes.
     ///
     /// # Errors
     /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`crate::Fold`], unless the fold
@@ -113,7 +116,8 @@ impl Keyspace {
         self.run_write(Some(&self.state), &ops, options, Until::Durable).map(|_| ())
     }
 
-    /// Deletes all keys of this keyspace, by one range delete. On a [`Db`](crate::Db), it clears only the default keyspace.
+    /// Deletes all keys of this keyspace, by one range delete. On a [`Db`](crate::Db), it clears only the
+    /// default keyspace.
     ///
     /// # Errors
     /// Those of [`delete_range`](Keyspace::delete_range).
@@ -156,8 +160,8 @@ impl Keyspace {
     pub fn delete_range_to<'b>(&self, batch: &'b mut WriteBatch, range: impl KeyRange) -> &'b mut WriteBatch {
         let bounds = range.bounds();
         let start = bounds.lower().unwrap_or_default();
-        // No key is longer than `MAX_KEY_LEN`. So if the start is longer, the range begins after all keys that begin with the
-        // first `MAX_KEY_LEN` bytes of the start.
+        // No key is longer than `MAX_KEY_LEN`. So if the start is longer, the range begins after all keys
+        // that begin with the first `MAX_KEY_LEN` bytes of the start.
         let above = (start.len() > MAX_KEY_LEN).then(|| Bounds::prefix(&start[..MAX_KEY_LEN]));
         let start = match &above {
             None => start,
@@ -166,8 +170,8 @@ impl Keyspace {
                 None => return batch,
             },
         };
-        // The end of a range delete is exclusive and has at most `MAX_KEY_LEN` bytes. If the range also includes the key that
-        // equals this end, that key needs a delete of its own.
+        // The end of a range delete is exclusive and has at most `MAX_KEY_LEN` bytes. If the range also
+        // includes the key that equals this end, that key needs a delete of its own.
         let (end, and_last) = match bounds.upper() {
             Some(end) if end.len() <= MAX_KEY_LEN => (end, None),
             Some(end) => (&end[..MAX_KEY_LEN], Some(&end[..MAX_KEY_LEN])),
@@ -183,23 +187,26 @@ impl Keyspace {
         batch
     }
 
-    /// Changes the value of a key without reading it, with the store's default durability. It costs as much as a put.
-    /// Concurrent merges lose no change. The keyspace's [operator](crate::operator) applies the operand later,
-    /// but every read shows the result.
+    /// Changes the value of a key without reading it, with the store's default durability. It costs as much
+    /// as a put. Concurrent merges lose no change. The keyspace's [operator](crate::operator) applies the
+    /// operand later, but every read shows the result.
     ///
-    /// Each operand is an entry. With a [time to live](crate::KeyspaceOptions::ttl), each expires by itself, so a counter holds
-    /// the sum of that last span of time. With [`Fifo`](crate::CompactionStrategy::Fifo), old operands may vanish too. A
-    /// [compaction filter](crate::CompactionFilter) sees only values. It may remove or replace a value, and newer operands then
-    /// apply to the result.
+    /// Each operand is an entry. With a [time to live](crate::KeyspaceOptions::ttl), each expires by itself,
+    /// so a counter holds the sum of that last span of time. With [`Fifo`](crate::CompactionStrategy::Fifo),
+    /// old operands may vanish too. A [compaction filter](crate::CompactionFilter) sees only values. It may
+    /// remove or replace a value, and newer operands then apply to the result.
     ///
-    /// A flush replaces a long chain of operands by its result. It cannot while the keyspace has living entries that expire by its
-    /// time to live before these operands do. The first read after each flush or compaction then applies the whole chain.
+    /// A flush replaces a long chain of operands by its result. It cannot while the keyspace has living
+    /// entries that expire by its time to live before these operands do. The first read after each flush or
+    /// compaction then applies the whole chain.
     ///
-    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). Such a value can still be read, but
-    /// not written with `put`. Flushes and compactions keep the operands of such a value instead of applying them.
+    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). Such a value can
+    /// still be read, but not written with `put`. Flushes and compactions keep the operands of such a value
+    /// instead of applying them.
     ///
     /// # Errors
-    /// Those of [`put`](Keyspace::put). `Invalid` if the keyspace has no operator, or if the operator refuses the operand.
+    /// Those of [`put`](Keyspace::put). `Invalid` if the keyspace has no operator, or if the operator refuses
+    /// the operand.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -254,18 +261,20 @@ impl Keyspace {
         Err(Error::invalid("merge", what))
     }
 
-    /// Sets a key to a value that expires after a [`Duration`](std::time::Duration) or at a [`SystemTime`](std::time::SystemTime), with the store's
-    /// default durability. A later put replaces the expiry together with the value. The keyspace's
-    /// [time to live](crate::KeyspaceOptions::ttl) limits this entry like any other, and [`get_expiring`](Keyspace::get_expiring) shows the earlier time.
+    /// Sets a key to a value that expires after a [`Duration`](std::time::Duration) or at a
+    /// [`SystemTime`](std::time::SystemTime), with the store's default durability. A later put replaces the
+    /// expiry together with the value. The keyspace's [time to live](crate::KeyspaceOptions::ttl) limits this
+    /// entry like any other, and [`get_expiring`](Keyspace::get_expiring) shows the earlier time.
     ///
-    /// From that millisecond on, the key has no value, and no older value comes back. A snapshot, transaction, range or cursor
-    /// judges by the time at which it began. The next flush or compaction that reads the entry removes it, unless a snapshot
-    /// sees it. Background work also rewrites tables of which much has expired, with any strategy. The system clock decides, also while the store is closed. If the clock goes
-    /// back, an entry that was not removed yet may be seen again.
+    /// From that millisecond on, the key has no value, and no older value comes back. A snapshot,
+    /// transaction, range or cursor judges by the time at which it began. The next flush or compaction that
+    /// reads the entry removes it, unless a snapshot sees it. Background work also rewrites tables of which
+    /// much has expired, with any strategy. The system clock decides, also while the store is closed. If the
+    /// clock goes back, an entry that was not removed yet may be seen again.
     ///
     /// # Errors
-    /// Those of [`put`](Keyspace::put). `Invalid` if the value is not at least 8 bytes shorter than [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN), or if the
-    /// keyspace has a fold or a merge operator.
+    /// Those of [`put`](Keyspace::put). `Invalid` if the value is not at least 8 bytes shorter than
+    /// [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN), or if the keyspace has a fold or a merge operator.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -357,7 +366,8 @@ impl Keyspace {
         self.run_write(Some(&self.state), &Ops::Single(op), options, Until::Durable).map(|_| ())
     }
 
-    /// Sends the operations through the write path. `keyspace` is the only keyspace that they name, if that is known.
+    /// Sends the operations through the write path. `keyspace` is the only keyspace that they name, if that
+    /// is known.
     #[inline]
     pub(crate) fn run_write(
         &self,

@@ -9,8 +9,9 @@
 //! | 1 | writes that also delete wait, or fail |
 //! | 0 | deletes and unlimited writes wait, or fail |
 //!
-//! There are two exceptions, so that a way out stays open. If others have filled a roomy disk, the room for a compaction may be
-//! incomplete, and deletes then take some of it. And a range delete that removes much is never refused.
+//! There are two exceptions, so that a way out stays open. If others have filled a roomy disk, the room for a
+//! compaction may be incomplete, and deletes then take some of it. And a range delete that removes much is
+//! never refused.
 
 use super::reclaim::{Need, ask_for_space, has_seen_all_writes, reclaim};
 use crate::batch::{Op, Ops};
@@ -97,7 +98,8 @@ fn is_last_way_out(core: &Core, ops: &Ops<'_>) -> bool {
         && ops.iter().any(|op| removes_much(core, op, space.margin).unwrap_or(space.unpromised > 0))
 }
 
-/// Whether `op` deletes a range with `much` bytes of live pairs, or with all of its keyspace. So only few can follow each other.
+/// Whether `op` deletes a range with `much` bytes of live pairs, or with all of its keyspace. So only few can
+/// follow each other.
 fn removes_much(core: &Core, op: Op<'_>, much: u64) -> Result<bool> {
     let keyspace = core.keyspaces.read().by_id.get(&op.keyspace).cloned();
     let (Some(end), Some(keyspace)) = (op.range_end(), keyspace) else { return Ok(false) };
@@ -172,7 +174,8 @@ fn fits(core: &Core, space: &Space, bytes: u64, effect: Effect) -> bool {
     }
 }
 
-/// Whether most of the room for a compaction is missing, and not just lent. Others have then filled a disk that was roomy.
+/// Whether most of the room for a compaction is missing, and not just lent. Others have then filled a disk
+/// that was roomy.
 fn cannot_compact(core: &Core, space: &Space) -> bool {
     space.usable + space.promised < space.for_compaction / 2
         && core.store.versions.with_state(|state| state.obsolete.is_empty())

@@ -1,7 +1,7 @@
 //! Keeps the tree of a program in shape that opens a store, writes a little and closes it, again and again.
 //!
-//! A close abandons the running compactions. If every run is shorter than they are, none would ever end. So a brief run that
-//! has written does a share of the work that earlier runs have left, before it closes.
+//! A close abandons the running compactions. If every run is shorter than they are, none would ever end. So a
+//! brief run that has written does a share of the work that earlier runs have left, before it closes.
 
 use super::pick_context::with_pick_context;
 use super::scheduler::tolerate;

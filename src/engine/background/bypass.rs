@@ -1,7 +1,8 @@
 //! [`Bypass`]: the one path of the changes that have no record in the log.
 //!
-//! Ingests, large commits, and drops of tables and keyspaces take effect by an edit of the MANIFEST. So do unlogged writes, when they
-//! are flushed. Each has a sequence number, which is its place in the order of writes, and the edit records that number:
+//! Ingests, large commits, and drops of tables and keyspaces take effect by an edit of the MANIFEST. So do
+//! unlogged writes, when they are flushed. Each has a sequence number, which is its place in the order of
+//! writes, and the edit records that number:
 //!
 //! | who | keeps the order by |
 //! |---|---|
@@ -22,8 +23,8 @@ use esker_table::SeqNo;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A moment at which the tables of some keyspaces may be changed: writers are paused, all their writes are durable, and those to
-/// these keyspaces are in tables. Writers go on when this is dropped.
+/// A moment at which the tables of some keyspaces may be changed: writers are paused, all their writes are
+/// durable, and those to these keyspaces are in tables. Writers go on when this is dropped.
 pub(crate) struct Bypass<'a> {
     core: &'a Core,
     keyspaces: &'a [Arc<KeyspaceState>],
@@ -31,7 +32,8 @@ pub(crate) struct Bypass<'a> {
 }
 
 impl<'a> Bypass<'a> {
-    /// The caller must hold the lock `ddl`, which orders such changes. A keyspace that is being dropped is not flushed.
+    /// The caller must hold the lock `ddl`, which orders such changes. A keyspace that is being dropped is
+    /// not flushed.
     pub(crate) fn begin(core: &'a Core, keyspaces: &'a [Arc<KeyspaceState>]) -> Result<Bypass<'a>> {
         let flush = || {
             for keyspace in keyspaces.iter().filter(|keyspace| !keyspace.is_dropped()) {
@@ -47,8 +49,9 @@ impl<'a> Bypass<'a> {
         Ok(Bypass { core, keyspaces, _pause })
     }
 
-    /// Makes the change. Each keyspace gets a sequence number above `skipped`, which is its position in the change feed. `edit` gets
-    /// the index of a keyspace and the last of these numbers, which is also returned.
+    /// Makes the change. Each keyspace gets a sequence number above `skipped`, which is its position in the
+    /// change feed. `edit` gets the index of a keyspace and the last of these numbers, which is also
+    /// returned.
     pub(crate) fn commit(
         &self,
         kind: Marked,
@@ -81,7 +84,8 @@ impl<'a> Bypass<'a> {
     }
 }
 
-/// Flushes the unlogged writes to keyspaces that have a log. The log then has all other writes to these keyspaces.
+/// Flushes the unlogged writes to keyspaces that have a log. The log then has all other writes to these
+/// keyspaces.
 pub(crate) fn flush_unlogged_writes(core: &Core) -> Result<()> {
     if !core.committer.log.is_bypassed.load(Ordering::Relaxed) {
         return Ok(());

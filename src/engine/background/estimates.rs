@@ -18,7 +18,8 @@ const IDLE: Duration = Duration::from_secs(5);
 /// How many tables are estimated before a thread looks for more important work.
 const TABLES_AT_ONCE: usize = 256;
 
-/// It also looks after this time, because a table above long values is read whole, and a compaction in slices waits meanwhile.
+/// It also looks after this time, because a table above long values is read whole, and a compaction in slices
+/// waits meanwhile.
 const TIME_AT_ONCE: Duration = Duration::from_millis(100);
 
 /// Whether nobody has written to the keyspace for a while.

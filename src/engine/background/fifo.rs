@@ -1,13 +1,14 @@
 //! Keeps a FIFO limit that dropping whole tables cannot keep, by [trims](Trim).
 //!
-//! A trim only estimates the sizes of entries, because they are compressed together. So if it could leave too little, it is tried
-//! first: its tables are written, measured and discarded. If too little would stay, the next trial takes half as much.
+//! A trim only estimates the sizes of entries, because they are compressed together. So if it could leave too
+//! little, it is tried first: its tables are written, measured and discarded. If too little would stay, the
+//! next trial takes half as much.
 //!
-//! A copy may also be much smaller than its table because of a new format or compression. So a table that is going to be copied gets
-//! the chance to shrink before older entries go for it.
+//! A copy may also be much smaller than its table because of a new format or compression. So a table that is
+//! going to be copied gets the chance to shrink before older entries go for it.
 //!
-//! So do the values in the value tables of an earlier strategy. If the disk has no room to copy them, they are only
-//! [measured](Trim::measure).
+//! So do the values in the value tables of an earlier strategy. If the disk has no room to copy them, they
+//! are only [measured](Trim::measure).
 
 use super::new_tables::{discard, job_context, replace_tables};
 use super::run::{serve_others, tell_compacted};
@@ -35,7 +36,8 @@ pub(super) fn excess(keyspace: &KeyspaceState) -> Option<u64> {
     (excess > 0 && excess != keyspace.kept_excess.load(Ordering::Relaxed)).then_some(excess)
 }
 
-/// Finds the final size of each table with pointers, if the keyspace has an [`excess`]. The caller must have claimed all of it.
+/// Finds the final size of each table with pointers, if the keyspace has an [`excess`]. The caller must have
+/// claimed all of it.
 pub(super) fn measure(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     let version = keyspace.version();
     if version.values.is_empty() || excess(keyspace).is_none() {
@@ -166,7 +168,8 @@ impl Trimmer<'_> {
         }
     }
 
-    /// Copies those of the tables that would get another format or compression. A full disk cannot wait for that.
+    /// Copies those of the tables that would get another format or compression. A full disk cannot wait for
+    /// that.
     fn shrink(&mut self, mut tables: Vec<AddedFile>) -> Result<()> {
         if self.core.store.health.full_disk.is_full() {
             return Ok(());

@@ -1,8 +1,9 @@
-//! Flushes: which sealed memtables are written to tables together, and how these tables become part of the store.
+//! Flushes: which sealed memtables are written to tables together, and how these tables become part of the
+//! store.
 //!
-//! Each flush syncs its tables, the directory, the MANIFEST and often the log. If hundreds of keyspaces share the memory,
-//! their memtables are small, and these syncs would take most of the time. So small memtables are flushed together. In this
-//! example, k7 is the memtable of keyspace 7:
+//! Each flush syncs its tables, the directory, the MANIFEST and often the log. If hundreds of keyspaces share
+//! the memory, their memtables are small, and these syncs would take most of the time. So small memtables are
+//! flushed together. In this example, k7 is the memtable of keyspace 7:
 //!
 //! ```text
 //!   sealed because memory is short    k7                   the largest memtable
@@ -30,11 +31,12 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and writers may be waiting
-/// for it.
+/// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and
+/// writers may be waiting for it.
 const MAX_TOGETHER: usize = 256;
 
-/// The maximum number of keyspaces whose tables are synced at the same time. Their files stay open until they are synced.
+/// The maximum number of keyspaces whose tables are synced at the same time. Their files stay open until they
+/// are synced.
 const SYNCS_AT_ONCE: usize = 16;
 
 /// The part of a flush that concerns one keyspace.
@@ -47,7 +49,8 @@ struct KeyspaceFlush<'a> {
 }
 
 impl KeyspaceFlush<'_> {
-    /// Every entry of the keyspace up to this sequence number is in the sealed memtables, or in tables already.
+    /// Every entry of the keyspace up to this sequence number is in the sealed memtables, or in tables
+    /// already.
     fn seqno(&self) -> SeqNo {
         self.sealed.last().map_or(0, |last| last.seqno)
     }
@@ -63,14 +66,16 @@ impl KeyspaceFlush<'_> {
     }
 }
 
-/// Flushes the sealed memtables of one keyspace, or of several if they are small. Returns whether there were any.
+/// Flushes the sealed memtables of one keyspace, or of several if they are small. Returns whether there were
+/// any.
 pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     let mut waiting = waiting_keyspaces(core);
     if waiting.is_empty() {
         return Ok(false);
     }
     if core.store.health.full_disk.is_full() {
-        // Seal the active memtables too, so that the flush leaves out entries that were deleted in the meantime.
+        // Seal the active memtables too, so that the flush leaves out entries that were deleted in the
+        // meantime.
         waiting.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
     } else if seal_small(core) {
         waiting = waiting_keyspaces(core);
@@ -90,8 +95,8 @@ fn waiting_keyspaces(core: &Core) -> Vec<Arc<KeyspaceState>> {
     core.all_keyspaces().into_iter().filter(|keyspace| keyspace.has_sealed()).collect()
 }
 
-/// If the sealed memtables are small and the active ones have nearly reached their limit, seals the largest active ones
-/// too. Returns whether both conditions held.
+/// If the sealed memtables are small and the active ones have nearly reached their limit, seals the largest
+/// active ones too. Returns whether both conditions held.
 fn seal_small(core: &Core) -> bool {
     let (backpressure, limit) = (&core.committer.backpressure, core.committer.limits.memtable_bytes);
     if backpressure.sealed_bytes() > limit / 8 || backpressure.active_bytes() < limit / 8 * 7 {
@@ -117,7 +122,8 @@ pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Resu
 /// The same for several keyspaces, which share their syncs.
 pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
     flush_in_passing(core, keyspaces)?;
-    // Not earlier: the compaction of L0 would begin without the last run, and that run would cost a second compaction.
+    // Not earlier: the compaction of L0 would begin without the last run, and that run would cost a second
+    // compaction.
     keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(false));
     core.committer.workers.wake_for(Duty::Compaction);
     Ok(())
@@ -137,7 +143,8 @@ pub(super) fn flush_in_passing(core: &Core, keyspaces: &[Arc<KeyspaceState>]) ->
     Ok(())
 }
 
-/// Removes the segments that no memtable needs. A flush of nothing makes no edit, and the drop of a keyspace leaves the log alone.
+/// Removes the segments that no memtable needs. A flush of nothing makes no edit, and the drop of a keyspace
+/// leaves the log alone.
 pub(super) fn release_log(core: &Core) -> Result<()> {
     core.note_failure(core.committer.leave_idle_segment(true))?;
     let oldest = core.committer.oldest_needed_segment(&BTreeMap::new()).min(core.store.versions.newest_wal());
@@ -155,8 +162,9 @@ fn has_due(keyspace: &KeyspaceState, due: Option<SeqNo>) -> bool {
     !keyspace.is_dropped() && keyspace.sealed().first().is_some_and(|oldest| Some(oldest.seqno) <= due)
 }
 
-/// Flushes the sealed memtables of these keyspaces. If another thread is flushing a keyspace, skips it, or waits for
-/// that thread if there is nothing else to flush yet. Returns whether there were any sealed memtables.
+/// Flushes the sealed memtables of these keyspaces. If another thread is flushing a keyspace, skips it, or
+/// waits for that thread if there is nothing else to flush yet. Returns whether there were any sealed
+/// memtables.
 fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool> {
     let mut flushes = Vec::with_capacity(keyspaces.len());
     for keyspace in keyspaces {
@@ -213,8 +221,8 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
     }
     let synced = outcome.and_then(|()| sync_tables(core, &unsynced));
     if synced.is_err() {
-        // Remove the tables before calling `note_failure`. On a full disk, that call records the current free space, and
-        // flushes pause until more is free.
+        // Remove the tables before calling `note_failure`. On a full disk, that call records the current free
+        // space, and flushes pause until more is free.
         drop(unsynced);
         for flush in flushes {
             discard(core, std::mem::take(&mut flush.added).iter());
@@ -223,8 +231,8 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
     core.note_failure(synced)
 }
 
-/// Gives each keyspace to the next free thread. A large one gets further threads, by its share of the memory. `written` gets the
-/// tables of each keyspace, also if another one fails.
+/// Gives each keyspace to the next free thread. A large one gets further threads, by its share of the memory.
+/// `written` gets the tables of each keyspace, also if another one fails.
 fn write_side_by_side(
     core: &Core,
     flushes: &[KeyspaceFlush<'_>],
@@ -257,8 +265,8 @@ fn write_side_by_side(
     side_by_side(core.store.env.background(), "esker-flush", &threads, work).map(drop)
 }
 
-/// Syncs tables in parallel, each on its own thread. A file system can then make them durable in one step instead of one
-/// step for each.
+/// Syncs tables in parallel, each on its own thread. A file system can then make them durable in one step
+/// instead of one step for each.
 fn sync_tables(core: &Core, tables: &[UnsyncedTable]) -> Result<()> {
     side_by_side(core.store.env.background(), "esker-sync", tables, UnsyncedTable::sync).map(drop)
 }
@@ -271,12 +279,12 @@ fn sync_names(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<()> {
     core.note_failure(synced.map_err(|error| Error::io(&core.store.dir, "sync", error)))
 }
 
-/// Prepares the log for the new tables: syncs it if necessary, and begins a new segment if no active memtable has entries
-/// in the current one. Returns the oldest segment that is needed after the flush.
+/// Prepares the log for the new tables: syncs it if necessary, and begins a new segment if no active memtable
+/// has entries in the current one. Returns the oldest segment that is needed after the flush.
 fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
-    // A table makes its entries durable. So all earlier writes must be made durable first. Otherwise a power loss could
-    // lose an earlier write, or a part of a batch, and keep a later one. If only one keyspace has unflushed entries,
-    // the tables have all earlier writes and no sync is needed.
+    // A table makes its entries durable. So all earlier writes must be made durable first. Otherwise a power
+    // loss could lose an earlier write, or a part of a batch, and keep a later one. If only one keyspace has
+    // unflushed entries, the tables have all earlier writes and no sync is needed.
     if flushes.len() > 1 || flushes.iter().any(|flush| core.committer.others_unflushed(flush.keyspace.id)) {
         let last = flushes.iter().filter_map(|flush| flush.sealed.last());
         let lsn = last.map(|sealed| sealed.lsn).max().unwrap_or(0);
@@ -286,13 +294,16 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
     core.note_failure(core.committer.leave_idle_segment(is_space_scarce))?;
     let flushed: BTreeMap<KeyspaceId, usize> =
         flushes.iter().map(|flush| (flush.keyspace.id, flush.sealed.len())).collect();
-    // The MANIFEST may only name segments that exist. The segment that records are appended to may have no file yet.
+    // The MANIFEST may only name segments that exist. The segment that records are appended to may have no
+    // file yet.
     let oldest = core.committer.oldest_needed_segment(&flushed).min(core.store.versions.newest_wal());
     if core.committer.log.keeps_changes.load(Ordering::SeqCst) {
-        // A subscription reads the log. So a power loss must not leave entries in tables that the log has lost.
+        // A subscription reads the log. So a power loss must not leave entries in tables that the log has
+        // lost.
         core.sync_log()?;
     }
-    // A submitted write may still be in the log's buffer. The feed of another process would find it only in a table, and call it unlogged.
+    // A submitted write may still be in the log's buffer. The feed of another process would find it only in a
+    // table, and call it unlogged.
     let lsn = flushes.iter().flat_map(|flush| &flush.sealed).map(|sealed| sealed.lsn).max();
     core.committer.write_to_os(lsn.unwrap_or(0))?;
     Ok(oldest)

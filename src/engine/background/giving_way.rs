@@ -1,7 +1,7 @@
 //! [`GivingWay`]: lets a compaction that no writer needs sleep while a flush has the last spare core.
 //!
-//! Otherwise the two would take turns with the program's thread. Each turn is a tick of the scheduler, often 4 ms,
-//! however low their priority.
+//! Otherwise the two would take turns with the program's thread. Each turn is a tick of the scheduler, often
+//! 4 ms, however low their priority.
 
 use crate::compaction::{Pick, Reason};
 use crate::store::Core;

@@ -1,6 +1,7 @@
 //! When a compaction gives up or hurries, so that nobody waits for its rate limit.
 //!
-//! One that gives up removes what it has written. Background work picks anew, and a manual compaction repeats its step.
+//! One that gives up removes what it has written. Background work picks anew, and a manual compaction repeats
+//! its step.
 
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
@@ -15,7 +16,8 @@ pub(super) fn check(keyspace: &KeyspaceState) -> Result<()> {
     if keyspace.stop.load(Ordering::Acquire) {
         return Err(Error::Closed);
     }
-    // Otherwise a program that drops tables all the time would let no compaction end, and stop its own writers for good.
+    // Otherwise a program that drops tables all the time would let no compaction end, and stop its own
+    // writers for good.
     if keyspace.claims.are_wanted() && !keyspace.backlog.slows_writers() { Err(INTERRUPTED) } else { Ok(()) }
 }
 

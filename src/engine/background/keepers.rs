@@ -1,6 +1,8 @@
-//! [`Keepers`]: the readers, copies and links that keep tables on the disk after a compaction has replaced them.
+//! [`Keepers`]: the readers, copies and links that keep tables on the disk after a compaction has replaced
+//! them.
 //!
-//! A reader of the current version shows only after the next change. So one step of a compaction may be spent on finding it.
+//! A reader of the current version shows only after the next change. So one step of a compaction may be spent
+//! on finding it.
 
 use crate::compaction::picker::Compaction;
 use crate::keyspaces::KeyspaceState;
@@ -37,7 +39,8 @@ impl<'a> Keepers<'a> {
             || self.core.store.env.is_linked(&self.core.caches.tables.path(number))
     }
 
-    /// Whether the disk can afford what a compaction would not give back. One that frees more than that may use the last margins.
+    /// Whether the disk can afford what a compaction would not give back. One that frees more than that may
+    /// use the last margins.
     pub(super) fn leave_room_for(&self, compaction: &Compaction, space: &Space, frees_more: bool) -> bool {
         // Unlike a write, the output is on the disk only once.
         let fits =
@@ -54,7 +57,8 @@ impl<'a> Keepers<'a> {
     }
 }
 
-/// Removes the replaced tables, and measures the disk. If it is nearly full, first waits for the readers that end soon.
+/// Removes the replaced tables, and measures the disk. If it is nearly full, first waits for the readers that
+/// end soon.
 pub(super) fn collect_freed(core: &Core, bytes: u64) -> Option<Space> {
     core.remove_replaced();
     let space = core.replenish(bytes)?;

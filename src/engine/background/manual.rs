@@ -29,8 +29,8 @@ pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &B
     if within().is_empty() {
         return core.store.health.check_writable();
     }
-    // A running compaction may take a moment, and other keyspaces need `ddl` meanwhile. So the claim comes first, against the order of
-    // locks, and is given up if `ddl` is not free.
+    // A running compaction may take a moment, and other keyspaces need `ddl` meanwhile. So the claim comes
+    // first, against the order of locks, and is given up if `ddl` is not free.
     let claim = keyspace.claims.interrupt_and_claim_all();
     let _locks = if let Some(ddl) = std_try_lock(&core.locks.ddl) {
         (ddl, claim)
@@ -57,7 +57,8 @@ pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &B
     Ok(())
 }
 
-/// Compacts the tables of a range down to the last level. Tells `progress` the bytes that are done, and all. Stops if that returns `false`.
+/// Compacts the tables of a range down to the last level. Tells `progress` the bytes that are done, and all.
+/// Stops if that returns `false`.
 pub(crate) fn compact_range(
     core: &Core,
     keyspace: &Arc<KeyspaceState>,
@@ -68,7 +69,8 @@ pub(crate) fn compact_range(
     if core.is_limited_in_pool() {
         stand_in::call();
     }
-    // The plan trusts all newer tables. But a compaction that has begun may have older options, and snapshots that are released since.
+    // The plan trusts all newer tables. But a compaction that has begun may have older options, and snapshots
+    // that are released since.
     keyspace.claims.wait_for_running();
     let mut plan = ManualPlan::new(
         &keyspace.version(),
@@ -119,7 +121,8 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
         && Region::of(&pick.choice) == region
     {
         let is_busy = expects_runs(core, keyspace);
-        // One step follows the other at once. So the compactions that writers need would never find a free thread.
+        // One step follows the other at once. So the compactions that writers need would never find a free
+        // thread.
         let wanted = if is_busy || core.is_limited_in_pool() { 1 } else { pick.choice.most_threads() };
         let taken = core.committer.workers.take(Lane::Manual, wanted, is_busy);
         run_within_space(core, keyspace, pick, taken.threads)?;

@@ -1,4 +1,5 @@
-//! What flushes, compactions and ingests share: the context in which they write tables, and the installation of these tables.
+//! What flushes, compactions and ingests share: the context in which they write tables, and the installation
+//! of these tables.
 
 use super::interrupts::is_urgent;
 use crate::compaction::{Between, JobContext, Panics};
@@ -24,8 +25,8 @@ pub(crate) fn job_context<'a>(
     keyspace: &'a KeyspaceState,
     between: Option<&'a Between<'a>>,
 ) -> JobContext<'a> {
-    // Read `visible` before the list of snapshots: a snapshot that is not in the list yet then sees everything up to
-    // `visible`.
+    // Read `visible` before the list of snapshots: a snapshot that is not in the list yet then sees
+    // everything up to `visible`.
     let visible = core.committer.visible();
     let snapshots = core.snapshots.all();
     let (record, options) = keyspace.record_and_options();
@@ -65,8 +66,8 @@ pub(super) fn panics(core: &Core, keyspace: &KeyspaceState) -> Arc<Panics> {
     Arc::new(Panics::new(move |what| store.events.report(&format_args!("keyspace `{name}`: {what}"))))
 }
 
-/// Records new tables in the MANIFEST, and shows them to readers. For each keyspace of `edit`, `flushed` has its state and the
-/// number of sealed memtables that the tables replace.
+/// Records new tables in the MANIFEST, and shows them to readers. For each keyspace of `edit`, `flushed` has
+/// its state and the number of sealed memtables that the tables replace.
 pub(super) fn install(core: &Core, edit: VersionEdit, flushed: &[(&KeyspaceState, usize)]) -> Result<()> {
     let added: Vec<AddedFile> = edit.added().cloned().collect();
     let installed = core.store.versions.log_and_apply(edit, |versions| {
@@ -102,8 +103,8 @@ pub(super) fn forget_removed_tables(keyspace: &KeyspaceState) {
     }
 }
 
-/// Removes the files of tables that the MANIFEST will not name. Recovery would remove them too, but the disk may be full
-/// now.
+/// Removes the files of tables that the MANIFEST will not name. Recovery would remove them too, but the disk
+/// may be full now.
 pub(super) fn discard<'a>(core: &Core, added: impl Iterator<Item = &'a AddedFile>) {
     for file in added {
         // A file that cannot be removed now is removed at the next opening.

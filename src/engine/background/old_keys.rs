@@ -1,7 +1,8 @@
 //! Changes the keys of an encrypted store, and retires the old ones.
 //!
-//! KEYS always has the key of every file in the directory. So a key is added before any file gets it, and is removed only after its last
-//! file is durably gone. A file that is being written names no key yet, and holds a [use](crate::encryption::KeyUse) of it instead.
+//! KEYS always has the key of every file in the directory. So a key is added before any file gets it, and is
+//! removed only after its last file is durably gone. A file that is being written names no key yet, and holds
+//! a [use](crate::encryption::KeyUse) of it instead.
 
 use super::estimates::expects_runs;
 use super::flush::flush_keyspaces;
@@ -113,7 +114,8 @@ fn next_rewrite(keyspace: &KeyspaceState, current: KeyId) -> Option<Choice> {
     )
 }
 
-/// The keys of all tables and segments that exist or are being written. Also makes the removal of all others durable.
+/// The keys of all tables and segments that exist or are being written. Also makes the removal of all others
+/// durable.
 fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
     let (env, dir, versions) = (&*core.store.env, &core.store.dir, &core.store.versions);
     // A file passes from one of these to the next, so this order misses none.
@@ -156,7 +158,8 @@ fn remove_unsent_log(core: &Core) -> Result<()> {
     Ok(())
 }
 
-/// The keys of the files that repairs have set aside. The plain ones among them can be read without the store.
+/// The keys of the files that repairs have set aside. The plain ones among them can be read without the
+/// store.
 fn keys_of_lost_files(core: &Core) -> Result<Vec<KeyId>> {
     let (env, lost) = (&*core.store.env, core.store.dir.join(LOST));
     let names = match env.read_dir(&lost) {

@@ -1,6 +1,6 @@
-//! Rewrites *old* tables, which existed when the store was opened, if another engine has written them or the keyspace's
-//! collector asks for it. Also rewrites
-//! tables that have reached the age that its filter names. Rewrites one table at a time, and only if no other compaction is needed.
+//! Rewrites *old* tables, which existed when the store was opened, if another engine has written them or the
+//! keyspace's collector asks for it. Also rewrites tables that have reached the age that its filter names.
+//! Rewrites one table at a time, and only if no other compaction is needed.
 
 use super::new_tables::panics;
 use super::run::run_pick;
@@ -14,14 +14,15 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The pause after a table was rewritten, as a multiple of the time that the rewrite took. So a large store is rewritten
-/// slowly, and readers and writers have most of the device.
+/// The pause after a table was rewritten, as a multiple of the time that the rewrite took. So a large store
+/// is rewritten slowly, and readers and writers have most of the device.
 const PAUSE: u32 = 3;
 
 /// A table is rewritten only if the free space on the disk has room for this many copies of it.
 const ROOM: u64 = 8;
 
-/// Proposes to rewrite the next table that is too old, foreign or [outdated](crate::CollectorFactory::is_outdated).
+/// Proposes to rewrite the next table that is too old, foreign or
+/// [outdated](crate::CollectorFactory::is_outdated).
 pub(super) fn pick(core: &Core, keyspace: &KeyspaceState) -> Option<Pick> {
     if is_fifo(keyspace) {
         return None;
@@ -46,7 +47,8 @@ fn next_outdated(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>>
     None
 }
 
-/// The oldest table, if it has reached the [age](crate::CompactionFilter::max_table_age) at which the filter wants to see it again.
+/// The oldest table, if it has reached the [age](crate::CompactionFilter::max_table_age) at which the filter
+/// wants to see it again.
 fn too_old(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>> {
     let filter = keyspace.options().filter.clone()?;
     let age = panics(core, keyspace).call("the compaction filter", None, || filter.max_table_age())??;
@@ -70,8 +72,8 @@ pub(super) fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<Fil
     if collector.is_none() && table.own {
         return false;
     }
-    // Skip a table that cannot be read: reads that need its entries report the error. Also skip a table that only a newer
-    // version of the engine can rewrite.
+    // Skip a table that cannot be read: reads that need its entries report the error. Also skip a table that
+    // only a newer version of the engine can rewrite.
     let slot = core.caches.tables.slot(table);
     !keyspace.unreadable.has(table.number)
         && slot.table().is_ok_and(|table| {
@@ -82,7 +84,8 @@ pub(super) fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<Fil
         })
 }
 
-/// The size of the largest table that may be rewritten now. A rewrite is never urgent, so it must not risk filling the disk.
+/// The size of the largest table that may be rewritten now. A rewrite is never urgent, so it must not risk
+/// filling the disk.
 fn room(core: &Core) -> u64 {
     if core.store.health.full_disk.is_full() {
         return 0;

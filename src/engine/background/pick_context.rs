@@ -17,8 +17,8 @@ pub(super) fn with_pick_context<T>(
     keyspace: &KeyspaceState,
     pick: impl FnOnce(&Version, &PickContext<'_>) -> T,
 ) -> T {
-    // The version comes first. A snapshot that is not in the list then sees every delete of that version, and needs no table that
-    // those cover. Nothing checks a drop of tables again.
+    // The version comes first. A snapshot that is not in the list then sees every delete of that version, and
+    // needs no table that those cover. Nothing checks a drop of tables again.
     let version = keyspace.version();
     let snapshots = core.snapshots.all();
     let tombstones = |meta: &Arc<FileMeta>| -> Option<Arc<Fragments>> {

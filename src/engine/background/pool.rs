@@ -1,7 +1,8 @@
 //! [`Pool`]: one memory budget and one set of threads for many stores.
 //!
-//! Each store keeps the limits that it would have alone with the whole budget, so a single busy store can use all of it. The pool
-//! applies the same limits to the sums. It adds them up whenever a sixteenth of the limit of active memtables has been written.
+//! Each store keeps the limits that it would have alone with the whole budget, so a single busy store can use
+//! all of it. The pool applies the same limits to the sums. It adds them up whenever a sixteenth of the limit
+//! of active memtables has been written.
 
 use super::threads::{lower_priority, niceness, serve, step_for};
 use crate::batch::Ops;
@@ -32,13 +33,13 @@ thread_local! {
     static IS_IN_POOL: Cell<bool> = const { Cell::new(false) };
 }
 
-/// One memory budget and one set of background threads for many stores. Handles are cheap to clone. The threads end when the
-/// last handle and the last store are gone.
+/// One memory budget and one set of background threads for many stores. Handles are cheap to clone. The
+/// threads end when the last handle and the last store are gone.
 ///
-/// The memtables of all stores share the budget, and the largest is flushed first. A quarter of the budget is a block cache for all.
-/// The threads serve the stores in turn, so a long compaction of one store delays those of the others. One under a
-/// [rate limit](crate::Db::set_compaction_rate) does not: it gets an extra thread. Each limit has at most twice as many of
-/// those as the pool has for compactions.
+/// The memtables of all stores share the budget, and the largest is flushed first. A quarter of the budget is
+/// a block cache for all. The threads serve the stores in turn, so a long compaction of one store delays
+/// those of the others. One under a [rate limit](crate::Db::set_compaction_rate) does not: it gets an extra
+/// thread. Each limit has at most twice as many of those as the pool has for compactions.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -86,9 +87,10 @@ impl Members {
 }
 
 impl Pool {
-    /// Starts a pool. The arguments are those of [`Builder::memory_budget`](crate::Builder::memory_budget) and
-    /// [`Builder::background_threads`](crate::Builder::background_threads). A pool starts at least two, so that no compaction holds up a flush.
-    /// One more thread syncs the writes that were [submitted](crate::Db::submit).
+    /// Starts a pool. The arguments are those of [`Builder::memory_budget`](crate::Builder::memory_budget)
+    /// and [`Builder::background_threads`](crate::Builder::background_threads). A pool starts at least two,
+    /// so that no compaction holds up a flush. One more thread syncs the writes that were
+    /// [submitted](crate::Db::submit).
     ///
     /// # Errors
     /// `Invalid` if an argument is out of range. `Io` if a thread cannot be started.
@@ -96,7 +98,8 @@ impl Pool {
         Pool::with_max_memtable_bytes(memory_budget, background_threads, usize::MAX)
     }
 
-    /// Like [`new`](Pool::new), with a [limit](crate::Builder::max_memtable_bytes) on the memtables of all its stores together.
+    /// Like [`new`](Pool::new), with a [limit](crate::Builder::max_memtable_bytes) on the memtables of all
+    /// its stores together.
     ///
     /// # Errors
     /// Those of [`new`](Pool::new).
@@ -113,8 +116,9 @@ impl Pool {
         Pool::start(&settings, Some(memory), true)
     }
 
-    /// Starts a pool that shares threads, and a [limit](crate::Builder::max_memtable_bytes) on the memtables of all its stores together.
-    /// Each store also keeps its own [budget](crate::Builder::memory_budget) and cache.
+    /// Starts a pool that shares threads, and a [limit](crate::Builder::max_memtable_bytes) on the memtables
+    /// of all its stores together. Each store also keeps its own [budget](crate::Builder::memory_budget) and
+    /// cache.
     ///
     /// # Errors
     /// Those of [`new`](Pool::new).
@@ -126,7 +130,8 @@ impl Pool {
         Pool::start(&settings, None, true)
     }
 
-    /// Starts a pool that shares only threads. Each of its stores keeps its own [budget](crate::Builder::memory_budget) and cache.
+    /// Starts a pool that shares only threads. Each of its stores keeps its own
+    /// [budget](crate::Builder::memory_budget) and cache.
     ///
     /// # Errors
     /// Those of [`new`](Pool::new).
@@ -155,7 +160,8 @@ impl Pool {
         Ok(Pool(Arc::new(pool)))
     }
 
-    /// The bytes in the memtables of all stores and in the shared block cache. 0 in a forked child, which cannot use the pool.
+    /// The bytes in the memtables of all stores and in the shared block cache. 0 in a forked child, which
+    /// cannot use the pool.
     pub fn used_bytes(&self) -> u64 {
         if self.0.origin.is_inherited() {
             return 0;
@@ -222,7 +228,8 @@ impl Pool {
 }
 
 impl PoolState {
-    /// Seals the largest memtables while the active ones exceed their limit. Returns whether the sealed ones are within theirs.
+    /// Seals the largest memtables while the active ones exceed their limit. Returns whether the sealed ones
+    /// are within theirs.
     fn has_room(&self) -> bool {
         // A store that cannot flush must not stop the others. Its own limits still hold.
         let mut stores = self.members.all();

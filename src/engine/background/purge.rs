@@ -1,9 +1,10 @@
 //! Removes the expired keys of a keyspace from the disk, even if nobody writes. See
 //! [`Keyspace::purge_expired_keys`](crate::Keyspace::purge_expired_keys).
 //!
-//! Reads hide an expired key at once, but only a flush or a compaction removes and counts it, and an idle store runs neither. So a
-//! purge starts one when a key has expired. A small keyspace is compacted, which removes every expired key. A large one is only
-//! flushed: its tables are rewritten when half of their bytes have expired.
+//! Reads hide an expired key at once, but only a flush or a compaction removes and counts it, and an idle
+//! store runs neither. So a purge starts one when a key has expired. A small keyspace is compacted, which
+//! removes every expired key. A large one is only flushed: its tables are rewritten when half of their bytes
+//! have expired.
 
 use super::flush::flush_keyspace;
 use super::manual::compact_range;
@@ -23,8 +24,8 @@ const SMALL_BYTES: u64 = 16 << 20;
 /// The shortest pause between two purges of a keyspace.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 
-/// A purge adds the keyspace's size divided by this rate to the pause. That limits write amplification: even a small flush may lead
-/// to a compaction with most of the keyspace.
+/// A purge adds the keyspace's size divided by this rate to the pause. That limits write amplification: even
+/// a small flush may lead to a compaction with most of the keyspace.
 const BYTES_PER_SECOND: u64 = 256 << 10;
 
 /// Whether the program has asked for purges of the keyspace.
@@ -58,12 +59,12 @@ pub(super) fn purge_due(core: &Core) -> bool {
 
 /// Compacts a small keyspace, or flushes a large one. Returns the size of the keyspace before that.
 fn purge(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<u64> {
-    // A writer lowers `next_expiry` under the commit lock, where it also takes its sequence number. So after this wait, each write
-    // is either visible, or lowers `next_expiry` after the reset.
+    // A writer lowers `next_expiry` under the commit lock, where it also takes its sequence number. So after
+    // this wait, each write is either visible, or lowers `next_expiry` after the reset.
     keyspace.next_expiry.store(u64::MAX, Ordering::Relaxed);
     core.committer.wait_visible(core.committer.log_end_and_seqnos().2);
-    // Scan before compacting. The scan skips expired keys, so in the opposite order both steps would miss a key that expires
-    // between them.
+    // Scan before compacting. The scan skips expired keys, so in the opposite order both steps would miss a
+    // key that expires between them.
     let bytes = note_stored_expiries(core, keyspace)?;
     flush_keyspace(core, keyspace)?;
     if bytes <= SMALL_BYTES && !keyspace.is_paused() {
@@ -72,7 +73,8 @@ fn purge(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<u64> {
     Ok(bytes)
 }
 
-/// If the keyspace is small, scans it and lowers `next_expiry` to the earliest expiry. Returns the size of the keyspace.
+/// If the keyspace is small, scans it and lowers `next_expiry` to the earliest expiry. Returns the size of
+/// the keyspace.
 fn note_stored_expiries(core: &Core, keyspace: &KeyspaceState) -> Result<u64> {
     let _survey = core.survey();
     let (state, point) = keyspace.begin_read(None, || core.committer.visible());

@@ -1,5 +1,5 @@
-//! Frees dead space when the disk is nearly full, the cheapest first. It writes only where that [pays](ForSpace), so an attempt
-//! that finds nothing costs next to nothing.
+//! Frees dead space when the disk is nearly full, the cheapest first. It writes only where that
+//! [pays](ForSpace), so an attempt that finds nothing costs next to nothing.
 
 use super::estimates::{dead_by_memtable, estimate_all};
 use super::fifo;
@@ -23,8 +23,8 @@ use std::time::Duration;
 /// For a write that adds, at most this many bytes are rewritten to free one.
 const WORTH: u64 = 32;
 
-/// Deletes must go on whatever that costs. They have a margin to themselves, so 1/`DELETED_SHARE` of one must be worth a rewrite
-/// of all tables.
+/// Deletes must go on whatever that costs. They have a margin to themselves, so 1/`DELETED_SHARE` of one must
+/// be worth a rewrite of all tables.
 const DELETED_SHARE: u64 = 8;
 
 /// How often the disk is looked at while another thread compacts.
@@ -126,7 +126,8 @@ struct Attempt<'a> {
     core: &'a Core,
     need: Need,
     keyspaces: Vec<Arc<KeyspaceState>>,
-    /// Tables with higher numbers come from its own compactions. They are not rewritten, so it ends even if estimates are wrong.
+    /// Tables with higher numbers come from its own compactions. They are not rewritten, so it ends even if
+    /// estimates are wrong.
     newest: Cell<u64>,
 }
 
@@ -175,7 +176,8 @@ impl Attempt<'_> {
         self.compact(Effort::Rewrites(WORTH.max(core.reserve.table_bytes() / (space.margin / DELETED_SHARE))))
     }
 
-    /// A flush frees the log, and lets compactions see the latest deletes. It pays if either is worth `least` bytes.
+    /// A flush frees the log, and lets compactions see the latest deletes. It pays if either is worth `least`
+    /// bytes.
     fn flush_pays(&self, least: u64) -> bool {
         let committer = &self.core.committer;
         let dead = self.keyspaces.iter().map(|keyspace| dead_by_memtable(self.core, keyspace));
@@ -185,7 +187,8 @@ impl Attempt<'_> {
             || dead.map(|dead| dead.hidden + dead.hidden_values + dead.covered).sum::<u64>() >= least
     }
 
-    /// Runs compactions of this effort until there is enough space, or none is left. Returns whether there is enough.
+    /// Runs compactions of this effort until there is enough space, or none is left. Returns whether there is
+    /// enough.
     fn compact(&self, effort: Effort) -> Result<bool> {
         let (core, bytes) = (self.core, self.need.bytes);
         let mut waiting: VecDeque<_> = self.keyspaces.iter().collect();

@@ -14,14 +14,14 @@ use esker_table::Fragments;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Replaces a table by a new one with its intact entries. Returns `false` if that must be tried again later. The caller must have claimed
-/// the keyspace.
+/// Replaces a table by a new one with its intact entries. Returns `false` if that must be tried again later.
+/// The caller must have claimed the keyspace.
 pub(super) fn replace_damaged(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
     replace(core, keyspace, number, &|table| salvage_of(core, keyspace, table))
 }
 
-/// Replaces a table that is damaged on the device, if all of it can still be read: the page cache may have it,
-/// or the device may succeed at a second attempt. Returns whether the table is gone.
+/// Replaces a table that is damaged on the device, if all of it can still be read: the page cache may have
+/// it, or the device may succeed at a second attempt. Returns whether the table is gone.
 pub(super) fn rescue(core: &Core, keyspace: &Arc<KeyspaceState>, table: Arc<FileMeta>) -> Result<bool> {
     let whole = |table: &Arc<FileMeta>| {
         // An attached table may be too large for memory, and the count of its entries may be unknown.
@@ -52,8 +52,8 @@ fn replace(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64, salvage: Sal
     Ok(is_replaced)
 }
 
-/// Reads the intact entries of a table. Returns `None` if it could not be read, but a later attempt may succeed. If the last allowed
-/// attempt also fails, all its entries are lost.
+/// Reads the intact entries of a table. Returns `None` if it could not be read, but a later attempt may
+/// succeed. If the last allowed attempt also fails, all its entries are lost.
 fn salvage_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> Option<Salvaged> {
     match Salvaged::of(&core.store.env, &core.store.dir, core.store.keys(), table, &core.formats) {
         Ok(salvaged) => Some(salvaged),
@@ -66,8 +66,8 @@ fn salvage_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> O
     }
 }
 
-/// Rewrites the tables that point into the value table `number`, without the entries whose values are damaged. Returns `false` if that
-/// must be tried again later.
+/// Rewrites the tables that point into the value table `number`, without the entries whose values are
+/// damaged. Returns `false` if that must be tried again later.
 fn move_out_of(
     core: &Core,
     keyspace: &Arc<KeyspaceState>,

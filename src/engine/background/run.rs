@@ -71,8 +71,8 @@ pub(super) fn run_pick(
     }
     let (tables, report) = (done.edit.added.len(), done.report);
     let is_held_back = |&oldest: &SeqNo| pick.choice.tables().any(|table| table.max_seqno > oldest);
-    // *Ended* entries are those that the fold drops at the bottom. The compaction could drop all of them if no snapshot needed
-    // one and no more entries ended during the compaction.
+    // *Ended* entries are those that the fold drops at the bottom. The compaction could drop all of them if
+    // no snapshot needed one and no more entries ended during the compaction.
     let could_drop_ended = context.snapshots.is_empty() && ended() == ended_before;
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
     let is_at_bottom = matches!(&pick.choice, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
@@ -92,8 +92,8 @@ pub(super) fn run_pick(
         && compaction.cuts.borders.is_empty()
         && !context.snapshots.first().is_some_and(is_held_back)
     {
-        // Do not schedule another compaction for the droppable entries that remain. This compaction kept them although no snapshot
-        // needed them, so another compaction would keep them too.
+        // Do not schedule another compaction for the droppable entries that remain. This compaction kept them
+        // although no snapshot needed them, so another compaction would keep them too.
         let at_bottom = could_drop_ended && is_at_bottom;
         for table in added {
             let found = estimate(core, keyspace, &keyspace.version(), &table);
@@ -128,8 +128,8 @@ fn tell_begun<'a>(core: &'a Core, keyspace: &KeyspaceState, pick: &Pick) -> Told
     ToldJob::begin(core, keyspace, kind, inputs, pick.choice.output_level())
 }
 
-/// Divides the credit of a compaction's oldest run among the `added` tables, which still cost scans a run. Returns their
-/// slots, which must live until a version has them.
+/// Divides the credit of a compaction's oldest run among the `added` tables, which still cost scans a run.
+/// Returns their slots, which must live until a version has them.
 fn pass_credit_on(core: &Core, choice: &Choice, added: &[Arc<FileMeta>]) -> Vec<Arc<TableSlot>> {
     let Choice::Compact(compaction) = choice else { return Vec::new() };
     let oldest = compaction.inputs.last().into_iter().flat_map(|run| &run.tables);
@@ -140,7 +140,8 @@ fn pass_credit_on(core: &Core, choice: &Choice, added: &[Arc<FileMeta>]) -> Vec<
     heirs
 }
 
-/// What a compaction does between its entries. If it may sleep for a rate limit, its thread first leaves the pool.
+/// What a compaction does between its entries. If it may sleep for a rate limit, its thread first leaves the
+/// pool.
 fn between_entries<'a>(
     core: &'a Core,
     keyspace: &'a KeyspaceState,
@@ -188,7 +189,8 @@ pub(super) fn tell_compacted(
     });
 }
 
-/// Does the work that writers may be waiting for, in the middle of a long compaction. Fails if it must give up.
+/// Does the work that writers may be waiting for, in the middle of a long compaction. Fails if it must give
+/// up.
 pub(super) fn serve_others(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     interrupts::check(keyspace)?;
     serve_log(core)?;
@@ -218,9 +220,9 @@ fn count(core: &Core, report: &Report, tables: usize) {
     metrics.fsyncs.add(written + u64::from(written > 0) + 1);
 }
 
-/// If a compaction failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of
-/// further compactions. So also for any attached table that cannot be read: nothing may have read it before, and it says nothing about the
-/// health of the disk. Returns whether it left a table out.
+/// If a compaction failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves
+/// the table out of further compactions. So also for any attached table that cannot be read: nothing may have
+/// read it before, and it says nothing about the health of the disk. Returns whether it left a table out.
 fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, error: &Error) -> bool {
     let is_at = |number: u64, path: Option<&Path>| Some(&*core.caches.tables.path(number)) == path;
     let unread =

@@ -1,4 +1,5 @@
-//! Chooses the next compaction. Each keyspace proposes its most urgent work that can run now, and the highest score wins.
+//! Chooses the next compaction. Each keyspace proposes its most urgent work that can run now, and the highest
+//! score wins.
 
 use super::estimates::expects_runs;
 use super::pick_context::with_pick_context;
@@ -13,8 +14,8 @@ use crate::sync::std_lock;
 use crate::workers::{Duty, Lane};
 use std::sync::Arc;
 
-/// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then does it rank all
-/// keyspaces by urgency again.
+/// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then
+/// does it rank all keyspaces by urgency again.
 const SMALL_JOBS: u64 = 1 << 20;
 
 /// What a keyspace proposes.
@@ -40,7 +41,8 @@ impl Work {
 /// One round of ranking.
 struct Scheduler<'a> {
     core: &'a Core,
-    /// A thread with the duty `Compaction` shares the cores with the other compactions. Any other thread comes on top of those.
+    /// A thread with the duty `Compaction` shares the cores with the other compactions. Any other thread
+    /// comes on top of those.
     duty: Duty,
     /// Whether any keyspace will probably get more runs.
     expects_runs: bool,
@@ -50,8 +52,8 @@ struct Scheduler<'a> {
     may_rewrite: bool,
 }
 
-/// Runs the most urgent compaction. After a small one, also runs the next most urgent ones, because ranking all keyspaces again would
-/// take longer. Returns whether there was any work.
+/// Runs the most urgent compaction. After a small one, also runs the next most urgent ones, because ranking
+/// all keyspaces again would take longer. Returns whether there was any work.
 pub(crate) fn compact_once(core: &Core, duty: Duty) -> Result<bool> {
     let (keyspaces, now) = (core.all_keyspaces(), core.store.env.monotonic());
     let scheduler = Scheduler {
@@ -141,7 +143,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Claims and does what a keyspace proposes now. Returns the size of the work in bytes, which is 0 only if there was none.
+    /// Claims and does what a keyspace proposes now. Returns the size of the work in bytes, which is 0 only
+    /// if there was none.
     fn run(&self, keyspace: &Arc<KeyspaceState>) -> Result<u64> {
         let (core, workers) = (self.core, &self.core.committer.workers);
         let survey = core.survey();
@@ -214,8 +217,8 @@ pub(crate) fn compaction_due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Opti
     pick.map(|pick| pick.choice.tables().map(|table| table.size).sum()).or_else(|| fifo::excess(keyspace))
 }
 
-/// Takes a keyspace towards its FIFO limit, if it is above that. This also happens while its compactions are paused. The caller must have
-/// claimed all of it. Returns whether there was any work.
+/// Takes a keyspace towards its FIFO limit, if it is above that. This also happens while its compactions are
+/// paused. The caller must have claimed all of it. Returns whether there was any work.
 pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<bool> {
     if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
         return Ok(false);
@@ -235,7 +238,8 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     Ok(true)
 }
 
-/// Runs a compaction of `keyspace`, which returns whether there was any work. Hides the errors after which background work goes on.
+/// Runs a compaction of `keyspace`, which returns whether there was any work. Hides the errors after which
+/// background work goes on.
 pub(super) fn tolerate(keyspace: &KeyspaceState, compact: impl FnOnce() -> Result<bool>) -> Result<bool> {
     let damaged = keyspace.unreadable.count();
     match interrupts::go_on(compact()) {

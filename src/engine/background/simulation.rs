@@ -1,7 +1,10 @@
-//! Simulates a load of new, random keys, on tables that exist only as metadata. The pickers, the regions, the share of threads, the
-//! splitter and the pace of writers are the real ones. `start_jobs` stands for the scheduler, which has only one keyspace to rank. Each core compacts at a fixed speed, and the device has no limit.
+//! Simulates a load of new, random keys, on tables that exist only as metadata. The pickers, the regions, the
+//! share of threads, the splitter and the pace of writers are the real ones. `start_jobs` stands for the
+//! scheduler, which has only one keyspace to rank. Each core compacts at a fixed speed, and the device has no
+//! limit.
 //!
-//! `ESKER_SIMULATE="GB THREADS BUDGET_MIB WRITER_MB_A_SECOND" cargo test -p esker --lib any_size -- --ignored --nocapture`
+//! `ESKER_SIMULATE="GB THREADS BUDGET_MIB WRITER_MB_A_SECOND" cargo test -p esker --lib any_size -- --ignored
+//! --nocapture`
 
 use crate::compaction::picker::sketch::{Sketch, table};
 use crate::compaction::picker::{Compaction, largest_compaction};
@@ -161,7 +164,8 @@ impl Simulation {
         }
     }
 
-    /// The bytes a second of each thread. All but the one that flushes have a core, which they share with any further ones.
+    /// The bytes a second of each thread. All but the one that flushes have a core, which they share with any
+    /// further ones.
     fn rate(&self) -> f64 {
         let threads: usize = self.jobs.iter().map(|job| job.threads).sum();
         COMPACTION_RATE * ((self.plan.threads - 1) as f64 / threads as f64).min(1.0)

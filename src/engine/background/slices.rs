@@ -1,9 +1,11 @@
-//! Runs a compaction in slices of its key range, if it is very large, or the disk has no room for all of its output.
+//! Runs a compaction in slices of its key range, if it is very large, or the disk has no room for all of its
+//! output.
 //!
-//! A compaction frees its inputs only when it ends. So a compaction that is too large is halved, again and again: the tables that span the middle
-//! are split there, one at a time. Each slice is then an ordinary compaction of whole tables. That writes some data several times, but needs
-//! room for only one table or one slice. Splitting at all borders at once would make very many small tables. Each piece
-//! wastes about a block, so on a tiny disk the runs that have become small are joined on the way.
+//! A compaction frees its inputs only when it ends. So a compaction that is too large is halved, again and
+//! again: the tables that span the middle are split there, one at a time. Each slice is then an ordinary
+//! compaction of whole tables. That writes some data several times, but needs room for only one table or one
+//! slice. Splitting at all borders at once would make very many small tables. Each piece wastes about a
+//! block, so on a tiny disk the runs that have become small are joined on the way.
 //!
 //! ```text
 //!   L0   [a───────────────────z]        [a───────j] [k─────────z]
@@ -37,7 +39,8 @@ const MAX_JOINED: u64 = 1 << 20;
 /// How often a compaction that waits for the reserve looks whether it must give up.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// Runs a compaction, and removes the tables that it has replaced. The caller must have claimed its region, and hold no version.
+/// Runs a compaction, and removes the tables that it has replaced. The caller must have claimed its region,
+/// and hold no version.
 pub(super) fn run_within_space(
     core: &Core,
     keyspace: &Arc<KeyspaceState>,
@@ -57,7 +60,8 @@ pub(super) fn run_within_space(
     done
 }
 
-/// Whether the running compactions have taken half of their share of the disk. Another one should then wait, rather than run in slices.
+/// Whether the running compactions have taken half of their share of the disk. Another one should then wait,
+/// rather than run in slices.
 pub(super) fn is_crowded(core: &Core) -> bool {
     core.space().is_some_and(|space| space.promised > (space.unpromised + space.promised) / SHARE / 2)
 }
@@ -236,7 +240,8 @@ fn tables_between(
     runs.flat_map(|run| run.overlapping(Some(start), Some(end))).cloned().collect()
 }
 
-/// Takes the tables from `border` on out of `input`. A table that spans the border is rewritten in place first.
+/// Takes the tables from `border` on out of `input`. A table that spans the border is rewritten in place
+/// first.
 fn split_off(
     keyspace: &KeyspaceState,
     input: &mut InputRun,

@@ -1,8 +1,9 @@
 //! Flushes and compactions that free disk space, mostly when nobody writes any more.
 //!
-//! Deletes are small, and so may be entries that expire and then act as deletes. They fill a memtable slowly, even if they delete gigabytes. The deleted entries stay on disk until
-//! that memtable is flushed. A store that is written once and then only read would also keep its log on disk. It would keep
-//! entries that only a released snapshot needed, and entries that a fold drops after some time.
+//! Deletes are small, and so may be entries that expire and then act as deletes. They fill a memtable slowly,
+//! even if they delete gigabytes. The deleted entries stay on disk until that memtable is flushed. A store
+//! that is written once and then only read would also keep its log on disk. It would keep entries that only a
+//! released snapshot needed, and entries that a fold drops after some time.
 //!
 //! ```text
 //!   seal_for_space    seals a memtable whose deletes are worth a flush    then compaction drops the deleted entries
@@ -20,7 +21,8 @@ use crate::store::{Core, ttl};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// If nothing was written to any keyspace for this long, memtables are flushed so that log segments can be removed.
+/// If nothing was written to any keyspace for this long, memtables are flushed so that log segments can be
+/// removed.
 const LOG_IDLE: Duration = Duration::from_secs(30);
 
 /// Deletes that free fewer bytes than this are not worth a flush.
@@ -29,27 +31,28 @@ const MIN_FREED: u64 = 64 << 10;
 /// Memtables are not flushed to remove a log that is shorter than this.
 const MIN_LOG: u64 = 1 << 20;
 
-/// Deletes are worth a flush if they delete at least 1/`WORTH` of the tables' bytes. The compactions that follow are then worth it
-/// too.
+/// Deletes are worth a flush if they delete at least 1/`WORTH` of the tables' bytes. The compactions that
+/// follow are then worth it too.
 const WORTH: u64 = 10;
 
-/// Removing the log is worth a flush if the log has at least 1/`WORTH_LOG` of the tables' bytes. Compacting the flushed
-/// entries then costs only a few times their size, even if somebody writes a little every minute.
+/// Removing the log is worth a flush if the log has at least 1/`WORTH_LOG` of the tables' bytes. Compacting
+/// the flushed entries then costs only a few times their size, even if somebody writes a little every minute.
 const WORTH_LOG: u64 = 8;
 
-/// Value tables count this many times less there, because compactions do not copy them. They still count, or a large store would get a small
-/// value table for every few writes.
+/// Value tables count this many times less there, because compactions do not copy them. They still count, or
+/// a large store would get a small value table for every few writes.
 const CHEAPER: u64 = 4;
 
-/// In a keyspace that is not idle, range deletes trigger an early flush only if the tables that they fully cover total at
-/// least `HURRY` times the memtable's size. That size counts as at least [`MIN_LOG`]. FIFO keyspaces follow this rule even
-/// when they are idle.
+/// In a keyspace that is not idle, range deletes trigger an early flush only if the tables that they fully
+/// cover total at least `HURRY` times the memtable's size. That size counts as at least [`MIN_LOG`]. FIFO
+/// keyspaces follow this rule even when they are idle.
 const HURRY: u64 = 16;
 
 /// How many range deletes are examined then.
 const LOOKED_AT: usize = 256;
 
-/// Seals memtables whose deletes are worth a flush, for space or for scans. Seals all logged ones if removing the log is worth a flush.
+/// Seals memtables whose deletes are worth a flush, for space or for scans. Seals all logged ones if removing
+/// the log is worth a flush.
 pub(super) fn seal_for_space(core: &Core) {
     let (_survey, now) = (core.survey(), core.store.env.monotonic());
     let keyspaces = core.all_keyspaces();
@@ -80,9 +83,9 @@ fn slows_scans(keyspace: &KeyspaceState) -> bool {
         && !keyspace.backlog.nearly_slows_writers()
 }
 
-/// Seals memtables with expired entries, so that these entries leave the memory and the log even if nothing more is written.
-/// This happens to a keyspace at most once per time to live, because entries that are written after the flush live
-/// that long.
+/// Seals memtables with expired entries, so that these entries leave the memory and the log even if nothing
+/// more is written. This happens to a keyspace at most once per time to live, because entries that are
+/// written after the flush live that long.
 pub(super) fn seal_expired(core: &Core) {
     for keyspace in core.all_keyspaces() {
         let horizon = ttl::horizon(core, &keyspace);
@@ -99,7 +102,8 @@ pub(crate) fn is_fifo(keyspace: &KeyspaceState) -> bool {
     matches!(keyspace.options().compaction, CompactionStrategy::Fifo { .. })
 }
 
-/// Whether a keyspace's memtable deletes so much of its tables that it should be flushed for this reason alone.
+/// Whether a keyspace's memtable deletes so much of its tables that it should be flushed for this reason
+/// alone.
 pub(crate) fn deletes_much(core: &Core, keyspace: &KeyspaceState, is_idle: bool) -> bool {
     let (memtable, version) = (keyspace.memtable(), keyspace.version());
     if memtable.is_empty() {

@@ -15,15 +15,16 @@ use crate::workers::Duty;
 /// Does one piece of background work. Returns whether there was any.
 pub(crate) fn step(core: &Core) -> Result<bool> {
     free_for_log(core);
-    // Requests to sync the log are served even after a failure, so that everybody who waits learns of the failure.
+    // Requests to sync the log are served even after a failure, so that everybody who waits learns of the
+    // failure.
     if core.committer.workers.stepped && core.committer.serve_requests()? {
         return Ok(true);
     }
     Ok(flush_step(core)? || compact_step(core, Duty::All)?)
 }
 
-/// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and flushes
-/// memtables. Returns whether there was a flush.
+/// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and
+/// flushes memtables. Returns whether there was a flush.
 pub(super) fn flush_step(core: &Core) -> Result<bool> {
     free_for_log(core);
     core.directory.watch(&core.committer, core.settings.stop_if_removed);
@@ -43,8 +44,8 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
     flush_pending(core)
 }
 
-/// Purges expired keys, and runs the compactions that are needed most. If there are none, estimates dead space.
-/// Returns whether there was any work.
+/// Purges expired keys, and runs the compactions that are needed most. If there are none, estimates dead
+/// space. Returns whether there was any work.
 pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     core.store.health.check_writable()?;
     // The thread that flushes may be busy.
@@ -82,7 +83,8 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     Ok(false)
 }
 
-/// A store that is read-only for lack of space still removes what nobody needs. Only durable edits have made it so.
+/// A store that is read-only for lack of space still removes what nobody needs. Only durable edits have made
+/// it so.
 fn free_for_log(core: &Core) {
     if core.store.health.is_out_of_space() {
         core.remove_obsolete();

@@ -15,18 +15,19 @@ use std::sync::{Arc, Mutex, Once};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// How often a background thread polls for work that no write wakes it for: expired entries, files that readers released, and
-/// deletes in a keyspace that has gone idle. Each poll that finds nothing doubles the interval, up to `LOOK_AT_REST`, unless a
-/// keyspace has a time to live.
+/// How often a background thread polls for work that no write wakes it for: expired entries, files that
+/// readers released, and deletes in a keyspace that has gone idle. Each poll that finds nothing doubles the
+/// interval, up to `LOOK_AT_REST`, unless a keyspace has a time to live.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_AT_REST: Duration = Duration::from_secs(8);
 
-/// The nice values of the flush thread and the compaction threads, which give readers and writers priority. With higher values,
-/// flushes would fall behind, and L0 would grow until writers stall.
+/// The nice values of the flush thread and the compaction threads, which give readers and writers priority.
+/// With higher values, flushes would fall behind, and L0 would grow until writers stall.
 const FLUSHES: u8 = 3;
 const COMPACTIONS: u8 = 6;
 
-/// So many threads for flushes and compactions start with the store. The others start once those have had work, as far as the system allows.
+/// So many threads for flushes and compactions start with the store. The others start once those have had
+/// work, as far as the system allows.
 const AT_THE_START: usize = 2;
 
 /// The threads that nobody has waited for yet.
@@ -34,8 +35,8 @@ const AT_THE_START: usize = 2;
 pub(crate) struct Threads(Arc<Mutex<Vec<JoinHandle<()>>>>);
 
 impl Threads {
-    /// Starts the background threads. There are none if the store is read-only or in a pool, or if the environment leaves background
-    /// work to the caller ([`crate::Background::Stepped`]).
+    /// Starts the background threads. There are none if the store is read-only or in a pool, or if the
+    /// environment leaves background work to the caller ([`crate::Background::Stepped`]).
     pub(crate) fn start(core: &Arc<Core>) -> Result<Threads> {
         core.caches.tables.set_workers(&core.committer.workers);
         let duties = &core.committer.workers.duties;
@@ -107,7 +108,8 @@ impl Threads {
     pub(crate) fn join(&self) {
         // A thread may start others before it ends.
         for thread in std::iter::from_fn(|| std_lock(&self.0).pop()) {
-            // A callback on one of these threads may have dropped the last handle. A thread cannot wait for its own end.
+            // A callback on one of these threads may have dropped the last handle. A thread cannot wait for
+            // its own end.
             if thread.thread().id() != thread::current().id() {
                 let _ = thread.join();
             }
@@ -115,8 +117,8 @@ impl Threads {
     }
 }
 
-/// Runs the `body` of a background thread, then wakes all threads that wait for its work. A panic, most likely in a table
-/// format, makes the store read-only.
+/// Runs the `body` of a background thread, then wakes all threads that wait for its work. A panic, most
+/// likely in a table format, makes the store read-only.
 fn supervise(committer: &Committer, body: impl FnOnce()) {
     if let Err(panic) = catch_unwind(AssertUnwindSafe(body)) {
         committer.fail(&Error::panicked("background work", &*panic));
@@ -127,14 +129,16 @@ fn supervise(committer: &Committer, body: impl FnOnce()) {
 
 pub(super) fn niceness(duty: Duty) -> u8 {
     match duty {
-        // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its compactions.
+        // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes
+        // wait for its compactions.
         Duty::All | Duty::Sync => 0,
         Duty::Flush => FLUSHES,
         Duty::Compaction => COMPACTIONS,
     }
 }
 
-/// Gives the calling thread the priority of its duty. It has `inherited` the niceness of the thread that started it.
+/// Gives the calling thread the priority of its duty. It has `inherited` the niceness of the thread that
+/// started it.
 pub(super) fn lower_priority(env: &dyn Env, duty: Duty, inherited: u8) {
     if niceness(duty) > inherited {
         env.lower_priority(niceness(duty) - inherited);
@@ -196,8 +200,8 @@ pub(super) fn serve(
     }
 }
 
-/// Whether work of this duty may become due without a write. Nothing wakes a thread when entries expire, or when a full disk has
-/// space again.
+/// Whether work of this duty may become due without a write. Nothing wakes a thread when entries expire, or
+/// when a full disk has space again.
 fn is_timed(core: &Core, duty: Duty) -> bool {
     let expires =
         |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || (duty != Duty::Flush && is_purged(one));

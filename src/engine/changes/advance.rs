@@ -1,5 +1,5 @@
-//! Moves the [`Frontier`] up to which a feed may read. A store reuses the sequence numbers of lost writes, so this file also decides when a
-//! number can no longer be reused.
+//! Moves the [`Frontier`] up to which a feed may read. A store reuses the sequence numbers of lost writes, so
+//! this file also decides when a number can no longer be reused.
 
 use crate::error::Result;
 use crate::manifest::VersionEdit;
@@ -10,8 +10,9 @@ use crate::sync::std_lock;
 use crate::wal::LogPlace;
 use esker_table::SeqNo;
 
-/// Writes or syncs the log as `durability` asks, and returns the frontier after the last write. If the store accepts no
-/// writes, returns the frontier that the log has already reached. Fails if that frontier is not beyond `known`.
+/// Writes or syncs the log as `durability` asks, and returns the frontier after the last write. If the store
+/// accepts no writes, returns the frontier that the log has already reached. Fails if that frontier is not
+/// beyond `known`.
 ///
 /// # Errors
 /// `Io`, `ReadOnly`, `Closed`.
@@ -45,8 +46,9 @@ pub(super) fn advance(core: &Core, durability: Durability, known: LogPlace) -> R
     Ok(frontier)
 }
 
-/// Ensures that the store never uses the sequence numbers up to `seqno` again. The log must be synced up to their writes. Recovery
-/// learns the numbers of logged writes from the log, so this is needed only if the last write may have no record.
+/// Ensures that the store never uses the sequence numbers up to `seqno` again. The log must be synced up to
+/// their writes. Recovery learns the numbers of logged writes from the log, so this is needed only if the
+/// last write may have no record.
 pub(super) fn reserve_numbers(core: &Core, seqno: SeqNo) -> Result<()> {
     if core.read_only || core.store.versions.with_state(|state| state.last_seqno) >= seqno {
         return Ok(());

@@ -1,6 +1,7 @@
 //! Feeds that follow one prefix. Writers hand them their changes through a [watch](crate::watches).
 //!
-//! Such a feed reads the log only for the writes before its watch began, and for those that did not fit into the watch's queue.
+//! Such a feed reads the log only for the writes before its watch began, and for those that did not fit into
+//! the watch's queue.
 
 use super::change_batch::{Change, ChangeBatch, ChangeKind};
 use super::feed::{Changes, Progress, follower_at};
@@ -16,15 +17,17 @@ use std::sync::Arc;
 
 /// # Watch keys
 impl Keyspace {
-    /// Returns a feed of future changes to this keyspace's keys that begin with `prefix`. It is meant for readers whose state
-    /// does not outlive the process, such as caches. So the feed returns [`Buffered`](Durability::Buffered) writes without a
-    /// sync. To continue after a restart, use [`Db::changes`](crate::Db::changes) and [`Changes::only`].
+    /// Returns a feed of future changes to this keyspace's keys that begin with `prefix`. It is meant for
+    /// readers whose state does not outlive the process, such as caches. So the feed returns
+    /// [`Buffered`](Durability::Buffered) writes without a sync. To continue after a restart, use
+    /// [`Db::changes`](crate::Db::changes) and [`Changes::only`].
     ///
-    /// To fill a cache, watch first and then read. The read sees every write that the feed does not return. If the feed cannot return
-    /// a write because that is not in the log, it reports [`Ingested`](ChangeKind::Ingested): read again then.
+    /// To fill a cache, watch first and then read. The read sees every write that the feed does not return.
+    /// If the feed cannot return a write because that is not in the log, it reports
+    /// [`Ingested`](ChangeKind::Ingested): read again then.
     ///
-    /// A watch costs each write one lookup, and wakes only when its own keys change. It holds about 256 KiB of unread changes in
-    /// memory. Beyond that, the store keeps the log for it.
+    /// A watch costs each write one lookup, and wakes only when its own keys change. It holds about 256 KiB
+    /// of unread changes in memory. Beyond that, the store keeps the log for it.
     ///
     /// # Errors
     /// `Invalid` if the keyspace has no log. `NoSuchKeyspace`, `Closed`.
@@ -64,13 +67,14 @@ impl Keyspace {
 }
 
 impl Changes {
-    /// Restricts the feed to changes that may affect keys of `keyspace` that begin with `prefix`. The matching changes of a
-    /// batch still arrive as one batch. Range deletes are not clipped to the prefix. An ingest and the drop of the keyspace
-    /// always pass the filter. Replaces an earlier filter.
+    /// Restricts the feed to changes that may affect keys of `keyspace` that begin with `prefix`. The
+    /// matching changes of a batch still arrive as one batch. Range deletes are not clipped to the prefix. An
+    /// ingest and the drop of the keyspace always pass the filter. Replaces an earlier filter.
     ///
     /// # Errors
-    /// `Invalid` if the keyspace has no log or belongs to another store. `NoSuchKeyspace`, `Closed`. `ChangesGone` if
-    /// the feed has a filter already, and the store no longer has the changes that this filter left out.
+    /// `Invalid` if the keyspace has no log or belongs to another store. `NoSuchKeyspace`, `Closed`.
+    /// `ChangesGone` if the feed has a filter already, and the store no longer has the changes that this
+    /// filter left out.
     pub fn only(mut self, keyspace: &Keyspace, prefix: impl AsRef<[u8]>) -> Result<Changes> {
         let core = keyspace.core();
         keyspace.check_logged()?;
@@ -102,12 +106,14 @@ impl Changes {
         self.hold(retention, Some(self.log.segment()));
     }
 
-    /// Tells the reader to read the keyspace again, if the feed has passed a change of it that it could not return.
+    /// Tells the reader to read the keyspace again, if the feed has passed a change of it that it could not
+    /// return.
     pub(super) fn report_bypass(&mut self) -> Option<ChangeBatch> {
         let id = self.watch.as_ref()?.keyspace;
         let mut is_dropped = false;
         if let Some(reader) = &self.core.reader {
-            // Only the MANIFEST tells a reader. A flush may bring it unlogged writes long after the feed has passed their numbers.
+            // Only the MANIFEST tells a reader. A flush may bring it unlogged writes long after the feed has
+            // passed their numbers.
             let shown = reader.shown.load();
             match shown.bypassed.get(&id) {
                 Some(&seqno) => self.bypassed = seqno,
@@ -162,7 +168,8 @@ impl Changes {
         ChangeBatch { changes, next: self.next }
     }
 
-    /// Continues in the log. The retention lock keeps the backlog's segments while the hold passes from the watch to the feed.
+    /// Continues in the log. The retention lock keeps the backlog's segments while the hold passes from the
+    /// watch to the feed.
     fn begin_backlog(&mut self, watch: &Watch) -> Result<()> {
         let core = self.core.clone();
         let mut retention = self.lock_kept(&core)?;

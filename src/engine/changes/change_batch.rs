@@ -5,7 +5,8 @@ use crate::entry::Entry;
 use esker_table::Slice;
 use std::sync::Arc;
 
-/// The changes that one call made atomically: a put, a delete, a whole batch, an ingest or the drop of a keyspace.
+/// The changes that one call made atomically: a put, a delete, a whole batch, an ingest or the drop of a
+/// keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChangeBatch {
@@ -29,7 +30,8 @@ pub struct Change {
 
 /// What a [`Change`] does.
 ///
-/// The feed reports no change when an entry expires, or when a compaction filter or a FIFO compaction removes it.
+/// The feed reports no change when an entry expires, or when a compaction filter or a FIFO compaction removes
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ChangeKind {
@@ -68,14 +70,16 @@ pub enum ChangeKind {
         /// Its end, exclusive.
         end: Slice,
     },
-    /// The keyspace has changed in a way that [bypasses the log](crate#changes-that-bypass-the-log), so read it again. That is an ingest, a
-    /// large commit or a drop of tables. A feed with a filter also reports the unlogged writes that it cannot return, and may report several
-    /// changes as one. After failures of the disk, a change that returned an error may be reported too.
+    /// The keyspace has changed in a way that [bypasses the log](crate#changes-that-bypass-the-log), so read
+    /// it again. That is an ingest, a large commit or a drop of tables. A feed with a filter also reports the
+    /// unlogged writes that it cannot return, and may report several changes as one. After failures of the
+    /// disk, a change that returned an error may be reported too.
     Ingested,
     /// The keyspace was dropped. A later one may have the same name.
     KeyspaceDropped,
-    /// The log has nothing for some sequence numbers. These numbers belong to writes in keyspaces without a log, to
-    /// [unlogged](crate::WriteOptions::unlogged) writes, to a large commit that is reported next, or to a failed ingest or drop.
+    /// The log has nothing for some sequence numbers. These numbers belong to writes in keyspaces without a
+    /// log, to [unlogged](crate::WriteOptions::unlogged) writes, to a large commit that is reported next, or
+    /// to a failed ingest or drop.
     Unlogged {
         /// How many sequence numbers have no record, starting with that of this change.
         count: u64,
@@ -99,8 +103,8 @@ impl ChangeKind {
         if is_drop { ChangeKind::KeyspaceDropped } else { ChangeKind::Ingested }
     }
 
-    /// Converts a logged operation to a change. Returns `None` if `op` is not valid. Copies the bytes, so that a caller who
-    /// keeps a key does not pin a whole chunk of the log in memory.
+    /// Converts a logged operation to a change. Returns `None` if `op` is not valid. Copies the bytes, so
+    /// that a caller who keeps a key does not pin a whole chunk of the log in memory.
     pub(super) fn of(op: &Op<'_>) -> Option<ChangeKind> {
         let key = Slice::copy_from(op.key);
         Some(match op.entry()?.map(Slice::copy_from) {

@@ -1,4 +1,5 @@
-//! [`Changes`]: a change feed. It turns log records into changes, and also reports sequence numbers that have no record.
+//! [`Changes`]: a change feed. It turns log records into changes, and also reports sequence numbers that have
+//! no record.
 
 use super::advance::{advance, reserve_numbers};
 use super::change_batch::{Change, ChangeBatch, ChangeKind, touches};
@@ -24,17 +25,18 @@ use std::time::{Duration, Instant};
 
 /// The writes to a store, in order. See [`Db::changes`].
 ///
-/// As an iterator, it waits for the next batch. Iteration ends when the store is closed or an error occurs. On a store that was
-/// opened read-only, it ends after the last change. If the store is closed before the feed has read everything, the last item
-/// is [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed returns the
-/// writes that were never synced.
+/// As an iterator, it waits for the next batch. Iteration ends when the store is closed or an error occurs.
+/// On a store that was opened read-only, it ends after the last change. If the store is closed before the
+/// feed has read everything, the last item is [`Error::Closed`]. If a read-only store was not closed cleanly,
+/// only a [`Buffered`](Changes::durability) feed returns the writes that were never synced.
 ///
-/// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so drop a feed that you do
-/// not read. A store with a [size limit](crate::Builder::in_memory_limited) keeps only so much log, and then ends the feed with
-/// [`Error::ChangesGone`].
+/// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so
+/// drop a feed that you do not read. A store with a [size limit](crate::Builder::in_memory_limited) keeps
+/// only so much log, and then ends the feed with [`Error::ChangesGone`].
 ///
-/// On a [reader](Db::open_reader), a feed ends where the reader is, and goes on after it has caught up. The writer does not know of
-/// such a feed, so it needs a [subscription](Db::keep_changes) that the writer confirms.
+/// On a [reader](Db::open_reader), a feed ends where the reader is, and goes on after it has caught up. The
+/// writer does not know of such a feed, so it needs a [subscription](Db::keep_changes) that the writer
+/// confirms.
 pub struct Changes {
     pub(super) core: Arc<Core>,
     /// The id under which the store keeps the log for this feed.
@@ -47,15 +49,17 @@ pub struct Changes {
     pub(super) frontier: Frontier,
     /// The first sequence number that the feed has neither returned nor skipped.
     pub(super) next: SeqNo,
-    /// The position at which a reader can resume. It lags behind `next` after the feed skips numbers without a log record,
-    /// because the store could reuse those numbers after a crash.
+    /// The position at which a reader can resume. It lags behind `next` after the feed skips numbers without
+    /// a log record, because the store could reuse those numbers after a crash.
     pub(super) position: SeqNo,
     pub(super) durability: Durability,
     /// The filter.
     pub(super) watch: Option<Arc<Watch>>,
-    /// The sequence number of the last change of the filter's keyspace that the feed can get neither from the log nor from its watch.
+    /// The sequence number of the last change of the filter's keyspace that the feed can get neither from the
+    /// log nor from its watch.
     pub(super) bypassed: SeqNo,
-    /// The reader knows of all such changes up to this sequence number. The greatest number once it knows that the keyspace was dropped.
+    /// The reader knows of all such changes up to this sequence number. The greatest number once it knows
+    /// that the keyspace was dropped.
     pub(super) reported: SeqNo,
     pub(super) names: BTreeMap<KeyspaceId, Arc<str>>,
     /// Whether the feed has added its first record to the log index.
@@ -66,18 +70,20 @@ pub struct Changes {
 
 /// # Follow the writes
 impl Db {
-    /// Returns a feed of all writes from sequence number `since` on, in order, including future writes. If `since` is within a
-    /// batch, the feed begins with the whole batch. 0 and 1 both mean the first write of the store.
+    /// Returns a feed of all writes from sequence number `since` on, in order, including future writes. If
+    /// `since` is within a batch, the feed begins with the whole batch. 0 and 1 both mean the first write of
+    /// the store.
     ///
-    /// The feed returns a write only when the write is visible and on the device, and syncs the log if necessary. So no crash
-    /// undoes what a reader has seen. See [`Changes::durability`].
+    /// The feed returns a write only when the write is visible and on the device, and syncs the log if
+    /// necessary. So no crash undoes what a reader has seen. See [`Changes::durability`].
     ///
-    /// Without a [subscription](Db::keep_changes), the feed can reach only changes that were made since the store was opened
-    /// and are not flushed yet.
+    /// Without a [subscription](Db::keep_changes), the feed can reach only changes that were made since the
+    /// store was opened and are not flushed yet.
     ///
     /// # Errors
-    /// `ChangesGone` if the changes are not kept, or if `since` is ahead of the store. Also if a subscription has lost its
-    /// changes, and no other subscription covers `since`. `Corruption`, `MissingFile`, `Closed`, `Io`.
+    /// `ChangesGone` if the changes are not kept, or if `since` is ahead of the store. Also if a subscription
+    /// has lost its changes, and no other subscription covers `since`. `Corruption`, `MissingFile`, `Closed`,
+    /// `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -165,9 +171,9 @@ impl Changes {
 
     /// Sets how durable a write must be before the feed returns it. The default is `Synced`.
     ///
-    /// With `Buffered`, the feed never waits for the device. But a crash may undo writes that the reader has seen, and the
-    /// store then uses their sequence numbers again. This is safe only if the crash also undoes the reader's state. So keep
-    /// that state in memory, or in logged keyspaces of the same store.
+    /// With `Buffered`, the feed never waits for the device. But a crash may undo writes that the reader has
+    /// seen, and the store then uses their sequence numbers again. This is safe only if the crash also undoes
+    /// the reader's state. So keep that state in memory, or in logged keyspaces of the same store.
     #[must_use]
     pub fn durability(mut self, durability: Durability) -> Changes {
         (self.durability, self.frontier) = (durability, Frontier::default());
@@ -180,19 +186,19 @@ impl Changes {
         self.position
     }
 
-    /// The next batch, or `None` if the feed has returned all writes so far. Does not wait for writes, but may wait for the
-    /// device.
+    /// The next batch, or `None` if the feed has returned all writes so far. Does not wait for writes, but
+    /// may wait for the device.
     ///
     /// # Errors
-    /// `Closed`. `Corruption` or `MissingFile` if the log is damaged. `ReadOnly` or `Io` if the next write cannot be made durable.
-    /// `Io` if the log cannot be read. The feed stays where it is, so the call can be repeated. `ChangesGone` if the feed has fallen
-    /// too far behind a store with a size limit.
+    /// `Closed`. `Corruption` or `MissingFile` if the log is damaged. `ReadOnly` or `Io` if the next write
+    /// cannot be made durable. `Io` if the log cannot be read. The feed stays where it is, so the call can be
+    /// repeated. `ChangesGone` if the feed has fallen too far behind a store with a size limit.
     pub fn try_next(&mut self) -> Result<Option<ChangeBatch>> {
         self.read(self.core.committer.visible(), true)
     }
 
-    /// Like [`try_next`](Changes::try_next), but waits up to `timeout` for a write. A store that was opened read-only gets no
-    /// writes, so there it does not wait.
+    /// Like [`try_next`](Changes::try_next), but waits up to `timeout` for a write. A store that was opened
+    /// read-only gets no writes, so there it does not wait.
     ///
     /// # Errors
     /// Those of [`try_next`](Changes::try_next).
@@ -200,8 +206,9 @@ impl Changes {
         self.wait(Instant::now().checked_add(timeout))
     }
 
-    /// Awaits the next batch, with any runtime. The result is that of [`next`](Iterator::next). The store's sync thread waits for the
-    /// device, but the task itself reads the log, usually from the page cache. Dropping the future loses no batch.
+    /// Awaits the next batch, with any runtime. The result is that of [`next`](Iterator::next). The store's
+    /// sync thread waits for the device, but the task itself reads the log, usually from the page cache.
+    /// Dropping the future loses no batch.
     ///
     /// ```
     /// async fn print(mut feed: esker::changes::Changes) -> esker::Result<()> {
@@ -239,7 +246,8 @@ impl Changes {
             }
             let (_, end, seqno, logged) = committer.log_end_and_seqnos();
             if Commit::barrier(committer, self.durability).await.is_err() {
-                // The store has failed, so this does not wait. It returns what has reached the log, and then the error.
+                // The store has failed, so this does not wait. It returns what has reached the log, and then
+                // the error.
                 return self.try_next();
             }
             until_visible(seqno).await?;
@@ -292,8 +300,8 @@ impl Changes {
         first.is_some_and(|first| first <= committer.visible())
     }
 
-    /// Returns the next batch, or `None` once the feed has passed all sequence numbers up to `last`. Unless `may_sync` is set,
-    /// it ends at the frontier.
+    /// Returns the next batch, or `None` once the feed has passed all sequence numbers up to `last`. Unless
+    /// `may_sync` is set, it ends at the frontier.
     fn read(&mut self, last: SeqNo, may_sync: bool) -> Result<Option<ChangeBatch>> {
         loop {
             self.core.store.health.check_open()?;
@@ -346,7 +354,8 @@ impl Changes {
         Ok(batch.map_or(Progress::Skipped, Progress::Batch))
     }
 
-    /// Locks the retention of `core`, the feed's store. Fails if the store has stopped keeping the log for this feed.
+    /// Locks the retention of `core`, the feed's store. Fails if the store has stopped keeping the log for
+    /// this feed.
     pub(super) fn lock_kept<'a>(&self, core: &'a Core) -> Result<MutexGuard<'a, Retention>> {
         let retention = std_lock(&core.retention);
         if retention.feeds.contains_key(&self.id) {
@@ -357,8 +366,8 @@ impl Changes {
         Err(Error::ChangesGone { path: core.store.dir.clone(), since: self.position, what: what.to_owned() })
     }
 
-    /// Turns a record into a batch. If there is a gap in the sequence numbers before the record, puts the record back and calls
-    /// `pass_gap` instead.
+    /// Turns a record into a batch. If there is a gap in the sequence numbers before the record, puts the
+    /// record back and calls `pass_gap` instead.
     fn take(&mut self, record: &Record) -> Result<Option<ChangeBatch>> {
         let Some((first, ops)) = decode_payload(&record.payload) else { return Err(self.no_batch(record)) };
         if self.next < first {
@@ -393,8 +402,8 @@ impl Changes {
         if let Some(name) = self.names.get(&id) {
             return Some(name.clone());
         }
-        // The ledger records a drop before the keyspace is removed. So the MANIFEST or the ledger has the name.
-        // Marks from before a renaming have the old one.
+        // The ledger records a drop before the keyspace is removed. So the MANIFEST or the ledger has the
+        // name. Marks from before a renaming have the old one.
         let live = self
             .core
             .store
@@ -407,7 +416,8 @@ impl Changes {
         Some(self.names.entry(id).or_insert(name).clone())
     }
 
-    /// The error for a batch whose changes cannot be named. Only the writer knows the names of all dropped keyspaces.
+    /// The error for a batch whose changes cannot be named. Only the writer knows the names of all dropped
+    /// keyspaces.
     fn no_changes(&self, record: &Record) -> Error {
         if self.core.reader.is_none() {
             return self.no_batch(record);
@@ -424,9 +434,9 @@ impl Changes {
         }
     }
 
-    /// Advances over sequence numbers up to `last`, which have no records in the log. One call covers either one mark (an ingest
-    /// or a drop), or all numbers before the next mark. `has_successor` says that a record follows `last`, so the store cannot
-    /// reuse these numbers.
+    /// Advances over sequence numbers up to `last`, which have no records in the log. One call covers either
+    /// one mark (an ingest or a drop), or all numbers before the next mark. `has_successor` says that a
+    /// record follows `last`, so the store cannot reuse these numbers.
     fn pass_gap(&mut self, last: SeqNo, has_successor: bool) -> Result<Option<ChangeBatch>> {
         let (seqno, last) = (self.next, last.min(self.log_until - 1));
         let mark = self.lock_kept(&self.core)?.first_mark(seqno..=last);
@@ -471,8 +481,8 @@ impl Changes {
 
     /// Makes the store keep the log from `segment` on, and the backlog of the feed's watch.
     pub(super) fn hold(&mut self, retention: &mut Retention, segment: Option<u64>) {
-        // A mark (an ingest or a drop) from an earlier segment may still be pending, because the feed returns it just before
-        // the first record of the current segment. Keep holding the mark's segment until then.
+        // A mark (an ingest or a drop) from an earlier segment may still be pending, because the feed returns
+        // it just before the first record of the current segment. Keep holding the mark's segment until then.
         let ahead =
             retention.ledger.marks.range(self.next..).next().map_or(u64::MAX, |(_, mark)| mark.segment);
         self.held = segment.map(|segment| segment.min(ahead));

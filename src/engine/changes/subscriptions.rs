@@ -19,7 +19,8 @@ pub struct Subscription {
     pub since: u64,
     /// The size in bytes of the log files that it needs. Subscriptions share these files.
     pub bytes: u64,
-    /// Why the subscription has lost its changes, or `None` if it has not. A subscription that has lost them retains no log.
+    /// Why the subscription has lost its changes, or `None` if it has not. A subscription that has lost them
+    /// retains no log.
     pub lost: Option<&'static str>,
     /// Its [limit](Db::limit_changes) in bytes.
     pub limit: Option<u64>,
@@ -27,21 +28,24 @@ pub struct Subscription {
 
 /// # Keep changes across restarts
 impl Db {
-    /// Creates the subscription `name`, which makes the store keep all changes from now on. Returns the position from which
-    /// they are kept. If the subscription already exists, only returns its position.
-    /// If the subscription was released, a new one begins now. To detect that gap, a reader should store its own position and
-    /// pass it to [`resume_changes`](Db::resume_changes) at each later start.
+    /// Creates the subscription `name`, which makes the store keep all changes from now on. Returns the
+    /// position from which they are kept. If the subscription already exists, only returns its position. If
+    /// the subscription was released, a new one begins now. To detect that gap, a reader should store its own
+    /// position and pass it to [`resume_changes`](Db::resume_changes) at each later start.
     ///
-    /// The subscription is durable, and holds for every program that opens the store. The log grows, up to a [limit](Db::limit_changes), until the
-    /// reader [confirms](Db::confirm_changes) changes or somebody [releases](Db::release_changes) them. Each flush also syncs
-    /// the log. Versions of Esker without subscriptions can read the store, but refuse to write to it.
+    /// The subscription is durable, and holds for every program that opens the store. The log grows, up to a
+    /// [limit](Db::limit_changes), until the reader [confirms](Db::confirm_changes) changes or somebody
+    /// [releases](Db::release_changes) them. Each flush also syncs the log. Versions of Esker without
+    /// subscriptions can read the store, but refuse to write to it.
     ///
-    /// To start on a store that already has data: subscribe, take a [snapshot](Db::snapshot), read it, confirm its
-    /// [`seqno`](crate::Snapshot::seqno) plus 1, and read the [changes](Db::changes) from there on.
+    /// To start on a store that already has data: subscribe, take a [snapshot](Db::snapshot), read it,
+    /// confirm its [`seqno`](crate::Snapshot::seqno) plus 1, and read the [changes](Db::changes) from there
+    /// on.
     ///
     /// # Errors
-    /// `ChangesGone` if the store was repaired since, or is a checkpoint or a restored backup: release the subscription and begin
-    /// again. `Invalid` unless the name has 1 to 255 bytes and no control characters. `ReadOnly`, `Closed`, `Io`.
+    /// `ChangesGone` if the store was repaired since, or is a checkpoint or a restored backup: release the
+    /// subscription and begin again. `Invalid` unless the name has 1 to 255 bytes and no control characters.
+    /// `ReadOnly`, `Closed`, `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -69,14 +73,15 @@ impl Db {
         find_or_subscribe(core, name).inspect(|&since| wait_for_earlier(core, since))
     }
 
-    /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it. An earlier
-    /// position changes nothing. The call waits for the device several times, so confirm every few seconds and not after each
-    /// change. If the disk is full, the call may fail, but it still frees the log space of changes before `position` that are
-    /// already flushed.
+    /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it.
+    /// An earlier position changes nothing. The call waits for the device several times, so confirm every few
+    /// seconds and not after each change. If the disk is full, the call may fail, but it still frees the log
+    /// space of changes before `position` that are already flushed.
     ///
     /// # Errors
-    /// `Invalid` if there is no such subscription. `ChangesGone` if it has lost its changes, or if the position is ahead of the
-    /// store. `Corruption` or `MissingFile` if the log is damaged. `ReadOnly`, `Closed`, `Io`.
+    /// `Invalid` if there is no such subscription. `ChangesGone` if it has lost its changes, or if the
+    /// position is ahead of the store. `Corruption` or `MissingFile` if the log is damaged. `ReadOnly`,
+    /// `Closed`, `Io`.
     pub fn confirm_changes(&self, name: &str, position: u64) -> Result<()> {
         let core = self.core();
         let mut retention = lock_open(core)?;
@@ -85,26 +90,30 @@ impl Db {
             core.store.health.check_writable()?;
         }
         let position = position.max(before.since);
-        // The same position may be in a later segment by now, because each opening of the store begins a new segment.
+        // The same position may be in a later segment by now, because each opening of the store begins a new
+        // segment.
         let mut anchor = retention.locate(&core.committer, position)?;
         if anchor == before {
             return retention.amend(&core.store, |_| ());
         }
         let settled = settle(core, position);
         if settled.is_err() {
-            // Flushed writes are durable already. Confirming them frees the space that the store may be waiting for.
+            // Flushed writes are durable already. Confirming them frees the space that the store may be
+            // waiting for.
             let flushed = core.store.versions.with_state(|state| state.last_seqno + 1);
             anchor = retention.locate(&core.committer, flushed.clamp(before.since, position))?;
         }
         retention.shrink(&core.store, |ledger| ledger.keep(name, anchor)).and(settled)
     }
 
-    /// Limits the log that is kept for a subscription to `max_bytes`, or ends the limit. The limit is durable. Only log that the store
-    /// does not need itself counts. Beyond the limit, the subscription loses its changes, listeners get an event, and its reader gets
-    /// `ChangesGone` when it next starts or confirms. A feed that is open still keeps the log that it has not read.
+    /// Limits the log that is kept for a subscription to `max_bytes`, or ends the limit. The limit is
+    /// durable. Only log that the store does not need itself counts. Beyond the limit, the subscription loses
+    /// its changes, listeners get an event, and its reader gets `ChangesGone` when it next starts or
+    /// confirms. A feed that is open still keeps the log that it has not read.
     ///
     /// # Errors
-    /// `Invalid` if there is no such subscription. `ChangesGone` if it has lost its changes. `ReadOnly`, `Closed`, `Io`.
+    /// `Invalid` if there is no such subscription. `ChangesGone` if it has lost its changes. `ReadOnly`,
+    /// `Closed`, `Io`.
     pub fn limit_changes(&self, name: &str, max_bytes: Option<u64>) -> Result<()> {
         let core = self.core();
         let mut retention = lock_open(core)?;
@@ -119,8 +128,8 @@ impl Db {
         retention.apply_limits(&core.store)
     }
 
-    /// Ends a subscription, and removes the changes that no other reader needs. Returns whether the subscription existed. This
-    /// also works if the disk is full.
+    /// Ends a subscription, and removes the changes that no other reader needs. Returns whether the
+    /// subscription existed. This also works if the disk is full.
     ///
     /// # Errors
     /// `ReadOnly` if the store was opened read-only. `Closed`, `Io`.
@@ -165,7 +174,8 @@ impl Db {
     }
 }
 
-/// Locks the store's `Retention`, or fails if the store is closed. The store cannot close while the lock is held.
+/// Locks the store's `Retention`, or fails if the store is closed. The store cannot close while the lock is
+/// held.
 pub(super) fn lock_open(core: &Core) -> Result<MutexGuard<'_, Retention>> {
     core.store.health.origin.check()?;
     let retention = std_lock(&core.retention);
@@ -187,9 +197,10 @@ pub(super) fn intact(core: &Core, name: &str, (anchor, standing): (Anchor, Stand
     Err(Error::ChangesGone { path: core.store.dir.clone(), since: anchor.since, what })
 }
 
-/// Waits until the writes before `position` are visible. A write gets its number before it is visible. Without the wait, a
-/// write could be missing both from a feed that begins at `position` and from a later snapshot. The caller must not hold the
-/// retention lock, because an ingest needs that lock to become visible.
+/// Waits until the writes before `position` are visible. A write gets its number before it is visible.
+/// Without the wait, a write could be missing both from a feed that begins at `position` and from a later
+/// snapshot. The caller must not hold the retention lock, because an ingest needs that lock to become
+/// visible.
 pub(super) fn wait_for_earlier(core: &Core, position: u64) {
     core.committer.wait_visible(position.saturating_sub(1));
 }

@@ -1,4 +1,5 @@
-//! Divides the keys of a compaction into ranges of similar size: subcompactions for several threads, or slices that run one after another.
+//! Divides the keys of a compaction into ranges of similar size: subcompactions for several threads, or
+//! slices that run one after another.
 
 use super::picker::Compaction;
 use crate::tables::TableCache;
@@ -33,7 +34,8 @@ pub(super) fn subcompaction_borders(
 
 /// Returns keys that divide the inputs into slices of at most about `slice` bytes.
 pub(crate) fn slice_borders(cache: &TableCache, compaction: &Compaction, slice: u64) -> Vec<Vec<u8>> {
-    // A slice gets the pieces that begin in it, half of its size, and may get the rest of one earlier piece from each run.
+    // A slice gets the pieces that begin in it, half of its size, and may get the rest of one earlier piece
+    // from each run.
     let pieces = pieces(cache, compaction, slice / 2);
     let ends = pieces.iter().skip(1).map(|(_, before)| *before).chain([compaction.bytes()]);
     let (mut borders, mut began) = (Vec::new(), 0);
@@ -47,8 +49,8 @@ pub(crate) fn slice_borders(cache: &TableCache, compaction: &Compaction, slice: 
     borders
 }
 
-/// Divides the tables into pieces, so that one piece of each run together have about `bytes` bytes. Returns the first key of each
-/// piece, ascending, with the size of all pieces before it.
+/// Divides the tables into pieces, so that one piece of each run together have about `bytes` bytes. Returns
+/// the first key of each piece, ascending, with the size of all pieces before it.
 fn pieces(cache: &TableCache, compaction: &Compaction, bytes: u64) -> Vec<(Vec<u8>, u64)> {
     let piece = (bytes / compaction.inputs.len() as u64).max(1);
     let mut pieces = Vec::new();

@@ -1,7 +1,7 @@
 //! [`Collapse`]: decides which entries of a merged stream survive.
 //!
-//! Snapshots divide the sequence numbers into *stripes*. Within a stripe, readers can see only the newest version of a key, so
-//! only that version is kept:
+//! Snapshots divide the sequence numbers into *stripes*. Within a stripe, readers can see only the newest
+//! version of a key, so only that version is kept:
 //!
 //! ```text
 //!   snapshots            12           20
@@ -10,33 +10,37 @@
 //!   kept               11 │     17    │ 25
 //! ```
 //!
-//! Invariant: for every key, every live snapshot and the newest state, a read returns the same result before and after the compaction.
-//! There are two intended exceptions:
-//! - A compaction filter and a fold's `drop_at_bottom` change the newest state, but never the view of a snapshot that
-//!   existed when the job was planned.
+//! Invariant: for every key, every live snapshot and the newest state, a read returns the same result before
+//! and after the compaction. There are two intended exceptions:
+//! - A compaction filter and a fold's `drop_at_bottom` change the newest state, but never the view of a
+//!   snapshot that existed when the job was planned.
 //! - A fold may change the value of a surviving entry for every reader.
 //!
 //! The rules:
 //! - An entry is dropped if a range tombstone of its own stripe deletes it.
-//! - A delete is dropped if no older version of its key survives in the stream and none can exist below. In a keyspace
-//!   with a fold, the fold may keep such a delete.
-//! - In a flush, a delete of the oldest stripe is dropped with the entries that it hides, if no table's filter has the key.
-//! - A range tombstone is dropped if a newer one of its stripe covers the same keys. It is also dropped if it is in the oldest
-//!   stripe and no older table outside the compaction overlaps its range.
+//! - A delete is dropped if no older version of its key survives in the stream and none can exist below. In a
+//!   keyspace with a fold, the fold may keep such a delete.
+//! - In a flush, a delete of the oldest stripe is dropped with the entries that it hides, if no table's
+//!   filter has the key.
+//! - A range tombstone is dropped if a newer one of its stripe covers the same keys. It is also dropped if it
+//!   is in the oldest stripe and no older table outside the compaction overlaps its range.
 //! - An entry that has [expired for every reader](Expired) becomes a delete.
-//! - The merge operands of a stripe are applied to the next older value in the same stripe, or to "no value" if the key has no
-//!   older version. The result is a put with the sequence number of the newest operand. If the value is in another stripe or
-//!   table, or will expire, the operands are only combined with each other. If the operator can neither apply nor combine them,
-//!   the operands and the value are kept. With a time to live, only entries that expire together are applied or combined.
-//! - Short operands of a built-in operator stay above a long value, combined, unless the value is moved anyway, the filter must see
-//!   the result, or the program has asked for the compaction.
-//! - Operands that are long even when combined would slow down every read. So their result is looked up, and replaces them
-//!   unless it is much longer still, or a part of it may expire before them.
-//! - A pointer counts as its value. The value is read if the fold or the merge operator needs it. The filter sees it once it is moved.
+//! - The merge operands of a stripe are applied to the next older value in the same stripe, or to "no value"
+//!   if the key has no older version. The result is a put with the sequence number of the newest operand. If
+//!   the value is in another stripe or table, or will expire, the operands are only combined with each other.
+//!   If the operator can neither apply nor combine them, the operands and the value are kept. With a time to
+//!   live, only entries that expire together are applied or combined.
+//! - Short operands of a built-in operator stay above a long value, combined, unless the value is moved
+//!   anyway, the filter must see the result, or the program has asked for the compaction.
+//! - Operands that are long even when combined would slow down every read. So their result is looked up, and
+//!   replaces them unless it is much longer still, or a part of it may expire before them.
+//! - A pointer counts as its value. The value is read if the fold or the merge operator needs it. The filter
+//!   sees it once it is moved.
 //! - If a hook [panics](Panics), the entries that it was asked about are kept.
 //! - An entry of an unknown kind is passed on unchanged, and so are all older versions of its key.
 //!
-//! Surviving entries keep their sequence numbers, because a repair without a MANIFEST orders the tables by them.
+//! Surviving entries keep their sequence numbers, because a repair without a MANIFEST orders the tables by
+//! them.
 
 use super::JobContext;
 use super::cutoff::Expired;
@@ -79,16 +83,17 @@ pub(crate) trait Sink {
 /// The stripes of the sequence numbers. See the head of this file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stripes {
-    /// The ends of the stripes, ascending and without duplicates: the newest published sequence number, and the
-    /// snapshots below it.
+    /// The ends of the stripes, ascending and without duplicates: the newest published sequence number, and
+    /// the snapshots below it.
     ends: Vec<SeqNo>,
     /// The newest live snapshot.
     newest_snapshot: Option<SeqNo>,
 }
 
 impl Stripes {
-    /// `visible` is the newest sequence number that was published when the job was planned. A snapshot taken later can be at this
-    /// number or at any higher one. So each sequence number above `visible` is a stripe of its own.
+    /// `visible` is the newest sequence number that was published when the job was planned. A snapshot taken
+    /// later can be at this number or at any higher one. So each sequence number above `visible` is a stripe
+    /// of its own.
     pub(crate) fn new(snapshots: &[SeqNo], visible: SeqNo) -> Stripes {
         let mut ends: Vec<SeqNo> = snapshots.iter().copied().filter(|&s| s < visible).collect();
         ends.push(visible);
@@ -97,7 +102,8 @@ impl Stripes {
         Stripes { ends, newest_snapshot: snapshots.iter().copied().max() }
     }
 
-    /// The ends of the stripes, ascending. Every reader reads at one of these sequence numbers or above the last.
+    /// The ends of the stripes, ascending. Every reader reads at one of these sequence numbers or above the
+    /// last.
     pub(crate) fn readers(&self) -> &[SeqNo] {
         &self.ends
     }
@@ -138,7 +144,8 @@ pub(crate) struct Fate {
 #[derive(Debug)]
 struct PendingEntry {
     seqno: SeqNo,
-    /// The value of a put, or `None` for a delete. A put is held back only if there is a fold or if it was made from operands.
+    /// The value of a put, or `None` for a delete. A put is held back only if there is a fold or if it was
+    /// made from operands.
     value: Option<Vec<u8>>,
     /// Whether this is the newest surviving version of its key.
     newest: bool,
@@ -149,7 +156,8 @@ struct PendingEntry {
 enum Base<'a> {
     /// The operands apply to this value. `None` if the key has no value.
     Known(Option<&'a [u8]>),
-    /// The operands cannot be applied here: the value is in another stripe or table, or it will expire before them.
+    /// The operands cannot be applied here: the value is in another stripe or table, or it will expire before
+    /// them.
     Apart,
 }
 
@@ -172,8 +180,8 @@ pub(crate) struct Collapse<'a> {
     lookup: Option<&'a Lookup<'a>>,
     values: Option<&'a OldValues>,
     spares_long_values: bool,
-    /// The bytes that lookups have read in vain, less the weight of the long operands since. There is no lookup while this is
-    /// above 0. So lookups of long values cannot take more time than the job itself.
+    /// The bytes that lookups have read in vain, less the weight of the long operands since. There is no
+    /// lookup while this is above 0. So lookups of long values cannot take more time than the job itself.
     wasted: usize,
     panics: Arc<Panics>,
     expired: Expired,
@@ -214,11 +222,13 @@ impl<'a> Collapse<'a> {
         self
     }
 
-    /// Adds what flushes and compactions have in common: the operator, what has expired, and where panics are reported.
+    /// Adds what flushes and compactions have in common: the operator, what has expired, and where panics are
+    /// reported.
     pub(crate) fn for_job(mut self, context: &'a JobContext<'_>) -> Collapse<'a> {
         self.operator = context.options.merge_operator.as_deref();
         (self.lookup, self.panics) = (Some(&*context.lookup), context.panics.clone());
-        // Operands of other operators may free much more than their own size, or be slow to apply in large numbers.
+        // Operands of other operators may free much more than their own size, or be slow to apply in large
+        // numbers.
         self.spares_long_values =
             !context.is_thorough && self.operator.is_some_and(|one| is_built_in(one.name()));
         self.with_expired(context.expired.clone())
@@ -324,8 +334,8 @@ impl<'a> Collapse<'a> {
         Ok(())
     }
 
-    /// Handles the next older entry of the key while `operands` is not empty. Returns `true` if the entry was consumed, either as
-    /// another operand or as the base value of the operands.
+    /// Handles the next older entry of the key while `operands` is not empty. Returns `true` if the entry was
+    /// consumed, either as another operand or as the base value of the operands.
     fn add_below_operands(
         &mut self,
         trailer: Trailer,
@@ -368,8 +378,8 @@ impl<'a> Collapse<'a> {
             || self.operands.weight() >= place.bytes as usize / REWRITE_SHARE
     }
 
-    /// Ends the operands. Their result becomes the pending entry if it can be found. Otherwise they go to the sink, combined if
-    /// possible. Returns whether they were applied to `base`.
+    /// Ends the operands. Their result becomes the pending entry if it can be found. Otherwise they go to the
+    /// sink, combined if possible. Returns whether they were applied to `base`.
     fn end_operands(&mut self, base: Base<'_>, sink: &mut impl Sink) -> Result<bool> {
         if self.operands.is_empty() {
             return Ok(false);
@@ -444,8 +454,9 @@ impl<'a> Collapse<'a> {
         })
     }
 
-    /// Returns whether a block with the keys `first..=last` would survive unchanged, so that it can be copied whole. The caller
-    /// must ensure that the block has one version of each key, and no deletes or expired entries.
+    /// Returns whether a block with the keys `first..=last` would survive unchanged, so that it can be copied
+    /// whole. The caller must ensure that the block has one version of each key, and no deletes or expired
+    /// entries.
     pub(crate) fn passes(&self, first: &[u8], last: &[u8]) -> bool {
         let apart = !self.begun || self.key.as_slice() < first;
         let clear = || {
@@ -482,8 +493,8 @@ impl<'a> Collapse<'a> {
         if self.pending.is_some() { self.release(sink, false) } else { Ok(()) }
     }
 
-    /// Returns whether the pending entry is a delete and no older table may hold its key. In that case an older expired entry can
-    /// be dropped without writing a delete for it.
+    /// Returns whether the pending entry is a delete and no older table may hold its key. In that case an
+    /// older expired entry can be dropped without writing a delete for it.
     fn hides_expired(&mut self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.value.is_none())
             && !self.below.may_hold(&self.key)
@@ -525,8 +536,8 @@ impl<'a> Collapse<'a> {
         value.len() <= most
     }
 
-    /// Asks the compaction filter about a put. Returns `Keep` without asking if there is no filter, if a newer version of the key
-    /// survives, or if a snapshot sees the put.
+    /// Asks the compaction filter about a put. Returns `Keep` without asking if there is no filter, if a
+    /// newer version of the key survives, or if a snapshot sees the put.
     fn decide(&self, seqno: SeqNo, value: &[u8], expires_at: Option<u64>, newest: bool) -> FilterDecision {
         let Some(filter) = self.filter.filter(|_| newest && !self.stripes.is_seen(seqno)) else {
             return FilterDecision::Keep;
@@ -538,8 +549,9 @@ impl<'a> Collapse<'a> {
         }
     }
 
-    /// Whether the current key, deleted at `seqno`, has never reached a table. Other deletes are not worth a look at the
-    /// filters. Those that are newer than a snapshot stay, because a transaction looks for them at its commit.
+    /// Whether the current key, deleted at `seqno`, has never reached a table. Other deletes are not worth a
+    /// look at the filters. Those that are newer than a snapshot stay, because a transaction looks for them
+    /// at its commit.
     fn was_short_lived(&self, seqno: SeqNo) -> bool {
         self.has_shadowed
             && self.fold.is_none()
@@ -562,8 +574,8 @@ impl<'a> Collapse<'a> {
         if is_delete && !older_survives && self.was_short_lived(pending.seqno) {
             return Ok(());
         }
-        // Dropping a put changes what readers see, so it is allowed only if no snapshot sees the put. Dropping a delete changes
-        // nothing if there is no older version.
+        // Dropping a put changes what readers see, so it is allowed only if no snapshot sees the put.
+        // Dropping a delete changes nothing if there is no older version.
         let droppable = is_delete || (pending.newest && !self.stripes.is_seen(pending.seqno));
         if !older_survives && droppable && !self.below.may_hold(&self.key) {
             let drop = match self.fold {

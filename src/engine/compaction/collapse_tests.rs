@@ -1,4 +1,5 @@
-//! Tests of [`Collapse`]: a comparison with a model that reads every key at every snapshot, and tests of each hook.
+//! Tests of [`Collapse`]: a comparison with a model that reads every key at every snapshot, and tests of each
+//! hook.
 
 use super::super::picker::sketch::table;
 use super::*;
@@ -58,7 +59,8 @@ impl Entries {
     }
 }
 
-/// Returns the value of `key` that a reader at `snapshot` sees. Each layer is a set of entries with its range tombstones.
+/// Returns the value of `key` that a reader at `snapshot` sees. Each layer is a set of entries with its range
+/// tombstones.
 fn read(layers: &[(&Entries, &Fragments)], key: &[u8], snapshot: SeqNo) -> Option<Vec<u8>> {
     let newest = layers
         .iter()
@@ -187,8 +189,8 @@ fn what_expired_may_go_and_nothing_else_changes() {
                 let none = Fragments::new([]);
                 let before = read(&[(&entries, &fragments), (&below, &none)], &[key], reader);
                 let now = read(&[(&after, &kept), (&below, &none)], &[key], reader);
-                // Each value is the sequence number of its write. Values below `oldest` are in older tables, which this
-                // compaction does not change.
+                // Each value is the sequence number of its write. Values below `oldest` are in older tables,
+                // which this compaction does not change.
                 let seqno = |v: &Option<Vec<u8>>| -> u64 {
                     v.as_ref().map_or(0, |v| String::from_utf8(v.clone()).unwrap().parse().unwrap())
                 };

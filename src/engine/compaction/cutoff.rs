@@ -1,7 +1,7 @@
 //! [`Expired`]: which entries have expired for every reader, so that a flush or a compaction may remove them.
 //!
-//! A snapshot judges expiry at its own instant. So an entry must stay until it has expired for all snapshots that were taken after
-//! it was written. An older snapshot does not see the entry, and does not hold it back.
+//! A snapshot judges expiry at its own instant. So an entry must stay until it has expired for all snapshots
+//! that were taken after it was written. An older snapshot does not see the entry, and does not hold it back.
 
 use crate::read::ReadPoint;
 use esker_table::SeqNo;
@@ -9,9 +9,11 @@ use esker_table::SeqNo;
 /// What has expired for every reader of a keyspace. The default is nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Expired {
-    /// The points of the snapshots, and then the present. Each has the smallest time and horizon of itself and all later ones.
+    /// The points of the snapshots, and then the present. Each has the smallest time and horizon of itself
+    /// and all later ones.
     points: Vec<ReadPoint>,
-    /// The sequence numbers at which buckets end, ascending. The entries of a TTL bucket outlive the time to live together.
+    /// The sequence numbers at which buckets end, ascending. The entries of a TTL bucket outlive the time to
+    /// live together.
     bucket_ends: Vec<SeqNo>,
 }
 
@@ -67,8 +69,9 @@ impl Expired {
         millis <= self.reached(seqno).0
     }
 
-    /// Returns a point at `seqno` that sees only what outlives the time to live together with that write, and misses only what has
-    /// expired for all its readers. `None` if some reader may still see an older TTL bucket.
+    /// Returns a point at `seqno` that sees only what outlives the time to live together with that write, and
+    /// misses only what has expired for all its readers. `None` if some reader may still see an older TTL
+    /// bucket.
     pub(crate) fn common_point(&self, seqno: SeqNo) -> Option<ReadPoint> {
         let (millis, reached) = self.reached(seqno);
         let horizon = self.bucket_ends.iter().copied().rfind(|&end| end < seqno).unwrap_or(0);

@@ -1,7 +1,8 @@
-//! Estimates what compactions would free. Each table has one record of that, its [`Dead`], which all pickers share.
+//! Estimates what compactions would free. Each table has one record of that, its [`Dead`], which all pickers
+//! share.
 //!
-//! Sizes do not tell: a short entry may hide a long one or none, and a range delete covers a row or a terabyte. So a sample of
-//! the entries is looked up in the older runs, and ranges are measured there.
+//! Sizes do not tell: a short entry may hide a long one or none, and a range delete covers a row or a
+//! terabyte. So a sample of the entries is looked up in the older runs, and ranges are measured there.
 
 use super::input::{MergeInput, RunReader};
 use super::older::{newest_entry, newest_entry_with_table, runs_below};
@@ -13,11 +14,13 @@ use crate::tables::{Table, TableCache};
 use esker_table::{LookupKey, ReadOptions, Run, Trailer, Verify};
 use std::sync::Arc;
 
-/// A sample has about this many entries, from this many places of a table. Neighbours even out a pattern in the keys.
+/// A sample has about this many entries, from this many places of a table. Neighbours even out a pattern in
+/// the keys.
 const SAMPLES: usize = 96;
 const PLACES: usize = 32;
 
-/// At most this many ranges of a table or a memtable are measured in bytes. All count with the tables that they cover whole.
+/// At most this many ranges of a table or a memtable are measured in bytes. All count with the tables that
+/// they cover whole.
 const MEASURED_RANGES: usize = 256;
 
 /// In a table of this size, an error of one block is not worth a read from the device.
@@ -83,7 +86,8 @@ pub(crate) struct Below<'a> {
     cache: &'a TableCache,
 }
 
-/// Estimates what is dead in and below a table. Reads a few of its blocks, or all if it lies above long values.
+/// Estimates what is dead in and below a table. Reads a few of its blocks, or all if it lies above long
+/// values.
 pub(crate) fn of_table(
     meta: &Arc<FileMeta>,
     version: &Version,
@@ -114,7 +118,8 @@ pub(crate) fn of_table(
     Ok((dead, sample.expiries.iter().map(|&(at, bytes)| (at, (bytes as f64 * scale) as u64)).collect()))
 }
 
-/// The share of `keys` that `runs` have too. A table that cannot be read is reported by those who need its entries.
+/// The share of `keys` that `runs` have too. A table that cannot be read is reported by those who need its
+/// entries.
 pub(super) fn share_found(keys: &[Vec<u8>], runs: &[&SortedRun], cache: &TableCache) -> f64 {
     let is_new = |key: &[u8]| matches!(newest_entry(runs.iter().copied(), cache, key), Ok(None));
     keys.iter().filter(|key| !is_new(key)).count() as f64 / keys.len() as f64
@@ -204,7 +209,8 @@ impl<'a> Below<'a> {
         (hidden as u64).min(older.bytes)
     }
 
-    /// Among many short entries, a few may hide most of the long values. So this sample depends on the number of those values.
+    /// Among many short entries, a few may hide most of the long values. So this sample depends on the number
+    /// of those values.
     fn hidden_values<I: MergeInput>(&self, open: impl FnOnce() -> Result<I>) -> Result<u64> {
         let totals = self.totals();
         if totals.pointed_bytes <= totals.bytes / WORTH {
@@ -252,7 +258,8 @@ impl<'a> Below<'a> {
         Ok(bytes)
     }
 
-    /// Offsets are those of blocks, and a block of pointers stands for megabytes. So the entries of a short range are counted.
+    /// Offsets are those of blocks, and a block of pointers stands for megabytes. So the entries of a short
+    /// range are counted.
     fn covered_in(&self, meta: &Arc<FileMeta>, start: &[u8], end: &[u8]) -> Result<u64> {
         let slot = self.cache.slot(meta);
         let table = slot.table()?;

@@ -22,7 +22,8 @@ use std::sync::{Arc, Mutex};
 const SAMPLES: u64 = 32;
 const MIN_SPACING: u64 = 256;
 
-/// In memory, a part of a flush has at least the size of a table divided by this. Small tables cost syncs, and must be joined later.
+/// In memory, a part of a flush has at least the size of a table divided by this. Small tables cost syncs,
+/// and must be joined later.
 const PARTS_A_TABLE: u64 = 4;
 
 /// What a flush has written.
@@ -33,18 +34,20 @@ pub(crate) struct Flushed {
     pub(crate) overwrites: Option<f64>,
 }
 
-/// Merges sealed memtables of a keyspace into a run of L0, with a table for each thread, and value tables for long values.
-/// Those of `segments` may become value tables. Makes more tables if there are very many range tombstones, and none if no entry is left.
-/// The run's id is the lowest number of its tables. The memtables may come in any order. Before it
-/// adds the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
+/// Merges sealed memtables of a keyspace into a run of L0, with a table for each thread, and value tables for
+/// long values. Those of `segments` may become value tables. Makes more tables if there are very many range
+/// tombstones, and none if no entry is left. The run's id is the lowest number of its tables. The memtables
+/// may come in any order. Before it adds the tables to the MANIFEST, the caller must sync the directory and
+/// each returned `UnsyncedTable`.
 ///
-/// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The compaction filter is not
-/// applied. Deletes are kept if older tables may hold their keys. That is checked for keys that these memtables have
-/// written too, and with FIFO for entries that expire. So no older memtable may be left out.
+/// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The
+/// compaction filter is not applied. Deletes are kept if older tables may hold their keys. That is checked
+/// for keys that these memtables have written too, and with FIFO for entries that expire. So no older
+/// memtable may be left out.
 ///
 /// # Errors
-/// Any error of writing. Everything written is then removed. A flush does not stop early: closing a store waits
-/// for it.
+/// Any error of writing. Everything written is then removed. A flush does not stop early: closing a store
+/// waits for it.
 pub(crate) fn flush(
     context: &JobContext<'_>,
     memtables: &[Arc<Memtable>],
@@ -81,7 +84,8 @@ pub(crate) fn flush(
     Ok(Flushed { added, unsynced, overwrites })
 }
 
-/// The keys at which the parts for the job's threads meet. FIFO has none, because it drops whole tables by their age.
+/// The keys at which the parts for the job's threads meet. FIFO has none, because it drops whole tables by
+/// their age.
 fn borders<'m>(context: &JobContext<'_>, memtables: &'m [Arc<Memtable>]) -> Vec<&'m [u8]> {
     let bytes: u64 = memtables.iter().map(|memtable| memtable.bytes_used() as u64).sum();
     let most = bytes * PARTS_A_TABLE / context.options.compaction.table_bytes();

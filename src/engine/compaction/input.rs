@@ -1,11 +1,12 @@
 //! [`InputMerger`]: merges the entries of all inputs in internal key order, once, from front to back.
 //!
-//! A [`RunReader`] reads one sorted run. It holds one open table and one block at a time, whatever the size of the level. The
-//! merger keeps its inputs in a short list, ordered by their current entries. As long as the same input has the smallest entry, a
-//! step usually costs one comparison of key [`head`]s (the first eight bytes of a key).
+//! A [`RunReader`] reads one sorted run. It holds one open table and one block at a time, whatever the size
+//! of the level. The merger keeps its inputs in a short list, ordered by their current entries. As long as
+//! the same input has the smallest entry, a step usually costs one comparison of key [`head`]s (the first
+//! eight bytes of a key).
 //!
-//! When one input has supplied many entries in a row, it *offers* its next block undecoded. The compaction may then copy the block
-//! straight to the output:
+//! When one input has supplied many entries in a row, it *offers* its next block undecoded. The compaction
+//! may then copy the block straight to the output:
 //!
 //! ```text
 //!   input A    ...x y z ┃ block: first_key ... last_key ┃
@@ -31,8 +32,8 @@ pub(crate) trait MergeInput {
     fn trailer(&self) -> Trailer;
     /// The value of the current entry.
     fn value(&self) -> &[u8];
-    /// Moves to the next entry. `alone` means that no other input has entries left, or that this input has supplied many entries
-    /// in a row. The input may then offer a whole block.
+    /// Moves to the next entry. `alone` means that no other input has entries left, or that this input has
+    /// supplied many entries in a row. The input may then offer a whole block.
     fn advance(&mut self, alone: bool) -> Result<()>;
 }
 
@@ -47,7 +48,8 @@ pub(crate) struct InputMerger<S> {
     streak: u32,
 }
 
-/// An input may offer blocks after it has supplied this many entries in a row. That is about two blocks of small entries.
+/// An input may offer blocks after it has supplied this many entries in a row. That is about two blocks of
+/// small entries.
 const ALONE: u32 = 128;
 
 impl<S: MergeInput> InputMerger<S> {
@@ -153,7 +155,8 @@ pub(crate) struct RunReader {
     run: Run,
     at: usize,
     offer: Option<RawBlock>,
-    /// How many offered blocks in a row the compaction declined to copy, capped at 10. Each refusal doubles the next `pause`.
+    /// How many offered blocks in a row the compaction declined to copy, capped at 10. Each refusal doubles
+    /// the next `pause`.
     refused: u32,
     /// How many batches to read before the next offer.
     pause: u32,
@@ -164,8 +167,8 @@ pub(crate) struct RunReader {
 struct OpenTable {
     _slot: Arc<TableSlot>,
     runs: TableRuns,
-    /// The last entry that was read or copied. Set when a block is offered, because `runs` must then seek past this entry to
-    /// continue.
+    /// The last entry that was read or copied. Set when a block is offered, because `runs` must then seek
+    /// past this entry to continue.
     copied_to: Option<(Vec<u8>, Trailer)>,
 }
 
@@ -183,8 +186,8 @@ fn check_rewritable(table: &Table) -> Result<()> {
 const WHOLE_BLOCK: usize = 1 << 20;
 
 impl RunReader {
-    /// Creates a reader positioned on the first entry of `tables` from the key `start` on. The tables must be ascending and must not overlap. If `offers`
-    /// is set, the reader may offer whole blocks for copying.
+    /// Creates a reader positioned on the first entry of `tables` from the key `start` on. The tables must be
+    /// ascending and must not overlap. If `offers` is set, the reader may offer whole blocks for copying.
     pub(crate) fn new(
         cache: &TableCache,
         tables: &[Arc<FileMeta>],
@@ -233,7 +236,8 @@ impl RunReader {
         }
     }
 
-    /// Offers the next block if it begins right after the entry `(key, trailer)`. Returns whether there is an offer.
+    /// Offers the next block if it begins right after the entry `(key, trailer)`. Returns whether there is an
+    /// offer.
     fn try_offer(&mut self, key: Vec<u8>, trailer: Trailer) -> Result<bool> {
         let Some(open) = &mut self.open else { return Ok(false) };
         if let Some(after) = trailer.0.checked_sub(1) {
@@ -259,8 +263,8 @@ impl RunReader {
         if self.run.is_empty() { self.next_table(&[]) } else { Ok(()) }
     }
 
-    /// Returns the undecoded block that the reader offers for copying, and its format. While there is an offer, the block replaces
-    /// the current entry.
+    /// Returns the undecoded block that the reader offers for copying, and its format. While there is an
+    /// offer, the block replaces the current entry.
     pub(super) fn offered(&self) -> Option<(&RawBlock, FormatId)> {
         Some((self.offer.as_ref()?, self.open.as_ref()?.runs.table().meta().format))
     }

@@ -1,5 +1,6 @@
-//! Runs what a picker chose. Moves and drops only edit the MANIFEST. A compaction is divided into [subcompactions](Subcompaction) by key, one
-//! for each of its threads. One edit installs the tables of all subcompactions.
+//! Runs what a picker chose. Moves and drops only edit the MANIFEST. A compaction is divided into
+//! [subcompactions](Subcompaction) by key, one for each of its threads. One edit installs the tables of all
+//! subcompactions.
 
 use super::borders::subcompaction_borders;
 use super::collapse::Stripes;
@@ -23,8 +24,9 @@ enum Attempt {
 /// Runs `choice`. Does not install the result: the caller applies the edit.
 ///
 /// # Errors
-/// `Closed` if the context's stop flag was set. `Corruption` if the collector's factory rejects the output twice. Any error
-/// of [`JobContext::between`], and of reading and writing tables. Everything written is then removed.
+/// `Closed` if the context's stop flag was set. `Corruption` if the collector's factory rejects the output
+/// twice. Any error of [`JobContext::between`], and of reading and writing tables. Everything written is then
+/// removed.
 pub(crate) fn run(context: &JobContext<'_>, choice: &Choice) -> Result<Done> {
     let (mut written, mut report, mut warning) = (Vec::new(), Report::default(), None);
     if let Choice::Compact(compaction) = choice {
@@ -47,8 +49,8 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
         &input_tombstones(context, compaction, &Stripes::new(&context.snapshots, context.visible))?;
     let has_pointers = compaction.tables().any(|table| !table.pointers.is_empty());
     let values = has_pointers.then(|| context.old_values(compaction)).transpose()?;
-    // A repeated compaction verifies every block again. The first attempt trusted blocks that were verified earlier, and their memory
-    // may have been corrupted since.
+    // A repeated compaction verifies every block again. The first attempt trusted blocks that were verified
+    // earlier, and their memory may have been corrupted since.
     let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
     let borders = subcompaction_borders(
         context.tables,
@@ -85,7 +87,8 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
     Ok(Attempt::Accepted(added, Report { bytes_written, overwrites, ..all }))
 }
 
-/// The share of `samples` that older runs have too. `None` unless the compaction takes new entries from L0 and leaves older ones below them.
+/// The share of `samples` that older runs have too. `None` unless the compaction takes new entries from L0
+/// and leaves older ones below them.
 fn overwrites(context: &JobContext<'_>, compaction: &Compaction, samples: &[Vec<u8>]) -> Option<f64> {
     let version = context.set.version(context.keyspace).ok()?;
     let below = compaction.below(&version);
@@ -99,8 +102,9 @@ fn overwrites(context: &JobContext<'_>, compaction: &Compaction, samples: &[Vec<
     Some(share_found(samples, &Vec::from_iter(below.iter().map(|(run, _)| *run)), context.tables))
 }
 
-/// Lets the collector's factory compare the collected bytes of the input and output tables. Skipped if an input table
-/// has none, if a hook has panicked, or if a filter, a time to live, expiries, range tombstones or the bounds of clipped tables may have removed entries.
+/// Lets the collector's factory compare the collected bytes of the input and output tables. Skipped if an
+/// input table has none, if a hook has panicked, or if a filter, a time to live, expiries, range tombstones
+/// or the bounds of clipped tables may have removed entries.
 ///
 /// Returns `None` unless the factory rejects the output.
 fn reason_to_reject(

@@ -9,9 +9,9 @@
 //!   flush ── memtable cursors ─┘
 //! ```
 //!
-//! Nothing here changes the store. [`run`] writes synced tables under temporary names and returns the edit for
-//! the MANIFEST. [`flush`] returns the tables, and leaves the sync of one table and of the directory to the caller.
-//! A job that fails or is stopped removes what it wrote.
+//! Nothing here changes the store. [`run`] writes synced tables under temporary names and returns the edit
+//! for the MANIFEST. [`flush`] returns the tables, and leaves the sync of one table and of the directory to
+//! the caller. A job that fails or is stopped removes what it wrote.
 //!
 //! | module | what it is |
 //! |---|---|
@@ -99,13 +99,15 @@ pub(crate) struct JobContext<'a> {
     pub(crate) max_table_bytes: u64,
     /// Whether the budget allows a few MiB of buffers for each thread.
     pub(crate) has_large_buffers: bool,
-    /// Lets the job replace a long chain of operands by its result. It finds nothing if a part of the chain could expire.
+    /// Lets the job replace a long chain of operands by its result. It finds nothing if a part of the chain
+    /// could expire.
     pub(crate) lookup: Box<Lookup<'a>>,
     pub(crate) in_tables: Box<InTables<'a>>,
     pub(crate) panics: Arc<Panics>,
     /// Set to stop a compaction soon, which then fails with `Closed`. Flushes ignore the flag.
     pub(crate) stop: &'a AtomicBool,
-    /// A compaction calls this function periodically between entries, so that waiting flushes can run. An error ends the compaction.
+    /// A compaction calls this function periodically between entries, so that waiting flushes can run. An
+    /// error ends the compaction.
     pub(crate) between: Option<&'a Between<'a>>,
     /// How many threads the job may use.
     pub(crate) threads: usize,

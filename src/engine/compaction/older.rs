@@ -1,5 +1,5 @@
-//! [`OlderTables`]: tells a flush or a compaction which keys may have older versions in tables that it does not read. Deletes of other
-//! keys hide nothing, and are dropped.
+//! [`OlderTables`]: tells a flush or a compaction which keys may have older versions in tables that it does
+//! not read. Deletes of other keys hide nothing, and are dropped.
 
 use crate::Result;
 use crate::manifest::{FileMeta, SortedRun, Version};
@@ -15,14 +15,16 @@ pub(crate) enum OlderTables {
     /// Any key may have older versions.
     #[default]
     Unknown,
-    /// Only keys within the bounds of these tables may have older versions. The tables of a run are ascending and do not overlap.
+    /// Only keys within the bounds of these tables may have older versions. The tables of a run are ascending
+    /// and do not overlap.
     Tables(Vec<OlderRun>),
-    /// Each key is looked up in these runs. This is slow. It is for FIFO, where no later compaction would drop a needless delete.
+    /// Each key is looked up in these runs. This is slow. It is for FIFO, where no later compaction would
+    /// drop a needless delete.
     Searched(Vec<LevelView>),
 }
 
-/// The key ranges of an older run, and the stream's position in them. To hold its tables would keep them on disk after another compaction
-/// has replaced them.
+/// The key ranges of an older run, and the stream's position in them. To hold its tables would keep them on
+/// disk after another compaction has replaced them.
 #[derive(Clone, Debug)]
 pub(crate) struct OlderRun {
     ranges: Vec<Range<Vec<u8>>>,
@@ -33,7 +35,8 @@ pub(crate) struct OlderRun {
 const MAX_RANGES: usize = 1024;
 
 impl OlderTables {
-    /// Takes the tables of the older runs, one list for each run. An empty list means that no older data exists.
+    /// Takes the tables of the older runs, one list for each run. An empty list means that no older data
+    /// exists.
     pub(crate) fn tables<'a>(runs: impl Iterator<Item = &'a [Arc<FileMeta>]>) -> OlderTables {
         let run = |tables: &[Arc<FileMeta>]| {
             let groups = tables.chunks(tables.len() / MAX_RANGES + 1);
@@ -91,7 +94,8 @@ pub(super) fn runs_below<'v>(table: &FileMeta, version: &'v Version) -> Vec<&'v 
     version.runs().skip_while(|run| !has(run)).skip(1).collect()
 }
 
-/// The newest entry of a key in `runs`, which go from the newest to the oldest. Range tombstones do not count.
+/// The newest entry of a key in `runs`, which go from the newest to the oldest. Range tombstones do not
+/// count.
 pub(crate) fn newest_entry<'v>(
     runs: impl Iterator<Item = &'v SortedRun>,
     cache: &TableCache,

@@ -1,7 +1,7 @@
 //! [`Outputs`]: the tables that a job writes.
 //!
-//! Each output table owns a contiguous key range, its *share*. Together the shares cover the whole key space. Range tombstones
-//! are split at the share boundaries, and each table gets the parts within its share:
+//! Each output table owns a contiguous key range, its *share*. Together the shares cover the whole key space.
+//! Range tombstones are split at the share boundaries, and each table gets the parts within its share:
 //!
 //! ```text
 //!   tombstones        [──────────────────)        [───)
@@ -37,7 +37,8 @@ const MAX_TOMBSTONE_BYTES: usize = 4 << 20;
 pub(crate) struct Outputs<'a> {
     context: &'a JobContext<'a>,
     level: usize,
-    /// The run that the tables belong to. Without one, they form a new run with the number of the first table.
+    /// The run that the tables belong to. Without one, they form a new run with the number of the first
+    /// table.
     run: Option<u64>,
     format: Arc<dyn TableFormat>,
     options: WriteOptions,
@@ -86,7 +87,8 @@ struct TableInProgress<'a> {
 }
 
 impl<'a> Outputs<'a> {
-    /// Prepares to write tables for `level`. Each table gets the parts of `tombstones` that lie in its key range.
+    /// Prepares to write tables for `level`. Each table gets the parts of `tombstones` that lie in its key
+    /// range.
     pub(crate) fn new(
         context: &'a JobContext<'a>,
         level: usize,
@@ -120,8 +122,8 @@ impl<'a> Outputs<'a> {
         })
     }
 
-    /// Falls back to the `block` format if the configured format cannot store merge operands or expiries and the job may write
-    /// some. `expire` returns whether any entry has an expiry.
+    /// Falls back to the `block` format if the configured format cannot store merge operands or expiries and
+    /// the job may write some. `expire` returns whether any entry has an expiry.
     pub(crate) fn for_entries_that(mut self, expire: impl FnOnce() -> bool) -> Result<Outputs<'a>> {
         if !self.format.capabilities().all_kinds && (self.context.record.merge_operator.is_some() || expire())
         {
@@ -130,7 +132,8 @@ impl<'a> Outputs<'a> {
         Ok(self)
     }
 
-    /// Names the older runs, in which an entry that expires may hide a long value. FIFO would not free that value.
+    /// Names the older runs, in which an entry that expires may hide a long value. FIFO would not free that
+    /// value.
     pub(crate) fn above(mut self, runs: impl Iterator<Item = Totals>) -> Outputs<'a> {
         if !self.context.is_fifo() {
             self.older = runs.map(|run| [run.bytes_with_values(), run.entries]).collect();
@@ -138,8 +141,8 @@ impl<'a> Outputs<'a> {
         self
     }
 
-    /// Lets the tables take the entries of `tables`, and moves their `values`. Falls back to the `block` format if pointers may be left,
-    /// and the configured format is a program's own.
+    /// Lets the tables take the entries of `tables`, and moves their `values`. Falls back to the `block`
+    /// format if pointers may be left, and the configured format is a program's own.
     pub(crate) fn for_pointers_of<'t>(
         mut self,
         mut tables: impl Iterator<Item = &'t Arc<FileMeta>>,
@@ -162,7 +165,8 @@ impl<'a> Outputs<'a> {
         self
     }
 
-    /// Lets a flush [adopt](NewValues::adopt) segments of the log, unless a program's format has the number of theirs.
+    /// Lets a flush [adopt](NewValues::adopt) segments of the log, unless a program's format has the number
+    /// of theirs.
     pub(super) fn adopting(
         mut self,
         segments: Vec<ValueSegment>,
@@ -241,8 +245,8 @@ impl<'a> Outputs<'a> {
         Ok(self.files)
     }
 
-    /// Called before each new user key. Ends the current table if the splitter says so, or if the table's range tombstones have
-    /// grown too large.
+    /// Called before each new user key. Ends the current table if the splitter says so, or if the table's
+    /// range tombstones have grown too large.
     fn before(&mut self, user_key: &[u8]) -> Result<()> {
         while let Some(border) = self.splitter.pass_border(Some(user_key)) {
             self.cut(Some(border))?;
@@ -281,8 +285,8 @@ impl<'a> Outputs<'a> {
         self.size + self.unsized_bytes as u64
     }
 
-    /// Ends the current table's key range at `end` (exclusive). `None` ends the last table. If very many tombstones follow the
-    /// last entry, they get tables of their own.
+    /// Ends the current table's key range at `end` (exclusive). `None` ends the last table. If very many
+    /// tombstones follow the last entry, they get tables of their own.
     fn cut(&mut self, end: Option<&[u8]>) -> Result<()> {
         let mut borders: Vec<Vec<u8>> = Vec::new();
         let mut bytes = 0;
@@ -411,7 +415,8 @@ impl<'a> Outputs<'a> {
         Ok(())
     }
 
-    /// Adds a long entry or a pointer. The value goes to a value table, stays in one, or comes back into the table.
+    /// Adds a long entry or a pointer. The value goes to a value table, stays in one, or comes back into the
+    /// table.
     #[inline(never)]
     fn place(&mut self, user_key: &[u8], seqno: SeqNo, entry: Entry<&[u8]>) -> Result<()> {
         if let (Entry::Pointer { to, expires_at }, Some(old)) = (entry, self.old_values)

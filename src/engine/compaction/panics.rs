@@ -1,7 +1,8 @@
 //! [`Panics`]: contains a panic of a hook to the key or the table that it was called for.
 //!
-//! The data that made a hook panic is still there at the next attempt, and at the next opening. If the panic ended the job, the store
-//! could never be written again. So the job goes on, and keeps everything that the hook should have decided about.
+//! The data that made a hook panic is still there at the next attempt, and at the next opening. If the panic
+//! ended the job, the store could never be written again. So the job goes on, and keeps everything that the
+//! hook should have decided about.
 
 use crate::error::Error;
 use crate::error::shown;
@@ -21,7 +22,8 @@ impl Panics {
         Panics { report: Some(Box::new(report)), has_failed: AtomicBool::new(false) }
     }
 
-    /// Returns the result of `hook`, or `None` if it panics. `who` names the hook, and `key` what it was called for.
+    /// Returns the result of `hook`, or `None` if it panics. `who` names the hook, and `key` what it was
+    /// called for.
     #[inline]
     pub(crate) fn call<T>(
         &self,

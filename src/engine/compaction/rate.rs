@@ -13,8 +13,9 @@ const BURST: Duration = Duration::from_millis(20);
 /// The lowest rate in bytes a second. A lower one is probably in the wrong unit.
 const MIN_RATE: u64 = 64 << 10;
 
-/// One limit for the bytes a second that the compactions of several stores write together. Clones are the same limit. The
-/// default is no limit. [`Db::set_compaction_rate`](crate::Db::set_compaction_rate) says what counts.
+/// One limit for the bytes a second that the compactions of several stores write together. Clones are the
+/// same limit. The default is no limit. [`Db::set_compaction_rate`](crate::Db::set_compaction_rate) says what
+/// counts.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -92,8 +93,8 @@ impl RateLimit {
         taken.ok().map(|_| Turn(&self.0.turns))
     }
 
-    /// Counts `bytes`, and waits until they are allowed, or the work `is_urgent`. Calls `meanwhile` between short sleeps, and ends
-    /// with its error.
+    /// Counts `bytes`, and waits until they are allowed, or the work `is_urgent`. Calls `meanwhile` between
+    /// short sleeps, and ends with its error.
     pub(super) fn wait_for(
         &self,
         bytes: u64,

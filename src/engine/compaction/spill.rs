@@ -1,8 +1,10 @@
-//! [`Spill`]: a part of a commit that is too large for memory, sorted into a temporary table. [`merge_spills`] makes real tables of them.
+//! [`Spill`]: a part of a commit that is too large for memory, sorted into a temporary table.
+//! [`merge_spills`] makes real tables of them.
 //!
-//! In a spill, the sequence number of an entry is its *position*: the number of operations up to and including it. The file loses its
-//! name as soon as it is open, if the quota lets it stay open. The merged tables are named like spills until the commit, so that a
-//! repair never takes them. The next opening removes what a killed process has left.
+//! In a spill, the sequence number of an entry is its *position*: the number of operations up to and
+//! including it. The file loses its name as soon as it is open, if the quota lets it stay open. The merged
+//! tables are named like spills until the commit, so that a repair never takes them. The next opening removes
+//! what a killed process has left.
 
 use super::JobContext;
 use super::collapse::{Collapse, Stripes};
@@ -30,8 +32,8 @@ pub(crate) struct Spill {
     pub(crate) last: SeqNo,
     /// How often its entries have been [joined](Spill::join).
     pub(crate) depth: u32,
-    /// The latest search for a key, backwards and forwards: its bounds and its result. A scan asks every spill at each step, and the
-    /// answer seldom changes.
+    /// The latest search for a key, backwards and forwards: its bounds and its result. A scan asks every
+    /// spill at each step, and the answer seldom changes.
     searched: [Option<(Bounds, Option<Slice>)>; 2],
 }
 
@@ -91,7 +93,8 @@ impl Spill {
         self.table.get(&LookupKey { snapshot: key.snapshot.min(self.last), ..*key }, &ReadOptions::default())
     }
 
-    /// The first key within `bounds`, or the last one if `forward` is false. Its entries may have been rolled back.
+    /// The first key within `bounds`, or the last one if `forward` is false. Its entries may have been rolled
+    /// back.
     pub(crate) fn next_key(&mut self, bounds: &Bounds, forward: bool) -> Result<Option<Slice>> {
         let searched = &mut self.searched[usize::from(forward)];
         let still_holds = |(from, found): &&(Bounds, Option<Slice>)| {
@@ -154,8 +157,9 @@ impl MergeInput for SpillReader {
     }
 }
 
-/// Merges the spills and the range deletes of one keyspace into a run of synced tables, as a flush would merge memtables. An entry
-/// gets the sequence number `base` plus its position. `has_expiring` says whether an entry has an expiry.
+/// Merges the spills and the range deletes of one keyspace into a run of synced tables, as a flush would
+/// merge memtables. An entry gets the sequence number `base` plus its position. `has_expiring` says whether
+/// an entry has an expiry.
 pub(crate) fn merge_spills<'r>(
     context: &JobContext<'_>,
     spills: &[Spill],

@@ -1,11 +1,13 @@
-//! [`Splitter`]: decides where one output table ends and the next begins. It never divides the entries of a user key.
+//! [`Splitter`]: decides where one output table ends and the next begins. It never divides the entries of a
+//! user key.
 
 /// The keys before which the tables of a compaction end. Both lists ascend.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cuts {
     /// No table has keys on both sides of one of these.
     pub(crate) borders: Vec<Vec<u8>>,
-    /// A table ends at one of these if it has half its target size. Later compactions then find borders in the same places, and rewrite less.
+    /// A table ends at one of these if it has half its target size. Later compactions then find borders in
+    /// the same places, and rewrite less.
     pub(crate) hints: Vec<Vec<u8>>,
 }
 
@@ -48,7 +50,8 @@ impl<'a> Splitter<'a> {
         self.borders.split_off_first().map(Vec::as_slice)
     }
 
-    /// Returns where the current table, which has `size` bytes, should end, if that is at or before `user_key`.
+    /// Returns where the current table, which has `size` bytes, should end, if that is at or before
+    /// `user_key`.
     #[inline]
     pub(crate) fn end_before<'k>(&mut self, user_key: &'k [u8], size: u64) -> Option<&'k [u8]>
     where

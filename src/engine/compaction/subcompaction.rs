@@ -66,7 +66,8 @@ impl<'a> Subcompaction<'a> {
         Ok(Outcome { written: outputs.finish_subcompaction()?, report, samples })
     }
 
-    /// The older runs, and their sizes. Other compactions may rearrange them meanwhile, but add no key to them.
+    /// The older runs, and their sizes. Other compactions may rearrange them meanwhile, but add no key to
+    /// them.
     fn below(&self) -> Result<(OlderTables, Vec<Totals>)> {
         let version = self.context.set.version(self.context.keyspace)?;
         let below = self.compaction.below(&version);
@@ -139,7 +140,8 @@ impl<'a> Subcompaction<'a> {
             && options.collector.is_none()
             && context.record.merge_operator.is_none();
         let reader = |input: &InputRun| {
-            // Blocks do not record how old their entries are, or where they point. So a run with such entries is compacted entry by entry.
+            // Blocks do not record how old their entries are, or where they point. So a run with such entries
+            // is compacted entry by entry.
             let is_plain = |t: &Arc<FileMeta>| {
                 t.min_seqno > context.expired.horizon()
                     && t.half_expired_at.is_none()
@@ -154,8 +156,8 @@ impl<'a> Subcompaction<'a> {
     }
 }
 
-/// Copies the offered block if all its entries survive unchanged and the output accepts it. Returns whether the
-/// block was copied.
+/// Copies the offered block if all its entries survive unchanged and the output accepts it. Returns whether
+/// the block was copied.
 fn copy_block(
     merging: &InputMerger<RunReader>,
     collapse: &mut Collapse<'_>,
@@ -177,7 +179,8 @@ fn copy_block(
     Ok(true)
 }
 
-/// Fails if the compaction should stop. Every [`STEPS_A_CHECK`] steps, also calls [`JobContext::between`]. A step is an entry or a block.
+/// Fails if the compaction should stop. Every [`STEPS_A_CHECK`] steps, also calls [`JobContext::between`]. A
+/// step is an entry or a block.
 pub(super) fn check_in(context: &JobContext<'_>, steps: u32) -> Result<()> {
     if context.stop.load(Ordering::Acquire) {
         return Err(Error::Closed);

@@ -1,7 +1,8 @@
 //! [`Trim`]: removes the oldest entries of a keyspace, wherever they are.
 //!
-//! A FIFO limit needs this if tables are large for the limit, or if compactions have mixed old and new entries. A trim finds the sequence
-//! number below which the entries have the wanted size. It then copies one table at a time without those entries.
+//! A FIFO limit needs this if tables are large for the limit, or if compactions have mixed old and new
+//! entries. A trim finds the sequence number below which the entries have the wanted size. It then copies one
+//! table at a time without those entries.
 
 use super::JobContext;
 use super::collapse::Sink;
@@ -29,7 +30,8 @@ const PRECISION: f64 = 1.0 / 32.0;
 pub(crate) struct Trim {
     /// All entries below this sequence number go.
     seqno: SeqNo,
-    /// So do this many bytes of the entries with exactly that number. All entries of an ingest have the same one.
+    /// So do this many bytes of the entries with exactly that number. All entries of an ingest have the same
+    /// one.
     tied_bytes: f64,
     /// For each table that may lose entries, its size divided by the size of its entries before compression.
     scales: BTreeMap<u64, f64>,
@@ -113,8 +115,8 @@ impl Trim {
         Ok(Trim { seqno: first, tied_bytes: wanted, scales })
     }
 
-    /// The tables that may lose entries, in the order in which they must: the oldest run first, so that no older version of a key is
-    /// ever uncovered.
+    /// The tables that may lose entries, in the order in which they must: the oldest run first, so that no
+    /// older version of a key is ever uncovered.
     pub(crate) fn tables(&self, version: &Version) -> Vec<AddedFile> {
         let mut tables = Vec::new();
         for (level, run) in by_age(version).rev() {
@@ -161,8 +163,8 @@ impl Trim {
         Ok(Trimmed { added: outputs.finish()?.0, removed })
     }
 
-    /// Returns the least size that the entries which stay will have, before or after their values leave the value tables. Reads all of
-    /// these values, and writes nothing to the disk.
+    /// Returns the least size that the entries which stay will have, before or after their values leave the
+    /// value tables. Reads all of these values, and writes nothing to the disk.
     pub(crate) fn measure(&mut self, context: &JobContext<'_>, table: &AddedFile) -> Result<Measured> {
         let version = context.set.version(context.keyspace)?;
         let values = ValueTables::only(&table.meta.pointers.tables().collect(), &version, context.tables);
@@ -177,7 +179,8 @@ impl Trim {
         Ok(Measured { bytes: after.bytes.min(before.bytes + apart), ..after })
     }
 
-    /// Measures a copy in which `value_of` replaces each pointer. It lacks deletes and older versions, which a rewrite may drop.
+    /// Measures a copy in which `value_of` replaces each pointer. It lacks deletes and older versions, which
+    /// a rewrite may drop.
     fn measure_with(
         &mut self,
         context: &JobContext<'_>,

@@ -1,7 +1,7 @@
 //! [`Digests`]: a tiny filter of the keys that a transaction has read.
 //!
-//! A transaction that waits for the commit lock has ever more writes to check under it, and so makes the next one wait longer.
-//! With this filter, most of those writes cost one test of a bit.
+//! A transaction that waits for the commit lock has ever more writes to check under it, and so makes the next
+//! one wait longer. With this filter, most of those writes cost one test of a bit.
 
 use crate::batch::Op;
 use esker_table::key::filter_hash;

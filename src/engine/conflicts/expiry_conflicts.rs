@@ -1,7 +1,7 @@
 //! [`ExpiryConflicts`]: keeps transactions serializable although each judges expiry by its own instant.
 //!
-//! An expiry is no write, so it causes no conflict by itself: a long scan over values that expire all the time can commit. But
-//! then this could happen:
+//! An expiry is no write, so it causes no conflict by itself: a long scan over values that expire all the
+//! time can commit. But then this could happen:
 //!
 //! ```text
 //!   worker    reads the lease ───────────────────────────────────────────────── writes the result
@@ -9,12 +9,13 @@
 //!   reaper                                       finds no lease and no result, writes "failed"
 //! ```
 //!
-//! No order of the two explains it. So an expiry counts as a write of the first transaction that sees it and commits. The reaper
-//! leaves a note of where it found no value, and of its instant. The worker conflicts with that note, because a value that it read
-//! there had expired by then.
+//! No order of the two explains it. So an expiry counts as a write of the first transaction that sees it and
+//! commits. The reaper leaves a note of where it found no value, and of its instant. The worker conflicts
+//! with that note, because a value that it read there had expired by then.
 //!
-//! Notes and reads are both summarised, to bound memory and the time under the commit lock. That can cause a needless conflict,
-//! but only for a transaction during which something has expired in a keyspace that it read.
+//! Notes and reads are both summarised, to bound memory and the time under the commit lock. That can cause a
+//! needless conflict, but only for a transaction during which something has expired in a keyspace that it
+//! read.
 
 use super::read_set::{KeyspaceReads, ReadSet};
 use crate::error::Result;
@@ -25,7 +26,8 @@ use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::ops::Bound::Included;
 
-/// If a transaction has missed more keys in a keyspace than this, one note spans all of them. The same holds for its ranges.
+/// If a transaction has missed more keys in a keyspace than this, one note spans all of them. The same holds
+/// for its ranges.
 const EXACT: usize = 16;
 
 /// When a keyspace has this many notes, neighbours are joined.
@@ -92,8 +94,8 @@ fn summary(mut ranges: impl DoubleEndedIterator<Item = Bounds>, len: usize) -> i
     few.chain(ends.map(|(first, last)| Bounds { lower: first.lower, upper: last.upper }))
 }
 
-/// Halves the number of notes, unless they are few. Joins those whose keys share the longest prefixes, so that notes about one
-/// kind of key do not grow over another kind.
+/// Halves the number of notes, unless they are few. Joins those whose keys share the longest prefixes, so
+/// that notes about one kind of key do not grow over another kind.
 fn join_neighbours(notes: &mut Vec<(Bounds, u64)>) {
     if notes.len() < MAX_NOTES / 2 {
         return;

@@ -1,12 +1,13 @@
 //! [`KeyLocks`]: locks on keys, for transactions that would rather wait than be run again.
 //!
-//! The engine's transactions take exclusive locks. Those of `esker-rocksdb` also share locks, and let them expire.
+//! The engine's transactions take exclusive locks. Those of `esker-rocksdb` also share locks, and let them
+//! expire.
 //!
-//! An owner (a transaction) waits only while a *holder* is in its way. So a shared request passes a waiting exclusive one, as
-//! in RocksDB. A release hands the lock to the waiters in the order of their arrival.
+//! An owner (a transaction) waits only while a *holder* is in its way. So a shared request passes a waiting
+//! exclusive one, as in RocksDB. A release hands the lock to the waiters in the order of their arrival.
 //!
-//! Each owner waits for at most one lock, and so for the holders of that lock. A deadlock is a cycle of such waits. Only an
-//! owner that begins to wait can close a cycle, and it gets an error instead.
+//! Each owner waits for at most one lock, and so for the holders of that lock. A deadlock is a cycle of such
+//! waits. Only an owner that begins to wait can close a cycle, and it gets an error instead.
 
 use super::uncontended::{Hold, LockedKey, OwnerId, Uncontended};
 use crate::error::{Error, Result};
@@ -60,7 +61,8 @@ pub struct LockOwner {
 }
 
 impl LockOwner {
-    /// An owner whose locks others may take from `expires` on. It must [pin](KeyLocks::pin) them before it relies on them.
+    /// An owner whose locks others may take from `expires` on. It must [pin](KeyLocks::pin) them before it
+    /// relies on them.
     pub fn expiring_at(expires: Instant) -> LockOwner {
         LockOwner { expires: Some(expires), ..LockOwner::default() }
     }
@@ -112,8 +114,8 @@ impl Lock {
         true
     }
 
-    /// Grants the lock to all waiters that can have it now. Must follow each removal of a holder or a waiter. The caller must
-    /// notify the signals that this passes to `wake`.
+    /// Grants the lock to all waiters that can have it now. Must follow each removal of a holder or a waiter.
+    /// The caller must notify the signals that this passes to `wake`.
     fn hand_over(&mut self, waiters: &mut HashMap<OwnerId, Waiter>, mut wake: impl FnMut(Arc<Condvar>)) {
         let mut at = 0;
         while at < self.queue.len() && !self.holders.iter().any(|hold| hold.is_exclusive) {
@@ -127,7 +129,8 @@ impl Lock {
                 wake(waiter.signal);
             }
         }
-        // Nobody announces an expiry. The first waiter watches for it, and so must learn of new holders that expire.
+        // Nobody announces an expiry. The first waiter watches for it, and so must learn of new holders that
+        // expire.
         if let Some(first) = self.queue.front()
             && self.first_to_expire(first.owner).is_some()
         {
@@ -212,7 +215,8 @@ impl KeyLocks {
         })
     }
 
-    /// Locks a key, or makes the owner's shared lock on it exclusive. After a failure, the owner keeps the locks that it had.
+    /// Locks a key, or makes the owner's shared lock on it exclusive. After a failure, the owner keeps the
+    /// locks that it had.
     pub fn acquire_with(
         &self,
         owner: &mut LockOwner,
@@ -264,7 +268,8 @@ impl KeyLocks {
     pub fn pin(&self, owner: &LockOwner) -> bool {
         // The write of a forked child fails anyway.
         let Some(expires) = owner.expires.filter(|_| !self.origin.is_inherited()) else { return true };
-        // Waiters read the clock under this mutex too. So if the time has not come, none has taken a lock away.
+        // Waiters read the clock under this mutex too. So if the time has not come, none has taken a lock
+        // away.
         let mut table = lock(&self.table);
         if Instant::now() >= expires {
             return false;
@@ -311,7 +316,8 @@ impl KeyLocks {
     }
 }
 
-/// Waits until `owner`, which has just joined the queue of `key`, has the lock. After a failure, it has left the queue.
+/// Waits until `owner`, which has just joined the queue of `key`, has the lock. After a failure, it has left
+/// the queue.
 fn wait_in_queue(
     mut table: MutexGuard<'_, LockTable>,
     key: &LockedKey,
@@ -374,7 +380,8 @@ mod tests {
         lock(&locks.table).waiters.len()
     }
 
-    /// Lets a thread wait for `key` without a timeout, and returns when it waits. After a failure, it releases its locks.
+    /// Lets a thread wait for `key` without a timeout, and returns when it waits. After a failure, it
+    /// releases its locks.
     fn enqueue(
         locks: &Arc<KeyLocks>,
         mut owner: LockOwner,
@@ -489,8 +496,8 @@ mod loom_tests {
     use super::*;
     use loom::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-    /// Runs one thread for each list in `orders`, which locks those keys in that order. Checks that at most one thread gets
-    /// a deadlock error, and that no key has two holders.
+    /// Runs one thread for each list in `orders`, which locks those keys in that order. Checks that at most
+    /// one thread gets a deadlock error, and that no key has two holders.
     fn check(orders: &'static [&'static [u8]]) {
         let mut model = loom::model::Builder::new();
         model.preemption_bound = Some(3);

@@ -1,8 +1,9 @@
 //! [`OutsideWrites`]: finds a transaction's closure that conflicts with itself.
 //!
-//! A closure may write through a keyspace's own handle instead of the transaction. Such an *outside write* takes effect at once. If it
-//! changes what the transaction has read, the closure runs again, and so does the write, without end. One such conflict is allowed,
-//! because a closure may create a key that it misses. But the write is refused when it comes again, so it takes effect once.
+//! A closure may write through a keyspace's own handle instead of the transaction. Such an *outside write*
+//! takes effect at once. If it changes what the transaction has read, the closure runs again, and so does the
+//! write, without end. One such conflict is allowed, because a closure may create a key that it misses. But
+//! the write is refused when it comes again, so it takes effect once.
 
 use super::read_set::ReadSet;
 use crate::batch::Ops;
@@ -12,7 +13,8 @@ use crate::read::Bounds;
 use esker_table::SeqNo;
 use std::cell::{Cell, RefCell};
 
-/// How many outside writes of one attempt are remembered. This bounds the memory of a closure that loads data.
+/// How many outside writes of one attempt are remembered. This bounds the memory of a closure that loads
+/// data.
 const REMEMBERED: usize = 1024;
 
 thread_local! {
@@ -96,7 +98,8 @@ impl OutsideWrites {
         Ok(())
     }
 
-    /// Whether this thread is in a closure. If so, each write must be [checked](OutsideWrites::check) and [noted](OutsideWrites::note).
+    /// Whether this thread is in a closure. If so, each write must be [checked](OutsideWrites::check) and
+    /// [noted](OutsideWrites::note).
     #[inline]
     pub(crate) fn are_watched() -> bool {
         IS_ANY_RUNNING.get()

@@ -26,7 +26,8 @@ pub(crate) struct ReadSet {
     pub(crate) first_expiry: Option<u64>,
     /// Ascending by keyspace id.
     pub(crate) keyspaces: Vec<KeyspaceReads>,
-    /// The ranges that are not in `keyspaces` yet. Each step of a scan replaces its range here, which takes no search.
+    /// The ranges that are not in `keyspaces` yet. Each step of a scan replaces its range here, which takes
+    /// no search.
     growing: Vec<(Arc<KeyspaceState>, ReadRange)>,
     /// How many ranges have left `growing`.
     settled: usize,
@@ -49,14 +50,15 @@ pub(crate) struct KeyspaceReads {
 /// A summary of the values that were read and have an expiry.
 #[derive(Clone, Debug)]
 pub(super) struct ExpiringReads {
-    /// The earliest expiry of a single entry, and its key. `u64::MAX` if there is only the keyspace's time to live.
+    /// The earliest expiry of a single entry, and its key. `u64::MAX` if there is only the keyspace's time to
+    /// live.
     pub(super) first: (u64, Vec<u8>),
     pub(super) lowest: Vec<u8>,
     pub(super) highest: Vec<u8>,
 }
 
-/// A range of keys. Unlike [`Bounds`], each end can be inclusive or exclusive, so a key can serve as a bound without being
-/// copied.
+/// A range of keys. Unlike [`Bounds`], each end can be inclusive or exclusive, so a key can serve as a bound
+/// without being copied.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadRange {
     pub(crate) lower: Bound<Slice>,
@@ -176,7 +178,8 @@ impl ReadSet {
         if has_value && !may_lack_parts { &mut reads.found } else { &mut reads.missing }.insert(key.into());
     }
 
-    /// Lets the keys of these operations count as read. The commit itself refuses those of a dropped keyspace.
+    /// Lets the keys of these operations count as read. The commit itself refuses those of a dropped
+    /// keyspace.
     pub(crate) fn add_writes<'a>(&mut self, keyspaces: &KeyspaceMap, ops: impl Iterator<Item = Op<'a>>) {
         for op in ops {
             self.digests.add(op.key);
@@ -219,8 +222,8 @@ impl ReadSet {
         }
     }
 
-    /// Records a range that a scan has passed. It must contain the range of the scan's last call. `number` belongs to the scan,
-    /// and is `None` at first.
+    /// Records a range that a scan has passed. It must contain the range of the scan's last call. `number`
+    /// belongs to the scan, and is `None` at first.
     pub(crate) fn set_range(
         &mut self,
         keyspace: &Arc<KeyspaceState>,

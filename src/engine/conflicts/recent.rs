@@ -1,7 +1,8 @@
-//! [`RecentWrites`]: the keys of the last few thousand operations, against which transactions check their reads.
+//! [`RecentWrites`]: the keys of the last few thousand operations, against which transactions check their
+//! reads.
 //!
-//! The list exists only while transactions overlap with other writes. So programs without such transactions do not pay for
-//! it.
+//! The list exists only while transactions overlap with other writes. So programs without such transactions
+//! do not pay for it.
 
 use super::digests::{Digest, Digests};
 use crate::batch::{Op, Ops};
@@ -10,12 +11,13 @@ use crate::metrics::step;
 use esker_table::{Kind, SeqNo};
 use std::ops::Range;
 
-/// Each half of the list is full at `HALF_OPS` operations or `HALF_BYTES` bytes of keys. Tests use a small limit, so that
-/// the list overflows.
+/// Each half of the list is full at `HALF_OPS` operations or `HALF_BYTES` bytes of keys. Tests use a small
+/// limit, so that the list overflows.
 const HALF_OPS: usize = if cfg!(test) { 2 } else { 4096 };
 const HALF_BYTES: usize = 256 << 10;
 
-/// The list has two halves. When the newer one is full, it replaces the older one. All of this happens under the commit lock.
+/// The list has two halves. When the newer one is full, it replaces the older one. All of this happens under
+/// the commit lock.
 #[derive(Debug)]
 pub(crate) struct RecentWrites {
     older: Half,
@@ -71,7 +73,8 @@ impl RecentWrites {
         RecentWrites { older: Half::default(), newer: Half::default(), after: last, unused_halves: 0 }
     }
 
-    /// Adds the next operations. Returns `false` if no transaction has read the list for so long that the caller should drop it.
+    /// Adds the next operations. Returns `false` if no transaction has read the list for so long that the
+    /// caller should drop it.
     pub(crate) fn add(&mut self, ops: &Ops<'_>) -> bool {
         for op in ops.iter() {
             if self.newer.ops.len() >= HALF_OPS || self.newer.bytes.len() >= HALF_BYTES {
@@ -95,8 +98,8 @@ impl RecentWrites {
         self.unused_halves = 0;
     }
 
-    /// The `wanted` operations after `since`. Values are empty, except that a range delete has its end key. `None` if the list does
-    /// not reach back that far.
+    /// The `wanted` operations after `since`. Values are empty, except that a range delete has its end key.
+    /// `None` if the list does not reach back that far.
     pub(crate) fn since(&mut self, since: SeqNo, wanted: Digests) -> Option<impl Iterator<Item = Op<'_>>> {
         self.note_use();
         let first = usize::try_from(since.checked_sub(self.after)?).ok()?;

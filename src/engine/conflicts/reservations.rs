@@ -1,12 +1,16 @@
-//! [`Reservations`]: a transaction that keeps losing makes other writers wait, so that its next attempt commits.
+//! [`Reservations`]: a transaction that keeps losing makes other writers wait, so that its next attempt
+//! commits.
 //!
-//! A *reservation* covers what the transaction's last attempt has read, or else whole keyspaces. A write that touches a reservation waits
-//! before it begins. Reservations only make the order fair: [conflicts](crate::write::validation) alone make transactions correct. So a write that
-//! was under way may still cost one attempt.
+//! A *reservation* covers what the transaction's last attempt has read, or else whole keyspaces. A write that
+//! touches a reservation waits before it begins. Reservations only make the order fair:
+//! [conflicts](crate::write::validation) alone make transactions correct. So a write that was under way may
+//! still cost one attempt.
 //!
 //! No cycle of waits can form, and nobody starves:
-//! - A writer waits only for the reservations that were there when it came. A thread with a reservation waits only for older ones.
-//! - A reservation is suspended while its transaction waits for a key lock, whose holder may wait for the reservation.
+//! - A writer waits only for the reservations that were there when it came. A thread with a reservation waits
+//!   only for older ones.
+//! - A reservation is suspended while its transaction waits for a key lock, whose holder may wait for the
+//!   reservation.
 //! - A reservation has a deadline, because the transaction's closure may wait for a writer.
 
 use super::read_set::{KeyspaceReads, ReadSet};
@@ -156,8 +160,8 @@ impl Reservations {
 }
 
 impl Turn<'_> {
-    /// Reserves `reads` until `deadline`, instead of the reads of the attempt before. If `is_whole` is set, their keyspaces are reserved
-    /// as a whole from now on.
+    /// Reserves `reads` until `deadline`, instead of the reads of the attempt before. If `is_whole` is set,
+    /// their keyspaces are reserved as a whole from now on.
     pub(crate) fn reserve(&self, mut reads: ReadSet, is_whole: bool, deadline: Instant) {
         reads.settle();
         if let Some(reservation) = std_lock(&self.reservations.list).by_number.get_mut(&self.number) {

@@ -1,4 +1,5 @@
-//! [`Searches`]: while a transaction searches the store for conflicts, writers check their own operations against its reads.
+//! [`Searches`]: while a transaction searches the store for conflicts, writers check their own operations
+//! against its reads.
 
 use super::read_set::KeyspaceReads;
 use crate::batch::{Op, Ops};
@@ -6,7 +7,8 @@ use crate::error::{Error, Result};
 use esker_table::SeqNo;
 use std::sync::Arc;
 
-/// The reads for which a thread is searching the memtables and tables, and what the writes since its start have shown.
+/// The reads for which a thread is searching the memtables and tables, and what the writes since its start
+/// have shown.
 pub(crate) struct Search {
     reads: Arc<Vec<KeyspaceReads>>,
     /// The first conflict, and the last sequence number of its write.

@@ -1,7 +1,7 @@
 //! [`Uncontended`]: the key locks for which only one owner has asked.
 //!
-//! The search for deadlocks needs all waits in one table, under one mutex. Most locks are never waited for. These stay out of
-//! that table, in shards by key. A shard's mutex is taken after the table's.
+//! The search for deadlocks needs all waits in one table, under one mutex. Most locks are never waited for.
+//! These stay out of that table, in shards by key. A shard's mutex is taken after the table's.
 
 use crate::manifest::KeyspaceId;
 use crate::sync::{Apart, Mutex, MutexGuard, lock};
@@ -53,7 +53,8 @@ impl Uncontended {
         lock(&self.0[filter_hash(key) as usize % self.0.len()].0)
     }
 
-    /// Grants a lock that is free or the owner's own. Returns whether it was free, or `None` if the table must decide.
+    /// Grants a lock that is free or the owner's own. Returns whether it was free, or `None` if the table
+    /// must decide.
     pub(super) fn try_grant(&self, key: &LockedKey, wanted: Hold) -> Option<bool> {
         match self.shard(key).entry(key.clone()) {
             Entry::Vacant(free) => {

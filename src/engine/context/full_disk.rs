@@ -5,16 +5,17 @@ use crate::sync::{Ordering, std_lock};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-/// How long flushes and compactions pause after a table did not fit. Each retry fills the disk again for a moment, which affects
-/// all programs that write to it. `PAUSE_IF_UNKNOWN` applies if the environment cannot report the free space.
+/// How long flushes and compactions pause after a table did not fit. Each retry fills the disk again for a
+/// moment, which affects all programs that write to it. `PAUSE_IF_UNKNOWN` applies if the environment cannot
+/// report the free space.
 const PAUSE: Duration = Duration::from_secs(15);
 const PAUSE_IF_UNKNOWN: Duration = Duration::from_secs(5);
 
 /// The pause ends early if the free space has grown by more than this many bytes.
 const WORTH_A_TRY: u64 = 1 << 20;
 
-/// The disk is *full* from when nothing is left to free, or a table does not fit, until there is room again. Meanwhile no writer
-/// waits for background work, and pickers choose what saves space.
+/// The disk is *full* from when nothing is left to free, or a table does not fit, until there is room again.
+/// Meanwhile no writer waits for background work, and pickers choose what saves space.
 #[derive(Debug, Default)]
 pub(crate) struct FullDisk {
     is_full: AtomicBool,
@@ -24,7 +25,8 @@ pub(crate) struct FullDisk {
 #[derive(Debug)]
 struct Shortage {
     error: Error,
-    /// Set until another table fits. Free space alone does not prove that one would, because a quota does not show in it.
+    /// Set until another table fits. Free space alone does not prove that one would, because a quota does not
+    /// show in it.
     retry: Option<Retry>,
 }
 

@@ -1,13 +1,14 @@
 //! [`Health`]: whether a store accepts writes, and how failures change that.
 //!
-//! - The log or the MANIFEST could not be written or synced: the store is read-only until it is opened again. Even if a
-//!   later write or sync succeeds, the data of the failed one may be lost.
-//! - The log or the MANIFEST did not fit, and no reserve was left: the store is read-only until there is space, and then
-//!   resumes. The unwritten data is still in memory, and no write that depends on that data was
-//!   acknowledged.
-//! - A table did not fit on the disk: the store stays writable, and flushes and compactions pause. See [`FullDisk`].
-//! - Background work failed for another reason, for example because of a damaged table: the store is read-only until it is
-//!   opened again.
+//! - The log or the MANIFEST could not be written or synced: the store is read-only until it is opened again.
+//!   Even if a later write or sync succeeds, the data of the failed one may be lost.
+//! - The log or the MANIFEST did not fit, and no reserve was left: the store is read-only until there is
+//!   space, and then resumes. The unwritten data is still in memory, and no write that depends on that data
+//!   was acknowledged.
+//! - A table did not fit on the disk: the store stays writable, and flushes and compactions pause. See
+//!   [`FullDisk`].
+//! - Background work failed for another reason, for example because of a damaged table: the store is
+//!   read-only until it is opened again.
 
 use super::full_disk::FullDisk;
 use crate::error::{DISK_FULL, Error, Result};
@@ -19,8 +20,8 @@ const READ_ONLY: u8 = 1;
 const CLOSED: u8 = 2;
 const OUT_OF_SPACE: u8 = 3;
 
-/// The state of a store: writable, read-only (with the reason), or closed. A read-only store becomes writable again only if
-/// a full disk was the reason.
+/// The state of a store: writable, read-only (with the reason), or closed. A read-only store becomes writable
+/// again only if a full disk was the reason.
 #[derive(Debug)]
 pub(crate) struct Health {
     state: AtomicU8,
@@ -79,8 +80,8 @@ impl Health {
         }
     }
 
-    /// Makes the store read-only until it is opened again. A later failure does not change the reason. Returns whether
-    /// the store was writable until now.
+    /// Makes the store read-only until it is opened again. A later failure does not change the reason.
+    /// Returns whether the store was writable until now.
     pub(crate) fn fail(&self, error: &Error) -> bool {
         let mut reason = lock(&self.reason);
         let change =
@@ -88,8 +89,8 @@ impl Health {
         let was_writable = change(WRITABLE);
         if was_writable || change(OUT_OF_SPACE) {
             *reason = match error {
-                // Do not suggest that reopening recovers the data. Another process has written to the store, or files were
-                // removed, so acknowledged writes may be lost.
+                // Do not suggest that reopening recovers the data. Another process has written to the store,
+                // or files were removed, so acknowledged writes may be lost.
                 Error::Locked { .. } | Error::MissingFile { .. } => error.to_string(),
                 _ => format!("{error}; open the store again to recover what is on the disk"),
             };
@@ -97,7 +98,8 @@ impl Health {
         was_writable
     }
 
-    /// Makes the store read-only until [there is space](Health::recover). Returns whether the store was writable until now.
+    /// Makes the store read-only until [there is space](Health::recover). Returns whether the store was
+    /// writable until now.
     pub(crate) fn run_out_of_space(&self, error: &Error) -> bool {
         let mut reason = lock(&self.reason);
         let is_new =
@@ -117,7 +119,8 @@ impl Health {
         matches!(self.state.load(Ordering::Acquire), READ_ONLY | CLOSED)
     }
 
-    /// Makes the store writable again if a full disk was the only reason for it to be read-only. Returns whether it did so.
+    /// Makes the store writable again if a full disk was the only reason for it to be read-only. Returns
+    /// whether it did so.
     pub(crate) fn recover(&self) -> bool {
         self.state.compare_exchange(OUT_OF_SPACE, WRITABLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }

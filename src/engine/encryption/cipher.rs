@@ -1,4 +1,5 @@
-//! [`Cipher`]: AES-256-GCM under a key that HKDF-SHA256 derives. Only this file knows the crate that implements them.
+//! [`Cipher`]: AES-256-GCM under a key that HKDF-SHA256 derives. Only this file knows the crate that
+//! implements them.
 
 use super::secret::Secret;
 
@@ -11,7 +12,8 @@ pub(crate) const SALT_LEN: usize = 16;
 /// The length of a [`Check`].
 pub(crate) const CHECK_LEN: usize = 12;
 
-/// Derived beside a key, and stored in the clear. It proves that the secret is the right one, and that the context is unchanged.
+/// Derived beside a key, and stored in the clear. It proves that the secret is the right one, and that the
+/// context is unchanged.
 pub(crate) type Check = [u8; CHECK_LEN];
 
 /// Where a text lies in its file. No key may encrypt two different texts with one nonce.
@@ -108,7 +110,8 @@ mod implementation {
             Cipher { key: Box::new(aead::LessSafeKey::new(key)), check }
         }
 
-        /// Encrypts all but the last [`TAG_LEN`] bytes in place, and puts the tag there. The tag also covers `associated`.
+        /// Encrypts all but the last [`TAG_LEN`] bytes in place, and puts the tag there. The tag also covers
+        /// `associated`.
         pub(crate) fn encrypt(&self, nonce: Nonce, associated: &[u8], bytes: &mut [u8]) {
             let (text, room) = bytes.split_at_mut(bytes.len() - TAG_LEN);
             #[cfg(feature = "testing")]
@@ -138,7 +141,8 @@ mod implementation {
     }
 }
 
-/// Without the feature there is no master key, so nothing here is called. It spares all other files a condition.
+/// Without the feature there is no master key, so nothing here is called. It spares all other files a
+/// condition.
 #[cfg(not(feature = "encryption"))]
 mod implementation {
     use super::{Check, Nonce, Secret};

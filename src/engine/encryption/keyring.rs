@@ -18,7 +18,8 @@ const ENTRY_LEN: usize = size_of::<KeyId>() + SECRET_LEN;
 /// A keyring as it is stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WrappedKeys {
-    /// A random key, as the master key has wrapped it. So a service sees 32 bytes, however many data keys there are.
+    /// A random key, as the master key has wrapped it. So a service sees 32 bytes, however many data keys
+    /// there are.
     pub(crate) list_key: Vec<u8>,
     /// The data keys, encrypted under that key.
     pub(crate) list: Vec<u8>,

@@ -17,11 +17,13 @@ pub(crate) struct Keys(Option<Arc<Mutex<Known>>>);
 /// No other lock is taken under the one of this.
 struct Known {
     keyring: Arc<Keyring>,
-    /// Also those that were retired since the store was opened. A cursor or a feed may still read a removed file.
+    /// Also those that were retired since the store was opened. A cursor or a feed may still read a removed
+    /// file.
     secrets: BTreeMap<KeyId, (Secret, KeyUse)>,
 }
 
-/// Keeps a data key from being retired. A new file holds one, because nothing on disk names its key until it is complete.
+/// Keeps a data key from being retired. A new file holds one, because nothing on disk names its key until it
+/// is complete.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyUse(Arc<()>);
 
@@ -115,10 +117,12 @@ impl Keys {
         self.0.as_ref().is_none_or(|known| std_lock(known).keyring.allows_plain())
     }
 
-    /// Derives the key of the existing file at `path`, from the newest data key whose number is `wanted` and whose result `fits`.
+    /// Derives the key of the existing file at `path`, from the newest data key whose number is `wanted` and
+    /// whose result `fits`.
     ///
     /// # Errors
-    /// `WrongKey` if there is none. That is no damage, because a repair must not give up a file that other keys can read.
+    /// `WrongKey` if there is none. That is no damage, because a repair must not give up a file that other
+    /// keys can read.
     pub(crate) fn find(
         &self,
         path: &Path,

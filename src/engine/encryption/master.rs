@@ -32,7 +32,8 @@ pub struct MasterKey {
 
 impl MasterKey {
     /// A key that also opens what `other` opens. With this, a reader or a restart need not know whether a
-    /// [change of the key](crate::Db::change_key) has happened yet. A store keeps whichever key it has. A new store, or a change, takes `self`.
+    /// [change of the key](crate::Db::change_key) has happened yet. A store keeps whichever key it has. A new
+    /// store, or a change, takes `self`.
     #[must_use]
     pub fn or(mut self, other: MasterKey) -> MasterKey {
         self.others.push(other.first);

@@ -1,7 +1,8 @@
 //! Encryption at rest. It needs the feature `encryption`, without which no [`MasterKey`] can be made.
 //!
-//! The files of an encrypted store reveal no keys or values, and bytes that somebody has changed give errors instead of answers.
-//! `docs/library/encryption.md` in Esker's repository says what is not protected. No cryptographer has reviewed this design.
+//! The files of an encrypted store reveal no keys or values, and bytes that somebody has changed give errors
+//! instead of answers. `docs/library/encryption.md` in Esker's repository says what is not protected. No
+//! cryptographer has reviewed this design.
 //!
 //! ```
 //! # #[cfg(feature = "encryption")] {

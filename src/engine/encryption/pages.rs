@@ -1,4 +1,5 @@
-//! The pages of an encrypted table. [`PageWriter`] encrypts the bytes that a format writes, and [`Pages`] shows them to it again.
+//! The pages of an encrypted table. [`PageWriter`] encrypts the bytes that a format writes, and [`Pages`]
+//! shows them to it again.
 
 use super::cipher::{Cipher, Nonce, TAG_LEN};
 use crate::fs::{WritableFile, again_if_interrupted};
@@ -79,7 +80,8 @@ pub(super) struct Pages {
     /// The length of all pages with their tags.
     stored_len: u64,
     count: u64,
-    /// The pages of a mapped file that were brought into memory. The first read must do that, or a bad sector would be a signal.
+    /// The pages of a mapped file that were brought into memory. The first read must do that, or a bad sector
+    /// would be a signal.
     populated: Verified,
     /// Whether a page that is not authentic reads as zeros, so that a format can salvage the others.
     pub(super) skips_damage: bool,

@@ -1,7 +1,8 @@
-//! Encrypted tables: [encrypted pages](super::pages), and then a footer that names their key. Formats see only the plain bytes.
+//! Encrypted tables: [encrypted pages](super::pages), and then a footer that names their key. Formats see
+//! only the plain bytes.
 //!
-//! The footer is the common one, with a format of its own. So a version that cannot decrypt the table takes it for one of an unknown
-//! format, and not for damage.
+//! The footer is the common one, with a format of its own. So a version that cannot decrypt the table takes
+//! it for one of an unknown format, and not for damage.
 
 use super::cipher::{Cipher, SALT_LEN};
 use super::keyring::{KeyId, PLAIN};
@@ -18,7 +19,8 @@ use std::sync::Arc;
 /// Stands for AES-256-GCM, and for the size of pages.
 const VERSION: u32 = 1;
 
-/// What the key of a table is derived from. The MANIFEST records it, so no other table can take the place of this one.
+/// What the key of a table is derived from. The MANIFEST records it, so no other table can take the place of
+/// this one.
 #[derive(Clone, Debug)]
 pub(crate) struct KeySource {
     pub(crate) key: KeyId,
@@ -99,7 +101,8 @@ impl TableOutput {
         }
     }
 
-    /// Ends a table of `plain_len` bytes. Returns the length of its file, and its key source. Nothing may be appended afterwards.
+    /// Ends a table of `plain_len` bytes. Returns the length of its file, and its key source. Nothing may be
+    /// appended afterwards.
     pub(crate) fn finish(&mut self, plain_len: u64) -> io::Result<(u64, Option<KeySource>)> {
         let Some((pages, key_source, footer)) = self.encrypting.take() else { return Ok((plain_len, None)) };
         let tags = pages.finish(&*self.file, &footer)?;

@@ -1,5 +1,5 @@
-//! Counts from four threads, in two ways: visits by `merge`, which reads nothing, and ticket numbers by `increment`, which returns
-//! the new value.
+//! Counts from four threads, in two ways: visits by `merge`, which reads nothing, and ticket numbers by
+//! `increment`, which returns the new value.
 
 use esker::{Atomic, Db, KeyspaceOptions, Result, operator::Counter};
 use std::sync::Arc;

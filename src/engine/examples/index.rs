@@ -3,7 +3,8 @@
 use esker::typed::TypedChange::{Delete, Put};
 use esker::{Db, Result, Typed};
 
-/// Applies each new change of `users` exactly once: the position is written atomically with the index. Returns the index.
+/// Applies each new change of `users` exactly once: the position is written atomically with the index.
+/// Returns the index.
 fn catch_up(db: &Db, users: &Typed<String, String>) -> Result<Typed<(String, String), ()>> {
     let index = db.typed_keyspace("by-city", Default::default())?;
     let indexed = db.typed_keyspace::<String, String>("indexed-city", Default::default())?;
@@ -26,7 +27,8 @@ fn catch_up(db: &Db, users: &Typed<String, String>) -> Result<Typed<(String, Str
         }
         tx.keyspace(&positions).put("index", &batch.next).and_then(|()| tx.commit())?;
     }
-    // Sync the saved position before confirming it, because confirming lets the store drop the earlier changes.
+    // Sync the saved position before confirming it, because confirming lets the store drop the earlier
+    // changes.
     positions.put("index", &feed.position()).and_then(|()| db.sync())?;
     db.confirm_changes("index", feed.position()).map(|()| index)
 }

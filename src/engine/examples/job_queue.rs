@@ -1,5 +1,5 @@
-//! A job queue with four workers. A transaction moves a job from `waiting` to `running`, so no two workers take the same job.
-//! After a crash, the jobs that were running move back. So each job is done at least once.
+//! A job queue with four workers. A transaction moves a job from `waiting` to `running`, so no two workers
+//! take the same job. After a crash, the jobs that were running move back. So each job is done at least once.
 
 use esker::{Atomic, Db, Result, Typed};
 

@@ -1,16 +1,17 @@
 //! How much memory this process may use, page cache included.
 //!
-//! The limit may come from control groups (cgroups) of version 1, version 2, or both. `/proc/self/cgroup` names the groups of the
-//! process, and `/proc/self/mountinfo` says where their files are. A group's limit holds for all groups below it, so the smallest
-//! limit counts. In a container, the container's own group may appear as the root. Then the limits of the groups above it can be
-//! read only in version 1, from `memory.stat`. See cgroups(7), proc_pid_mountinfo(5) and the kernel's
-//! `admin-guide/cgroup-v1/memory.rst` and `admin-guide/cgroup-v2.rst`.
+//! The limit may come from control groups (cgroups) of version 1, version 2, or both. `/proc/self/cgroup`
+//! names the groups of the process, and `/proc/self/mountinfo` says where their files are. A group's limit
+//! holds for all groups below it, so the smallest limit counts. In a container, the container's own group may
+//! appear as the root. Then the limits of the groups above it can be read only in version 1, from
+//! `memory.stat`. See cgroups(7), proc_pid_mountinfo(5) and the kernel's `admin-guide/cgroup-v1/memory.rst`
+//! and `admin-guide/cgroup-v2.rst`.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-/// Returns the size of the machine's memory or the lowest cgroup limit of the process, whichever is smaller. Returns `None` if
-/// neither is known.
+/// Returns the size of the machine's memory or the lowest cgroup limit of the process, whichever is smaller.
+/// Returns `None` if neither is known.
 pub(super) fn limit() -> Option<u64> {
     limit_below(Path::new("/"))
 }
@@ -23,7 +24,8 @@ fn limit_below(root: &Path) -> Option<u64> {
     grouped.into_iter().chain(installed(&read("proc/meminfo"))).min()
 }
 
-/// Returns the lowest memory limit of a cgroup and its ancestors. `line` is the cgroup's line in `/proc/self/cgroup`.
+/// Returns the lowest memory limit of a cgroup and its ancestors. `line` is the cgroup's line in
+/// `/proc/self/cgroup`.
 fn limit_of(line: &str, mounts: &str, root: &Path) -> Option<u64> {
     let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
     let has_memory = |names: &str| names.split(',').any(|name| name == "memory");

@@ -1,8 +1,9 @@
 //! Tells whether the reads of a thread go to the device.
 //!
-//! The size of a store does not tell that: the machine may have just started, or other programs may need the page cache.
-//! Asking about each block would cost as much as reading it from memory. But Linux counts the bytes that each thread has fetched
-//! from devices, prefetches included. So a thread looks at that count now and then.
+//! The size of a store does not tell that: the machine may have just started, or other programs may need the
+//! page cache. Asking about each block would cost as much as reading it from memory. But Linux counts the
+//! bytes that each thread has fetched from devices, prefetches included. So a thread looks at that count now
+//! and then.
 
 use std::cell::Cell;
 

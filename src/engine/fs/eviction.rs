@@ -82,7 +82,8 @@ impl<T: ?Sized + Send + Sync> Place for Evictable<T> {
 /// Places by their last known use, and then by their arrival, which is unique.
 type Queue = BTreeMap<(u64, u64), Weak<dyn Place>>;
 
-/// Evicts the least recently used value. A use only notes the time in its own place, so readers of different values share no lock.
+/// Evicts the least recently used value. A use only notes the time in its own place, so readers of different
+/// values share no lock.
 #[derive(Debug, Default)]
 pub(super) struct Lru {
     /// The places that have a value, and some that were dropped.

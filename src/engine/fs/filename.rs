@@ -52,7 +52,8 @@ pub(crate) const STORE_ORIGIN: &str = "STORE-ORIGIN";
 /// The file that holds the reserve. Its content is not checked, so it has a name that no file of a user has.
 pub(crate) const RESERVE: &str = "ESKER-RESERVE";
 
-/// Returns whether `name` is one of the store's auxiliary files or directories, which the MANIFEST does not list.
+/// Returns whether `name` is one of the store's auxiliary files or directories, which the MANIFEST does not
+/// list.
 pub(crate) fn is_side_file(name: &str) -> bool {
     [LOST, KEPT_LOG, RESERVE].contains(&name)
         || is_key_file(name)
@@ -65,7 +66,8 @@ pub(crate) fn is_key_file(name: &str) -> bool {
     KEY_FILES.contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }
 
-/// The file in which `esker-migrate` and `esker-rocksdb` keep the options of a program for RocksDB. The engine does not read it.
+/// The file in which `esker-migrate` and `esker-rocksdb` keep the options of a program for RocksDB. The
+/// engine does not read it.
 pub(crate) const PROGRAM_OPTIONS: &str = "OPTIONS";
 
 /// The folder in which `esker-migrate` builds a store that will replace the one around it.

@@ -1,12 +1,15 @@
-//! Recognises the directories and tables of other storage engines, so that Esker names the engine and changes nothing there.
+//! Recognises the directories and tables of other storage engines, so that Esker names the engine and changes
+//! nothing there.
 //!
-//! LevelDB, RocksDB and Pebble name many files as Esker does. To Esker, their directories look like damaged stores, and a repair would
-//! ruin them. The first of these signs decides whose a directory is:
+//! LevelDB, RocksDB and Pebble name many files as Esker does. To Esker, their directories look like damaged
+//! stores, and a repair would ruin them. The first of these signs decides whose a directory is:
 //!
-//! 1. Esker's: a log segment, and no name that is typical of another engine. So an ordinary opening reads nothing here.
+//! 1. Esker's: a log segment, and no name that is typical of another engine. So an ordinary opening reads
+//!    nothing here.
 //! 2. Esker's: a CURRENT with a checksum, which the others lack.
 //! 3. Another engine's: a MANIFEST that begins with an intact record of LevelDB's log format.
-//! 4. Esker's: any file with one of Esker's magic numbers. So a damaged store stays repairable, whatever lies beside it.
+//! 4. Esker's: any file with one of Esker's magic numbers. So a damaged store stays repairable, whatever lies
+//!    beside it.
 //! 5. Another engine's: typical names, or the magic number of a table.
 
 use super::Env;
@@ -17,7 +20,8 @@ use esker_table::codec::checksum::crc32c;
 use std::io;
 use std::path::Path;
 
-/// Engines, each with names that its directory has together. `#` stands for digits, and `*` for any end. The first match counts.
+/// Engines, each with names that its directory has together. `#` stands for digits, and `*` for any end. The
+/// first match counts.
 const NAMES: &[(&str, &[&str])] = &[
     ("Pebble", &["marker.manifest.*"]),
     ("Pebble", &["marker.format-version.*"]),
@@ -180,7 +184,8 @@ fn table_of(tail: &[u8]) -> Option<&'static str> {
     TABLE_MAGIC.iter().find(|(_, magic)| magic.to_le_bytes() == tail).map(|(engine, _)| *engine)
 }
 
-/// A record of LevelDB has a masked CRC32C of its type and payload, the payload's length in two bytes, the type, and the payload.
+/// A record of LevelDB has a masked CRC32C of its type and payload, the payload's length in two bytes, the
+/// type, and the payload.
 fn is_leveldb_log(head: &[u8]) -> bool {
     let Some((&[a, b, c, d, low, high], rest)) = head.split_first_chunk() else { return false };
     let masked = |record| crc32c(record).rotate_right(15).wrapping_add(0xa282_ead8);

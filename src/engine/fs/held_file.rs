@@ -1,7 +1,7 @@
 //! [`HeldFile`]: a table that another process may remove or replace.
 //!
-//! A map or a descriptor keeps the file readable, as far as the [quota](super::TableQuota) goes. Beyond that the file is opened on
-//! demand. Its length and its fingerprint then prove that it is still the same.
+//! A map or a descriptor keeps the file readable, as far as the [quota](super::TableQuota) goes. Beyond that
+//! the file is opened on demand. Its length and its fingerprint then prove that it is still the same.
 
 use super::Env;
 use super::eviction::Permit;

@@ -2,8 +2,8 @@
 
 use std::io;
 
-/// A format would repeat its whole write, and the buffers below it would take some bytes twice. If the file itself has
-/// taken a part of them, the MANIFEST refuses its length.
+/// A format would repeat its whole write, and the buffers below it would take some bytes twice. If the file
+/// itself has taken a part of them, the MANIFEST refuses its length.
 pub(crate) fn again_if_interrupted(mut call: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     loop {
         match call() {

@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// A table or an append to the log of at most this many bytes may take the floor. That is enough for a range delete.
+/// A table or an append to the log of at most this many bytes may take the floor. That is enough for a range
+/// delete.
 const SMALL: u64 = 16 << 10;
 
 /// The disk is nearly full with less free space than this, or than the reserve has.
@@ -163,7 +164,8 @@ struct Borrower {
 }
 
 impl Borrower {
-    /// A table grows by long appends. So it can afford a look at the disk, and need not fill it to the last block.
+    /// A table grows by long appends. So it can afford a look at the disk, and need not fill it to the last
+    /// block.
     #[cold]
     fn borrow_ahead(&self, bytes: u64) {
         self.table_bytes.fetch_add(bytes, Relaxed);

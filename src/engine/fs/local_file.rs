@@ -8,8 +8,9 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// See [`super::Env::fingerprint`]. Inodes are reused, a copy may keep the time of the last change, and not every file system knows the time
-/// of creation. So all three count. The device does not, because its number may change with every mount.
+/// See [`super::Env::fingerprint`]. Inodes are reused, a copy may keep the time of the last change, and not
+/// every file system knows the time of creation. So all three count. The device does not, because its number
+/// may change with every mount.
 pub(super) fn fingerprint(file: &fs::Metadata) -> Option<u64> {
     let nanos = |time: io::Result<SystemTime>| Some(time.ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos());
     let facts =
@@ -48,7 +49,8 @@ fn for_each_piece(
     Ok(())
 }
 
-/// Syncs a file, and returns whether the device then has what the page cache had. After a failed sync it may not.
+/// Syncs a file, and returns whether the device then has what the page cache had. After a failed sync it may
+/// not.
 #[cfg(target_os = "linux")]
 fn is_on_device(file: &File, range: Range<u64>) -> io::Result<bool> {
     let checksums = || {
@@ -110,7 +112,8 @@ pub(super) fn write_zeros(file: &File, from: u64, end: u64) -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct LocalFile {
     file: File,
-    /// The offset of the next append. The file may extend beyond it, with reserved zeros or part of a failed append.
+    /// The offset of the next append. The file may extend beyond it, with reserved zeros or part of a failed
+    /// append.
     end: AtomicU64,
 }
 
@@ -143,8 +146,8 @@ impl WritableFile for LocalFile {
         system::start_writeback(&self.file, offset, len)
     }
 
-    // Write real zeros instead of only allocating space. With space that is only allocated, the first sync after a write would
-    // also have to journal that the space is now in use.
+    // Write real zeros instead of only allocating space. With space that is only allocated, the first sync
+    // after a write would also have to journal that the space is now in use.
     #[cfg(unix)]
     fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
         write_zeros(&self.file, from, end)

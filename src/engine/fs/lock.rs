@@ -1,18 +1,19 @@
 //! [`LocalLock`]: the lock of a store, made of the operating system's advisory locks.
 //!
-//! The store locks two things: the file `LOCK`, which every version of Esker locks, and the directory. The file
-//! alone is not enough, because somebody may remove it, and the next process would then create and lock a new
-//! one. Where directories cannot be locked, [`DirLock::check`] notices that the file was replaced. On Windows, nobody can remove the
-//! file while the store has it open.
+//! The store locks two things: the file `LOCK`, which every version of Esker locks, and the directory. The
+//! file alone is not enough, because somebody may remove it, and the next process would then create and lock
+//! a new one. Where directories cannot be locked, [`DirLock::check`] notices that the file was replaced. On
+//! Windows, nobody can remove the file while the store has it open.
 //!
-//! An advisory lock (flock(2)) belongs to an open file description, not to a process. So a second attempt to lock the store fails
-//! even within the same process, and the lock ends when its process dies. A forked child would inherit the open file and
-//! its lock, so it [closes](Uninherited) its copy. A child that is about to run another program may have one for a moment all the
-//! same. So the store also unlocks explicitly.
+//! An advisory lock (flock(2)) belongs to an open file description, not to a process. So a second attempt to
+//! lock the store fails even within the same process, and the lock ends when its process dies. A forked child
+//! would inherit the open file and its lock, so it [closes](Uninherited) its copy. A child that is about to
+//! run another program may have one for a moment all the same. So the store also unlocks explicitly.
 //!
-//! LevelDB, RocksDB and Pebble lock a file of the same name with record locks (fcntl(2)). Linux keeps these apart from flock(2), so
-//! there the file gets both kinds. On macOS and the BSDs, each kind excludes the other anyway. A process loses its record locks
-//! on a file when it closes any descriptor of that file. So a file whose lock was refused stays open; see [`REFUSED`].
+//! LevelDB, RocksDB and Pebble lock a file of the same name with record locks (fcntl(2)). Linux keeps these
+//! apart from flock(2), so there the file gets both kinds. On macOS and the BSDs, each kind excludes the
+//! other anyway. A process loses its record locks on a file when it closes any descriptor of that file. So a
+//! file whose lock was refused stays open; see [`REFUSED`].
 
 #[cfg(target_os = "linux")]
 use super::system::lock_records;
@@ -33,7 +34,8 @@ const ATTEMPTS: usize = 100;
 /// Nobody waits for the mutex, because a forked child may inherit it locked.
 static REFUSED: Mutex<Vec<(Uninherited, LockMode)>> = Mutex::new(Vec::new());
 
-/// Identifies a file on this machine by its device and inode numbers. All zeros where the system has no such numbers.
+/// Identifies a file on this machine by its device and inode numbers. All zeros where the system has no such
+/// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) device: u64,
@@ -62,7 +64,8 @@ pub(super) trait LockDir: Send + Sync + std::fmt::Debug {
     /// Returns the identity of the file that `path` currently resolves to.
     fn identity(&self, path: &Path) -> io::Result<Identity>;
 
-    /// Opens a new descriptor of the directory, for use by one lock. `Unsupported` where the system cannot open directories.
+    /// Opens a new descriptor of the directory, for use by one lock. `Unsupported` where the system cannot
+    /// open directories.
     fn directory(&self) -> io::Result<File>;
 
     /// Returns whether the directory's path now resolves to another directory, or no longer exists.
@@ -85,8 +88,8 @@ pub(super) fn take(parent: Arc<dyn LockDir>, path: &Path, mode: LockMode) -> io:
     Ok(Box::new(LocalLock { parent, path: path.to_owned(), mode, file: Mutex::new(file), _dir: dir }))
 }
 
-/// Locks the file at `path`. For a shared lock, returns `None` if the file is missing. A reader does not create the file, because
-/// it must also work in a directory that it cannot write to.
+/// Locks the file at `path`. For a shared lock, returns `None` if the file is missing. A reader does not
+/// create the file, because it must also work in a directory that it cannot write to.
 fn lock_file(parent: &dyn LockDir, path: &Path, mode: LockMode) -> io::Result<Option<Locked>> {
     for _ in 0..ATTEMPTS {
         let file = match refused_before(parent, path, mode)
@@ -139,7 +142,8 @@ fn lock_both_ways(file: Uninherited, mode: LockMode) -> io::Result<Locked> {
     if try_flock(&file, mode).is_ok() {
         return Ok(Locked { file });
     }
-    // A network file system may make a record lock of flock(2), and find our own in its way. Then one lock is enough.
+    // A network file system may make a record lock of flock(2), and find our own in its way. Then one lock is
+    // enough.
     let _ = lock_records(&file, None);
     lock(file, mode)
 }
@@ -338,7 +342,8 @@ mod tests {
         assert!(is_refused(dir, LockMode::Exclusive) && is_refused(dir, LockMode::Shared));
         assert_eq!(writer.check().unwrap(), LockState::Renewed);
         assert_eq!(writer.check().unwrap(), LockState::Held);
-        // Versions of Esker that lock only the file are kept out while it exists, and get in once it is removed.
+        // Versions of Esker that lock only the file are kept out while it exists, and get in once it is
+        // removed.
         assert!(File::open(&file).unwrap().try_lock().is_err());
         fs::remove_file(&file).unwrap();
         let other = File::create(&file).unwrap();

@@ -30,8 +30,8 @@ pub(super) fn of(_file: &File) -> Option<String> {
     None
 }
 
-/// Parses a line of `/proc/locks` (proc(5)). Returns the process id if the line shows a held lock on the file with this `device`
-/// and `inode`. An example line: `3: FLOCK  ADVISORY  WRITE 4711 fd:0a:1234 0 EOF`.
+/// Parses a line of `/proc/locks` (proc(5)). Returns the process id if the line shows a held lock on the file
+/// with this `device` and `inode`. An example line: `3: FLOCK  ADVISORY  WRITE 4711 fd:0a:1234 0 EOF`.
 #[cfg(target_os = "linux")]
 fn holder_in(line: &str, device: (u32, u32), inode: u64) -> Option<u32> {
     let [_, kind, _, _, process, place, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {

@@ -1,10 +1,10 @@
 //! [`MappedLog`]: a log file whose records are copied into a memory map of the file's end.
 //!
-//! For a record of a hundred bytes, the write system call takes longer than all the rest of a put. So the log extends the file
-//! with zeros, maps them, and copies records into the map. The mapped pages are in the page cache, so a record survives a process
-//! crash just as if a system call had written it. The log still uses system calls for long records, and for all records while it
-//! is synced often. The kernel tracks dirty mapped memory in large units, so a sync after a few mapped bytes would write much
-//! more than those bytes.
+//! For a record of a hundred bytes, the write system call takes longer than all the rest of a put. So the log
+//! extends the file with zeros, maps them, and copies records into the map. The mapped pages are in the page
+//! cache, so a record survives a process crash just as if a system call had written it. The log still uses
+//! system calls for long records, and for all records while it is synced often. The kernel tracks dirty
+//! mapped memory in large units, so a sync after a few mapped bytes would write much more than those bytes.
 //!
 //! ```text
 //!   file  ├───────────── records ─────────────┤00000000000000┤
@@ -12,18 +12,19 @@
 //!                         start              len          room ends     mapped, and never touched
 //! ```
 //!
-//! Making pages ready takes far longer than filling them. So one thread [prepares](WritableFile::prepare) the next pages
-//! while others append to those that are ready, or [fill](ReadyPages) them.
+//! Making pages ready takes far longer than filling them. So one thread [prepares](WritableFile::prepare) the
+//! next pages while others append to those that are ready, or [fill](ReadyPages) them.
 //!
-//! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory is locked. Nobody
-//! else maps the file. Only its writer reads a record through the map: others use pread. The engine touches nothing after the
-//! zeros, and unmaps the file before it shortens it.
+//! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory
+//! is locked. Nobody else maps the file. Only its writer reads a record through the map: others use pread.
+//! The engine touches nothing after the zeros, and unmaps the file before it shortens it.
 //!
-//! If the disk is full, writing the zeros fails with an ordinary error. Each page is populated (pre-faulted) for writing before
-//! it is touched. If that fails, a system call writes the record instead. Two cases can still raise a signal:
+//! If the disk is full, writing the zeros fails with an ordinary error. Each page is populated (pre-faulted)
+//! for writing before it is touched. If that fails, a system call writes the record instead. Two cases can
+//! still raise a signal:
 //! - A page was written back and evicted before it was filled, and the device fails to read it again.
-//! - A page was written back before it was filled, and a copy-on-write file system has no space for the changed page.
-//!   So the log is not mapped on those that are known for it.
+//! - A page was written back before it was filled, and a copy-on-write file system has no space for the
+//!   changed page. So the log is not mapped on those that are known for it.
 //!
 //! `TableIo::Pread` avoids both cases, because it turns off maps of logs too.
 
@@ -41,12 +42,12 @@ use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 
-/// The size of the *window*, the part of the file that is mapped at one time. Mapping and unmapping take a process-wide lock that
-/// other threads may need, so they should be rare.
+/// The size of the *window*, the part of the file that is mapped at one time. Mapping and unmapping take a
+/// process-wide lock that other threads may need, so they should be rare.
 const WINDOW: usize = 16 << 20;
 
-/// Pages of the window that are full of records are released (`MADV_DONTNEED`) in pieces of this size. Nobody reads them, and the
-/// kernel evicts released pages first when memory is short.
+/// Pages of the window that are full of records are released (`MADV_DONTNEED`) in pieces of this size. Nobody
+/// reads them, and the kernel evicts released pages first when memory is short.
 const PIECE: usize = 1 << 20;
 
 /// How many zeros are written at once. A divisor of [`WINDOW`].
@@ -62,10 +63,12 @@ const ALIGN: u64 = 4096;
 #[derive(Debug)]
 pub(super) struct MappedLog {
     file: File,
-    /// Owns the map of the window. Held for any change of the window, and of the file beyond the ready pages. Taken before `end`.
+    /// Owns the map of the window. Held for any change of the window, and of the file beyond the ready pages.
+    /// Taken before `end`.
     beyond: Mutex<Option<MmapRaw>>,
     end: Mutex<AppendState>,
-    /// During a lease, the address at which offset 0 would be mapped, and the end of the ready pages. Written under `end`.
+    /// During a lease, the address at which offset 0 would be mapped, and the end of the ready pages. Written
+    /// under `end`.
     origin: AtomicPtr<u8>,
     leased_end: AtomicU64,
 }
@@ -118,8 +121,8 @@ impl Step {
         }
         write_zeros(file, zeros.start, zeros.end)?;
         match map.advise_range(memmap2::Advice::PopulateWrite, ahead.start, ahead.len()) {
-            // Linux before 5.14 does not know this advice. A failing device then raises a signal instead of an
-            // error.
+            // Linux before 5.14 does not know this advice. A failing device then raises a signal instead of
+            // an error.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             populated => populated,
         }
@@ -146,7 +149,8 @@ impl MappedLog {
         }
     }
 
-    /// Makes the next pages ready, if fewer than `wanted` bytes are, and no other thread is at it. Returns whether it did.
+    /// Makes the next pages ready, if fewer than `wanted` bytes are, and no other thread is at it. Returns
+    /// whether it did.
     fn step_towards(&self, wanted: usize) -> bool {
         let Some(beyond) = std_try_lock(&self.beyond) else { return false };
         let Some(map) = &*beyond else { return false };
@@ -179,8 +183,8 @@ impl MappedLog {
 }
 
 impl AppendState {
-    /// Returns whether so much was written since the last sync that the next sync will be slow anyway. This is false for a new
-    /// file. So a system call writes the header, which is synced before any record.
+    /// Returns whether so much was written since the last sync that the next sync will be slow anyway. This
+    /// is false for a new file. So a system call writes the header, which is synced before any record.
     #[inline]
     fn is_seldom_synced(&self) -> bool {
         self.len - self.synced >= SELDOM
@@ -203,7 +207,8 @@ impl AppendState {
         let n = bytes.len().min(self.ready_bytes());
         if let Some(window) = self.window.as_mut().filter(|_| n > 0) {
             let at = (self.len - window.start) as usize;
-            // SAFETY: these `n` bytes lie in the ready part of the map, which outside of a lease only the holder of this state touches.
+            // SAFETY: these `n` bytes lie in the ready part of the map, which outside of a lease only the
+            // holder of this state touches.
             unsafe { window.base.get_mut().add(at).copy_from_nonoverlapping(bytes.as_ptr(), n) };
             self.len += n as u64;
         }
@@ -266,7 +271,8 @@ impl ReadyPages for MappedLog {
 
     unsafe fn fill(&self, offset: u64, len: usize, write: &mut dyn FnMut(&mut [u8])) {
         let start = self.origin.load(Ordering::Acquire).wrapping_add(offset as usize);
-        // SAFETY: the window stays during a lease. The bytes lie in its ready part, and belong to the caller alone.
+        // SAFETY: the window stays during a lease. The bytes lie in its ready part, and belong to the caller
+        // alone.
         write(unsafe { std::slice::from_raw_parts_mut(start, len) });
     }
 
@@ -310,8 +316,8 @@ impl WritableFile for MappedLog {
         if !rest.is_empty() {
             if let Err(error) = self.file.write_all_at(rest, end.len) {
                 if rest.len() < bytes.len() {
-                    // The start of the record is already in the map. Move back, so that a retry writes the whole record again.
-                    // Drop the window too, because the record may begin before it.
+                    // The start of the record is already in the map. Move back, so that a retry writes the
+                    // whole record again. Drop the window too, because the record may begin before it.
                     end.len -= (bytes.len() - rest.len()) as u64;
                     end.window = None;
                 }
@@ -359,8 +365,8 @@ impl WritableFile for MappedLog {
             end.is_plain = true;
             end.window = None;
         }
-        // Unmap before shortening. Do both without `end`: syncs need that lock, and the file system may wait for the
-        // device here.
+        // Unmap before shortening. Do both without `end`: syncs need that lock, and the file system may wait
+        // for the device here.
         *map = None;
         self.file.set_len(to)?;
         let end = &mut *std_lock(&self.end);

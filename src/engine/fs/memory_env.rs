@@ -1,8 +1,8 @@
 //! [`MemoryEnv`]: an environment that keeps the files of one store in memory.
 //!
-//! The store's directory is [`DIRECTORY`]. All other paths go to another environment, so a checkpoint creates a copy on disk.
-//! Each file is an anonymous memory map, so its memory returns to the operating system as soon as the file and its last reader
-//! are gone.
+//! The store's directory is [`DIRECTORY`]. All other paths go to another environment, so a checkpoint creates
+//! a copy on disk. Each file is an anonymous memory map, so its memory returns to the operating system as
+//! soon as the file and its last reader are gone.
 
 use super::{DirLock, Env, LocalEnv, LockMode, TableQuota, WritableFile, within};
 use crate::sync::std_lock;
@@ -81,9 +81,9 @@ impl WritableFile for Arc<MemoryFile> {
     }
 }
 
-/// A reader of a file that may still grow, limited to the file's length when it was opened. Reads return copies. Sharing the
-/// bytes would make the next append copy the whole file. That would happen often, because a change feed reopens the log after
-/// each write.
+/// A reader of a file that may still grow, limited to the file's length when it was opened. Reads return
+/// copies. Sharing the bytes would make the next append copy the whole file. That would happen often, because
+/// a change feed reopens the log after each write.
 struct Opened(Arc<MemoryFile>, u64);
 
 impl ByteSource for Opened {

@@ -1,19 +1,21 @@
 //! Tables as read-only memory maps.
 //!
-//! This file uses `unsafe`. A map is sound as `&[u8]` as long as nobody changes or shortens the file. That rests on the life of a
-//! table, and not on a lock, because readers take none:
-//! - Only complete tables are mapped. Esker never writes or truncates such a file. It only renames or unlinks it, which leaves mapped
-//!   pages as they are.
-//! - A reader also maps attached tables, which are hard links into a store of LevelDB or RocksDB. Neither engine writes to a table
-//!   while its MANIFEST lists it.
+//! This file uses `unsafe`. A map is sound as `&[u8]` as long as nobody changes or shortens the file. That
+//! rests on the life of a table, and not on a lock, because readers take none:
+//! - Only complete tables are mapped. Esker never writes or truncates such a file. It only renames or unlinks
+//!   it, which leaves mapped pages as they are.
+//! - A reader also maps attached tables, which are hard links into a store of LevelDB or RocksDB. Neither
+//!   engine writes to a table while its MANIFEST lists it.
 //! - The mapped length is checked against the file's length first.
 //!
 //! Two risks remain:
-//! - Another program can change or shorten a table, under any of its names. No lock prevents that. A RocksDB that goes on in the
-//!   source of an import shortens an obsolete table if its deletions are rate-limited and Esker has removed its own link.
-//! - A device that fails to read a page raises a signal instead of an error. [`populate`](ByteSource::populate) turns that
-//!   failure into an error if the page was not in memory when it was first needed. It cannot help if a page was evicted later and
-//!   cannot be read back. The engine's README lists this among its limits.
+//! - Another program can change or shorten a table, under any of its names. No lock prevents that. A RocksDB
+//!   that goes on in the source of an import shortens an obsolete table if its deletions are rate-limited and
+//!   Esker has removed its own link.
+//! - A device that fails to read a page raises a signal instead of an error.
+//!   [`populate`](ByteSource::populate) turns that failure into an error if the page was not in memory when
+//!   it was first needed. It cannot help if a page was evicted later and cannot be read back. The engine's
+//!   README lists this among its limits.
 //!
 //! `TableIo::Pread` has neither risk.
 
@@ -33,8 +35,8 @@ use std::sync::Arc;
 #[cfg(target_os = "linux")]
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The most bytes that one call of `advise` reads ahead. A reader that goes from front to back advises again as it
-/// proceeds.
+/// The most bytes that one call of `advise` reads ahead. A reader that goes from front to back advises again
+/// as it proceeds.
 #[cfg(unix)]
 const READ_AHEAD: usize = 1 << 20;
 
@@ -56,14 +58,16 @@ struct MappedFile {
 
 /// Remembers which pages of a map have been seen in memory.
 ///
-/// A page that is in memory need not be populated (pre-faulted). If it is evicted before its use, the second risk at the head of
-/// this file applies. Almost all pages are in memory. But checking that with `mincore`, or populating, takes a system call, which
-/// would double the cost of a lookup or a short scan. So one call checks a *stretch* of [`STRETCH`] pages. A stretch that was in
-/// memory is remembered as long as the table is open.
+/// A page that is in memory need not be populated (pre-faulted). If it is evicted before its use, the second
+/// risk at the head of this file applies. Almost all pages are in memory. But checking that with `mincore`,
+/// or populating, takes a system call, which would double the cost of a lookup or a short scan. So one call
+/// checks a *stretch* of [`STRETCH`] pages. A stretch that was in memory is remembered as long as the table
+/// is open.
 #[cfg(target_os = "linux")]
 #[derive(Debug, Default)]
 struct SeenPages {
-    /// The size of a page. 0 if this process's user does not own the file, because `mincore` is then unreliable.
+    /// The size of a page. 0 if this process's user does not own the file, because `mincore` is then
+    /// unreliable.
     size: usize,
     /// One bit for each stretch whose pages have all been seen in memory.
     seen: Box<[AtomicU64]>,
@@ -75,8 +79,8 @@ const STRETCH: usize = 16;
 
 #[cfg(target_os = "linux")]
 impl SeenPages {
-    /// Creates the record for a map of `len` bytes. If the process's user does not own the file, Linux may report all pages as in
-    /// memory. In that case nothing is remembered, and pages are always populated.
+    /// Creates the record for a map of `len` bytes. If the process's user does not own the file, Linux may
+    /// report all pages as in memory. In that case nothing is remembered, and pages are always populated.
     fn of(file: &Metadata, len: usize) -> SeenPages {
         use std::os::unix::fs::MetadataExt;
         let size = super::system::page_size();
@@ -109,8 +113,8 @@ impl MappedFile {
         })
     }
 
-    /// Whether all pages of a range are known to have been in memory. Short ranges are checked in whole stretches, so the
-    /// answer is also `false` if another page of the same stretch was missing.
+    /// Whether all pages of a range are known to have been in memory. Short ranges are checked in whole
+    /// stretches, so the answer is also `false` if another page of the same stretch was missing.
     #[cfg(target_os = "linux")]
     fn is_in_memory(&self, start: usize, len: usize) -> bool {
         if self.pages.size == 0 || len == 0 {
@@ -146,8 +150,8 @@ impl MappedFile {
         if pages > MAX_PAGES {
             return false;
         }
-        // SAFETY: the map begins on a page boundary, the range lies within it, and `states` has a byte for each
-        // of its pages.
+        // SAFETY: the map begins on a page boundary, the range lies within it, and `states` has a byte for
+        // each of its pages.
         let told = unsafe {
             libc::mincore(
                 self.bytes[first..].as_ptr().cast_mut().cast(),
@@ -193,7 +197,8 @@ impl ByteSource for MappedFile {
         // One request for the whole range. Populating alone waits for each page in turn.
         let _ = map.advise_range(memmap2::Advice::WillNeed, start, len);
         match map.advise_range(memmap2::Advice::PopulateRead, start, len) {
-            // Linux before 5.14 does not know this advice. A failing device then raises a signal instead of an error.
+            // Linux before 5.14 does not know this advice. A failing device then raises a signal instead of
+            // an error.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), format!("the device failed to read ({error})"))),
             Ok(()) => Ok(()),
@@ -213,14 +218,15 @@ impl ByteSource for MappedFile {
         if len == 0 {
             return;
         }
-        // All readers of the table share the map, so `Random` advice stays in force for all of them. Other advice only
-        // asks the system to read or to drop the given pages now.
+        // All readers of the table share the map, so `Random` advice stays in force for all of them. Other
+        // advice only asks the system to read or to drop the given pages now.
         let _ = match advice {
             Advice::Random => map.advise_range(memmap2::Advice::Random, start, len),
             Advice::Sequential | Advice::WillNeed => {
                 map.advise_range(memmap2::Advice::WillNeed, start, len.min(READ_AHEAD))
             }
-            // SAFETY: the map is shared and backed by its file, so dropped pages come back with the same bytes.
+            // SAFETY: the map is shared and backed by its file, so dropped pages come back with the same
+            // bytes.
             Advice::DontNeed => unsafe {
                 map.unchecked_advise_range(memmap2::UncheckedAdvice::DontNeed, start, len)
             },
@@ -253,7 +259,8 @@ mod tests {
         let seen = || mapped.pages.seen[0].load(Ordering::Relaxed);
         assert!(!mapped.is_in_memory(0, 1) && seen() == 0);
         mapped.populate(0, (STRETCH + 1) * size).unwrap();
-        // Only one page of the second stretch is in memory. So the answer is `false` for short ranges that reach into it.
+        // Only one page of the second stretch is in memory. So the answer is `false` for short ranges that
+        // reach into it.
         assert!(!mapped.is_in_memory(STRETCH * size, 1) && seen() == 0);
         assert!(!mapped.is_in_memory(STRETCH * size - 1, 2) && seen() == 1);
         assert!(mapped.is_in_memory(0, 1) && mapped.is_in_memory(STRETCH * size - 1, 1));

@@ -1,8 +1,8 @@
 //! The environment: files, clock and background threads.
 //!
-//! The rest of the engine reaches them through the trait [`Env`]. [`LocalEnv`] implements it with the operating system.
-//! `SimEnv` (feature `testing`) keeps a whole file system in memory and knows what has been synced. It numbers all calls,
-//! and tests choose the call at which the device fails or the power is lost.
+//! The rest of the engine reaches them through the trait [`Env`]. [`LocalEnv`] implements it with the
+//! operating system. `SimEnv` (feature `testing`) keeps a whole file system in memory and knows what has been
+//! synced. It numbers all calls, and tests choose the call at which the device fails or the power is lost.
 
 #[cfg(target_os = "linux")]
 mod cgroup;
@@ -60,9 +60,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Returns whether an error of `hard_link` means that the link is impossible and the file must be copied instead. The file system
-/// may not support links (FAT reports "permission denied"), the new name may be on another device, or the file may have too many
-/// links.
+/// Returns whether an error of `hard_link` means that the link is impossible and the file must be copied
+/// instead. The file system may not support links (FAT reports "permission denied"), the new name may be on
+/// another device, or the file may have too many links.
 pub(crate) fn refuses_links(kind: io::ErrorKind) -> bool {
     use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
     matches!(kind, CrossesDevices | PermissionDenied | TooManyLinks | Unsupported)
@@ -125,8 +125,8 @@ pub trait SpareTime: Send + Sync + fmt::Debug {
     fn only_spare(&self, only: bool) -> io::Result<()>;
 }
 
-/// A file that is written from front to back. Threads may share it, but the caller makes one append at a time. A sync
-/// may run during an append, and covers at least what was appended before the sync began.
+/// A file that is written from front to back. Threads may share it, but the caller makes one append at a
+/// time. A sync may run during an append, and covers at least what was appended before the sync began.
 pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Appends all bytes and hands them to the operating system.
     ///
@@ -134,8 +134,8 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. The file may then end with a part of the bytes.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Does work that later appends would otherwise do. It may run during any other call. A log calls it every few KiB, while
-    /// other threads can append. The default does nothing.
+    /// Does work that later appends would otherwise do. It may run during any other call. A log calls it
+    /// every few KiB, while other threads can append. The default does nothing.
     fn prepare(&self) {}
 
     /// The pages of a mapped log. A file without any gets all its bytes through `append`.
@@ -144,8 +144,8 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Whether an append that failed because the disk was full may be repeated. The repeated append then writes at the same
-    /// offset. If `false`, nothing can be appended after such a failure.
+    /// Whether an append that failed because the disk was full may be repeated. The repeated append then
+    /// writes at the same offset. If `false`, nothing can be appended after such a failure.
     fn appends_again(&self) -> bool {
         false
     }
@@ -156,8 +156,8 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. Do not retry: data may be lost even if a later sync succeeds.
     fn sync(&self) -> io::Result<()>;
 
-    /// Asks the system to begin writing `len` appended bytes from `offset` on to the device, so that a later sync is short. It makes
-    /// nothing durable, and an environment may ignore it.
+    /// Asks the system to begin writing `len` appended bytes from `offset` on to the device, so that a later
+    /// sync is short. It makes nothing durable, and an environment may ignore it.
     ///
     /// # Errors
     /// An error of the device, or a lack of space.
@@ -165,9 +165,10 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// Preallocates space by writing zeros from `from` up to `end`. The range must lie after the appended data. Later appends
-    /// overwrite the zeros. Once the zeros are synced, syncing such an append need not update the file's length or block
-    /// addresses. Nobody may append during the call. An environment that gains nothing from this may write fewer zeros, or none.
+    /// Preallocates space by writing zeros from `from` up to `end`. The range must lie after the appended
+    /// data. Later appends overwrite the zeros. Once the zeros are synced, syncing such an append need not
+    /// update the file's length or block addresses. Nobody may append during the call. An environment that
+    /// gains nothing from this may write fewer zeros, or none.
     ///
     /// # Errors
     /// Any error of the operating system. Some zeros may have been written.
@@ -175,8 +176,8 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// Truncates the file to `end`, the end of the appended data, which removes the preallocated zeros. The file then stops
-    /// writing zeros ahead by itself. Nobody may append during the call.
+    /// Truncates the file to `end`, the end of the appended data, which removes the preallocated zeros. The
+    /// file then stops writing zeros ahead by itself. Nobody may append during the call.
     ///
     /// # Errors
     /// Any error of the operating system.
@@ -203,10 +204,11 @@ pub trait DirLock: Send + Sync + fmt::Debug {
 pub enum LockState {
     /// The lock is held.
     Held,
-    /// The lock is held, but the path by which the directory was opened now resolves to another directory, or no longer exists.
+    /// The lock is held, but the path by which the directory was opened now resolves to another directory, or
+    /// no longer exists.
     Moved,
-    /// The lock's file was removed or replaced, and this store has locked the new file. Another process may have
-    /// opened the store in between.
+    /// The lock's file was removed or replaced, and this store has locked the new file. Another process may
+    /// have opened the store in between.
     Renewed,
     /// The lock's file was replaced, and somebody else has locked the new file.
     Lost,
@@ -227,21 +229,22 @@ pub enum LockMode {
 pub enum Background {
     /// On dedicated threads.
     Threads,
-    /// Only in calls of [`crate::Db::step_background`], and in writes that would otherwise have to wait for background
-    /// work. So the caller's threads do all the work, and the caller decides the order.
+    /// Only in calls of [`crate::Db::step_background`], and in writes that would otherwise have to wait for
+    /// background work. So the caller's threads do all the work, and the caller decides the order.
     Stepped,
 }
 
 /// Files, clock and threads.
 ///
-/// The paths of a store's files begin with the path that the store was opened with. The engine relies on these error
-/// kinds: `NotFound`, `NotADirectory`, `UnexpectedEof`, `WouldBlock` for locks, and `StorageFull` or `QuotaExceeded` for a
-/// full disk. If a hard link fails with `CrossesDevices`, `PermissionDenied`, `TooManyLinks` or `Unsupported`, the engine
-/// does without the link. All other errors are failures, unless a method says otherwise.
+/// The paths of a store's files begin with the path that the store was opened with. The engine relies on
+/// these error kinds: `NotFound`, `NotADirectory`, `UnexpectedEof`, `WouldBlock` for locks, and `StorageFull`
+/// or `QuotaExceeded` for a full disk. If a hard link fails with `CrossesDevices`, `PermissionDenied`,
+/// `TooManyLinks` or `Unsupported`, the engine does without the link. All other errors are failures, unless a
+/// method says otherwise.
 pub trait Env: Send + Sync + fmt::Debug + 'static {
-    /// Returns an environment that is pinned to the existing directory `dir`. That environment resolves all paths under `dir` in
-    /// the same directory, even if `dir` later names another one. Returns `None` if paths never change their meaning, or if this
-    /// environment cannot pin a directory.
+    /// Returns an environment that is pinned to the existing directory `dir`. That environment resolves all
+    /// paths under `dir` in the same directory, even if `dir` later names another one. Returns `None` if
+    /// paths never change their meaning, or if this environment cannot pin a directory.
     ///
     /// # Errors
     /// Any error of the operating system.
@@ -257,7 +260,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         Ok(path.to_owned())
     }
 
-    /// The absolute path of an existing file or directory, without symbolic links. The default knows no links.
+    /// The absolute path of an existing file or directory, without symbolic links. The default knows no
+    /// links.
     ///
     /// # Errors
     /// See [`hold`](Env::hold).
@@ -272,8 +276,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// Any error of the operating system.
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>>;
 
-    /// Like [`create`](Env::create), for a file that takes many short appends. The file may preallocate space for them by writing
-    /// zeros ahead. The default creates an ordinary file.
+    /// Like [`create`](Env::create), for a file that takes many short appends. The file may preallocate space
+    /// for them by writing zeros ahead. The default creates an ordinary file.
     ///
     /// # Errors
     /// See [`create`](Env::create).
@@ -296,8 +300,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         self.open(path)
     }
 
-    /// Like [`open`](Env::open), for [scrubbing](crate::Db::set_scrubbing): reads should come from the device,
-    /// and leave the page cache as it is. The default opens the file as usual.
+    /// Like [`open`](Env::open), for [scrubbing](crate::Db::set_scrubbing): reads should come from the
+    /// device, and leave the page cache as it is. The default opens the file as usual.
     ///
     /// # Errors
     /// See [`create`](Env::create).
@@ -305,8 +309,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         self.open(path)
     }
 
-    /// Maps the first `len` bytes of a file that nobody writes any more. An environment without memory maps may
-    /// open the file for positioned reads instead.
+    /// Maps the first `len` bytes of a file that nobody writes any more. An environment without memory maps
+    /// may open the file for positioned reads instead.
     ///
     /// # Errors
     /// See [`create`](Env::create). `UnexpectedEof` if the file is shorter.
@@ -318,10 +322,11 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()>;
 
-    /// Shortens a file to `end` bytes and makes all of it durable, including data that an earlier sync failed to write and that
-    /// only the page cache holds. Nobody may write to the file during the call. To do so, it reads everything from offset `from`
-    /// on and writes it back in place, which needs no extra disk space. After a power loss during the call, each part of the file
-    /// holds either its old content or the content that was read.
+    /// Shortens a file to `end` bytes and makes all of it durable, including data that an earlier sync failed
+    /// to write and that only the page cache holds. Nobody may write to the file during the call. To do so,
+    /// it reads everything from offset `from` on and writes it back in place, which needs no extra disk
+    /// space. After a power loss during the call, each part of the file holds either its old content or the
+    /// content that was read.
     ///
     /// # Errors
     /// `Unsupported` if the environment cannot do this and the file must be copied instead. See
@@ -330,7 +335,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Makes the content of a file durable that another program has written and closed. The default truncates it to its own length.
+    /// Makes the content of a file durable that another program has written and closed. The default truncates
+    /// it to its own length.
     ///
     /// # Errors
     /// See [`create`](Env::create).
@@ -344,8 +350,9 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn file_len(&self, path: &Path) -> io::Result<u64>;
 
-    /// A number that tells a file which nobody writes to from every other file, also from a copy on another machine. A rename does
-    /// not change it. `None` if unknown. Backups use it to tell a store from a copy of its directory.
+    /// A number that tells a file which nobody writes to from every other file, also from a copy on another
+    /// machine. A rename does not change it. `None` if unknown. Backups use it to tell a store from a copy of
+    /// its directory.
     fn fingerprint(&self, _path: &Path) -> Option<u64> {
         None
     }
@@ -362,7 +369,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes an empty directory. The default takes two steps, so it also removes a file that appears between them.
+    /// Removes an empty directory. The default takes two steps, so it also removes a file that appears
+    /// between them.
     ///
     /// # Errors
     /// `DirectoryNotEmpty`. See [`create`](Env::create).
@@ -379,8 +387,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a file. Existing handles and maps of the file stay readable. Windows may refuse to remove a mapped file, and may keep
-    /// the name of an open one until it is closed.
+    /// Removes a file. Existing handles and maps of the file stay readable. Windows may refuse to remove a
+    /// mapped file, and may keep the name of an open one until it is closed.
     ///
     /// # Errors
     /// See [`create`](Env::create).
@@ -410,7 +418,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// `WouldBlock` if somebody else holds the lock. See [`create`](Env::create).
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>>;
 
-    /// Whether some process is known to have [locked](Env::lock) this file. Takes no lock. The default is `false`.
+    /// Whether some process is known to have [locked](Env::lock) this file. Takes no lock. The default is
+    /// `false`.
     fn is_locked(&self, _path: &Path) -> bool {
         false
     }
@@ -426,16 +435,17 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         None
     }
 
-    /// Makes [`free_space`](Env::free_space) count all writes and removals so far. Some file systems report them late. A store
-    /// calls this only when space is scarce.
+    /// Makes [`free_space`](Env::free_space) count all writes and removals so far. Some file systems report
+    /// them late. A store calls this only when space is scarce.
     fn update_free_space(&self, _dir: &Path) {}
 
-    /// Gives a file a length of `len` bytes, all of which take space on the disk. Creates it if it is missing. Nobody reads the
-    /// file, and the change need not be durable. A store holds its [reserve](crate#a-full-disk) this way.
+    /// Gives a file a length of `len` bytes, all of which take space on the disk. Creates it if it is
+    /// missing. Nobody reads the file, and the change need not be durable. A store holds its
+    /// [reserve](crate#a-full-disk) this way.
     ///
     /// # Errors
-    /// `Unsupported` by default: the store then only leaves its reserve free. `InvalidData` if the file has holes.
-    /// See [`create`](Env::create).
+    /// `Unsupported` by default: the store then only leaves its reserve free. `InvalidData` if the file has
+    /// holes. See [`create`](Env::create).
     fn allocate(&self, _path: &Path, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -455,14 +465,15 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         None
     }
 
-    /// The quota that open tables count against. By default all stores of the process share one, which follows the system's limit
-    /// of maps. An environment that wraps another returns the quota of that one.
+    /// The quota that open tables count against. By default all stores of the process share one, which
+    /// follows the system's limit of maps. An environment that wraps another returns the quota of that one.
     fn table_quota(&self) -> Arc<TableQuota> {
         TableQuota::of_process()
     }
 
-    /// Whether the next `reads` lookups or seeks of the calling thread will probably wait for the device. If so, the store asks
-    /// for their blocks together. It always does that if its tables exceed [memory](Env::memory_limit). The default is `false`.
+    /// Whether the next `reads` lookups or seeks of the calling thread will probably wait for the device. If
+    /// so, the store asks for their blocks together. It always does that if its tables exceed
+    /// [memory](Env::memory_limit). The default is `false`.
     fn are_reads_cold(&self, reads: usize) -> bool {
         let _ = reads;
         false
@@ -483,7 +494,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         None
     }
 
-    /// Runs `work` on a new thread. Not called if [`background`](Env::background) returns [`Background::Stepped`].
+    /// Runs `work` on a new thread. Not called if [`background`](Env::background) returns
+    /// [`Background::Stepped`].
     ///
     /// # Errors
     /// If the operating system cannot create the thread.

@@ -1,7 +1,7 @@
 //! Lets a thread read only what is in memory.
 //!
-//! During an [`attempt`], files refuse each read that would wait for a device. Table formats take that for a passing
-//! failure of the device, so they need not know of attempts.
+//! During an [`attempt`], files refuse each read that would wait for a device. Table formats take that for a
+//! passing failure of the device, so they need not know of attempts.
 
 use std::cell::Cell;
 use std::io;

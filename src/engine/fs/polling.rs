@@ -1,12 +1,14 @@
 //! [`Polling`]: reads that poll the device instead of sleeping. Only used if
 //! [`Builder::poll_reads`](crate::Builder::poll_reads) is on.
 //!
-//! A thread that sleeps until the device answers is woken by an interrupt, often on a processor that sleeps too. On a virtual
-//! machine, waking can take as long as a fast device needs for the read. So a thread that reads a single block polls for it with
-//! `RWF_NOWAIT` of preadv2(2), which also starts the read. The thread yields the processor between two polls.
+//! A thread that sleeps until the device answers is woken by an interrupt, often on a processor that sleeps
+//! too. On a virtual machine, waking can take as long as a fast device needs for the read. So a thread that
+//! reads a single block polls for it with `RWF_NOWAIT` of preadv2(2), which also starts the read. The thread
+//! yields the processor between two polls.
 //!
-//! Polling costs processor time. So at most half of the processors poll at a time. A read stops polling if the device is slow or
-//! if another thread needed the processor. The following reads then sleep instead of polling, and this back-off grows each time.
+//! Polling costs processor time. So at most half of the processors poll at a time. A read stops polling if
+//! the device is slow or if another thread needed the processor. The following reads then sleep instead of
+//! polling, and this back-off grows each time.
 
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use std::fs::File;
@@ -20,10 +22,11 @@ use std::time::{Duration, Instant};
 const MAX_BYTES: usize = 16 << 10;
 /// A read stops polling after this time, because the device is slow.
 const QUICK: Duration = Duration::from_micros(200);
-/// If more time than this passes between two polls, another thread has used the processor, and the read stops polling.
+/// If more time than this passes between two polls, another thread has used the processor, and the read stops
+/// polling.
 const OTHERS: Duration = Duration::from_micros(50);
-/// The smallest and largest back-off: the number of reads that skip polling after polling has timed out. The back-off doubles
-/// with each consecutive timeout.
+/// The smallest and largest back-off: the number of reads that skip polling after polling has timed out. The
+/// back-off doubles with each consecutive timeout.
 const PAUSES: (u32, u32) = (16, 4096);
 
 /// The polling state of one file.
@@ -188,7 +191,8 @@ mod tests {
                 assert_eq!(out, content[offset..offset + len], "{offset}");
             }
         }
-        // On a busy machine, all of those may have been late. A read of cached bytes is never late, but may have to wait for a seat.
+        // On a busy machine, all of those may have been late. A read of cached bytes is never late, but may
+        // have to wait for a seat.
         let is_served = |_| {
             thread::yield_now();
             file.read_exact_at(&mut [0; 8], 0).unwrap();

@@ -1,4 +1,5 @@
-//! [`Positioned`]: a file that is read by pread. Also positioned reads and writes of any file, on every system.
+//! [`Positioned`]: a file that is read by pread. Also positioned reads and writes of any file, on every
+//! system.
 
 use super::no_wait;
 #[cfg(target_os = "linux")]
@@ -20,7 +21,8 @@ pub(super) struct Positioned {
 }
 
 impl Positioned {
-    /// Reads `file`. If `hurried` is set, reads may poll the device, which takes processor time but returns sooner.
+    /// Reads `file`. If `hurried` is set, reads may poll the device, which takes processor time but returns
+    /// sooner.
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "there is no such way"))]
     pub(super) fn new(file: File, hurried: bool) -> io::Result<Positioned> {
         let len = file.metadata()?.len();
@@ -52,7 +54,8 @@ impl ByteSource for Positioned {
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        // Check this before allocating memory. Otherwise a damaged length could cost more memory than the file has bytes.
+        // Check this before allocating memory. Otherwise a damaged length could cost more memory than the
+        // file has bytes.
         super::within(self.len, offset, len as u64)?;
         let mut bytes = vec![0; len];
         self.fill(offset, &mut bytes)?;
@@ -63,8 +66,8 @@ impl ByteSource for Positioned {
         false
     }
 
-    // Without the advice `Random`, the system may mistake single reads for a scan and read ahead, depending on which
-    // pages are in memory.
+    // Without the advice `Random`, the system may mistake single reads for a scan and read ahead, depending
+    // on which pages are in memory.
     #[cfg(target_os = "linux")]
     fn advise(&self, advice: Advice, offset: u64, len: u64) {
         use rustix::fs::Advice as Of;

@@ -19,7 +19,8 @@ const USUAL_MAPS: usize = 65_530;
 /// The limit of open files if the environment knows none.
 const FEW_FILES: u64 = 1024;
 
-/// Reads by pread get up to this many descriptors, or one of `AMPLE_SHARE`. So a server keeps nearly all of a high limit for its clients.
+/// Reads by pread get up to this many descriptors, or one of `AMPLE_SHARE`. So a server keeps nearly all of a
+/// high limit for its clients.
 const USUAL_DESCRIPTORS: usize = 1024;
 const AMPLE_SHARE: usize = 32;
 
@@ -37,7 +38,8 @@ pub struct TableQuota {
     held_descriptors: Permits,
 }
 
-/// The quota of a process, and that of its forked child. A child cannot use locks that its parent's threads may have held.
+/// The quota of a process, and that of its forked child. A child cannot use locks that its parent's threads
+/// may have held.
 struct Lineage {
     origin: Origin,
     quota: Arc<TableQuota>,

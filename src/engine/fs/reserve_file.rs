@@ -12,7 +12,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
-/// The floor of an empty store. It writes only a few blocks, but XFS creates no file with less than about 200 KiB free.
+/// The floor of an empty store. It writes only a few blocks, but XFS creates no file with less than about 200
+/// KiB free.
 pub(crate) const MIN_FLOOR: u64 = 320 << 10;
 
 pub(crate) const MIN_PIECE: u64 = 32 << 10;
@@ -41,7 +42,8 @@ pub(crate) struct ReserveFile {
     pub(super) dir: PathBuf,
     /// Kept, because a put that grows the file must not allocate memory.
     path: PathBuf,
-    /// The length of the file. `None` while this process must leave it alone, or if the environment cannot allocate.
+    /// The length of the file. `None` while this process must leave it alone, or if the environment cannot
+    /// allocate.
     len: Mutex<Option<u64>>,
     floor: AtomicU64,
     /// Writers need not look at the disk until the memtables have taken this many bytes. A loan ends that.
@@ -104,13 +106,15 @@ impl ReserveFile {
         Some((self.free()?, len.unwrap_or(0)))
     }
 
-    /// Grows towards `wanted` bytes. Returns `false` if the disk has less room than the `free` bytes that it reports.
+    /// Grows towards `wanted` bytes. Returns `false` if the disk has less room than the `free` bytes that it
+    /// reports.
     pub(crate) fn grow(&self, wanted: u64, free: u64) -> bool {
         let mut held = std_lock(&self.len);
         let Some(len) = &mut *held else { return true };
         let (end, reported) = (round_up(wanted), len.saturating_add(free) / BLOCK * BLOCK);
         let grown = self.grow_to(len, end.min(reported));
-        // Ext4 reports nothing as free while root uses the blocks that are kept for it. A removal pays a loan back all the same.
+        // Ext4 reports nothing as free while root uses the blocks that are kept for it. A removal pays a loan
+        // back all the same.
         if grown.is_ok() && *len < end && self.has_removed.swap(false, Relaxed) {
             let _ = self.grow_to(len, end);
         }
@@ -136,7 +140,8 @@ impl ReserveFile {
         self.cut(|_| round_up(wanted));
     }
 
-    /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are whole pieces. Returns whether it has freed any.
+    /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are whole pieces. Returns whether it
+    /// has freed any.
     pub(super) fn lend(&self, bytes: u64, kept: u64) -> bool {
         self.allowed.store(0, Relaxed);
         self.cut(|len| round_down(len.saturating_sub(bytes)).max(kept))

@@ -1,6 +1,7 @@
 //! Calls of the operating system for which the standard library has no form that always works.
 //!
-//! This file uses `unsafe`. Each such call takes only numbers, or pointers to local values that outlive the call.
+//! This file uses `unsafe`. Each such call takes only numbers, or pointers to local values that outlive the
+//! call.
 
 #![allow(unsafe_code)]
 
@@ -8,7 +9,8 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Whether a file cannot be opened because its holder shares it with nobody. That is how RocksDB locks a store on Windows.
+/// Whether a file cannot be opened because its holder shares it with nobody. That is how RocksDB locks a
+/// store on Windows.
 pub(super) fn is_open_unshared(error: &io::Error) -> bool {
     #[cfg(windows)]
     let code = Some(windows_sys::Win32::Foundation::ERROR_SHARING_VIOLATION as i32);
@@ -17,7 +19,8 @@ pub(super) fn is_open_unshared(error: &io::Error) -> bool {
     code.is_some() && error.raw_os_error() == code
 }
 
-/// Whether the file system lacks the operation that failed. The standard library gives most of these errors no kind.
+/// Whether the file system lacks the operation that failed. The standard library gives most of these errors
+/// no kind.
 pub(super) fn is_unsupported(error: &io::Error) -> bool {
     #[cfg(unix)]
     let codes = [libc::ENOTSUP];
@@ -40,12 +43,14 @@ pub(crate) fn is_of_damage(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
-/// The bytes that the calling thread has had read from devices. Always 0 in a kernel without `CONFIG_TASK_IO_ACCOUNTING`.
+/// The bytes that the calling thread has had read from devices. Always 0 in a kernel without
+/// `CONFIG_TASK_IO_ACCOUNTING`.
 #[cfg(all(target_os = "linux", not(miri)))]
 pub(super) fn bytes_fetched_by_thread() -> u64 {
     const BLOCK_BYTES: u64 = 512;
     let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
-    // SAFETY: the pointer is to a local value. That consists of integers, so it is valid also if the call fails.
+    // SAFETY: the pointer is to a local value. That consists of integers, so it is valid also if the call
+    // fails.
     let usage = unsafe {
         libc::getrusage(libc::RUSAGE_THREAD, usage.as_mut_ptr());
         usage.assume_init()
@@ -55,9 +60,9 @@ pub(super) fn bytes_fetched_by_thread() -> u64 {
 
 /// Syncs a file by `how`, which is [`File::sync_all`] or [`File::sync_data`].
 ///
-/// On Apple's systems both use `F_FULLFSYNC`, because fsync(2) leaves the data in the drive's cache. SMB, WebDAV and others lack that
-/// command, and each has its own error for it. There fsync(2) is the most that can be done. It must not follow any other error,
-/// because its success would hide lost data.
+/// On Apple's systems both use `F_FULLFSYNC`, because fsync(2) leaves the data in the drive's cache. SMB,
+/// WebDAV and others lack that command, and each has its own error for it. There fsync(2) is the most that
+/// can be done. It must not follow any other error, because its success would hide lost data.
 pub(super) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<()> {
     match how(file) {
         #[cfg(target_vendor = "apple")]
@@ -68,7 +73,8 @@ pub(super) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<
     }
 }
 
-/// See [`super::WritableFile::start_writeback`]. Without a flag to wait, sync_file_range(2) takes no error away from a later sync.
+/// See [`super::WritableFile::start_writeback`]. Without a flag to wait, sync_file_range(2) takes no error
+/// away from a later sync.
 #[cfg(target_os = "linux")]
 pub(super) fn start_writeback(file: &File, offset: u64, len: u64) -> io::Result<()> {
     use std::os::fd::AsRawFd as _;
@@ -93,7 +99,8 @@ pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     sync(&File::open(path)?, File::sync_all)
 }
 
-/// Makes the names in a directory durable. Flushing a directory does that ([MS-FSA], "Server Requests Flushing Cached Data").
+/// Makes the names in a directory durable. Flushing a directory does that ([MS-FSA], "Server Requests
+/// Flushing Cached Data").
 ///
 /// [MS-FSA]: https://msdn.microsoft.com/en-us/library/0de7dc40-9627-437e-a4df-c4696cdc3d02.aspx
 #[cfg(windows)]
@@ -114,8 +121,9 @@ pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
 #[cfg(unix)]
 pub(super) use std::fs::rename;
 
-/// Renames a file or directory. Windows may refuse while another process has either name open. Virus scanners and readers of the
-/// store do that for a moment, and a failed rename could make the store read-only. So this tries for two seconds.
+/// Renames a file or directory. Windows may refuse while another process has either name open. Virus scanners
+/// and readers of the store do that for a moment, and a failed rename could make the store read-only. So this
+/// tries for two seconds.
 #[cfg(windows)]
 pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     use windows_sys::Win32::Foundation::{ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION};
@@ -157,8 +165,9 @@ pub(super) fn copies_on_write(file: &File) -> bool {
             .is_ok_and(|found| [BTRFS, ZFS, BCACHEFS].contains(&(found.f_type as u32)))
 }
 
-/// See [`super::Env::update_free_space`]. Btrfs counts at its next commit, and XFS frees removed files in the background.
-/// Ext4 counts at once, and is spared the sync of everybody's files. An error stays for the sync of its own file.
+/// See [`super::Env::update_free_space`]. Btrfs counts at its next commit, and XFS frees removed files in the
+/// background. Ext4 counts at once, and is spared the sync of everybody's files. An error stays for the sync
+/// of its own file.
 #[cfg(target_os = "linux")]
 pub(super) fn update_free_space(dir: &File) {
     const EXT4: rustix::fs::FsWord = 0xef53;
@@ -173,7 +182,8 @@ pub(super) fn free_space(dir: &Path) -> Option<u64> {
     free_space_of(&File::open(dir).ok()?)
 }
 
-/// The same for an open directory. A file system that does not count its space, such as ramfs, reports no blocks at all.
+/// The same for an open directory. A file system that does not count its space, such as ramfs, reports no
+/// blocks at all.
 #[cfg(unix)]
 pub(super) fn free_space_of(dir: &File) -> Option<u64> {
     // Apple's `statvfs` counts blocks in 32 bits.
@@ -215,8 +225,8 @@ pub(super) fn memory() -> Option<u64> {
     (unsafe { GlobalMemoryStatusEx(&raw mut status) } != 0).then_some(status.ullTotalPhys)
 }
 
-/// The size of a page in bytes, or 0 if it is unknown. The C library learns it when the program starts. `rustix` would read
-/// `/proc/self/auxv` before Linux 6.4, and panic if that file is missing or forbidden.
+/// The size of a page in bytes, or 0 if it is unknown. The C library learns it when the program starts.
+/// `rustix` would read `/proc/self/auxv` before Linux 6.4, and panic if that file is missing or forbidden.
 #[cfg(unix)]
 pub(super) fn page_size() -> usize {
     // SAFETY: `sysconf` takes a number and touches no memory of ours.
@@ -225,8 +235,8 @@ pub(super) fn page_size() -> usize {
 
 /// Sets a record lock (fcntl(2)) on the whole file without waiting, or releases it if `mode` is `None`.
 ///
-/// The lock belongs to the open file description. It conflicts with the traditional record locks that `rustix` offers, but unlike
-/// them it stays when the process closes another descriptor of the file.
+/// The lock belongs to the open file description. It conflicts with the traditional record locks that
+/// `rustix` offers, but unlike them it stays when the process closes another descriptor of the file.
 ///
 /// # Errors
 /// `WouldBlock` if another lock is in the way. Others if the kernel or the file system has no such locks.

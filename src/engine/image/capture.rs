@@ -2,10 +2,13 @@
 //!
 //! 1. Note which MANIFEST is current, and its length.
 //! 2. List the directory, and open all files.
-//! 3. Find the ends of the log's segments, the newest first. A writer fills them in the opposite order, so no gap can lie between them.
-//! 4. Start again if the MANIFEST has changed. Otherwise no table was replaced, and no change has passed the log by, up to that end.
+//! 3. Find the ends of the log's segments, the newest first. A writer fills them in the opposite order, so no
+//!    gap can lie between them.
+//! 4. Start again if the MANIFEST has changed. Otherwise no table was replaced, and no change has passed the
+//!    log by, up to that end.
 //!
-//! Each attempt keeps what the one before has opened and scanned, so the attempts get shorter than the time between two edits.
+//! Each attempt keeps what the one before has opened and scanned, so the attempts get shorter than the time
+//! between two edits.
 
 use super::frozen::{Frozen, end_before, freeze_segment};
 use super::{Image, is_changing};
@@ -25,7 +28,8 @@ use std::sync::Arc;
 /// How often the directory is listed before a reader gives up.
 const ATTEMPTS: usize = 1000;
 
-/// How often a listing must lead to the same error before that counts as damage, and not as a race with the writer.
+/// How often a listing must lead to the same error before that counts as damage, and not as a race with the
+/// writer.
 const SAME_ERRORS: usize = 3;
 
 /// The current MANIFEST at one moment.
@@ -42,7 +46,8 @@ struct ManifestEnd {
 pub(crate) struct Listing {
     /// `None` if it cannot be read.
     manifest: Option<ManifestEnd>,
-    /// The end of the log's last record. `None` if something other than zeros follows it, or if the log has no segment.
+    /// The end of the log's last record. `None` if something other than zeros follows it, or if the log has
+    /// no segment.
     log_end: Option<LogPlace>,
     pub(super) names: Vec<String>,
     /// The files that change, by name.
@@ -52,8 +57,8 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Whether the MANIFEST and the log have only grown since `earlier`. Each opening by a writer makes a new MANIFEST. Only then can
-    /// a segment have been cut, or a table replaced.
+    /// Whether the MANIFEST and the log have only grown since `earlier`. Each opening by a writer makes a new
+    /// MANIFEST. Only then can a segment have been cut, or a table replaced.
     pub(crate) fn continues(&self, earlier: &Listing) -> bool {
         let identity = |listing: &Listing| listing.manifest.map(|end| (end.number, end.current));
         identity(self) == identity(earlier)
@@ -70,7 +75,8 @@ impl Listing {
     }
 }
 
-/// Whether a file could not be opened because it is gone. Windows denies access to a removed file that is still open elsewhere.
+/// Whether a file could not be opened because it is gone. Windows denies access to a removed file that is
+/// still open elsewhere.
 fn is_removed(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound
         || cfg!(windows) && error.kind() == io::ErrorKind::PermissionDenied
@@ -93,7 +99,8 @@ impl Image {
             match loaded {
                 Ok(Some(loaded)) => return Ok(loaded),
                 Ok(None) => {}
-                // A listing can miss a file that is being renamed, and a segment can lose its zeros while it is read.
+                // A listing can miss a file that is being renamed, and a segment can lose its zeros while it
+                // is read.
                 Err(error) if error.is_corruption() || is_overtaken(&error) => {
                     failures.retain(|other| *other == error.to_string());
                     failures.push(error.to_string());
@@ -207,7 +214,8 @@ impl Image {
     }
 }
 
-/// Whether the writer may have cut or removed a file that was being read, or changed its keys between two files.
+/// Whether the writer may have cut or removed a file that was being read, or changed its keys between two
+/// files.
 fn is_overtaken(error: &Error) -> bool {
     matches!(error, Error::WrongKey { .. })
         || matches!(error, Error::Io { source, .. } if matches!(source.kind(), io::ErrorKind::UnexpectedEof | HeldFile::GONE))

@@ -1,4 +1,5 @@
-//! [`Frozen`]: the front of a file that may still grow. [`freeze_segment`] finds where a segment of the log ends for now.
+//! [`Frozen`]: the front of a file that may still grow. [`freeze_segment`] finds where a segment of the log
+//! ends for now.
 
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
@@ -12,11 +13,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The milliseconds before each look at an unfinished record. The long ones follow only while the store has a writer.
+/// The milliseconds before each look at an unfinished record. The long ones follow only while the store has a
+/// writer.
 const PAUSES: [u64; 3] = [0, 1, 10];
 const LONG_PAUSES: [u64; 6] = [20, 50, 100, 200, 500, 1000];
 
-/// The first `front` bytes of a file, which no writer changes unless the power has failed, and a copy of those that came after them.
+/// The first `front` bytes of a file, which no writer changes unless the power has failed, and a copy of
+/// those that came after them.
 pub(super) struct Frozen {
     file: Arc<dyn ByteSource>,
     pub(super) front: u64,
@@ -55,7 +58,8 @@ impl ByteSource for Frozen {
     }
 }
 
-/// A reader of segment `number` from `offset` on, or from its first record if the file is shorter. `None` if it has no header yet.
+/// A reader of segment `number` from `offset` on, or from its first record if the file is shorter. `None` if
+/// it has no header yet.
 fn reader(file: &Arc<dyn ByteSource>, path: &Path, number: u64, offset: u64) -> Option<LogReader> {
     let expect =
         Expect { kind: LogKind::Wal, number, recovery: Recovery::TolerateTornTail, synced: u64::MAX };
@@ -72,9 +76,10 @@ pub(super) fn end_before(file: &Arc<dyn ByteSource>, path: &Path, number: u64) -
 
 /// Freezes a segment after its last intact record. A record ends at `from`.
 ///
-/// Whatever follows may be a record that is being written, a torn tail or damage. Only recovery can tell, and it must see bytes that
-/// stand still. So they are copied. If the record is still not intact after that, the writer had not finished it, and no sync has
-/// passed it. So the copy holds no later record that would prove it damaged.
+/// Whatever follows may be a record that is being written, a torn tail or damage. Only recovery can tell, and
+/// it must see bytes that stand still. So they are copied. If the record is still not intact after that, the
+/// writer had not finished it, and no sync has passed it. So the copy holds no later record that would prove
+/// it damaged.
 pub(super) fn freeze_segment(
     env: &dyn Env,
     file: Arc<dyn ByteSource>,
@@ -89,7 +94,8 @@ pub(super) fn freeze_segment(
         .read(front, (file.len() - front) as usize)
         .map_err(|error| Error::io(path, "read", error))?
         .detach();
-    // An open file keeps the length that it had. A writer that was suspended within the record gets a moment to finish it.
+    // An open file keeps the length that it had. A writer that was suspended within the record gets a moment
+    // to finish it.
     let has_grown = |millis| {
         std::thread::sleep(Duration::from_millis(millis));
         let again = env

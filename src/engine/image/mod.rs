@@ -1,9 +1,9 @@
 //! [`Image`]: the files of a store as they were at one moment, while a writer goes on changing them.
 //!
-//! An image is what a copy of the directory would hold if the writer had been killed at that moment. So the ordinary recovery can
-//! read it, and finds a prefix of the writes. Nothing is copied: the image keeps the files open, which keeps them readable after the
-//! writer has removed them, and it remembers their lengths. The writer never learns of it. [`HeldFile`] says what happens if
-//! the tables are too many for that.
+//! An image is what a copy of the directory would hold if the writer had been killed at that moment. So the
+//! ordinary recovery can read it, and finds a prefix of the writes. Nothing is copied: the image keeps the
+//! files open, which keeps them readable after the writer has removed them, and it remembers their lengths.
+//! The writer never learns of it. [`HeldFile`] says what happens if the tables are too many for that.
 //!
 //! [`capture`] finds such a moment. This file shows it to the engine as an [`Env`].
 
@@ -144,7 +144,8 @@ impl Env for Image {
         }
         match self.changing(path) {
             Some(file) => file.map(|file| file.len()),
-            // A listing can miss a table that is being renamed. Recovery must miss it too, because nothing keeps that file.
+            // A listing can miss a table that is being renamed. Recovery must miss it too, because nothing
+            // keeps that file.
             None if self.table_number(path).is_some() => Err(io::ErrorKind::NotFound.into()),
             None => self.env.file_len(path),
         }

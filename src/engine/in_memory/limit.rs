@@ -7,9 +7,9 @@
 //! 3. writes, and records the new sizes in the ledger,
 //! 4. deletes other keys until the store is within its limit.
 //!
-//! So no write can change a key between its selection as a victim and its eviction, and a failed write evicts nothing. `turn`
-//! is taken before all other locks. Readers take only the ledger's lock, which no thread holds while it reads or writes the
-//! store.
+//! So no write can change a key between its selection as a victim and its eviction, and a failed write evicts
+//! nothing. `turn` is taken before all other locks. Readers take only the ledger's lock, which no thread
+//! holds while it reads or writes the store.
 
 use super::parts::KeyId;
 use super::sizes::{NewSizes, measured};
@@ -35,8 +35,8 @@ use std::sync::{Mutex, MutexGuard};
 /// A batch of evictions ends after this many bytes. Such a batch fits even the smallest memory budget.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// How many times a `no_stall` writer tries to take the `turn` lock. It must not block, because the lock's holder may be
-/// waiting for background work.
+/// How many times a `no_stall` writer tries to take the `turn` lock. It must not block, because the lock's
+/// holder may be waiting for background work.
 const TRIES: u32 = 100;
 
 /// Enforces the size limit of an in-memory store. See the module documentation.
@@ -71,8 +71,8 @@ impl Limit {
         Limit { max_bytes, eviction, turn: Mutex::default(), ledger: Mutex::new(Ledger::new(key_owner)) }
     }
 
-    /// Configures small tables, unless `options` has a non-default compaction strategy. A compaction keeps its inputs and outputs in
-    /// memory together, so large tables would double the memory use.
+    /// Configures small tables, unless `options` has a non-default compaction strategy. A compaction keeps
+    /// its inputs and outputs in memory together, so large tables would double the memory use.
     pub(crate) fn fit(&self, options: KeyspaceOptions) -> KeyspaceOptions {
         if options.compaction != CompactionStrategy::default() {
             return options;
@@ -81,7 +81,8 @@ impl Limit {
         options.compaction(CompactionStrategy::Leveled { l0_trigger: 2, ratio: 10, table_bytes })
     }
 
-    /// Rejects options with a fold, because a fold could change a value or undo an eviction without updating the ledger.
+    /// Rejects options with a fold, because a fold could change a value or undo an eviction without updating
+    /// the ledger.
     pub(crate) fn check(options: &KeyspaceOptions) -> Result<()> {
         let what =
             "a store with a size limit cannot count what a fold keeps; use a merge operator, or no limit";
@@ -160,7 +161,8 @@ impl Limit {
         Ok(committed)
     }
 
-    /// Like [`write`](Limit::write), until the write is visible. Fails with `Conflict` unless all `needed` keys still count.
+    /// Like [`write`](Limit::write), until the write is visible. Fails with `Conflict` unless all `needed`
+    /// keys still count.
     pub(crate) fn write_if_kept(
         &self,
         core: &Core,
@@ -202,8 +204,8 @@ impl Limit {
         Ok(committed)
     }
 
-    /// Runs `add`, which ingests `keys` into `keyspace`, and enforces the limit. `keys` pairs each key with the bytes that it
-    /// counts against the limit.
+    /// Runs `add`, which ingests `keys` into `keyspace`, and enforces the limit. `keys` pairs each key with
+    /// the bytes that it counts against the limit.
     pub(crate) fn ingest<T>(
         &self,
         core: &Core,
@@ -224,7 +226,8 @@ impl Limit {
         if bytes > self.max_bytes { Err(Error::Full { needed: bytes, max: self.max_bytes }) } else { Ok(()) }
     }
 
-    /// Runs `drop_it`, which drops a keyspace and returns its id. Then removes that keyspace's keys from the ledger.
+    /// Runs `drop_it`, which drops a keyspace and returns its id. Then removes that keyspace's keys from the
+    /// ledger.
     pub(crate) fn drop_keyspace(&self, drop_it: impl FnOnce() -> Result<KeyspaceId>) -> Result<()> {
         let _turn = std_lock(&self.turn);
         let keyspace = drop_it()?;
@@ -249,17 +252,18 @@ impl Limit {
         Ok(turn)
     }
 
-    /// Compacts until the tables and the ledger together take at most 125 % of the limit, or until no compaction is due. The
-    /// engine's backpressure is not enough: it is tuned for disks, and lets compactions fall behind by gigabytes. Without the
-    /// 25 % of slack, the writers of a full store would wait for every compaction, and each compaction would free little.
+    /// Compacts until the tables and the ledger together take at most 125 % of the limit, or until no
+    /// compaction is due. The engine's backpressure is not enough: it is tuned for disks, and lets
+    /// compactions fall behind by gigabytes. Without the 25 % of slack, the writers of a full store would
+    /// wait for every compaction, and each compaction would free little.
     fn catch_up(&self, core: &Core, no_stall: bool) -> Result<()> {
         let keyspaces = core.all_keyspaces();
         let ledger_bytes = std_lock(&self.ledger).overhead();
         let most = self.max_bytes.saturating_add(self.max_bytes / 4).saturating_sub(ledger_bytes);
         let are_large = || keyspaces.iter().map(|keyspace| keyspace.version().bytes()).sum::<u64>() > most;
         if are_large() {
-            // Evictions are small, so they hardly fill a memtable. But the evicted values take memory until that memtable is
-            // flushed, so seal it now.
+            // Evictions are small, so they hardly fill a memtable. But the evicted values take memory until
+            // that memtable is flushed, so seal it now.
             let deleting = keyspaces.iter().filter(|keyspace| deletes_much(core, keyspace, true));
             deleting.for_each(|keyspace| core.committer.seal(keyspace.id));
         }
@@ -320,8 +324,8 @@ impl Limit {
         self.check_fits(staying + after)
     }
 
-    /// Refreshes the ledger from the store, for keyspaces whose values change without a write: by a compaction filter, by FIFO
-    /// compaction, or because merge operands outlive the time to live.
+    /// Refreshes the ledger from the store, for keyspaces whose values change without a write: by a
+    /// compaction filter, by FIFO compaction, or because merge operands outlive the time to live.
     fn forget_vanished(&self, core: &Core, turn: &mut Turn) {
         let (keyspaces, counters) = (core.all_keyspaces(), &core.store.metrics.write);
         let horizons = keyspaces.iter().map(|keyspace| ttl::horizon(core, keyspace));
@@ -357,8 +361,8 @@ impl Limit {
         }
     }
 
-    /// Records a visible write in the ledger, and deletes other keys until the store is within its limit. If the deletes fail,
-    /// the next write tries again.
+    /// Records a visible write in the ledger, and deletes other keys until the store is within its limit. If
+    /// the deletes fail, the next write tries again.
     fn record(&self, core: &Core, changes: &NewSizes<'_>, no_stall: bool) {
         let written = changes.written(core, &self.ledger);
         let victims = {

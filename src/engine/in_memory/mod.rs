@@ -15,7 +15,8 @@ mod usage;
 pub(crate) use limit::Limit;
 pub(crate) use usage::charge;
 
-/// Which keys a store in memory deletes when it is full. See [`Builder::in_memory_limited`](crate::Builder::in_memory_limited).
+/// Which keys a store in memory deletes when it is full. See
+/// [`Builder::in_memory_limited`](crate::Builder::in_memory_limited).
 ///
 /// A *use* of a key is a write or a lookup. Ranges and cursors do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,11 +27,11 @@ pub enum Eviction {
     None,
     /// Evicts the least recently used of 16 randomly sampled keys.
     LeastRecentlyUsed,
-    /// Evicts the least frequently used of 16 randomly sampled keys. Use counts saturate at 255. In a store with `n` keys, an
-    /// idle key's count halves after every `10 * n` uses of other keys.
+    /// Evicts the least frequently used of 16 randomly sampled keys. Use counts saturate at 255. In a store
+    /// with `n` keys, an idle key's count halves after every `10 * n` uses of other keys.
     LeastFrequentlyUsed,
-    /// Evicts the key that [expires](crate::Keyspace::put_expiring) first. Keys without an expiry are never evicted, and writes
-    /// fail once such keys fill the store.
+    /// Evicts the key that [expires](crate::Keyspace::put_expiring) first. Keys without an expiry are never
+    /// evicted, and writes fail once such keys fill the store.
     ByExpiry,
 }
 

@@ -30,7 +30,8 @@ struct Written<'a> {
 }
 
 impl<'a> NewSizes<'a> {
-    /// Computes the changes that `ops` make, in order. No other write may run until the changes are recorded in the ledger.
+    /// Computes the changes that `ops` make, in order. No other write may run until the changes are recorded
+    /// in the ledger.
     pub(super) fn of(core: &Core, ledger: &Mutex<Ledger>, ops: &Ops<'a>) -> NewSizes<'a> {
         let mut changes = NewSizes::default();
         let mut ranges: BTreeMap<KeyspaceId, RangeMap<()>> = BTreeMap::new();
@@ -52,7 +53,8 @@ impl<'a> NewSizes<'a> {
         changes
     }
 
-    /// Adds an operation on one key. `is_covered` says that an earlier range delete of the write covers the key.
+    /// Adds an operation on one key. `is_covered` says that an earlier range delete of the write covers the
+    /// key.
     fn add(&mut self, ledger: &Ledger, op: &Op<'a>, position: usize, is_covered: bool) {
         let (id, earlier) = (ledger.id(op.keyspace, op.key), self.written.remove(&(op.keyspace, op.key)));
         let Some(entry @ (Entry::Value { bytes: value, .. } | Entry::Operand { bytes: value, .. })) =
@@ -87,7 +89,8 @@ impl<'a> NewSizes<'a> {
         }
     }
 
-    /// Creates the changes for an ingest. `keys` pairs each key with the bytes that it counts against the limit.
+    /// Creates the changes for an ingest. `keys` pairs each key with the bytes that it counts against the
+    /// limit.
     pub(super) fn ingested(
         ledger: &Ledger,
         keyspace: KeyspaceId,
@@ -126,7 +129,8 @@ impl<'a> NewSizes<'a> {
         self.written.values().map(|written| written.pair.size)
     }
 
-    /// Returns the written keys with their sizes, in write order, without the deleted keys. The write must already be visible.
+    /// Returns the written keys with their sizes, in write order, without the deleted keys. The write must
+    /// already be visible.
     pub(super) fn written(&self, core: &Core, ledger: &Mutex<Ledger>) -> Vec<Pair<'a>> {
         let mut written: Vec<&Written<'a>> = self.written.values().collect();
         written.sort_unstable_by_key(|written| written.position);
@@ -157,7 +161,8 @@ pub(super) fn measured<'a>(core: &Core, ledger: &Mutex<Ledger>, pair: Pair<'a>) 
 fn stored_in(core: &Core, ledger: &Mutex<Ledger>, keyspace: KeyspaceId, bounds: &Bounds) -> Vec<KeyId> {
     let (Some(state), mut stored) = (keyspace_of(core, keyspace), Vec::new()) else { return Vec::new() };
     let note = |key: &[u8]| stored.push(std_lock(ledger).id(keyspace, key));
-    // A delete must work even if the scan cannot read a value, so fall back to the slower search of the ledger.
+    // A delete must work even if the scan cannot read a value, so fall back to the slower search of the
+    // ledger.
     if scan(core, &state, bounds.clone(), note).is_err() {
         return std_lock(ledger).ids_where(|entry| entry.keyspace == keyspace && bounds.contains(&entry.key));
     }

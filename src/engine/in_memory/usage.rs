@@ -1,4 +1,5 @@
-//! [`Ledger`]: tracks the size, expiry and usage of every key in a store with a size limit, and chooses the keys to evict.
+//! [`Ledger`]: tracks the size, expiry and usage of every key in a store with a size limit, and chooses the
+//! keys to evict.
 
 use super::Eviction;
 use super::parts::{KeyId, Parts};
@@ -19,10 +20,12 @@ pub(super) const SMALL: u64 = 64 << 10;
 /// How many random keys compete for each eviction.
 const SAMPLES: usize = 16;
 
-/// An idle key's use count halves after every `HALF_LIFE * n` uses of other keys, where `n` is the number of keys in the store.
+/// An idle key's use count halves after every `HALF_LIFE * n` uses of other keys, where `n` is the number of
+/// keys in the store.
 const HALF_LIFE: u64 = 10;
 
-/// Returns the bytes that a key-value pair counts against the limit. The key counts twice, because the ledger keeps a copy.
+/// Returns the bytes that a key-value pair counts against the limit. The key counts twice, because the ledger
+/// keeps a copy.
 pub(crate) fn charge(key: &[u8], value_len: usize) -> u64 {
     2 * key.len() as u64 + value_len as u64 + OVERHEAD
 }
@@ -81,13 +84,15 @@ impl TrackedKey {
 pub(super) struct Ledger {
     seed: RandomState,
     key_owner: Option<KeyOwner>,
-    /// First `part_count` parts, and then the other keys, in no order. A random index picks a random key for eviction sampling.
+    /// First `part_count` parts, and then the other keys, in no order. A random index picks a random key for
+    /// eviction sampling.
     entries: Vec<TrackedKey>,
     part_count: usize,
     pub(super) parts: Parts,
     places: HashMap<KeyId, usize>,
     by_expiry: BTreeSet<(u64, KeyId)>,
-    /// The writes to each keyspace, oldest first. Every key's newest write is here. Others stay until there are many of them.
+    /// The writes to each keyspace, oldest first. Every key's newest write is here. Others stay until there
+    /// are many of them.
     by_age: BTreeMap<KeyspaceId, VecDeque<(SeqNo, KeyId)>>,
     /// The number of writes in `by_age`.
     writes: usize,
@@ -169,7 +174,8 @@ impl Ledger {
         self.entry(id).map(|entry| entry.size)
     }
 
-    /// Returns whether a pair counts against the limit. A pair that has already expired when it is written does not count.
+    /// Returns whether a pair counts against the limit. A pair that has already expired when it is written
+    /// does not count.
     pub(super) fn counts(&self, size: Size) -> bool {
         size.expires_at.is_none_or(|at| at > self.now_millis)
     }
@@ -337,8 +343,9 @@ impl Ledger {
         (self.writes, self.by_age) = (by_age.values().map(VecDeque::len).sum(), by_age);
     }
 
-    /// Records the write `seqno`. `written` lists its keys in write order, with their new sizes. Then removes other keys until the total
-    /// fits into `max_bytes`, as far as the policy `by` allows. Returns the removed entries, which the caller must evict.
+    /// Records the write `seqno`. `written` lists its keys in write order, with their new sizes. Then removes
+    /// other keys until the total fits into `max_bytes`, as far as the policy `by` allows. Returns the
+    /// removed entries, which the caller must evict.
     pub(super) fn enter(
         &mut self,
         written: &[Pair<'_>],
@@ -347,7 +354,8 @@ impl Ledger {
         max_bytes: u64,
     ) -> Vec<TrackedKey> {
         self.forget_replaced_writes();
-        // The written keys and their owners are outside the ledger while the victims are chosen, so that they are not evicted.
+        // The written keys and their owners are outside the ledger while the victims are chosen, so that they
+        // are not evicted.
         let entries: Vec<TrackedKey> = written.iter().map(|pair| self.take_resized(pair, seqno)).collect();
         let owners: BTreeSet<KeyId> = entries.iter().filter_map(|entry| entry.owner).collect();
         let owners: Vec<TrackedKey> = owners.into_iter().filter_map(|owner| self.take(owner)).collect();
@@ -375,8 +383,8 @@ impl Ledger {
         }
     }
 
-    /// Removes and returns the next key to delete: an orphan, or a key to evict if the others take more than `room`. `None` if
-    /// there is no need, or the policy allows none.
+    /// Removes and returns the next key to delete: an orphan, or a key to evict if the others take more than
+    /// `room`. `None` if there is no need, or the policy allows none.
     fn take_victim(&mut self, by: Eviction, room: u64) -> Option<TrackedKey> {
         if let Some(orphan) = self.parts.first_orphan() {
             return self.remove(orphan);

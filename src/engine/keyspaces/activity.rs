@@ -4,7 +4,8 @@ use esker_table::SeqNo;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Tracks when the keyspace was last written. Each time is the environment's clock in milliseconds, plus one. 0 means never.
+/// Tracks when the keyspace was last written. Each time is the environment's clock in milliseconds, plus one.
+/// 0 means never.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     has_filled: AtomicBool,

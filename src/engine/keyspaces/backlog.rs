@@ -12,18 +12,19 @@ use std::time::Duration;
 /// How far the compactions of one keyspace are behind, and how fast they and its flushes have been lately.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    /// The numbers of the [`Limits`]. While they change, a writer may see some old ones and some new ones, which does no harm.
+    /// The numbers of the [`Limits`]. While they change, a writer may see some old ones and some new ones,
+    /// which does no harm.
     limits: [AtomicU64; 4],
     pub(crate) l0_runs: AtomicU64,
-    /// How many of them cannot be compacted until a damaged table is replaced. That may take days, so they do not
-    /// count against writers. Newer runs are still compacted with each other.
+    /// How many of them cannot be compacted until a damaged table is replaced. That may take days, so they do
+    /// not count against writers. Newer runs are still compacted with each other.
     stuck_runs: AtomicU64,
     /// The most runs that a level below L0 has.
     level_runs: AtomicU64,
     /// The speed of flushes, in memtable bytes per second. 0 before the first flush.
     flush_rate: AtomicU64,
-    /// How fast compactions move data out of L0, in memtable bytes per second (table bytes times `Measured::expansion`). 0
-    /// before the first such compaction.
+    /// How fast compactions move data out of L0, in memtable bytes per second (table bytes times
+    /// `Measured::expansion`). 0 before the first such compaction.
     compaction_rate: AtomicU64,
     measured: Mutex<Measured>,
     /// Set by the scheduler if the disk has no room for the compaction that writers wait for. Space may
@@ -46,7 +47,8 @@ struct Measured {
     compactions: Ratio,
     /// The size of flushed memtables divided by the size of the resulting tables.
     expansion: Ratio,
-    /// Seconds spent in compactions since the last compaction that moved data out of L0. Includes compactions within L0.
+    /// Seconds spent in compactions since the last compaction that moved data out of L0. Includes compactions
+    /// within L0.
     compaction_seconds: f64,
     /// The share of new entries that hide an older one.
     overwrites: Option<f64>,
@@ -137,7 +139,8 @@ impl Backlog {
         self.level_runs.store(most as u64, Ordering::Relaxed);
     }
 
-    /// The share of the entries above the oldest run that hide an older one. `None` until a flush or a compaction has measured it.
+    /// The share of the entries above the oldest run that hide an older one. `None` until a flush or a
+    /// compaction has measured it.
     pub(crate) fn overwrites(&self) -> Option<f64> {
         std_lock(&self.measured).overwrites
     }
@@ -162,8 +165,8 @@ impl Backlog {
         }
     }
 
-    /// Takes note that compactions may write only so many bytes a second. The first slow compaction would tell that only at its end, when
-    /// writers have stopped already.
+    /// Takes note that compactions may write only so many bytes a second. The first slow compaction would
+    /// tell that only at its end, when writers have stopped already.
     pub(crate) fn note_rate_limit(&self, bytes_per_second: u64) {
         let most = (bytes_per_second as f64 * std_lock(&self.measured).expansion.get().max(1.0)) as u64;
         let rate = self.compaction_rate.load(Ordering::Relaxed);
@@ -172,7 +175,8 @@ impl Backlog {
         }
     }
 
-    /// Records a compaction that moved `from_l0` bytes from L0 to a lower level. `from_l0` is 0 for a compaction within L0 or below L0.
+    /// Records a compaction that moved `from_l0` bytes from L0 to a lower level. `from_l0` is 0 for a
+    /// compaction within L0 or below L0.
     pub(crate) fn note_compaction(&self, from_l0: u64, took: Duration) {
         let mut measured = std_lock(&self.measured);
         measured.compaction_seconds += took.as_secs_f64();

@@ -1,4 +1,5 @@
-//! [`Claims`]: the regions of a keyspace that compactions are changing. Only the holder of a claim removes or moves tables in its region.
+//! [`Claims`]: the regions of a keyspace that compactions are changing. Only the holder of a claim removes or
+//! moves tables in its region.
 
 use crate::compaction::Region;
 use crate::sync::std_lock;
@@ -48,7 +49,8 @@ impl Held {
 }
 
 impl Claims {
-    /// Claims the region that `choose` returns. It gets the claimed regions, and its work must stay out of them.
+    /// Claims the region that `choose` returns. It gets the claimed regions, and its work must stay out of
+    /// them.
     pub(crate) fn try_claim<T>(
         &self,
         choose: impl FnOnce(&[Region]) -> Option<(Region, T)>,

@@ -1,6 +1,7 @@
 //! [`Estimates`]: the record of [dead space](crate::compaction::dead_space) for each table of a keyspace.
 //!
-//! Background work estimates each table once: when the keyspace is idle, when space is scarce, or at once if it has range deletes.
+//! Background work estimates each table once: when the keyspace is idle, when space is scarce, or at once if
+//! it has range deletes.
 
 use crate::compaction::dead_space::Expiries;
 use crate::compaction::{Dead, Expired};
@@ -25,8 +26,9 @@ pub(crate) struct Estimate {
 }
 
 impl Estimate {
-    /// Adjusts the record for the output of a compaction that ran in order to drop entries. Those that have survived no longer
-    /// count, because another compaction would keep them too. `at_bottom` says whether it was allowed to drop ended entries.
+    /// Adjusts the record for the output of a compaction that ran in order to drop entries. Those that have
+    /// survived no longer count, because another compaction would keep them too. `at_bottom` says whether it
+    /// was allowed to drop ended entries.
     pub(crate) fn after_compaction(self, at_bottom: bool) -> Estimate {
         let kept = if at_bottom { self.all_ended() } else { 0 };
         Estimate { dead: Dead { shadowed: 0, covered_own: 0, ..self.dead }, kept, ..self }
@@ -72,7 +74,8 @@ impl Estimates {
         std_lock(&self.by_table).retain(|_, estimate| !estimate.has_failed);
     }
 
-    /// Those of `tables` that have no record. Also forgets the tables that `version` lacks, once they are many.
+    /// Those of `tables` that have no record. Also forgets the tables that `version` lacks, once they are
+    /// many.
     pub(crate) fn missing<'t>(
         &self,
         version: &Version,

@@ -1,4 +1,5 @@
-//! [`FinalSizes`]: what the tables of a FIFO keyspace will take once their values have left the value tables of an earlier strategy.
+//! [`FinalSizes`]: what the tables of a FIFO keyspace will take once their values have left the value tables
+//! of an earlier strategy.
 
 use crate::manifest::FileMeta;
 use crate::options::KeyspaceOptions;
@@ -6,7 +7,8 @@ use crate::sync::std_lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-/// The measured sizes by the numbers of their tables, each with the options for which it holds. No other lock is taken under this one.
+/// The measured sizes by the numbers of their tables, each with the options for which it holds. No other lock
+/// is taken under this one.
 #[derive(Debug, Default)]
 pub(crate) struct FinalSizes(Mutex<BTreeMap<u64, (u64, Weak<KeyspaceOptions>)>>);
 

@@ -3,8 +3,9 @@
 use crate::read::ReadState;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The length of an end that lies after the keys that a keyspace once had. A filter or a limit may have removed such a key while the
-/// log still holds it. A feed or a repair would keep that key, if a later range delete ended before it.
+/// The length of an end that lies after the keys that a keyspace once had. A filter or a limit may have
+/// removed such a key while the log still holds it. A feed or a repair would keep that key, if a later range
+/// delete ended before it.
 #[derive(Debug, Default)]
 pub(crate) struct LeastEnd(AtomicUsize);
 

@@ -17,7 +17,8 @@ pub(crate) struct OldTables {
 }
 
 impl OldTables {
-    /// Treats every table in `version` as old and unchecked. `version` is the version at the time the store was opened.
+    /// Treats every table in `version` as old and unchecked. `version` is the version at the time the store
+    /// was opened.
     pub(crate) fn new(version: &Version) -> OldTables {
         let numbers = version.tables().map(|table| table.number);
         OldTables { unchecked: Mutex::new(numbers.collect()), resume_at: Mutex::default() }

@@ -1,4 +1,5 @@
-//! [`OldVersions`]: the replaced versions of a keyspace that somebody still reads. Their tables stay on the disk.
+//! [`OldVersions`]: the replaced versions of a keyspace that somebody still reads. Their tables stay on the
+//! disk.
 
 use crate::manifest::Version;
 use crate::sync::std_lock;

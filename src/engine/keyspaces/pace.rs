@@ -1,14 +1,17 @@
-//! [`Pace`]: whether writers proceed, slow down or stop. [`Backpressure`](crate::write::backpressure) applies it.
+//! [`Pace`]: whether writers proceed, slow down or stop. [`Backpressure`](crate::write::backpressure) applies
+//! it.
 
 use crate::compaction::picker::{SPARE_RUNS, full_depth};
 use crate::options::CompactionStrategy;
 
-/// The longest delay per byte for a slowed writer. At this delay, the store still takes one megabyte per second.
+/// The longest delay per byte for a slowed writer. At this delay, the store still takes one megabyte per
+/// second.
 const MAX_NANOS_PER_BYTE: u64 = 1000;
 
-/// Just below the hard limit of L0, writes are this many times slower than compactions. The delay rises evenly up to there.
-/// So the 24 runs between the default limits last as long as a compaction of 60, more than L0 can have. A delay that rose late
-/// and steeply would leave less time, and make the turns of many writers long.
+/// Just below the hard limit of L0, writes are this many times slower than compactions. The delay rises
+/// evenly up to there. So the 24 runs between the default limits last as long as a compaction of 60, more
+/// than L0 can have. A delay that rose late and steeply would leave less time, and make the turns of many
+/// writers long.
 const SLOWEST: f64 = 5.0;
 
 /// The assumed speed of flushes until it is measured, in bytes a second.
@@ -29,8 +32,8 @@ impl Limits {
                 let (trigger, depth, spare) =
                     (l0_trigger.max(1) as u64, full_depth(ratio), SPARE_RUNS as u64);
                 Limits {
-                    // The limits are far above the compaction trigger, because writes let four times as many runs collect, and
-                    // more arrive during their compaction.
+                    // The limits are far above the compaction trigger, because writes let four times as many
+                    // runs collect, and more arrive during their compaction.
                     l0_runs: (trigger.saturating_mul(6), trigger.saturating_mul(12)),
                     level_runs: (depth + depth / 2 + spare, 3 * depth + spare),
                 }
@@ -58,7 +61,8 @@ pub(crate) enum Pace {
 }
 
 impl Pace {
-    /// Returns a rank for comparing paces: higher means a longer wait. A write to several keyspaces gets the highest-ranked pace.
+    /// Returns a rank for comparing paces: higher means a longer wait. A write to several keyspaces gets the
+    /// highest-ranked pace.
     pub(crate) fn urgency(self) -> u64 {
         match self {
             Pace::Free => 0,
@@ -101,8 +105,8 @@ pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
     ];
     let flushes = [
         (sealed_bytes, (sealed_limit / 2, sealed_limit), f64::MAX, "memtables wait to be flushed"),
-        // Active memtables never stop writers (hence the cap of 0.99). A full memtable is sealed and then counts in
-        // `sealed_bytes`.
+        // Active memtables never stop writers (hence the cap of 0.99). A full memtable is sealed and then
+        // counts in `sealed_bytes`.
         (beside, beside_limits(active_limit), 0.99, "a memtable fills up before another is flushed"),
     ];
     // Most writes return here.

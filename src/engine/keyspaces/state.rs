@@ -32,7 +32,8 @@ use std::time::Duration;
 #[derive(Clone)]
 pub(crate) struct Sealed {
     pub(crate) mem: Arc<Memtable>,
-    /// Every entry of the keyspace up to this sequence number is in this memtable, in an older one or in a table.
+    /// Every entry of the keyspace up to this sequence number is in this memtable, in an older one or in a
+    /// table.
     pub(crate) seqno: SeqNo,
     /// The end of the log when the memtable was sealed.
     pub(crate) lsn: Lsn,
@@ -77,8 +78,8 @@ impl Layers {
     }
 }
 
-/// The options that do not change while the store is open, and so can be read without a lock. For the others, see
-/// [`KeyspaceState::options`].
+/// The options that do not change while the store is open, and so can be read without a lock. For the others,
+/// see [`KeyspaceState::options`].
 pub(crate) struct FixedOptions {
     pub(crate) log: bool,
     pub(crate) kind: String,
@@ -90,9 +91,9 @@ pub(crate) struct FixedOptions {
 
 /// A keyspace of an open store.
 ///
-/// `layers` changes when a memtable is sealed (under the commit lock) and when a new [`Version`], a list of tables, is
-/// installed (under the MANIFEST's lock). After each change a new [`ReadState`] is published. Readers pin the read state
-/// and never lock `layers`.
+/// `layers` changes when a memtable is sealed (under the commit lock) and when a new [`Version`], a list of
+/// tables, is installed (under the MANIFEST's lock). After each change a new [`ReadState`] is published.
+/// Readers pin the read state and never lock `layers`.
 // The alignment keeps its reference count out of the cache lines that lookups read.
 #[repr(align(64))]
 pub(crate) struct KeyspaceState {
@@ -108,7 +109,8 @@ pub(crate) struct KeyspaceState {
     cache: TableCache,
     layers: Mutex<Layers>,
     read: Pinned<ReadState>,
-    /// Key ranges in which readers found only deleted entries. `None` if there is a fold that may turn a delete into a value.
+    /// Key ranges in which readers found only deleted entries. `None` if there is a fold that may turn a
+    /// delete into a value.
     gaps: Option<Arc<Gaps>>,
     /// Held during a flush of this keyspace.
     pub(crate) flushing: std::sync::Mutex<()>,
@@ -121,11 +123,14 @@ pub(crate) struct KeyspaceState {
     /// The sequence number of its last write that is not in the log. 0 if there was none.
     last_unlogged: AtomicU64,
     pub(crate) ttl_buckets: Arc<TtlBuckets>,
-    /// Whether anything in the keyspace could expire at any time since it was opened. Until then, lookups take a shorter path.
+    /// Whether anything in the keyspace could expire at any time since it was opened. Until then, lookups
+    /// take a shorter path.
     may_expire: AtomicBool,
-    /// The earliest expiry that writers and the last purge have seen, in milliseconds since 1970. `u64::MAX` if there is none.
+    /// The earliest expiry that writers and the last purge have seen, in milliseconds since 1970. `u64::MAX`
+    /// if there is none.
     pub(crate) next_expiry: AtomicU64,
-    /// When background work may next purge expired keys, by the monotonic clock. `None` unless the program has asked for purges.
+    /// When background work may next purge expired keys, by the monotonic clock. `None` unless the program
+    /// has asked for purges.
     pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
     /// The bytes above its FIFO limit that the last trim has had to leave.
     pub(crate) kept_excess: AtomicU64,
@@ -180,8 +185,8 @@ impl KeyspaceState {
         version: Arc<Version>,
         ttl_buckets: Arc<TtlBuckets>,
     ) -> KeyspaceState {
-        // The loom tests of the store disable gaps, because gaps would multiply the number of interleavings. Gaps have
-        // model tests of their own.
+        // The loom tests of the store disable gaps, because gaps would multiply the number of interleavings.
+        // Gaps have model tests of their own.
         let keeps_deletes = options.fold.as_ref().is_none_or(|fold| fold.keeps_deletes());
         let gaps = (keeps_deletes && cfg!(not(loom))).then(|| Arc::new(Gaps::new()));
         gaps.iter().for_each(|gaps| mem.join(gaps));
@@ -292,14 +297,15 @@ impl KeyspaceState {
         self.read.load()
     }
 
-    /// Calls `read` with the current read state. Unlike [`read_state`](Self::read_state), it writes nothing that readers share.
+    /// Calls `read` with the current read state. Unlike [`read_state`](Self::read_state), it writes nothing
+    /// that readers share.
     #[inline]
     pub(crate) fn with_read_state<R>(&self, read: impl FnOnce(&ReadState) -> R) -> R {
         self.read.with(read)
     }
 
-    /// The current read state, and the point at which to read it: that of `snapshot`, or else the present. `visible` returns the
-    /// newest visible sequence number.
+    /// The current read state, and the point at which to read it: that of `snapshot`, or else the present.
+    /// `visible` returns the newest visible sequence number.
     #[inline]
     pub(crate) fn begin_read(
         &self,
@@ -307,9 +313,10 @@ impl KeyspaceState {
         visible: impl Fn() -> SeqNo,
     ) -> (Arc<ReadState>, ReadPoint) {
         loop {
-            // Take the state first, then the sequence number. In the other order, a flush or compaction in between could drop the
-            // entry that a read at this number needs. The state may lack later writes, but it has every write that completed
-            // before this call. A point with a time needs them all: one of them may have renewed an entry in time.
+            // Take the state first, then the sequence number. In the other order, a flush or compaction in
+            // between could drop the entry that a read at this number needs. The state may lack later writes,
+            // but it has every write that completed before this call. A point with a time needs them all: one
+            // of them may have renewed an entry in time.
             let state = self.read_state();
             let point = state.point(snapshot, &visible);
             if point.is_timeless() || self.read.is(&state) {
@@ -401,7 +408,8 @@ impl KeyspaceState {
     pub(crate) fn note_writes(&self, now: Duration) {
         let newest = {
             let layers = lock(&self.layers);
-            // Entries that were ingested, or flushed since the last check, are not in the memtable but in the newest run of L0.
+            // Entries that were ingested, or flushed since the last check, are not in the memtable but in the
+            // newest run of L0.
             let flushed =
                 layers.version.levels[0].runs.first().map_or(0, |run| run.tables.extremes().max_seqno);
             let sealed = layers.sealed.back().map_or(0, |sealed| sealed.mem.max_seqno());
@@ -435,8 +443,8 @@ impl KeyspaceState {
         self.read.store(Arc::new(state));
     }
 
-    /// Publishes a version with tables that were ingested, or made by another process. Must be called before `seqno`, the tables'
-    /// sequence number, becomes visible.
+    /// Publishes a version with tables that were ingested, or made by another process. Must be called before
+    /// `seqno`, the tables' sequence number, becomes visible.
     pub(crate) fn install_ingested(&self, version: Arc<Version>, seqno: SeqNo) {
         self.gaps.iter().for_each(|gaps| gaps.forget(seqno));
         lock(&self.layers).context.ingested = seqno;
@@ -457,10 +465,11 @@ impl KeyspaceState {
         lock(&self.layers).sealed.iter().skip(skip).filter_map(|s| s.first_segment).min()
     }
 
-    /// Publishes `version` to readers. Also drops the `flushed` oldest sealed memtables, whose entries are now in the
-    /// version's tables.
+    /// Publishes `version` to readers. Also drops the `flushed` oldest sealed memtables, whose entries are
+    /// now in the version's tables.
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
-        // A writer that seals a memtable waits for `layers`. So the new views are built before that lock, and the old ones dropped after it.
+        // A writer that seals a memtable waits for `layers`. So the new views are built before that lock, and
+        // the old ones dropped after it.
         let previous = self.read_state();
         let views = previous.views_for(&version);
         let mut layers = lock(&self.layers);

@@ -16,8 +16,8 @@ pub(crate) struct UnreadableTables {
 #[derive(Clone, Debug)]
 struct Unreadable {
     error: Error,
-    /// Whether the application has given up the damaged entries. Background work then replaces the table with a copy of its
-    /// intact entries.
+    /// Whether the application has given up the damaged entries. Background work then replaces the table with
+    /// a copy of its intact entries.
     is_given_up: bool,
     /// How many attempts to read its intact entries have failed.
     attempts: u32,
@@ -25,8 +25,8 @@ struct Unreadable {
     resume_at: Duration,
 }
 
-/// The maximum number of attempts to copy the intact entries of a damaged table. If all fail, the table is removed with all
-/// its entries.
+/// The maximum number of attempts to copy the intact entries of a damaged table. If all fail, the table is
+/// removed with all its entries.
 const MAX_ATTEMPTS: u32 = 5;
 
 /// The pause between two attempts. The cause of a failure may be temporary, such as too many open files.

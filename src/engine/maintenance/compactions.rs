@@ -30,20 +30,24 @@ impl Keyspace {
         background::flush_keyspace(self.core(), &self.state)
     }
 
-    /// Flushes the memtables, then compacts the tables of a range down to the bottom level. Deleted and overwritten entries in
-    /// the range then take no more space, unless a snapshot needs them. Returns when all of this is done, and the
-    /// replaced tables are removed. A range, a cursor or a copy of the store that still reads them keeps them. Tables of a
-    /// keyspace with [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo) are never compacted together.
+    /// Flushes the memtables, then compacts the tables of a range down to the bottom level. Deleted and
+    /// overwritten entries in the range then take no more space, unless a snapshot needs them. Returns when
+    /// all of this is done, and the replaced tables are removed. A range, a cursor or a copy of the store
+    /// that still reads them keeps them. Tables of a keyspace with
+    /// [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo) are never compacted together.
     ///
-    /// Writes and other compactions go on meanwhile, and the free background threads help. A table of the last level stays as it is if it
-    /// has nothing to drop, was written with the present options, and the keyspace has neither a filter nor a fold.
+    /// Writes and other compactions go on meanwhile, and the free background threads help. A table of the
+    /// last level stays as it is if it has nothing to drop, was written with the present options, and the
+    /// keyspace has neither a filter nor a fold.
     ///
-    /// [Long values](crate#long-values) of the range may lie in many value tables. Each of them that has a dead value is rewritten whole.
-    /// So is each that was a segment of the log, if it holds anything besides its live long values, and if its smallest and largest
-    /// key enclose a part of the range. With random keys, the first `compact` of a narrow range may thus rewrite all long values.
+    /// [Long values](crate#long-values) of the range may lie in many value tables. Each of them that has a
+    /// dead value is rewritten whole. So is each that was a segment of the log, if it holds anything besides
+    /// its live long values, and if its smallest and largest key enclose a part of the range. With random
+    /// keys, the first `compact` of a narrow range may thus rewrite all long values.
     ///
     /// # Errors
-    /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Corruption`, `MissingFile` or `Unsupported` if a table cannot be read.
+    /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Corruption`, `MissingFile` or `Unsupported` if a table
+    /// cannot be read.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -59,8 +63,8 @@ impl Keyspace {
         self.compact_with_progress(range, |_, _| {})
     }
 
-    /// Like [`compact`](Keyspace::compact). Calls `progress` at the start and after each step, with the bytes of tables that are done, and
-    /// with those of all.
+    /// Like [`compact`](Keyspace::compact). Calls `progress` at the start and after each step, with the bytes
+    /// of tables that are done, and with those of all.
     ///
     /// # Errors
     /// Those of [`compact`](Keyspace::compact).
@@ -77,8 +81,9 @@ impl Keyspace {
         })
     }
 
-    /// Like [`compact`](Keyspace::compact), but asks `goes_on` before each step, and returns once that says no. The steps so far
-    /// stay done. [`pause_compaction`](Keyspace::pause_compaction) ends the running step early.
+    /// Like [`compact`](Keyspace::compact), but asks `goes_on` before each step, and returns once that says
+    /// no. The steps so far stay done. [`pause_compaction`](Keyspace::pause_compaction) ends the running step
+    /// early.
     ///
     /// # Errors
     /// Those of [`compact`](Keyspace::compact).
@@ -88,14 +93,16 @@ impl Keyspace {
         background::compact_range(self.core(), &self.state, &range.bounds(), &mut |_, _| goes_on())
     }
 
-    /// Stops the background compactions of this keyspace, until [`resume_compaction`](Keyspace::resume_compaction) or the close of the
-    /// store. Interrupts those that are running, unless they end within a tenth of a second.
-    /// Flushes go on, and so does [`compact`](Keyspace::compact). Writers do not wait for
-    /// compactions meanwhile, so each flush adds a run that reads must search. This suits a bulk load. A
-    /// [FIFO limit](crate::CompactionStrategy::Fifo) still holds.
+    /// Stops the background compactions of this keyspace, until
+    /// [`resume_compaction`](Keyspace::resume_compaction) or the close of the store. Interrupts those that
+    /// are running, unless they end within a tenth of a second. Flushes go on, and so does
+    /// [`compact`](Keyspace::compact). Writers do not wait for compactions meanwhile, so each flush adds a
+    /// run that reads must search. This suits a bulk load. A [FIFO limit](crate::CompactionStrategy::Fifo)
+    /// still holds.
     ///
     /// # Errors
-    /// `Invalid` in a store with a size limit, which needs compactions to keep it. `NoSuchKeyspace`, `Closed`.
+    /// `Invalid` in a store with a size limit, which needs compactions to keep it. `NoSuchKeyspace`,
+    /// `Closed`.
     ///
     /// ```
     /// let db = esker::Db::in_memory()?;
@@ -111,7 +118,8 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Lets background work compact this keyspace again. If many runs have piled up, writers wait until it has caught up.
+    /// Lets background work compact this keyspace again. If many runs have piled up, writers wait until it
+    /// has caught up.
     ///
     /// # Errors
     /// `NoSuchKeyspace`, `Closed`.
@@ -119,11 +127,12 @@ impl Keyspace {
         self.set_compaction_paused(false)
     }
 
-    /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody writes. This holds until
-    /// the store is closed. A keyspace of up to 16 MiB is then compacted when a key has expired, and a larger one is flushed. After
-    /// that, it rests for four seconds per MiB. Has no effect with [`Fifo`](crate::CompactionStrategy::Fifo), or in a store with a
-    /// [size limit](crate::Builder::in_memory_limited), which counts its expired keys itself. Purges share their threads with
-    /// compactions, so a long compaction delays them.
+    /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody
+    /// writes. This holds until the store is closed. A keyspace of up to 16 MiB is then compacted when a key
+    /// has expired, and a larger one is flushed. After that, it rests for four seconds per MiB. Has no effect
+    /// with [`Fifo`](crate::CompactionStrategy::Fifo), or in a store with a [size
+    /// limit](crate::Builder::in_memory_limited), which counts its expired keys itself. Purges share their
+    /// threads with compactions, so a long compaction delays them.
     pub fn purge_expired_keys(&self) {
         if self.handle.limit.is_none() && !self.core().is_inherited() {
             std_lock(&self.state.purge_at).get_or_insert(Duration::ZERO);
@@ -131,15 +140,18 @@ impl Keyspace {
         }
     }
 
-    /// Drops the tables below L0 that lie wholly within a range, which frees their space at once. Which keys that deletes is not
-    /// specified, but each key keeps its value or loses it whole. So with a merge operator, a table stays if newer entries overlap it.
-    /// Snapshots lose those keys too, and transactions do not learn of it. Use [`delete_range`](Keyspace::delete_range) as well to delete
-    /// all keys of the range.
+    /// Drops the tables below L0 that lie wholly within a range, which frees their space at once. Which keys
+    /// that deletes is not specified, but each key keeps its value or loses it whole. So with a merge
+    /// operator, a table stays if newer entries overlap it. Snapshots lose those keys too, and transactions
+    /// do not learn of it. Use [`delete_range`](Keyspace::delete_range) as well to delete all keys of the
+    /// range.
     ///
-    /// The drop [bypasses the log](crate#changes-that-bypass-the-log): it flushes the keyspace, and all earlier writes are durable before it is.
+    /// The drop [bypasses the log](crate#changes-that-bypass-the-log): it flushes the keyspace, and all
+    /// earlier writes are durable before it is.
     ///
     /// # Errors
-    /// `Invalid` if a fold does not [allow](crate::Fold::allows_range_deletes) it, and in a store with a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
+    /// `Invalid` if a fold does not [allow](crate::Fold::allows_range_deletes) it, and in a store with a size
+    /// limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
     #[doc(alias = "delete_file_in_range")]
     pub fn drop_tables(&self, range: impl KeyRange) -> Result<()> {
         self.check_open().and_then(|()| self.check_range_deletes())?;
@@ -177,7 +189,8 @@ impl Db {
         background::flush_keyspaces(core, &core.all_keyspaces())
     }
 
-    /// [Compacts](Keyspace::compact) all keys of all keyspaces. `db.compact(..)` covers only the default keyspace.
+    /// [Compacts](Keyspace::compact) all keys of all keyspaces. `db.compact(..)` covers only the default
+    /// keyspace.
     ///
     /// # Errors
     /// Those of [`Keyspace::compact`].
@@ -185,8 +198,9 @@ impl Db {
         self.for_each_keyspace(|keyspace| keyspace.compact(..))
     }
 
-    /// Helps with the flushes and compactions that are due, until none is due or running. That includes those which otherwise wait for
-    /// a pause in the writes. Returns `false` if `timeout` has passed first. A compaction that this thread has begun is finished all the same.
+    /// Helps with the flushes and compactions that are due, until none is due or running. That includes those
+    /// which otherwise wait for a pause in the writes. Returns `false` if `timeout` has passed first. A
+    /// compaction that this thread has begun is finished all the same.
     ///
     /// # Errors
     /// Those of [`step_background`](Db::step_background).
@@ -232,11 +246,12 @@ impl Db {
         self.for_each_keyspace(Keyspace::resume_compaction)
     }
 
-    /// Limits the bytes a second that all compactions of the store write together, until it is closed. That leaves the device to readers.
-    /// Flushes do not count, and [`compact`](Keyspace::compact) does. Writers are slowed if compactions fall behind. `None`, the default, is no limit.
+    /// Limits the bytes a second that all compactions of the store write together, until it is closed. That
+    /// leaves the device to readers. Flushes do not count, and [`compact`](Keyspace::compact) does. Writers
+    /// are slowed if compactions fall behind. `None`, the default, is no limit.
     ///
-    /// The limit is lifted while the store frees space on a full disk. If the store [shares its limit](crate::Builder::compaction_rate),
-    /// this changes it for all.
+    /// The limit is lifted while the store frees space on a full disk. If the store [shares its
+    /// limit](crate::Builder::compaction_rate), this changes it for all.
     ///
     /// # Errors
     /// `Invalid` below 64 KiB. `Closed`.
@@ -256,8 +271,8 @@ impl Db {
     /// ([`crate::Background::Stepped`]). Returns whether there was any.
     ///
     /// # Errors
-    /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is then read-only,
-    /// unless only a table did not fit on the disk.
+    /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is
+    /// then read-only, unless only a table did not fit on the disk.
     pub fn step_background(&self) -> Result<bool> {
         self.core().store.health.origin.check()?;
         let core = self.core();

@@ -2,7 +2,8 @@
 
 use crate::api::Keyspace;
 
-/// A damaged table that compaction leaves out. See [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions).
+/// A damaged table that compaction leaves out. See
+/// [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnreadableTable {
@@ -18,11 +19,12 @@ pub struct UnreadableTable {
 
 /// # Handle damaged tables
 impl Keyspace {
-    /// The damaged tables that compactions or [scrubbing](crate::Db::set_scrubbing) have met since the store was
-    /// opened. They are not compacted. Reads return what is intact in them, and an error for the rest.
+    /// The damaged tables that compactions or [scrubbing](crate::Db::set_scrubbing) have met since the store
+    /// was opened. They are not compacted. Reads return what is intact in them, and an error for the rest.
     ///
-    /// Compactions add none unless [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions::keep_unreadable) is set, or the table is an
-    /// attached one of another engine.
+    /// Compactions add none unless
+    /// [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions::keep_unreadable) is set, or the table is
+    /// an attached one of another engine.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -52,9 +54,10 @@ impl Keyspace {
         described.collect()
     }
 
-    /// Accepts the loss of the damaged entries in one of the [unreadable tables](Keyspace::unreadable_tables). Background work
-    /// replaces the table by one with the intact entries. From then on, reads return no errors for the lost keys: each is
-    /// absent, or has an older value again.
+    /// Accepts the loss of the damaged entries in one of the [unreadable
+    /// tables](Keyspace::unreadable_tables). Background work replaces the table by one with the intact
+    /// entries. From then on, reads return no errors for the lost keys: each is absent, or has an older value
+    /// again.
     pub fn give_up_unreadable(&self, number: u64) {
         if self.core().is_inherited() {
             return;

@@ -10,18 +10,18 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// # Find damage in the background
 impl Db {
-    /// Rereads and checks all tables and the MANIFEST in the background, at `bytes_per_second`, until the store
-    /// is closed. `None`, the default, switches that off. The first pass begins at once, or resumes where the
-    /// last opening stopped. Later ones begin `every` so often, unless a pass takes longer.
+    /// Rereads and checks all tables and the MANIFEST in the background, at `bytes_per_second`, until the
+    /// store is closed. `None`, the default, switches that off. The first pass begins at once, or resumes
+    /// where the last opening stopped. Later ones begin `every` so often, unless a pass takes longer.
     ///
     /// Scrubbing bypasses the block cache, and on Linux the page cache. It reports by
-    /// [`Event::Damage`](crate::Event::Damage) and [`Event::ScrubEnd`](crate::Event::ScrubEnd). If memory still has
-    /// an intact copy of a damaged file, the file is written anew. Any other damaged table joins the
-    /// [unreadable tables](crate::Keyspace::unreadable_tables), and the store stays writable.
+    /// [`Event::Damage`](crate::Event::Damage) and [`Event::ScrubEnd`](crate::Event::ScrubEnd). If memory
+    /// still has an intact copy of a damaged file, the file is written anew. Any other damaged table joins
+    /// the [unreadable tables](crate::Keyspace::unreadable_tables), and the store stays writable.
     ///
     /// # Errors
-    /// `Invalid` for a rate of 0, or an interval below a second. `ReadOnly` if the store was opened for reading.
-    /// `Io` if the thread cannot be started. `Closed`.
+    /// `Invalid` for a rate of 0, or an interval below a second. `ReadOnly` if the store was opened for
+    /// reading. `Io` if the thread cannot be started. `Closed`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -39,8 +39,8 @@ impl Db {
         Ok(())
     }
 
-    /// Begins a new pass of [scrubbing](Db::set_scrubbing) at full speed, even if scrubbing is off. Returns at
-    /// once. [`ScrubStats::is_requested`] is set until the pass ends.
+    /// Begins a new pass of [scrubbing](Db::set_scrubbing) at full speed, even if scrubbing is off. Returns
+    /// at once. [`ScrubStats::is_requested`] is set until the pass ends.
     ///
     /// # Errors
     /// `ReadOnly`, `Io` and `Closed`, as for [`set_scrubbing`](Db::set_scrubbing).

@@ -1,7 +1,7 @@
 //! [`Ages`]: when the entries of a keyspace with a time to live were written, as the MANIFEST records it.
 //!
-//! A *sample* states that everything up to a sequence number was written by some time. The time 0 states that these entries have
-//! expired for good, whatever time to live the keyspace gets later.
+//! A *sample* states that everything up to a sequence number was written by some time. The time 0 states that
+//! these entries have expired for good, whatever time to live the keyspace gets later.
 
 use esker_table::SeqNo;
 
@@ -42,7 +42,8 @@ impl Ages {
         if self.is_empty() { Ages(vec![AgeSample { seqno: 0, millis: 0 }]) } else { self }
     }
 
-    /// Adds a sample, unless the ages reach its sequence number already. Its time must not be before that of the last one.
+    /// Adds a sample, unless the ages reach its sequence number already. Its time must not be before that of
+    /// the last one.
     pub(crate) fn push(&mut self, sample: AgeSample) {
         if sample.seqno > self.newest() {
             self.0.push(sample);

@@ -1,8 +1,9 @@
 //! [`Bypassed`]: the parts of the log that no longer tell the whole story. `FORMAT.md` specifies its file.
 //!
-//! A change that bypasses the log may delete a key whose put is still in the log. Once a compaction has dropped both from the tables,
-//! only the MANIFEST knows that the put must not be replayed. A repair may have to do without the MANIFEST, so a small file repeats
-//! these facts. It is written after the edit, so it may lag behind but is never wrong.
+//! A change that bypasses the log may delete a key whose put is still in the log. Once a compaction has
+//! dropped both from the tables, only the MANIFEST knows that the put must not be replayed. A repair may have
+//! to do without the MANIFEST, so a small file repeats these facts. It is written after the edit, so it may
+//! lag behind but is never wrong.
 
 use super::edit::{KeyspaceId, VersionEdit};
 use super::log;
@@ -33,7 +34,8 @@ pub(crate) struct Bypassed {
 }
 
 impl Bypassed {
-    /// Takes the facts from `state`. No keyspace may be in the middle of its creation, because its id would count as dropped.
+    /// Takes the facts from `state`. No keyspace may be in the middle of its creation, because its id would
+    /// count as dropped.
     fn of(state: &StoreState) -> Bypassed {
         let mut bypassed = Bypassed::default();
         let mut next = 0;
@@ -54,7 +56,8 @@ impl Bypassed {
         if content == Bypassed::default() { Ok(false) } else { content.write(env, dir, keys).map(|()| true) }
     }
 
-    /// The same for a copy that is not encrypted, from its MANIFEST. The opening reports one that cannot be used.
+    /// The same for a copy that is not encrypted, from its MANIFEST. The opening reports one that cannot be
+    /// used.
     pub(crate) fn write_from_manifest(env: &dyn Env, dir: &Path, number: u64) -> Result<()> {
         let path = FileName::Manifest(number).path(dir);
         let source = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;

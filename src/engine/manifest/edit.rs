@@ -25,17 +25,18 @@ pub(crate) struct KeyspaceRecord {
     pub(crate) collector: Option<String>,
     /// The name of the merge operator, if the keyspace has one.
     pub(crate) merge_operator: Option<String>,
-    /// The label of the keyspace; see [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if it has
-    /// none.
+    /// The label of the keyspace; see [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if it
+    /// has none.
     pub(crate) kind: String,
     /// The options that were set for this keyspace.
     pub(crate) own: Chosen,
-    /// The options that the keyspace took from the store-wide defaults, `Builder::keyspace_defaults`. The defaults apply to
-    /// keyspaces that get no options of their own when the store is opened.
+    /// The options that the keyspace took from the store-wide defaults, `Builder::keyspace_defaults`. The
+    /// defaults apply to keyspaces that get no options of their own when the store is opened.
     pub(crate) inherited: Chosen,
     /// Values that a builder gave the keyspace by name, and that the same program then replaced in `own`.
     pub(crate) overruled: Chosen,
-    /// Whether the format is `dict` unless one was chosen. Older keyspaces keep `block`, which older versions can read.
+    /// Whether the format is `dict` unless one was chosen. Older keyspaces keep `block`, which older versions
+    /// can read.
     pub(crate) prefers_dict: bool,
 }
 
@@ -64,9 +65,11 @@ pub(crate) struct KeyspaceEdit {
     pub(crate) dropped: bool,
     /// All entries up to this sequence number are in tables. Recovery skips them when it replays the log.
     pub(crate) flushed_seqno: Option<SeqNo>,
-    /// The edit makes a change durable that has no record in the log. This is its sequence number, at most `flushed_seqno`.
+    /// The edit makes a change durable that has no record in the log. This is its sequence number, at most
+    /// `flushed_seqno`.
     pub(crate) bypassed_seqno: Option<SeqNo>,
-    /// This many 0xff bytes lie after every key that the log has had for the keyspace. Left out if one is enough.
+    /// This many 0xff bytes lie after every key that the log has had for the keyspace. Left out if one is
+    /// enough.
     pub(crate) least_end: Option<u64>,
     /// Pairs of level and file number. A file that is removed and added in the same edit moves.
     pub(crate) removed: Vec<(usize, u64)>,
@@ -92,8 +95,9 @@ pub(crate) struct VersionEdit {
     pub(crate) repaired: Option<u64>,
     /// All keyspace ids below this are used.
     pub(crate) next_keyspace: Option<KeyspaceId>,
-    /// Tables that are in no version but may still be on disk. Recovery would otherwise take such a file as proof that the
-    /// MANIFEST has lost an edit. Only set in edits that describe a whole state: snapshots and repairs.
+    /// Tables that are in no version but may still be on disk. Recovery would otherwise take such a file as
+    /// proof that the MANIFEST has lost an edit. Only set in edits that describe a whole state: snapshots and
+    /// repairs.
     pub(crate) obsolete: Vec<u64>,
     pub(crate) keyspaces: Vec<KeyspaceEdit>,
 }

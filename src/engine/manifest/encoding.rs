@@ -1,8 +1,8 @@
-//! The bytes of a [`VersionEdit`]: fields of tag, length and value. `FORMAT.md` specifies them. [`keyspace_options`]
-//! encodes the options of a keyspace.
+//! The bytes of a [`VersionEdit`]: fields of tag, length and value. `FORMAT.md` specifies them.
+//! [`keyspace_options`] encodes the options of a keyspace.
 //!
-//! Decoding never panics, and its memory use is proportional to the input. Unknown tags with [`IGNORABLE`] are
-//! skipped, and other unknown tags are [`DecodeError::Unsupported`]. Everything else that violates the
+//! Decoding never panics, and its memory use is proportional to the input. Unknown tags with [`IGNORABLE`]
+//! are skipped, and other unknown tags are [`DecodeError::Unsupported`]. Everything else that violates the
 //! specification is damage.
 
 use super::ages::{AgeSample, Ages};

@@ -42,7 +42,8 @@ pub(crate) struct FileMeta {
     pub(crate) range_tombstones: u64,
     /// When the table was written, in milliseconds since 1970. Moving the table does not change it.
     pub(crate) created_millis: u64,
-    /// When half of what expires in the table will have done so; see [`ExpiryTally`]. `None` if no entry has an expiry.
+    /// When half of what expires in the table will have done so; see [`ExpiryTally`]. `None` if no entry has
+    /// an expiry.
     pub(crate) half_expired_at: Option<u64>,
     /// The value tables that this table points into.
     pub(crate) pointers: Pointers,
@@ -52,14 +53,15 @@ pub(crate) struct FileMeta {
     pub(crate) own: bool,
     /// Set if the file is encrypted. `size` then includes what that adds.
     pub(crate) key_source: Option<KeySource>,
-    /// The path of a file that is not in the store's directory. Only assembled stores have such tables. Not recorded.
+    /// The path of a file that is not in the store's directory. Only assembled stores have such tables. Not
+    /// recorded.
     pub(crate) outside: Option<Arc<Path>>,
     /// Range tombstones that the table format could not store.
     pub(crate) kept_tombstones: Vec<RangeTombstone>,
     /// Collected properties (name and bytes) that the table format could not store.
     pub(crate) kept_collected: Vec<(String, Vec<u8>)>,
-    /// Adds the file's number to [`Reclaim`] when the file is obsolete and unreferenced. A file that moves between
-    /// levels keeps its guard.
+    /// Adds the file's number to [`Reclaim`] when the file is obsolete and unreferenced. A file that moves
+    /// between levels keeps its guard.
     pub(crate) guard: Arc<FileGuard>,
 }
 
@@ -154,8 +156,8 @@ impl FileMeta {
         if self.largest_exclusive { order.is_le() } else { order.is_lt() }
     }
 
-    /// Whether the file's bounds overlap the range from `start` (inclusive) to `end` (exclusive). `None` means
-    /// unbounded.
+    /// Whether the file's bounds overlap the range from `start` (inclusive) to `end` (exclusive). `None`
+    /// means unbounded.
     pub(crate) fn overlaps(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> bool {
         start.is_none_or(|s| !self.ends_before(s))
             && end.is_none_or(|e| compare_bytes(&self.smallest, e).is_lt())
@@ -176,11 +178,11 @@ impl Reclaim {
     }
 }
 
-/// All [`FileMeta`]s of a file share its guard. When the last of them is dropped and the file is obsolete, the guard
-/// adds the file's number to [`Reclaim`].
+/// All [`FileMeta`]s of a file share its guard. When the last of them is dropped and the file is obsolete,
+/// the guard adds the file's number to [`Reclaim`].
 ///
-/// A reader that pins a version holds the `FileMeta`s of its tables, and so the files stay. The drop does no I/O:
-/// background work takes the numbers and removes the files.
+/// A reader that pins a version holds the `FileMeta`s of its tables, and so the files stay. The drop does no
+/// I/O: background work takes the numbers and removes the files.
 #[derive(Debug)]
 pub(crate) struct FileGuard {
     number: u64,
@@ -231,7 +233,8 @@ impl Drop for FileGuard {
 pub(super) mod tests {
     use super::*;
 
-    /// A table of ten puts between two keys. Their sequence numbers begin at a hundred times the table's number.
+    /// A table of ten puts between two keys. Their sequence numbers begin at a hundred times the table's
+    /// number.
     pub(in crate::manifest) fn table(number: u64, smallest: &str, largest: &str) -> FileMeta {
         guarded(number, smallest, largest, &Arc::default())
     }

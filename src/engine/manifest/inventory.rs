@@ -31,8 +31,8 @@ pub(super) struct Inventory<'a> {
 }
 
 impl Inventory<'_> {
-    /// Checks that all files that `state` needs exist, and that `state` knows every table and every non-empty log segment in the
-    /// directory. Returns the files that still have their temporary names.
+    /// Checks that all files that `state` needs exist, and that `state` knows every table and every non-empty
+    /// log segment in the directory. Returns the files that still have their temporary names.
     pub(super) fn check<'s>(&self, state: &'s StoreState) -> Result<Vec<DataFile<'s>>> {
         let mut tmp = Vec::new();
         for file in state.files() {

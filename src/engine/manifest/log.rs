@@ -42,7 +42,8 @@ pub(crate) fn encode_current(number: u64) -> String {
     format!("{name} {:08x}\n", crc32c(name.as_bytes()))
 }
 
-/// Parses the content of a CURRENT file and returns the MANIFEST's number. Returns `None` if the content is damaged.
+/// Parses the content of a CURRENT file and returns the MANIFEST's number. Returns `None` if the content is
+/// damaged.
 pub(crate) fn decode_current(bytes: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (name, _) = text.split_once(' ')?;
@@ -77,8 +78,8 @@ fn write_next_current(env: &dyn Env, dir: &Path, number: u64) -> Result<()> {
     file.sync().map_err(|e| Error::io(&tmp, "sync", e))
 }
 
-/// Renames `CURRENT.tmp` to CURRENT. This makes the MANIFEST that it names the current one. The MANIFEST's file and name must
-/// be durable.
+/// Renames `CURRENT.tmp` to CURRENT. This makes the MANIFEST that it names the current one. The MANIFEST's
+/// file and name must be durable.
 fn switch_current(env: &dyn Env, dir: &Path) -> Result<()> {
     let (tmp, current) = (FileName::CurrentTmp.path(dir), FileName::Current.path(dir));
     env.rename(&tmp, &current).map_err(|e| Error::io(&current, "replace", e))?;
@@ -98,19 +99,19 @@ pub(crate) struct Manifest {
     synced: u64,
     /// The offset at which the first edit ends. That edit is a snapshot of the whole state.
     snapshot_end: u64,
-    /// Whether the MANIFEST has the feature bit for recorded options. Versions of Esker that do not know such options
-    /// then cannot write to the store.
+    /// Whether the MANIFEST has the feature bit for recorded options. Versions of Esker that do not know such
+    /// options then cannot write to the store.
     guards_options: bool,
 }
 
 impl Manifest {
-    /// Creates MANIFEST `number`, which begins with `snapshot` and replaces `previous` (0 if there is none), and makes it
-    /// the current one. Set `takes_options` if later edits will record options of keyspaces. If they or the snapshot do, versions of
-    /// Esker that would drop the options cannot write to the store.
+    /// Creates MANIFEST `number`, which begins with `snapshot` and replaces `previous` (0 if there is none),
+    /// and makes it the current one. Set `takes_options` if later edits will record options of keyspaces. If
+    /// they or the snapshot do, versions of Esker that would drop the options cannot write to the store.
     ///
     /// # Errors
-    /// `Io`, or `Invalid` if the snapshot is too long for a record. Either the old or the new MANIFEST is then the
-    /// current one, and it is complete.
+    /// `Io`, or `Invalid` if the snapshot is too long for a record. Either the old or the new MANIFEST is
+    /// then the current one, and it is complete.
     pub(crate) fn create(
         env: &dyn Env,
         dir: &Path,
@@ -151,19 +152,21 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Whether a new MANIFEST must replace this one before `edit` is appended. That is so if the edits are larger than both
-    /// the snapshot and `least` bytes, if `edit` records the first options, or if the store has a new key.
+    /// Whether a new MANIFEST must replace this one before `edit` is appended. That is so if the edits are
+    /// larger than both the snapshot and `least` bytes, if `edit` records the first options, or if the store
+    /// has a new key.
     pub(super) fn is_unfit_for(&self, edit: &VersionEdit, least: u64, keys: &Keys) -> bool {
         self.len - self.snapshot_end > self.snapshot_end.max(least)
             || (edit.has_options() && !self.guards_options)
             || self.key.as_ref().map_or(PLAIN, |key| key.id) != keys.current()
     }
 
-    /// Writes an edit and makes it durable. Then writes a seal: an empty record, which proves that the edit was synced.
+    /// Writes an edit and makes it durable. Then writes a seal: an empty record, which proves that the edit
+    /// was synced.
     ///
     /// # Errors
-    /// `Invalid` if the edit is too long for a record. Nothing is then written. `Io` if writing failed. The edit may
-    /// then be durable or not, and nothing more may be appended.
+    /// `Invalid` if the edit is too long for a record. Nothing is then written. `Io` if writing failed. The
+    /// edit may then be durable or not, and nothing more may be appended.
     pub(crate) fn append(&mut self, edit: &VersionEdit) -> Result<()> {
         let mut payload = Vec::new();
         edit.encode(&mut payload);
@@ -176,8 +179,8 @@ impl Manifest {
         self.write(&[])
     }
 
-    /// Appends a record, which states how far the file is synced. The synced length excludes the preceding seal, because a crash
-    /// can tear that seal and this record together.
+    /// Appends a record, which states how far the file is synced. The synced length excludes the preceding
+    /// seal, because a crash can tear that seal and this record together.
     fn write(&mut self, payload: &[u8]) -> Result<()> {
         let mut record = Vec::new();
         Framing::of(self.number, self.key.is_some()).append(&mut record, self.len, self.synced, &[payload]);
@@ -210,8 +213,8 @@ pub(crate) struct Loaded {
 /// Reads the current MANIFEST.
 ///
 /// # Errors
-/// `NoStore` if the directory has neither CURRENT nor other files of a store. `MissingFile` if CURRENT or the MANIFEST that it
-/// names is lost. `Corruption`. `Unsupported`. `Io`.
+/// `NoStore` if the directory has neither CURRENT nor other files of a store. `MissingFile` if CURRENT or the
+/// MANIFEST that it names is lost. `Corruption`. `Unsupported`. `Io`.
 pub(crate) fn load(
     env: &dyn Env,
     dir: &Path,

@@ -7,7 +7,8 @@ use esker_table::codec::varint::{self, Reader};
 /// The name of the table property that lets a repair restore the pointers.
 const POINTERS: &str = "esker.pointers";
 
-/// The value tables that a table points into, ascending by number, each with the bytes of the values that it points to.
+/// The value tables that a table points into, ascending by number, each with the bytes of the values that it
+/// points to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pointers(Vec<(u64, u64)>);
 

@@ -1,5 +1,5 @@
-//! [`Replayed`]: applies the edits of a MANIFEST in linear time. It only notes which tables come and go, and builds the versions once,
-//! at the end. A keyspace whose tables no edit changes keeps its version.
+//! [`Replayed`]: applies the edits of a MANIFEST in linear time. It only notes which tables come and go, and
+//! builds the versions once, at the end. A keyspace whose tables no edit changes keeps its version.
 
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use super::state::StoreState;
@@ -10,7 +10,8 @@ use std::mem::take;
 pub(super) struct Replayed {
     /// The versions of the keyspaces in `tables` are empty.
     state: StoreState,
-    /// The tables of each changed keyspace, by number. Includes value tables that nothing points into any more.
+    /// The tables of each changed keyspace, by number. Includes value tables that nothing points into any
+    /// more.
     tables: BTreeMap<KeyspaceId, BTreeMap<u64, AddedFile>>,
 }
 

@@ -1,5 +1,5 @@
-//! [`RunTables`]: the tables of a sorted run, with their sums. Versions share the runs that an edit leaves alone, so a flush costs the
-//! same however many tables there are.
+//! [`RunTables`]: the tables of a sorted run, with their sums. Versions share the runs that an edit leaves
+//! alone, so a flush costs the same however many tables there are.
 
 use super::file_meta::FileMeta;
 use esker_table::SeqNo;

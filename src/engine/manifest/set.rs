@@ -9,14 +9,14 @@
 //!     4  install the new versions                 tables that no version names are removed after their last reader
 //! ```
 //!
-//! A mutex serialises these steps. Everything that makes an edit takes it: flushes, compactions, ingests, new log
-//! segments and changes of keyspaces. The state has its own mutex, which is never held during I/O. Readers take
-//! neither, because they pin versions.
+//! A mutex serialises these steps. Everything that makes an edit takes it: flushes, compactions, ingests, new
+//! log segments and changes of keyspaces. The state has its own mutex, which is never held during I/O.
+//! Readers take neither, because they pin versions.
 //!
-//! **After a failure in step 2 or 3 the set accepts no more edits.** The edit may be durable, but it is not installed. So the
-//! tables that it names must stay on disk under whichever name they have, and nothing may be removed. The next opening finds out
-//! whether the edit became durable. If step 2 failed only for lack of space, a new MANIFEST can [replace](VersionSet::resume) the
-//! uncertain one.
+//! **After a failure in step 2 or 3 the set accepts no more edits.** The edit may be durable, but it is not
+//! installed. So the tables that it names must stay on disk under whichever name they have, and nothing may
+//! be removed. The next opening finds out whether the edit became durable. If step 2 failed only for lack of
+//! space, a new MANIFEST can [replace](VersionSet::resume) the uncertain one.
 
 use super::ages::Ages;
 use super::bypassed::BypassedFile;
@@ -52,11 +52,14 @@ const ROTATE_IF_SCARCE: u64 = 16 << 10;
 pub(crate) struct LoadReport {
     /// The MANIFEST that was read.
     pub(crate) manifest: PathBuf,
-    /// How the MANIFEST ends. A torn tail is an edit that was never acknowledged, or the empty record after the last edit.
+    /// How the MANIFEST ends. A torn tail is an edit that was never acknowledged, or the empty record after
+    /// the last edit.
     pub(crate) end: LogEnd,
-    /// Tables that the MANIFEST lists but that still had their temporary names. They are renamed when writing starts.
+    /// Tables that the MANIFEST lists but that still had their temporary names. They are renamed when writing
+    /// starts.
     pub(crate) rolled_forward: Vec<u64>,
-    /// Files that nothing needs: to be [removed](VersionSet::remove_debris) once all of recovery has succeeded.
+    /// Files that nothing needs: to be [removed](VersionSet::remove_debris) once all of recovery has
+    /// succeeded.
     pub(crate) debris: Vec<FileName>,
 }
 
@@ -90,8 +93,8 @@ enum Log {
     Open(Manifest),
     /// A write failed, for this reason.
     Failed(String),
-    /// The disk filled up while an edit was being appended to MANIFEST `previous`; see [`VersionSet::resume`]. The files that the
-    /// edit adds still have the temporary names in `unpublished`.
+    /// The disk filled up while an edit was being appended to MANIFEST `previous`; see
+    /// [`VersionSet::resume`]. The files that the edit adds still have the temporary names in `unpublished`.
     OutOfSpace {
         previous: u64,
         reason: String,
@@ -116,8 +119,8 @@ impl Log {
 }
 
 impl VersionSet {
-    /// Creates a store in an existing directory. `first` is applied to the empty state. A crash leaves either a complete store,
-    /// or a directory in which creation can be tried again.
+    /// Creates a store in an existing directory. `first` is applied to the empty state. A crash leaves either
+    /// a complete store, or a directory in which creation can be tried again.
     ///
     /// # Errors
     /// `Invalid` if the edit breaks an invariant. `Io`.
@@ -152,13 +155,13 @@ impl VersionSet {
         }
     }
 
-    /// Reads the state of a store and compares it with the existing files. It changes nothing on disk. Edits are
-    /// refused until [`start_writing`](VersionSet::start_writing).
+    /// Reads the state of a store and compares it with the existing files. It changes nothing on disk. Edits
+    /// are refused until [`start_writing`](VersionSet::start_writing).
     ///
     /// # Errors
-    /// `NoStore`. `MissingFile` if CURRENT, the MANIFEST, or a needed table or log segment is lost. `Corruption` if one of them
-    /// is damaged, if a table's length differs from its record, or if the directory has a table or a non-empty log segment that
-    /// the MANIFEST does not list. `Unsupported`. `Io`.
+    /// `NoStore`. `MissingFile` if CURRENT, the MANIFEST, or a needed table or log segment is lost.
+    /// `Corruption` if one of them is damaged, if a table's length differs from its record, or if the
+    /// directory has a table or a non-empty log segment that the MANIFEST does not list. `Unsupported`. `Io`.
     pub(crate) fn load(
         env: Arc<dyn Env>,
         dir: &Path,
@@ -178,8 +181,8 @@ impl VersionSet {
         VersionSet::from_loaded(env, dir, keys, loaded, reclaim)
     }
 
-    /// Like [`load`](VersionSet::load), but reads only the edits that this set lacks. It must be read-only, and its MANIFEST must
-    /// still be the current one.
+    /// Like [`load`](VersionSet::load), but reads only the edits that this set lacks. It must be read-only,
+    /// and its MANIFEST must still be the current one.
     pub(crate) fn load_more(&self, recovery: Recovery) -> Result<(VersionSet, LoadReport)> {
         let Log::Loaded(number, offset) = *std_lock(&self.log) else { return Err(Error::Closed) };
         let reclaim: Arc<Reclaim> = Arc::default();
@@ -233,14 +236,15 @@ impl VersionSet {
         *std_lock(&self.left_tmp) = std::mem::take(&mut std_lock(&newer.left_tmp));
     }
 
-    /// Replaces the record of a keyspace after loading. [`start_writing`](VersionSet::start_writing) writes it
-    /// with everything else.
+    /// Replaces the record of a keyspace after loading. [`start_writing`](VersionSet::start_writing) writes
+    /// it with everything else.
     pub(crate) fn change_record(&self, id: KeyspaceId, record: KeyspaceRecord) {
         debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
         std_lock(&self.state).change_record(id, record);
     }
 
-    /// Like [`change_record`](VersionSet::change_record), for its ages. The log must be durable up to their end by then.
+    /// Like [`change_record`](VersionSet::change_record), for its ages. The log must be durable up to their
+    /// end by then.
     pub(crate) fn change_ages(&self, id: KeyspaceId, ages: Ages) {
         debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
         let state = &mut *std_lock(&self.state);
@@ -248,8 +252,8 @@ impl VersionSet {
         state.keyspaces.entry(id).and_modify(|keyspace| keyspace.ages = ages);
     }
 
-    /// Switches to a new MANIFEST, so that the loaded one is never appended to. Called after recovery has read everything
-    /// else. Edits are accepted from here on.
+    /// Switches to a new MANIFEST, so that the loaded one is never appended to. Called after recovery has
+    /// read everything else. Edits are accepted from here on.
     ///
     /// # Errors
     /// `Io`.
@@ -264,8 +268,9 @@ impl VersionSet {
         Ok(())
     }
 
-    /// Completes the interrupted renames of tables. The state must be durable. A loaded one need not be: its last edit may be only in the
-    /// page cache, and after a power loss the final names would prove that the MANIFEST has lost it.
+    /// Completes the interrupted renames of tables. The state must be durable. A loaded one need not be: its
+    /// last edit may be only in the page cache, and after a power loss the final names would prove that the
+    /// MANIFEST has lost it.
     pub(crate) fn finish_renames(&self) -> Result<()> {
         let left = std::mem::take(&mut *std_lock(&self.left_tmp));
         if left.is_empty() {
@@ -279,16 +284,18 @@ impl VersionSet {
 
     /// Makes an edit durable and installs it; see the head of this file. Fills in the next file number and
     /// keyspace id. Each new table of the edit must be on disk and synced, under its temporary or final name,
-    /// and its name must be synced. A log segment that the edit names must exist, and its name must be synced.
+    /// and its name must be synced. A log segment that the edit names must exist, and its name must be
+    /// synced.
     ///
     /// `install` gets the new versions of all keyspaces that the edit names and does not drop. It runs before
     /// the next edit can be applied, so readers see versions in the order of the edits.
     ///
     /// # Errors
-    /// `ReadOnly` or `Closed` if the set accepts no edits. `Invalid` if the edit breaks an invariant. `MissingFile`
-    /// or `Corruption` if an added table is missing or has a wrong length, `Io` if that could not be checked. In these
-    /// cases nothing has happened. `Io` if writing failed, or `Invalid` if the edit is too long for a record. All later
-    /// calls then return `ReadOnly`, unless [`resume`](VersionSet::resume) succeeds.
+    /// `ReadOnly` or `Closed` if the set accepts no edits. `Invalid` if the edit breaks an invariant.
+    /// `MissingFile` or `Corruption` if an added table is missing or has a wrong length, `Io` if that could
+    /// not be checked. In these cases nothing has happened. `Io` if writing failed, or `Invalid` if the edit
+    /// is too long for a record. All later calls then return `ReadOnly`, unless
+    /// [`resume`](VersionSet::resume) succeeds.
     pub(crate) fn log_and_apply(
         &self,
         mut edit: VersionEdit,
@@ -375,9 +382,9 @@ impl VersionSet {
         matches!(*std_lock(&self.log), Log::OutOfSpace { .. })
     }
 
-    /// Accepts edits again after the disk was full. The failed edit may or may not be in the old MANIFEST, so this switches to a
-    /// new MANIFEST without the edit. That is safe because nobody has acted on the edit, and its tables still have their
-    /// temporary names.
+    /// Accepts edits again after the disk was full. The failed edit may or may not be in the old MANIFEST, so
+    /// this switches to a new MANIFEST without the edit. That is safe because nobody has acted on the edit,
+    /// and its tables still have their temporary names.
     ///
     /// # Errors
     /// `Io`. If there is still no space, the call may be repeated.
@@ -406,8 +413,8 @@ impl VersionSet {
         *std_lock(&self.log) = Log::Closed;
     }
 
-    /// Replaces MANIFEST `previous` by a new one that begins with a snapshot of the state. `takes_options` means that the next edit
-    /// may record options of keyspaces.
+    /// Replaces MANIFEST `previous` by a new one that begins with a snapshot of the state. `takes_options`
+    /// means that the next edit may record options of keyspaces.
     fn rewrite(&self, previous: u64, takes_options: bool) -> Result<Manifest> {
         let number = self.new_file_number();
         let snapshot = {
@@ -442,7 +449,8 @@ impl VersionSet {
         version.ok_or_else(|| Error::NoSuchKeyspace { name: format!("number {id}") })
     }
 
-    /// The sequence number of a keyspace's last durable change that has no record in the log, or 0. `None` if the keyspace was dropped.
+    /// The sequence number of a keyspace's last durable change that has no record in the log, or 0. `None` if
+    /// the keyspace was dropped.
     pub(crate) fn bypassed_seqno(&self, id: KeyspaceId) -> Option<SeqNo> {
         self.with_state(|state| Some(state.keyspaces.get(&id)?.bypassed_seqno))
     }
@@ -464,7 +472,8 @@ impl VersionSet {
         let log = std_lock(&self.log);
         let (mode, written) = match &*log {
             Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number, manifest.len))),
-            // Tolerate a torn tail. A failed write may have left one, or it was already there when the store was opened.
+            // Tolerate a torn tail. A failed write may have left one, or it was already there when the store
+            // was opened.
             Log::Loaded(..) | Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => {
                 (Recovery::TolerateTornTail, None)
             }
@@ -483,8 +492,8 @@ impl VersionSet {
         Ok(())
     }
 
-    /// Reads the MANIFEST from the device. If it is damaged, returns its path and what is wrong. The next edit
-    /// then begins a new one.
+    /// Reads the MANIFEST from the device. If it is damaged, returns its path and what is wrong. The next
+    /// edit then begins a new one.
     pub(crate) fn scrub(&self) -> Result<Option<(PathBuf, Error)>> {
         let log = std_lock(&self.log);
         let Log::Open(Manifest { number, .. }) = *log else { return Ok(None) };
@@ -526,13 +535,14 @@ impl VersionSet {
         self.path(self.state().files().find(|file| file.number() == number).unwrap())
     }
 
-    /// Returns the numbers of the obsolete tables whose last reader has finished since the previous call. The caller removes
-    /// their files and then calls [`removed`](VersionSet::removed).
+    /// Returns the numbers of the obsolete tables whose last reader has finished since the previous call. The
+    /// caller removes their files and then calls [`removed`](VersionSet::removed).
     pub(crate) fn reclaim(&self) -> Vec<u64> {
         self.reclaim.take()
     }
 
-    /// Hands back the number of a table that could not be removed, so that the next [`reclaim`](VersionSet::reclaim) has it again.
+    /// Hands back the number of a table that could not be removed, so that the next
+    /// [`reclaim`](VersionSet::reclaim) has it again.
     pub(crate) fn reclaim_later(&self, number: u64) {
         self.guard(number).mark_obsolete();
     }
@@ -542,8 +552,8 @@ impl VersionSet {
         std_lock(&self.state).obsolete.remove(&number);
     }
 
-    /// Like [`remove_debris`](VersionSet::remove_debris), but before anything that needs space is written. Returns the files
-    /// that must wait for [`start_writing`](VersionSet::start_writing).
+    /// Like [`remove_debris`](VersionSet::remove_debris), but before anything that needs space is written.
+    /// Returns the files that must wait for [`start_writing`](VersionSet::start_writing).
     ///
     /// # Errors
     /// `Io`.
@@ -570,7 +580,8 @@ impl VersionSet {
         self.remove_debris(&replaced).map(|()| Vec::new())
     }
 
-    /// Removes the files that [`load`](VersionSet::load) found to be unneeded. The loaded state must be durable.
+    /// Removes the files that [`load`](VersionSet::load) found to be unneeded. The loaded state must be
+    /// durable.
     ///
     /// # Errors
     /// `Io`.
@@ -589,9 +600,9 @@ impl VersionSet {
     }
 }
 
-/// Writes a MANIFEST for `state`, and a CURRENT that names it. If there is a CURRENT already, it is replaced. This turns
-/// existing tables and log segments, which must be durable, into a store. The MANIFEST gets the number `state.next_file`,
-/// which no other file may have.
+/// Writes a MANIFEST for `state`, and a CURRENT that names it. If there is a CURRENT already, it is replaced.
+/// This turns existing tables and log segments, which must be durable, into a store. The MANIFEST gets the
+/// number `state.next_file`, which no other file may have.
 ///
 /// # Errors
 /// `Io`.
@@ -602,8 +613,8 @@ pub(crate) fn write_store(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreS
     Manifest::create(env, dir, keys, number, 0, &snapshot, false).map(drop)
 }
 
-/// Gives a file its final name. The rename need not be durable: the MANIFEST names the file, so the next opening can
-/// repeat the rename.
+/// Gives a file its final name. The rename need not be durable: the MANIFEST names the file, so the next
+/// opening can repeat the rename.
 fn publish(env: &dyn Env, dir: &Path, file: DataFile<'_>) -> Result<()> {
     let path = file.name().path(dir);
     env.rename(&file.temporary_name().path(dir), &path).map_err(|e| Error::io(&path, "name", e))

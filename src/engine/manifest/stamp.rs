@@ -1,6 +1,8 @@
-//! [`Stamp`]: a copy of the keyspace's id and record in each table, so that repair can rebuild a store without its MANIFEST.
+//! [`Stamp`]: a copy of the keyspace's id and record in each table, so that repair can rebuild a store
+//! without its MANIFEST.
 //!
-//! The stamp is a table property ("collected bytes") with the name [`STAMP`], if the table format supports properties:
+//! The stamp is a table property ("collected bytes") with the name [`STAMP`], if the table format supports
+//! properties:
 //!
 //! ```text
 //!   ┌────────────────────┬──────────────────────────────────────────────────┐
@@ -8,15 +10,16 @@
 //!   └────────────────────┴──────────────────────────────────────────────────┘
 //! ```
 //!
-//! An ingested table also has a varint under the name [`INGESTED`]: a sequence number. All entries of the table are newer than
-//! that number.
+//! An ingested table also has a varint under the name [`INGESTED`]: a sequence number. All entries of the
+//! table are newer than that number.
 
 use super::edit::{KeyspaceId, KeyspaceRecord};
 use super::encoding::{decode_record, encode_record};
 use esker_table::codec::varint::{self, Reader};
 use esker_table::{Properties, SeqNo};
 
-/// The name of the table property that holds the stamp. Names that begin with `esker.` are reserved for the engine.
+/// The name of the table property that holds the stamp. Names that begin with `esker.` are reserved for the
+/// engine.
 pub(crate) const STAMP: &str = "esker.keyspace";
 
 /// The name of the extra property of ingested tables.
@@ -38,16 +41,17 @@ impl Stamp {
         (STAMP.to_owned(), bytes)
     }
 
-    /// Encodes the extra property of an ingested table. It states that the table's entries are newer than every write up to
-    /// `after`. The entries get their actual sequence number later, when the table is added, and only the MANIFEST records that
-    /// number.
+    /// Encodes the extra property of an ingested table. It states that the table's entries are newer than
+    /// every write up to `after`. The entries get their actual sequence number later, when the table is
+    /// added, and only the MANIFEST records that number.
     pub(crate) fn encode_ingested(after: SeqNo) -> (String, Vec<u8>) {
         let mut bytes = Vec::new();
         varint::put(&mut bytes, after);
         (INGESTED.to_owned(), bytes)
     }
 
-    /// Returns the `after` that `encode_ingested` stored in a table. Returns `None` if the table was not ingested.
+    /// Returns the `after` that `encode_ingested` stored in a table. Returns `None` if the table was not
+    /// ingested.
     pub(crate) fn ingested_after(properties: &Properties) -> Option<SeqNo> {
         Reader::new(properties.collected(INGESTED)?).varint()
     }

@@ -41,10 +41,11 @@ pub(crate) struct StoreState {
     pub(crate) oldest_wal: u64,
     /// The newest log segment that is known to exist. 0 if the store never had a segment.
     pub(crate) newest_wal: u64,
-    /// The newest segment after the last clean close, and its length. Nothing has been written to the segment since.
+    /// The newest segment after the last clean close, and its length. Nothing has been written to the segment
+    /// since.
     pub(crate) closed_wal: Option<(u64, u64)>,
-    /// The number of the last repair. Each repair has a larger number than those before it. 0 if the store was never
-    /// repaired.
+    /// The number of the last repair. Each repair has a larger number than those before it. 0 if the store
+    /// was never repaired.
     pub(crate) repaired: u64,
     /// All keyspace ids below this are used.
     pub(crate) next_keyspace: KeyspaceId,
@@ -77,8 +78,8 @@ impl StoreState {
         self.live.contains(&number)
     }
 
-    /// Whether a file of this name proves that the state lacks an edit. A table gets its final name only after an edit that names it
-    /// is durable.
+    /// Whether a file of this name proves that the state lacks an edit. A table gets its final name only
+    /// after an edit that names it is durable.
     pub(crate) fn has_lost_edit_for(&self, name: FileName) -> bool {
         matches!(name, FileName::Table(number) if !self.is_live(number) && !self.obsolete.contains(&number))
     }
@@ -158,8 +159,8 @@ impl StoreState {
         for keyspace in checked.iter().filter_map(|(_, keyspace)| keyspace.as_ref()) {
             metrics::step();
             let name = keyspace.record.name.as_str();
-            // If the edit also changes the keyspace that has this name now, that keyspace counts with its new name. This loop
-            // adds the new name to `names`.
+            // If the edit also changes the keyspace that has this name now, that keyspace counts with its new
+            // name. This loop adds the new name to `names`.
             let is_taken = self.names.get(name).is_some_and(|holder| !touched.contains(holder));
             if is_taken || !names.insert(name) {
                 return Err(format!("there would be two keyspaces `{name}`"));
@@ -168,7 +169,8 @@ impl StoreState {
         Ok(())
     }
 
-    /// Checks that the number of each added table was allocated, and that no live or obsolete table already has it.
+    /// Checks that the number of each added table was allocated, and that no live or obsolete table already
+    /// has it.
     fn check_numbers(&self, edit: &VersionEdit, next_file: u64) -> Result<(), String> {
         let removed: BTreeSet<u64> =
             edit.keyspaces.iter().flat_map(|k| &k.removed).map(|&(_, number)| number).collect();
@@ -217,8 +219,8 @@ impl StoreState {
                 |level: usize| after.is_none() || keyspace.removed.iter().any(|&(from, _)| from == level);
             let levels = before.version.levels.iter().enumerate().filter(|&(level, _)| is_touched(level));
             let tables = levels.flat_map(|(_, level)| level.tables()).chain(before.version.value_tables());
-            // Mark the tables while this state still holds the version. Otherwise the last `FileMeta` of a table could be
-            // dropped before the mark, and the table's file would stay.
+            // Mark the tables while this state still holds the version. Otherwise the last `FileMeta` of a
+            // table could be dropped before the mark, and the table's file would stay.
             for table in tables.filter(goes).filter(|t| !kept.contains(&t.number)) {
                 table.guard.mark_obsolete();
                 self.obsolete.insert(table.number);

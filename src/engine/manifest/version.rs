@@ -147,12 +147,12 @@ impl Version {
         self.levels.iter().rposition(|l| !l.is_empty())
     }
 
-    /// The version after an edit. Tables are removed first and then added. Empty runs vanish, and so do value tables
-    /// that nothing points into.
+    /// The version after an edit. Tables are removed first and then added. Empty runs vanish, and so do value
+    /// tables that nothing points into.
     ///
     /// # Errors
-    /// A sentence that names the broken invariant. For example, a removed table is not where the edit says, or two
-    /// tables of a run overlap.
+    /// A sentence that names the broken invariant. For example, a removed table is not where the edit says,
+    /// or two tables of a run overlap.
     pub(crate) fn apply(&self, edit: &KeyspaceEdit) -> Result<Version, String> {
         let mut next = self.clone();
         next.remove(&edit.removed)?;
@@ -175,7 +175,8 @@ impl Version {
         Ok(next)
     }
 
-    /// Counts the pointers of the tables that `edit` adds, and removes the value tables that are left without any.
+    /// Counts the pointers of the tables that `edit` adds, and removes the value tables that are left without
+    /// any.
     fn count_pointers(&mut self, edit: &KeyspaceEdit) -> Result<(), String> {
         for AddedFile { meta, .. } in &edit.added {
             for (number, bytes) in meta.pointers.shares() {

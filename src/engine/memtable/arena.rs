@@ -1,11 +1,12 @@
 //! [`Arena`]: the memory of a memtable, with the nodes and blocks in it.
 //!
-//! The arena is one anonymous memory map. The operating system zeroes each page on its first use. The global allocator
-//! might have to zero all memory up front, and an empty memtable would then take as much memory as a full one.
+//! The arena is one anonymous memory map. The operating system zeroes each page on its first use. The global
+//! allocator might have to zero all memory up front, and an empty memtable would then take as much memory as
+//! a full one.
 //!
-//! A *node* holds one entry. A *block* is a part of the tree that indexes the nodes. Blocks and nodes are allocated from
-//! the front of their areas, and freed only with the whole arena. Nodes are addressed in units of four bytes, so that 32
-//! bits reach 16 GiB. Blocks are numbered from one. Zero means "none".
+//! A *node* holds one entry. A *block* is a part of the tree that indexes the nodes. Blocks and nodes are
+//! allocated from the front of their areas, and freed only with the whole arena. Nodes are addressed in units
+//! of four bytes, so that 32 bits reach 16 GiB. Blocks are numbered from one. Zero means "none".
 //!
 //! ```text
 //!   map          ┌─ aligned to 128 ─────────┬──────────────┬───────────────────────────┐
@@ -20,18 +21,20 @@
 //! ```
 //!
 //! This file contains `unsafe` code. It is sound for these reasons:
-//! - *In bounds.* A [`Node`] is created after a check that all of it lies in its [`Room`], and that in the map. Every other
-//!   `Node` is loaded from a word in which a `Node` was stored earlier: a node's links, a leaf's slot, or a block's bounds.
-//!   Words that hold blocks (the slots of inner blocks, the links of splits) are never read as nodes, because a search
-//!   knows its level. Nodes and rooms of two arenas are never mixed: an arena belongs to one memtable, and only the memtable's
-//!   modules see nodes. Blocks are checked at each access.
-//! - *No races.* A thread writes a node's trailer, lengths, key and value before any other thread can reach the
-//!   node. A node becomes reachable through a word that is stored with release and loaded with acquire order.
-//!   After that the node's content is only read. Links, the words of blocks and the words of the filter are
-//!   only accessed as atomics.
+//! - *In bounds.* A [`Node`] is created after a check that all of it lies in its [`Room`], and that in the
+//!   map. Every other `Node` is loaded from a word in which a `Node` was stored earlier: a node's links, a
+//!   leaf's slot, or a block's bounds. Words that hold blocks (the slots of inner blocks, the links of
+//!   splits) are never read as nodes, because a search knows its level. Nodes and rooms of two arenas are
+//!   never mixed: an arena belongs to one memtable, and only the memtable's modules see nodes. Blocks are
+//!   checked at each access.
+//! - *No races.* A thread writes a node's trailer, lengths, key and value before any other thread can reach
+//!   the node. A node becomes reachable through a word that is stored with release and loaded with acquire
+//!   order. After that the node's content is only read. Links, the words of blocks and the words of the
+//!   filter are only accessed as atomics.
 //! - *Alive.* References borrow from the arena. A [`Slice`] of a node's bytes keeps the arena alive.
-//! - *Initialised.* The map is zeroed. Its pages are released only when nothing refers to the arena any more. On Windows, the
-//!   filter is committed at the start, a node before it is written, and a block before each access.
+//! - *Initialised.* The map is zeroed. Its pages are released only when nothing refers to the arena any more.
+//!   On Windows, the filter is committed at the start, a node before it is written, and a block before each
+//!   access.
 
 #![allow(unsafe_code)]
 
@@ -59,7 +62,8 @@ const NEXT: usize = 1;
 const SHORTCUT: usize = 2;
 /// The units of both.
 const LINK_UNITS: usize = SHORTCUT;
-/// A marker in the header's value length field. It means that the real length is in an extra unit after the header.
+/// A marker in the header's value length field. It means that the real length is in an extra unit after the
+/// header.
 const LONG: u16 = u16::MAX;
 /// The bytes reserved for nodes that are not entries, such as the top of the stack of range deletes.
 #[cfg(not(loom))]
@@ -93,7 +97,8 @@ impl Node {
     }
 }
 
-/// Space for some nodes, which belongs to one thread. Threads that allocated each node by itself would write the same cache lines.
+/// Space for some nodes, which belongs to one thread. Threads that allocated each node by itself would write
+/// the same cache lines.
 pub(super) struct Room {
     units: std::ops::Range<usize>,
     /// The number of nodes that lie before `units`.
@@ -117,7 +122,8 @@ fn is_long(value_len: usize) -> bool {
     value_len >= usize::from(LONG)
 }
 
-/// Starts to load `lines` lines from `start` on into the processor's cache. Does nothing where Rust has no stable intrinsic for it.
+/// Starts to load `lines` lines from `start` on into the processor's cache. Does nothing where Rust has no
+/// stable intrinsic for it.
 #[inline(always)]
 pub(super) fn prefetch<T>(start: *const T, lines: usize) {
     #[cfg(target_arch = "x86_64")]
@@ -136,7 +142,8 @@ pub(super) fn node_bytes(key_len: usize, value_len: usize) -> usize {
     (before + (key_len + value_len).div_ceil(UNIT)) * UNIT
 }
 
-/// A reference to an arena, for the slices of some threads. Its own reference count has a cache line to itself.
+/// A reference to an arena, for the slices of some threads. Its own reference count has a cache line to
+/// itself.
 #[repr(align(64))]
 pub(super) struct Lender(pub(super) Arc<Arena>);
 
@@ -222,9 +229,9 @@ mod native {
 
     #[cfg(all(unix, not(miri)))]
     impl Drop for Arena {
-        /// Releases the memory in pieces before it unmaps the arena. While the operating system unmaps memory and frees its
-        /// pages, no other thread can map or unmap anything. Writers map parts of the log all the time, so one large unmap
-        /// would block them until all pages are freed.
+        /// Releases the memory in pieces before it unmaps the arena. While the operating system unmaps memory
+        /// and frees its pages, no other thread can map or unmap anything. Writers map parts of the log all
+        /// the time, so one large unmap would block them until all pages are freed.
         fn drop(&mut self) {
             let all_but_the_last = self.map.len().saturating_sub(PIECE);
             for start in (0..all_but_the_last).step_by(PIECE) {
@@ -245,8 +252,8 @@ mod native {
     unsafe impl Sync for Arena {}
 
     impl Arena {
-        /// Creates an arena for `capacity` bytes of nodes (at most 16 GiB), `blocks` blocks and `filter_words` words of the
-        /// filter.
+        /// Creates an arena for `capacity` bytes of nodes (at most 16 GiB), `blocks` blocks and
+        /// `filter_words` words of the filter.
         pub(crate) fn new(capacity: usize, blocks: usize, filter_words: usize) -> Arena {
             let limits = Limits::new(capacity, blocks, filter_words);
             let Limits { units: unit_limit, blocks: block_limit, filter_words } = limits;
@@ -293,7 +300,8 @@ mod native {
             Arena::map(Limits::new(capacity, blocks, filter_words).bytes()).map(drop)
         }
 
-        /// Maps zeroed memory. Reserves no swap space for it, because a large part of it is usually never touched.
+        /// Maps zeroed memory. Reserves no swap space for it, because a large part of it is usually never
+        /// touched.
         fn map(bytes: usize) -> std::io::Result<MmapMut> {
             #[cfg(windows)]
             return MmapMut::new(bytes);
@@ -303,7 +311,8 @@ mod native {
             MmapOptions::new().len(bytes).no_reserve_swap().map_anon()
         }
 
-        /// Asks for pages of 2 MiB from now on, where the system has them. They save most page faults, and many misses of the TLB.
+        /// Asks for pages of 2 MiB from now on, where the system has them. They save most page faults, and
+        /// many misses of the TLB.
         #[cold]
         pub(crate) fn prefer_huge_pages(&self) {
             #[cfg(target_os = "linux")]
@@ -356,7 +365,8 @@ mod native {
         /// Allocates and fills a node. Its links are empty.
         ///
         /// # Panics
-        /// If the key or the value is too long, or if there is no space. Callers first reserve `entry_bound` bytes.
+        /// If the key or the value is too long, or if there is no space. Callers first reserve `entry_bound`
+        /// bytes.
         #[inline]
         pub(crate) fn node(&self, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
             self.node_in(&mut self.room(1, node_bytes(key.len(), value.len())), key, trailer, value)
@@ -369,8 +379,8 @@ mod native {
             assert!(units <= self.unit_limit);
             let used = self.used.0.fetch_add(count << 32 | units as u64, Ordering::AcqRel);
             let start = used as u32 as usize;
-            // A panic here does not undo the addition to `used`. That addition could overflow into the node count only
-            // after a GiB or more of refused nodes.
+            // A panic here does not undo the addition to `used`. That addition could overflow into the node
+            // count only after a GiB or more of refused nodes.
             assert!(start + units <= self.unit_limit, "an insert without a reservation");
             #[cfg(windows)]
             self.unit_area.commit(start + units);
@@ -382,7 +392,8 @@ mod native {
         pub(crate) fn node_in(&self, room: &mut Room, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
             assert!(key.len() <= usize::from(u16::MAX) && value.len() <= u32::MAX as usize);
             let start = room.take(key, value);
-            // The atomic updates of an insert wait for its writes, so later nodes should find their lines in the cache.
+            // The atomic updates of an insert wait for its writes, so later nodes should find their lines in
+            // the cache.
             super::prefetch(self.units.as_ptr().wrapping_add(start + UNITS_AHEAD), 3);
             let address = start + LINK_UNITS;
             let short = if is_long(value.len()) { LONG } else { value.len() as u16 };
@@ -462,7 +473,8 @@ mod native {
             super::prefetch(self.header(node).wrapping_sub(NEXT), 3);
         }
 
-        /// Returns the key length and the value length from the header. The value length may be the marker [`LONG`].
+        /// Returns the key length and the value length from the header. The value length may be the marker
+        /// [`LONG`].
         #[inline]
         fn lengths(&self, node: Node) -> (usize, u16) {
             // SAFETY: the header does not change once other threads can reach the node.
@@ -501,8 +513,9 @@ mod native {
     }
 }
 
-/// Windows charges an anonymous map in full to the memory and the page file: about three quarters of the memory budget for each
-/// keyspace, even an empty one. So there the arena only reserves addresses, and commits their pages as it fills.
+/// Windows charges an anonymous map in full to the memory and the page file: about three quarters of the
+/// memory budget for each keyspace, even an empty one. So there the arena only reserves addresses, and
+/// commits their pages as it fills.
 #[cfg(all(windows, not(loom)))]
 mod reserved {
     use std::alloc::{Layout, handle_alloc_error};
@@ -562,7 +575,8 @@ mod reserved {
         #[cold]
         fn grow(&self, from: usize, end: usize) {
             let (first, bytes) = (self.start.as_ptr().wrapping_add(from), (end - from) * size_of::<T>());
-            // SAFETY: the range is reserved. Pages that are committed already keep their content, so threads may race here.
+            // SAFETY: the range is reserved. Pages that are committed already keep their content, so threads
+            // may race here.
             if unsafe { VirtualAlloc(first.cast(), bytes, MEM_COMMIT, PAGE_READWRITE) }.is_null() {
                 handle_alloc_error(Layout::array::<u8>(bytes).unwrap_or(Layout::new::<T>()));
             }
@@ -571,8 +585,9 @@ mod reserved {
     }
 }
 
-/// The same arena for the model checker, which cannot follow raw memory. Links and the words of blocks are the checker's
-/// atomics. The rest of each node is in a loom cell, which reports any read that is not ordered after the write.
+/// The same arena for the model checker, which cannot follow raw memory. Links and the words of blocks are
+/// the checker's atomics. The rest of each node is in a loom cell, which reports any read that is not ordered
+/// after the write.
 #[cfg(loom)]
 mod modelled {
     use super::*;
@@ -600,7 +615,8 @@ mod modelled {
         used: AtomicU64,
     }
 
-    // SAFETY: the module documentation explains why threads may share the arena, and the model checker tests this.
+    // SAFETY: the module documentation explains why threads may share the arena, and the model checker tests
+    // this.
     unsafe impl Send for Arena {}
     // SAFETY: as above.
     unsafe impl Sync for Arena {}

@@ -7,13 +7,13 @@
 //!   word 15      bounds: upper node u32 : lower node u32; zero for no bound
 //! ```
 //!
-//! `rank r` is the index of the slot that is r-th in key order. A writer fills a slot of a leaf once, and then adds it
-//! to the leaf by one change of the order word. So a thread that loads the order word has a sorted view of the leaf
-//! that never changes.
+//! `rank r` is the index of the slot that is r-th in key order. A writer fills a slot of a leaf once, and
+//! then adds it to the leaf by one change of the order word. So a thread that loads the order word has a
+//! sorted view of the leaf that never changes.
 //!
-//! All keys of a block share a prefix of `skip` bytes, because the block's bounds share it. A key's *head* is the four
-//! bytes after that prefix, big endian and padded with zeros. If `head(a) < head(b)` then `a < b`. Skipping the common
-//! bytes gives different heads even to keys that are close together.
+//! All keys of a block share a prefix of `skip` bytes, because the block's bounds share it. A key's *head* is
+//! the four bytes after that prefix, big endian and padded with zeros. If `head(a) < head(b)` then `a < b`.
+//! Skipping the common bytes gives different heads even to keys that are close together.
 
 use crate::sync::AtomicU64;
 use std::num::NonZeroU32;
@@ -101,7 +101,8 @@ pub(super) fn link_head(link: u64) -> u32 {
     (link >> 32) as u32
 }
 
-/// Returns the head of `key`: the four bytes after the first `skip` bytes, padded with zeros, as a big-endian number.
+/// Returns the head of `key`: the four bytes after the first `skip` bytes, padded with zeros, as a big-endian
+/// number.
 #[inline]
 pub(super) fn head(key: &[u8], skip: usize) -> u32 {
     let rest = key.get(skip..).unwrap_or_default();
@@ -113,19 +114,22 @@ pub(super) fn head(key: &[u8], skip: usize) -> u32 {
     u32::from_be_bytes(bytes)
 }
 
-/// Returns the length of the common prefix of a block's bounds, up to 255. Key heads in the block skip this many bytes.
+/// Returns the length of the common prefix of a block's bounds, up to 255. Key heads in the block skip this
+/// many bytes.
 pub(super) fn common(lower: &[u8], upper: &[u8]) -> usize {
     esker_table::key::common_len(lower, upper).min(usize::from(u8::MAX))
 }
 
-/// A block's order word. It packs the number of slots, their order by key, and the length of the keys' common prefix.
+/// A block's order word. It packs the number of slots, their order by key, and the length of the keys' common
+/// prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SlotOrder(pub(super) u64);
 
 impl SlotOrder {
     const RANKS: u64 = (1 << 56) - 1;
 
-    /// Returns the order word for `count` slots that are already sorted, and whose keys share a prefix of `skip` bytes.
+    /// Returns the order word for `count` slots that are already sorted, and whose keys share a prefix of
+    /// `skip` bytes.
     pub(super) fn sorted(count: usize, skip: usize) -> SlotOrder {
         let ranks = (0..count).fold(0, |ranks, i| ranks | (i as u64) << (4 + 4 * i));
         SlotOrder((skip as u64) << 56 | ranks | count as u64)

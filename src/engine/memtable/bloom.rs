@@ -1,12 +1,14 @@
-//! [`Filter`]: a Bloom filter of the memtable's keys, so that most lookups of absent keys do not search the tree.
+//! [`Filter`]: a Bloom filter of the memtable's keys, so that most lookups of absent keys do not search the
+//! tree.
 //!
-//! All bits of a key lie in one word. To rule out a key, the filter reads one cache line for each of its parts in use. A
-//! search of the tree reads at least one on each level. Cache lines that another processor has changed are slow to read.
+//! All bits of a key lie in one word. To rule out a key, the filter reads one cache line for each of its
+//! parts in use. A search of the tree reads at least one on each level. Cache lines that another processor
+//! has changed are slow to read.
 //!
-//! The filter has *parts*, each eight times as large as the one before. A key goes to the first part that is not full, so a
-//! small memtable uses little memory. A part is full when it is down to sixteen bits per key. Its false positive rate is
-//! then one in a hundred. The last part is never full. With entries of 150 bytes, it reaches ten bits per key and a false
-//! positive rate of one in thirty. Smaller entries raise the rate.
+//! The filter has *parts*, each eight times as large as the one before. A key goes to the first part that is
+//! not full, so a small memtable uses little memory. A part is full when it is down to sixteen bits per key.
+//! Its false positive rate is then one in a hundred. The last part is never full. With entries of 150 bytes,
+//! it reaches ten bits per key and a false positive rate of one in thirty. Smaller entries raise the rate.
 //!
 //! ```text
 //!   words        ┌─ part 0 ─┬────── part 1 ──────┬─────── part 2 ─ ···
@@ -17,15 +19,15 @@
 //!   hash         word in the part u32 : unused u8 : bit 3 u6 : bit 2 u6 : bit 1 u6 : bit 0 u6      (from the high bits down)
 //! ```
 //!
-//! Relaxed accesses are enough. A writer sets the bits and marks the part as used before its insert returns, and thus
-//! before the entry is published. Any reader that must see the entry starts after that.
+//! Relaxed accesses are enough. A writer sets the bits and marks the part as used before its insert returns,
+//! and thus before the entry is published. Any reader that must see the entry starts after that.
 
 use super::arena::{Arena, prefetch};
 use crate::sync::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::Arc;
 
-/// The filter has one word for this many bytes of the memtable's capacity. A memtable is usually sealed at half of its
-/// capacity. The filter then has one word for every `BYTES_PER_WORD / 2` bytes of entries.
+/// The filter has one word for this many bytes of the memtable's capacity. A memtable is usually sealed at
+/// half of its capacity. The filter then has one word for every `BYTES_PER_WORD / 2` bytes of entries.
 const BYTES_PER_WORD: usize = 2048;
 /// The number of words in the first part: a page of memory.
 const FIRST_WORDS: usize = 512;
@@ -75,8 +77,8 @@ impl Filter {
         Filter { arena, parts, last: AtomicUsize::new(0) }
     }
 
-    /// Finds the word for a new key by its [`esker_table::key::filter_hash`]. `number` is the number of keys so far,
-    /// including the new one.
+    /// Finds the word for a new key by its [`esker_table::key::filter_hash`]. `number` is the number of keys
+    /// so far, including the new one.
     #[inline]
     pub(super) fn prepare(&self, hash: u64, number: u64) -> PreparedKey<'_> {
         let mut last = self.last.load(Ordering::Relaxed);
@@ -103,7 +105,8 @@ impl Filter {
         (0..used).any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
     }
 
-    /// Whether new keys must go to the next part: `keys` keys fill `part` and all parts before it, and a next part exists.
+    /// Whether new keys must go to the next part: `keys` keys fill `part` and all parts before it, and a next
+    /// part exists.
     #[inline]
     fn is_full(&self, part: usize, keys: u64) -> bool {
         let FilterPart { start, len } = self.parts[part];
@@ -130,7 +133,8 @@ impl PreparedKey<'_> {
     /// Adds the key.
     #[inline]
     pub(super) fn add(self) {
-        // Write the word only if a bit is missing, because a write invalidates the cache line on other processors.
+        // Write the word only if a bit is missing, because a write invalidates the cache line on other
+        // processors.
         if self.seen & self.bits != self.bits {
             self.word.fetch_or(self.bits, Ordering::Relaxed);
         }

@@ -1,11 +1,13 @@
 //! [`MemtableCursor`]: ordered iteration over a memtable, in both directions.
 //!
-//! The cursor holds a reference to its memtable. It is either positioned on an entry or invalid. It keeps a view of the
-//! current leaf, and searches the tree only when it leaves that leaf's parent. A step into another leaf prefetches the
-//! entries ahead, and so does the second step after a seek. Callers often read only one entry after a seek.
+//! The cursor holds a reference to its memtable. It is either positioned on an entry or invalid. It keeps a
+//! view of the current leaf, and searches the tree only when it leaves that leaf's parent. A step into
+//! another leaf prefetches the entries ahead, and so does the second step after a seek. Callers often read
+//! only one entry after a seek.
 //!
-//! The cursor may or may not show entries that are inserted while it moves. It shows every version of every key,
-//! unless it was made [for a snapshot](Memtable::cursor_at). Higher layers decide which version a reader sees.
+//! The cursor may or may not show entries that are inserted while it moves. It shows every version of every
+//! key, unless it was made [for a snapshot](Memtable::cursor_at). Higher layers decide which version a reader
+//! sees.
 
 use super::Memtable;
 use super::arena::{Arena, Node};
@@ -16,7 +18,8 @@ use std::sync::Arc;
 
 const PREFETCHING_STEP: usize = 2;
 
-/// A bidirectional cursor over a memtable. It skips range deletes; for those, see [`Memtable::range_delete_indexes`].
+/// A bidirectional cursor over a memtable. It skips range deletes; for those, see
+/// [`Memtable::range_delete_indexes`].
 pub(crate) struct MemtableCursor {
     memtable: Arc<Memtable>,
     /// If set, the cursor shows only the version at this trailer of each slot.
@@ -45,7 +48,8 @@ impl MemtableCursor {
         Versions { arena: &self.memtable.arena, anchor }
     }
 
-    /// Moves to the slot after `position`: to the snapshot's version, or else to the one that `choose` returns.
+    /// Moves to the slot after `position`: to the snapshot's version, or else to the one that `choose`
+    /// returns.
     #[inline(always)]
     fn enter(&mut self, position: TreePosition, choose: impl FnOnce(Versions<'_>) -> Node) -> bool {
         self.at = self.memtable.tree.after(position).map(|anchor| {
@@ -74,7 +78,8 @@ impl MemtableCursor {
         }
     }
 
-    /// Moves to the first entry at or after `(user_key, trailer)`. Like all moves, returns whether it found an entry.
+    /// Moves to the first entry at or after `(user_key, trailer)`. Like all moves, returns whether it found
+    /// an entry.
     #[inline]
     pub(crate) fn seek(&mut self, user_key: &[u8], trailer: Trailer) -> bool {
         let position = self.search(user_key, trailer);

@@ -1,20 +1,20 @@
 //! [`Gaps`]: key ranges of a keyspace in which a reader found only deleted entries.
 //!
 //! Deletes, and the entries that they hide, stay until a flush or a compaction drops them. A scan has to step
-//! over each of them. After it has stepped over many, it stores their range here as a *gap*, and later readers
-//! jump over the gap. So finding the first entry of a queue takes the same time after a million deletes as after
-//! none.
+//! over each of them. After it has stepped over many, it stores their range here as a *gap*, and later
+//! readers jump over the gap. So finding the first entry of a queue takes the same time after a million
+//! deletes as after none.
 //!
 //! ```text
 //!   keys        a b c d e f g h │ k l m        a..h are deleted
 //!   gaps        [a ── e)@90 [e ── i)@97        a reader at 97 or later jumps from a to k, one at 93 from a to e
 //! ```
 //!
-//! A gap states a fact about one moment: at sequence number 90 there was no key from `a` up to `e`. For later readers this
-//! holds until somebody puts a key there. So each writer checks the gaps after its insert, before the entry becomes
-//! visible. If a gap contains the key, the writer *cuts* the gap: it splits the gap around the key. A writer could miss a
-//! gap that is being recorded at that moment. So a reader first publishes the gap unconfirmed, then checks the memtables
-//! for newer puts in it, and only then confirms it:
+//! A gap states a fact about one moment: at sequence number 90 there was no key from `a` up to `e`. For later
+//! readers this holds until somebody puts a key there. So each writer checks the gaps after its insert,
+//! before the entry becomes visible. If a gap contains the key, the writer *cuts* the gap: it splits the gap
+//! around the key. A writer could miss a gap that is being recorded at that moment. So a reader first
+//! publishes the gap unconfirmed, then checks the memtables for newer puts in it, and only then confirms it:
 //!
 //! ```text
 //!   writer                                   reader
@@ -24,16 +24,16 @@
 //! ```
 //!
 //! The writer updates `max_seqno` and then reads the gaps. The reader publishes the gap and then reads
-//! `max_seqno`. All four accesses are sequentially consistent, so either the writer sees the gap or the reader
-//! sees the put.
+//! `max_seqno`. All four accesses are sequentially consistent, so either the writer sees the gap or the
+//! reader sees the put.
 //!
-//! Two neighbouring gaps are joined if the newer one hides at least as many entries. The joined gap has the newer sequence
-//! number, so readers at a slightly older sequence number cannot use it. They lose only the older gap, which is the smaller one.
-//! Once neither is among the newest few, they are joined in any case.
+//! Two neighbouring gaps are joined if the newer one hides at least as many entries. The joined gap has the
+//! newer sequence number, so readers at a slightly older sequence number cannot use it. They lose only the
+//! older gap, which is the smaller one. Once neither is among the newest few, they are joined in any case.
 //!
-//! A gap with expired entries also has a time. Readers with an earlier instant may still see these entries, and do not use it.
-//! Keys also vanish without a write, when a compaction drops expired or filtered ones. So a gap has the *generation* of
-//! its reader's tables too, and readers of older tables do not use it.
+//! A gap with expired entries also has a time. Readers with an earlier instant may still see these entries,
+//! and do not use it. Keys also vanish without a write, when a compaction drops expired or filtered ones. So
+//! a gap has the *generation* of its reader's tables too, and readers of older tables do not use it.
 //!
 //! A snapshot also has gaps of its own. They need no checks, because a snapshot never changes.
 
@@ -59,16 +59,18 @@ const LONGEST_KEY: usize = 1024;
 /// about `n / STEPS_PER_CUT` such puts.
 const STEPS_PER_CUT: u64 = 8;
 
-/// A put into a gap also copies the list of gaps. To reflect that cost, such a put counts as `1 + n / GAPS_PER_CUT` puts if
-/// the list has `n` gaps.
+/// A put into a gap also copies the list of gaps. To reflect that cost, such a put counts as
+/// `1 + n / GAPS_PER_CUT` puts if the list has `n` gaps.
 const GAPS_PER_CUT: usize = 64;
 
 /// A new gap must save one step for so many gaps in the list.
 const GAPS_PER_STEP: usize = 6;
 
-/// The key ranges of a keyspace that are known to hold only deleted entries. Scans skip them. See the module documentation.
+/// The key ranges of a keyspace that are known to hold only deleted entries. Scans skip them. See the module
+/// documentation.
 pub(crate) struct Gaps {
-    /// The lowest bit says whether there is any gap. The other bits count the changes of `list`. Every put reads this.
+    /// The lowest bit says whether there is any gap. The other bits count the changes of `list`. Every put
+    /// reads this.
     state: Apart<AtomicU64>,
     list: Pinned<GapList>,
     changing: Mutex<GapsWriter>,
@@ -79,17 +81,17 @@ struct GapsWriter {
     changes: u64,
     /// Identifies the active memtable. `register_memtable` increments it.
     memtable: u64,
-    /// The sequence number of the tables that were ingested last, or 0 if none were since the store was opened. Gaps are not
-    /// accepted from readers that do not see these tables.
+    /// The sequence number of the tables that were ingested last, or 0 if none were since the store was
+    /// opened. Gaps are not accepted from readers that do not see these tables.
     floor: SeqNo,
     /// The total `steps` of the gaps that were refused for lack of room since a gap was last accepted.
     refused: u64,
 }
 
 impl GapsWriter {
-    /// Returns whether to accept `gap`. A full list accepts a gap only if it saves more steps than some gap in the list.
-    /// The steps of a refused gap are credited to the next candidate. So gaps that readers need now eventually replace gaps
-    /// that saved many steps long ago.
+    /// Returns whether to accept `gap`. A full list accepts a gap only if it saves more steps than some gap
+    /// in the list. The steps of a refused gap are credited to the next candidate. So gaps that readers need
+    /// now eventually replace gaps that saved many steps long ago.
     fn has_room(&mut self, list: &GapList, gap: &mut Gap) -> bool {
         if list.gaps.len() < MAX_GAPS {
             return true;
@@ -116,13 +118,13 @@ struct Gap {
     start: Arc<[u8]>,
     /// Exclusive.
     end: Arc<[u8]>,
-    /// Readers at this sequence number or later find no key here, if they are also at the time `millis` and the
-    /// `generation`, or later.
+    /// Readers at this sequence number or later find no key here, if they are also at the time `millis` and
+    /// the `generation`, or later.
     seqno: SeqNo,
     millis: u64,
     generation: u64,
-    /// The approximate number of entries that readers stepped over to find this gap. If the list of gaps was full, this also
-    /// includes the steps of earlier gaps that did not fit; see `has_room`.
+    /// The approximate number of entries that readers stepped over to find this gap. If the list of gaps was
+    /// full, this also includes the steps of earlier gaps that did not fit; see `has_room`.
     steps: u64,
     /// How many more puts may split the gap before it is dropped.
     cuts: u64,
@@ -157,7 +159,8 @@ impl Gaps {
         Gaps { state: Apart(AtomicU64::new(0)), list, changing: Mutex::default() }
     }
 
-    /// The current gaps. A reader must load its sequence number before this call, or it must not use the result.
+    /// The current gaps. A reader must load its sequence number before this call, or it must not use the
+    /// result.
     pub(crate) fn list(&self) -> Option<Arc<GapList>> {
         self.has_any().then(|| self.list.load())
     }
@@ -174,16 +177,16 @@ impl Gaps {
         GapsLink { gaps: self.clone(), memtable: changing.memtable }
     }
 
-    /// Removes all gaps, because tables with this sequence number are being ingested. Called before the tables
-    /// become visible.
+    /// Removes all gaps, because tables with this sequence number are being ingested. Called before the
+    /// tables become visible.
     pub(crate) fn forget(&self, seqno: SeqNo) {
         let mut changing = lock(&self.changing);
         changing.floor = seqno;
         self.change(&mut changing, GapList::default());
     }
 
-    /// Cuts the gaps that hold the keys of new puts. Called after the memtable's `max_seqno` was updated, and before the
-    /// entries become visible.
+    /// Cuts the gaps that hold the keys of new puts. Called after the memtable's `max_seqno` was updated, and
+    /// before the entries become visible.
     #[inline]
     fn note_puts(&self, entries: &[NewEntry<'_>]) {
         order();
@@ -228,9 +231,9 @@ impl Gaps {
         }
     }
 
-    /// Records a gap, unless another reader is recording one right now. `memtable` and `ingested` identify the read state
-    /// that the reader used: the id of its active memtable, and the sequence number of its newest ingestion. `memtables`
-    /// are all memtables of this state, the active one first.
+    /// Records a gap, unless another reader is recording one right now. `memtable` and `ingested` identify
+    /// the read state that the reader used: the id of its active memtable, and the sequence number of its
+    /// newest ingestion. `memtables` are all memtables of this state, the active one first.
     fn learn<'m>(
         &self,
         found: &FoundGap<'_>,
@@ -240,8 +243,8 @@ impl Gaps {
         if !found.is_worth_noting() {
             return;
         }
-        // A reader that began during an ingestion may see the ingestion's sequence number, but not its tables. So use the
-        // smaller of the two sequence numbers.
+        // A reader that began during an ingestion may see the ingestion's sequence number, but not its
+        // tables. So use the smaller of the two sequence numbers.
         let newest = ingested.min(found.seqno);
         let is_current = |changing: &GapsWriter| changing.memtable == memtable && changing.floor <= newest;
         let mut gap = found.gap();
@@ -313,9 +316,9 @@ impl Gap {
         }
     }
 
-    /// Whether to join two adjacent gaps. After a join, a reader whose instant lies between those of the gaps can
-    /// no longer use the older gap. So the gaps are joined only if their instants are equal, or if the newer one
-    /// hides at least as many entries.
+    /// Whether to join two adjacent gaps. After a join, a reader whose instant lies between those of the gaps
+    /// can no longer use the older gap. So the gaps are joined only if their instants are equal, or if the
+    /// newer one hides at least as many entries.
     fn joins(&self, other: &Gap) -> bool {
         let instant = |gap: &Gap| (gap.seqno, gap.millis, gap.generation);
         let (older, newer) = if instant(self) <= instant(other) { (self, other) } else { (other, self) };
@@ -329,7 +332,8 @@ impl GapList {
         (self.gaps.len() / GAPS_PER_STEP) as u64
     }
 
-    /// The index of the first gap that ends after the key. `near` keeps the last answer, which is often right again.
+    /// The index of the first gap that ends after the key. `near` keeps the last answer, which is often right
+    /// again.
     fn first_after(&self, key: &[u8], near: &mut usize) -> usize {
         let is_passed = |gap: &Gap| compare_bytes(&gap.end, key).is_le();
         let is_right = self.gaps.split_at_checked(*near).is_some_and(|(before, after)| {
@@ -345,8 +349,9 @@ impl GapList {
         self.unconfirmed.iter().chain(self.gaps.get(self.first_after(key, near))).any(|gap| gap.holds(key))
     }
 
-    /// Returns the largest range around `key` that is known to be empty for a reader at `seqno`, the time `millis` and this
-    /// `generation`. The range may span adjacent gaps. For `near`, see [`first_after`](Self::first_after).
+    /// Returns the largest range around `key` that is known to be empty for a reader at `seqno`, the time
+    /// `millis` and this `generation`. The range may span adjacent gaps. For `near`, see
+    /// [`first_after`](Self::first_after).
     pub(crate) fn around(
         &self,
         key: &[u8],
@@ -404,8 +409,8 @@ impl GapList {
         self.drop_least();
     }
 
-    /// Joins neighbours that are not among the [`RECENT`] newest gaps. A queue with random keys leaves two pieces with each job, and
-    /// readers that would lose by the join are gone by now.
+    /// Joins neighbours that are not among the [`RECENT`] newest gaps. A queue with random keys leaves two
+    /// pieces with each job, and readers that would lose by the join are gone by now.
     fn join_old(&mut self) {
         if self.gaps.len() < 2 * RECENT {
             return;
@@ -461,7 +466,8 @@ fn successor(key: &[u8]) -> Vec<u8> {
 }
 
 impl Memtable {
-    /// Registers this memtable with `gaps` as the keyspace's active memtable. Called before anybody writes to it.
+    /// Registers this memtable with `gaps` as the keyspace's active memtable. Called before anybody writes to
+    /// it.
     pub(crate) fn join(&self, gaps: &Arc<Gaps>) {
         // Only the memtable's creator calls this, once.
         let _ = self.gaps_link.set(gaps.register_memtable());
@@ -472,8 +478,8 @@ impl Memtable {
         self.gaps_link.get().map(|link| &link.gaps)
     }
 
-    /// Records a gap that a reader found. `self` is the active memtable of the reader's read state, and `memtables` are all
-    /// memtables of that state.
+    /// Records a gap that a reader found. `self` is the active memtable of the reader's read state, and
+    /// `memtables` are all memtables of that state.
     pub(crate) fn learn_gap<'m>(
         &self,
         found: &FoundGap<'_>,
@@ -493,11 +499,11 @@ impl Memtable {
         }
     }
 
-    /// Whether the range holds a put that the reader did not see. Also returns `true` if the search takes much
-    /// longer than the reader took to find the range.
+    /// Whether the range holds a put that the reader did not see. Also returns `true` if the search takes
+    /// much longer than the reader took to find the range.
     fn may_have_newer_put(self: &Arc<Self>, found: &FoundGap<'_>) -> bool {
-        // Any writer that missed the gap has already updated `max_seqno`. So if the reader saw everything up to
-        // `max_seqno`, no writer missed the gap.
+        // Any writer that missed the gap has already updated `max_seqno`. So if the reader saw everything up
+        // to `max_seqno`, no writer missed the gap.
         if self.written.0.max_seqno.load(Ordering::SeqCst) <= found.seqno {
             return false;
         }
@@ -517,8 +523,8 @@ impl Memtable {
     }
 }
 
-/// Does nothing in a normal build, because the accesses around it are sequentially consistent. The model checker `loom`
-/// treats such accesses only as acquire and release, so it needs a fence here.
+/// Does nothing in a normal build, because the accesses around it are sequentially consistent. The model
+/// checker `loom` treats such accesses only as acquire and release, so it needs a fence here.
 #[inline]
 fn order() {
     #[cfg(loom)]

@@ -1,8 +1,8 @@
 //! Inserts the entries of one batch, a group at a time.
 //!
-//! A batch often has a series of keys that differ only at their ends, or takes turns between two such series. The
-//! search for such a key begins at the leaf of its neighbour, and not at the root. Scattered keys mostly wait for
-//! memory, so a group of them searches together.
+//! A batch often has a series of keys that differ only at their ends, or takes turns between two such series.
+//! The search for such a key begins at the leaf of its neighbour, and not at the root. Scattered keys mostly
+//! wait for memory, so a group of them searches together.
 
 use super::Memtable;
 use super::block::Block;

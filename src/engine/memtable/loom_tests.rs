@@ -33,8 +33,8 @@ fn insert(memtable: &Memtable, key: &str, seqno: SeqNo) {
     memtable.insert(key.as_bytes(), Trailer::new(seqno, Kind::Put), &[seqno as u8]);
 }
 
-/// Creates a memtable that holds `keys`. Under loom a block has only two slots, so a few keys suffice to produce an empty,
-/// half full or full leaf, or a tree of several levels.
+/// Creates a memtable that holds `keys`. Under loom a block has only two slots, so a few keys suffice to
+/// produce an empty, half full or full leaf, or a tree of several levels.
 fn prepared(keys: &[&str]) -> Arc<Memtable> {
     let memtable = Arc::new(Memtable::new(0));
     for (key, seqno) in keys.iter().zip(1..) {
@@ -131,8 +131,8 @@ fn loom_a_batch_keeps_its_leaves_through_splits() {
     });
 }
 
-/// Runs a reader at the same time as a writer that adds `keys` one after the other. `read` receives the memtable and the
-/// sequence number up to which all entries were inserted.
+/// Runs a reader at the same time as a writer that adds `keys` one after the other. `read` receives the
+/// memtable and the sequence number up to which all entries were inserted.
 fn beside_a_writer(
     before: &'static [&'static str],
     keys: &'static [&'static str],
@@ -154,8 +154,8 @@ fn beside_a_writer(
     });
 }
 
-/// Pairs of existing keys and keys to insert. The cases are: an insert into a free slot, into a full leaf that is the root,
-/// and into a full leaf below an inner block; and several inserts in a row.
+/// Pairs of existing keys and keys to insert. The cases are: an insert into a free slot, into a full leaf
+/// that is the root, and into a full leaf below an inner block; and several inserts in a row.
 const CASES: [(&[&str], &[&str]); 4] =
     [(&["h"], &["k"]), (&["h", "p"], &["k"]), (&["b", "h", "p", "t"], &["k"]), (&["h"], &["m", "k"])];
 
@@ -171,8 +171,9 @@ fn loom_readers_find_what_was_inserted() {
     }
 }
 
-/// The writer splits a leaf whose parent has a free slot, so the parent changes in two steps. A reader that combined the
-/// parent's old order word with its new slot would search the left half for keys of the right half.
+/// The writer splits a leaf whose parent has a free slot, so the parent changes in two steps. A reader that
+/// combined the parent's old order word with its new slot would search the left half for keys of the right
+/// half.
 #[test]
 fn loom_readers_of_a_changed_parent_come_to_the_right_half() {
     beside_a_writer(&["a", "b", "c", "d", "e", "g"], &["f"], |memtable, snapshot| {
@@ -212,7 +213,8 @@ fn loom_readers_walk_backwards_too() {
     }
 }
 
-/// Under loom, each range delete builds a new indexed run. So this test builds, merges and searches runs concurrently.
+/// Under loom, each range delete builds a new indexed run. So this test builds, merges and searches runs
+/// concurrently.
 #[test]
 fn loom_range_deletions_are_seen_once_inserted() {
     check(3, || {
@@ -283,8 +285,8 @@ fn loom_reservations_hold() {
     });
 }
 
-/// A reader records a gap around a key while a writer puts that key. A reader whose sequence number includes the put must
-/// not skip the key.
+/// A reader records a gap around a key while a writer puts that key. A reader whose sequence number includes
+/// the put must not skip the key.
 #[test]
 fn loom_a_gap_never_hides_a_put() {
     check(3, || {

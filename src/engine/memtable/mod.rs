@@ -13,14 +13,17 @@
 //! | [`MemtableCursor`] | iteration in both directions |
 //! | [`Gaps`] | key ranges in which a reader found only deleted entries |
 //!
-//! Any number of threads insert and read at the same time. Every lookup that begins after an insert has returned
-//! sees the entry. Lookups never wait, and a scan waits only to record a gap. A writer waits in three cases only:
+//! Any number of threads insert and read at the same time. Every lookup that begins after an insert has
+//! returned sees the entry. Lookups never wait, and a scan waits only to record a gap. A writer waits in
+//! three cases only:
 //! - Another thread is splitting a nearby block of the tree. This takes less than a microsecond.
 //! - Another thread is changing the gaps, and the writer's key lies in a gap.
-//! - An earlier writer is building an index of range deletes. Later writes cannot become visible until that writer finishes.
+//! - An earlier writer is building an index of range deletes. Later writes cannot become visible until that
+//!   writer finishes.
 //!
-//! A memtable has a fixed capacity and frees no memory before it is dropped. Writers reserve space before they write
-//! to the log. A memtable without space is *sealed*: a new one replaces it and takes the next writes.
+//! A memtable has a fixed capacity and frees no memory before it is dropped. Writers reserve space before
+//! they write to the log. A memtable without space is *sealed*: a new one replaces it and takes the next
+//! writes.
 
 mod arena;
 mod block;
@@ -58,8 +61,9 @@ use tree::{EntryTree, NewEntry, TreePosition};
 /// besides the entries.
 const MAX_CAPACITY: usize = if usize::BITS > 32 { 15 << 30 } else { 512 << 20 };
 
-/// A memtable gets huge pages once it has 1/`HUGE_SHARE` of its capacity, if that is at least `MIN_HUGE` bytes. Each area of its arena
-/// then has a page that is only partly used, so small memtables must not get any.
+/// A memtable gets huge pages once it has 1/`HUGE_SHARE` of its capacity, if that is at least `MIN_HUGE`
+/// bytes. Each area of its arena then has a page that is only partly used, so small memtables must not get
+/// any.
 const HUGE_SHARE: usize = 16;
 const MIN_HUGE: usize = 4 << 20;
 
@@ -84,7 +88,8 @@ pub(crate) struct Memtable {
     huge_from: std::sync::atomic::AtomicUsize,
     /// Refers to the keyspace's gaps, if it records any. Set when the memtable becomes active.
     gaps_link: OnceLock<GapsLink>,
-    /// Whether an entry has an expiry. Every read checks this, so it lies apart from the counters that each write changes.
+    /// Whether an entry has an expiry. Every read checks this, so it lies apart from the counters that each
+    /// write changes.
     has_expiring: AtomicBool,
     /// About how many deleted keys scans have passed while it was active.
     pub(crate) deletes_passed: std::sync::atomic::AtomicU64,
@@ -102,8 +107,8 @@ struct WriteCounters {
 }
 
 impl Memtable {
-    /// Creates an empty memtable. The sum of the [`entry_bound`]s of its entries may be at most `capacity`. The operating
-    /// system provides memory as the memtable fills.
+    /// Creates an empty memtable. The sum of the [`entry_bound`]s of its entries may be at most `capacity`.
+    /// The operating system provides memory as the memtable fills.
     pub(crate) fn new(capacity: usize) -> Memtable {
         let capacity = capacity.min(MAX_CAPACITY);
         let arena = Arena::new(capacity, tree::blocks_for(capacity), bloom::words_for(capacity));
@@ -148,8 +153,8 @@ impl Memtable {
     /// gives up, and then calls [`release`](Self::release) with the same number. Returns `false` if the
     /// memtable is full.
     pub(crate) fn try_reserve(&self, bound: usize) -> bool {
-        // Add the reservation before reading the used bytes. In this order, no entry of another writer is missed: it counts
-        // as reserved, as used, or briefly as both.
+        // Add the reservation before reading the used bytes. In this order, no entry of another writer is
+        // missed: it counts as reserved, as used, or briefly as both.
         let promised = self.written.0.promised.fetch_add(bound, Ordering::AcqRel).saturating_add(bound);
         let bytes = self.bytes_used().saturating_add(promised);
         if bytes <= self.capacity {
@@ -259,8 +264,8 @@ impl Memtable {
         self.range_deletes.covering(user_key, snapshot)
     }
 
-    /// Estimates how many entries have keys from `from` to `to`, not counting range deletes. Large estimates are accurate
-    /// to within a factor of about three. A key with many versions counts as a few entries.
+    /// Estimates how many entries have keys from `from` to `to`, not counting range deletes. Large estimates
+    /// are accurate to within a factor of about three. A key with many versions counts as a few entries.
     pub(crate) fn entries_between(&self, from: &[u8], to: &[u8]) -> u64 {
         let share = (self.tree.share_before(to) - self.tree.share_before(from)).max(0.0);
         let entries = self.entries().saturating_sub(self.range_deletes.count());
@@ -283,7 +288,8 @@ impl Memtable {
         &self.tree.later_deletes.0
     }
 
-    /// Returns indexes of the range deletes that a scan at `snapshot` sees. Those that it never `meets` may be missing.
+    /// Returns indexes of the range deletes that a scan at `snapshot` sees. Those that it never `meets` may
+    /// be missing.
     pub(crate) fn range_delete_indexes(
         &self,
         snapshot: SeqNo,
@@ -307,8 +313,9 @@ impl Memtable {
         MemtableCursor::new(self.clone(), None)
     }
 
-    /// Like [`cursor`](Self::cursor), for a reader that needs only the newest version of each key that `snapshot`
-    /// sees. The cursor leaves out nearly all others. It must not be sent to a version older than the snapshot.
+    /// Like [`cursor`](Self::cursor), for a reader that needs only the newest version of each key that
+    /// `snapshot` sees. The cursor leaves out nearly all others. It must not be sent to a version older than
+    /// the snapshot.
     pub(crate) fn cursor_at(self: &Arc<Self>, snapshot: SeqNo) -> MemtableCursor {
         MemtableCursor::new(self.clone(), Some(Trailer::lookup(snapshot)))
     }

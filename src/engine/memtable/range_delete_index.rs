@@ -1,9 +1,10 @@
-//! [`RangeDeleteIndex`]: an index over a group of a memtable's range deletes. It is fast for readers at any snapshot.
+//! [`RangeDeleteIndex`]: an index over a group of a memtable's range deletes. It is fast for readers at any
+//! snapshot.
 //!
-//! The starts and ends of the ranges divide the key space into *intervals*. The intervals are the leaves of a segment tree,
-//! which is a complete binary tree. Each range stores its sequence number at the few nodes that together cover the range
-//! exactly, at most two on each level. The path from an interval's leaf to the root holds the sequence numbers of all range
-//! deletes that cover the interval.
+//! The starts and ends of the ranges divide the key space into *intervals*. The intervals are the leaves of a
+//! segment tree, which is a complete binary tree. Each range stores its sequence number at the few nodes that
+//! together cover the range exactly, at most two on each level. The path from an interval's leaf to the root
+//! holds the sequence numbers of all range deletes that cover the interval.
 //!
 //! ```text
 //!                     ┌───────────── 1 ─────────────┐
@@ -13,8 +14,8 @@
 //!         [a ─ c)[c ─ f)[f ─ h)[h ─ k)  [k ─ p) ...                    [c ── p)@3   at 9, 5 and 12
 //! ```
 //!
-//! So n ranges take O(n log n) memory however they overlap, while a list of sequence numbers for each interval would take
-//! O(n²). Keys are not copied: a bound refers to a node of the arena.
+//! So n ranges take O(n log n) memory however they overlap, while a list of sequence numbers for each
+//! interval would take O(n²). Keys are not copied: a bound refers to a node of the arena.
 
 use super::arena::{Arena, Node};
 use esker_table::SeqNo;
@@ -31,7 +32,8 @@ pub(crate) struct RangeDeleteIndex {
     bounds: Vec<RangeBound>,
     /// The number of leaves, a power of two. No range covers the leaves after the last interval.
     leaves: usize,
-    /// Where the sequence numbers of each tree node begin in `seqnos`. The last offset is the length of `seqnos`.
+    /// Where the sequence numbers of each tree node begin in `seqnos`. The last offset is the length of
+    /// `seqnos`.
     offsets: Vec<u32>,
     /// The sequence numbers of each tree node, newest first.
     seqnos: Vec<SeqNo>,
@@ -58,8 +60,8 @@ pub(crate) struct Interval<'a> {
 }
 
 impl RangeDeleteIndex {
-    /// Indexes range deletes, given in any order. There must be fewer than 2^25, so that the offsets into `seqnos` fit in
-    /// 32 bits.
+    /// Indexes range deletes, given in any order. There must be fewer than 2^25, so that the offsets into
+    /// `seqnos` fit in 32 bits.
     pub(super) fn new(arena: &Arc<Arena>, nodes: impl Iterator<Item = Node>) -> RangeDeleteIndex {
         let seqno = |node: Node| arena.trailer(node).seqno();
         let mut ranges: Vec<Node> = nodes.filter(|&node| arena.key(node) < arena.value(node)).collect();
@@ -116,7 +118,8 @@ impl RangeDeleteIndex {
         size_of_val(&*self.bounds) + size_of_val(&*self.offsets) + size_of_val(&*self.seqnos)
     }
 
-    /// Returns the sequence number of the newest range delete that covers the key and is visible at `snapshot`.
+    /// Returns the sequence number of the newest range delete that covers the key and is visible at
+    /// `snapshot`.
     pub(super) fn covering(&self, user_key: &[u8], snapshot: SeqNo) -> Option<SeqNo> {
         self.newest_at(self.interval_of(user_key)?, snapshot)
     }
@@ -132,9 +135,10 @@ impl RangeDeleteIndex {
         }
     }
 
-    /// Returns where the deleted range around `user_key` ends in this direction, and the number of pieces that it consists of up to
-    /// there. Only range deletes with sequence numbers from `seqno` to `snapshot` count. The range ends at the nearest interval that
-    /// none of them covers, or else at the outermost bound. Returns `None` if `user_key` is before all bounds.
+    /// Returns where the deleted range around `user_key` ends in this direction, and the number of pieces
+    /// that it consists of up to there. Only range deletes with sequence numbers from `seqno` to `snapshot`
+    /// count. The range ends at the nearest interval that none of them covers, or else at the outermost
+    /// bound. Returns `None` if `user_key` is before all bounds.
     pub(crate) fn reach(
         &self,
         user_key: &[u8],
@@ -164,8 +168,8 @@ impl RangeDeleteIndex {
         self.bounds.partition_point(|bound| compare_bytes(bound.key(&self.arena), user_key).is_le())
     }
 
-    /// The index of the interval that holds a key. `None` if the key lies before all bounds. Nothing deletes the
-    /// interval after the last bound.
+    /// The index of the interval that holds a key. `None` if the key lies before all bounds. Nothing deletes
+    /// the interval after the last bound.
     fn interval_of(&self, user_key: &[u8]) -> Option<usize> {
         self.bounds_to(user_key).checked_sub(1)
     }
@@ -181,7 +185,8 @@ impl RangeDeleteIndex {
         }
     }
 
-    /// Returns the sequence number of the newest range delete that covers `interval` and is visible at `snapshot`.
+    /// Returns the sequence number of the newest range delete that covers `interval` and is visible at
+    /// `snapshot`.
     fn newest_at(&self, interval: usize, snapshot: SeqNo) -> Option<SeqNo> {
         if interval >= self.leaves {
             return None;
@@ -196,9 +201,9 @@ impl RangeDeleteIndex {
     }
 }
 
-/// Returns the uncovered leaf below `node` that is nearest to `from` in this direction, which may be `from` itself. A leaf is
-/// uncovered if `covers` is false for every node on the path from `node` to the leaf, including both ends. `of` is the range of
-/// leaves below `node`.
+/// Returns the uncovered leaf below `node` that is nearest to `from` in this direction, which may be `from`
+/// itself. A leaf is uncovered if `covers` is false for every node on the path from `node` to the leaf,
+/// including both ends. `of` is the range of leaves below `node`.
 fn nearest_bare(
     node: usize,
     of: Range<usize>,

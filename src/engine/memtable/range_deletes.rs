@@ -1,9 +1,10 @@
 //! [`RangeDeletes`]: the range deletes of a memtable.
 //!
-//! A range delete, here also called a *tombstone*, is a node of the arena on a linked stack. Its key is the start of the
-//! range and its value the end. Older range deletes are grouped into *runs*, and readers search each run by its
-//! [`RangeDeleteIndex`]. The youngest few are in no run yet. These are called *loose*, and readers compare them one by one.
-//! Only writers build runs, so reads stay fast even if every second operation is a range delete.
+//! A range delete, here also called a *tombstone*, is a node of the arena on a linked stack. Its key is the
+//! start of the range and its value the end. Older range deletes are grouped into *runs*, and readers search
+//! each run by its [`RangeDeleteIndex`]. The youngest few are in no run yet. These are called *loose*, and
+//! readers compare them one by one. Only writers build runs, so reads stay fast even if every second
+//! operation is a range delete.
 //!
 //! ```text
 //!   top ─► t9 ─► t8 ─► t7 ─► t6 ─► t5 ─► t4 ─► t3 ─► t2 ─► t1 ─► t0 ─► end
@@ -11,14 +12,14 @@
 //! ```
 //!
 //! Invariants:
-//! - The runs cover the stack from some tombstone down to the bottom, and each of these tombstones is in exactly one run. A
-//!   reader loads the runs first, and then the top of the stack. So on its way down from the top it always meets the first
-//!   tombstone of the youngest run.
-//! - A run is merged with the one before it when both have similar sizes. This keeps the number of runs and the
-//!   work for each tombstone logarithmic. Runs longer than [`LONGEST`] are not merged, so that no writer is
-//!   busy for long.
-//! - The memory of the runs is nearly linear in the number of tombstones (with a logarithmic factor), and counts
-//!   towards the memtable's size.
+//! - The runs cover the stack from some tombstone down to the bottom, and each of these tombstones is in
+//!   exactly one run. A reader loads the runs first, and then the top of the stack. So on its way down from
+//!   the top it always meets the first tombstone of the youngest run.
+//! - A run is merged with the one before it when both have similar sizes. This keeps the number of runs and
+//!   the work for each tombstone logarithmic. Runs longer than [`LONGEST`] are not merged, so that no writer
+//!   is busy for long.
+//! - The memory of the runs is nearly linear in the number of tombstones (with a logarithmic factor), and
+//!   counts towards the memtable's size.
 
 use super::arena::{Arena, Node};
 use super::range_delete_index::RangeDeleteIndex;
@@ -37,7 +38,8 @@ const RUN: usize = 1;
 /// A run with more tombstones than this is not merged again.
 const LONGEST: usize = 1 << 18;
 
-/// The range deletes of a memtable: a linked stack, with indexes over all but the newest few. See the module documentation.
+/// The range deletes of a memtable: a linked stack, with indexes over all but the newest few. See the module
+/// documentation.
 pub(super) struct RangeDeletes {
     arena: Arc<Arena>,
     /// A sentinel node on top of the stack. Its link refers to the youngest tombstone.
@@ -109,15 +111,15 @@ impl RangeDeletes {
         std::iter::successors(youngest, |&node| self.arena.next(node)).take(count)
     }
 
-    /// Builds runs of the loose tombstones, unless another writer is already doing so. Repeats for tombstones that other
-    /// writers have added meanwhile.
+    /// Builds runs of the loose tombstones, unless another writer is already doing so. Repeats for tombstones
+    /// that other writers have added meanwhile.
     #[cold]
     fn build(&self) {
         while self.build_run() {}
     }
 
-    /// Builds one run if there are enough loose tombstones and no other writer builds. Returns whether it built
-    /// one.
+    /// Builds one run if there are enough loose tombstones and no other writer builds. Returns whether it
+    /// built one.
     fn build_run(&self) -> bool {
         let Some(_guard) = try_lock(&self.building) else { return false };
         let mut runs = Vec::clone(&self.runs.load());
@@ -153,7 +155,8 @@ impl RangeDeletes {
         self.walk(self.youngest(), usize::MAX).take_while(move |&node| Some(node) != covered)
     }
 
-    /// Returns the sequence number of the newest tombstone that covers `user_key` and is visible at `snapshot`.
+    /// Returns the sequence number of the newest tombstone that covers `user_key` and is visible at
+    /// `snapshot`.
     #[inline]
     pub(super) fn covering(&self, user_key: &[u8], snapshot: SeqNo) -> Option<SeqNo> {
         if self.is_empty() {
@@ -185,8 +188,8 @@ impl RangeDeletes {
         newest
     }
 
-    /// Returns indexes of all tombstones that a scan at `snapshot` sees. Builds a temporary index for the few tombstones
-    /// that are not in a run yet, if the scan `meets` the range from their start to their end.
+    /// Returns indexes of all tombstones that a scan at `snapshot` sees. Builds a temporary index for the few
+    /// tombstones that are not in a run yet, if the scan `meets` the range from their start to their end.
     pub(super) fn indexes(
         &self,
         snapshot: SeqNo,

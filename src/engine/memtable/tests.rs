@@ -1,4 +1,5 @@
-//! Tests of the memtable: comparisons with simple models, reservations of space, and reads while other threads write.
+//! Tests of the memtable: comparisons with simple models, reservations of space, and reads while other
+//! threads write.
 
 use super::*;
 use esker_table::Kind;
@@ -10,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-/// Returns a random key. The keys share prefixes of every length, and may be prefixes of each other, contain 0x00 and
-/// 0xff, or be empty.
+/// Returns a random key. The keys share prefixes of every length, and may be prefixes of each other, contain
+/// 0x00 and 0xff, or be empty.
 fn random_key(random: &mut Random) -> Vec<u8> {
     let len = random.index(12);
     (0..len).map(|_| random.pick(&[0, b'a', b'b', 0xff])).collect()
@@ -235,8 +236,8 @@ fn ranges(model: &[RangeTombstone]) -> impl Iterator<Item = (&[u8], &[u8], u64)>
     model.iter().map(|t| (&t.start[..], &t.end[..], t.seqno))
 }
 
-/// Checks the range delete indexes against `model`, for random keys. Also checks how far the deleted range around each key
-/// reaches.
+/// Checks the range delete indexes against `model`, for random keys. Also checks how far the deleted range
+/// around each key reaches.
 fn cuts_agree(memtable: &Memtable, model: &[RangeTombstone], random: &mut Random) {
     let snapshot = random.below(model.len() as u64 + 2);
     let cuts = memtable.range_delete_indexes(snapshot, |_, _| true);

@@ -11,31 +11,36 @@
 //!             bounds  ─∞ .. f@3       f@3 .. m@7           m@7 .. ∞
 //! ```
 //!
-//! Every slot contains a key head. So a search compares integers that are adjacent in memory, and rarely reads an entry
-//! other than the one it wants.
+//! Every slot contains a key head. So a search compares integers that are adjacent in memory, and rarely
+//! reads an entry other than the one it wants.
 //!
-//! Writers add entries to a leaf without a lock. A writer first claims the next free slot. It then adds the slot to the
-//! leaf's *order word*, which lists the slots in key order. A writer that finds a slot claimed but not yet in the order
-//! word finishes that step for the other writer.
+//! Writers add entries to a leaf without a lock. A writer first claims the next free slot. It then adds the
+//! slot to the leaf's *order word*, which lists the slots in key order. A writer that finds a slot claimed
+//! but not yet in the order word finishes that step for the other writer.
 //!
-//! A full leaf changes only once more, when it is *split*. Two new blocks receive its slots and the new entry. The right block's
-//! number is the left block's plus one. Then the `split` word of the old block is set to the left new block. Finally the parent
-//! is updated, which may split it too. A leaf is split, and a block of level 1 is changed, only under the lock of that block of level 1.
-//! Higher blocks and the root change only under one more lock, which is taken second.
+//! A full leaf changes only once more, when it is *split*. Two new blocks receive its slots and the new
+//! entry. The right block's number is the left block's plus one. Then the `split` word of the old block is
+//! set to the left new block. Finally the parent is updated, which may split it too. A leaf is split, and a
+//! block of level 1 is changed, only under the lock of that block of level 1. Higher blocks and the root
+//! change only under one more lock, which is taken second.
 //!
 //! Invariants:
-//! - A block's bounds never change. All its keys lie between them: the lower bound is inclusive, the upper bound exclusive. Each
-//!   bound is an entry. That entry is stored in the block whose lower bound it is, or in a block that was split from that block.
-//! - If a block once covered a key, its split words lead to the block on the same level that covers the key now. If a
-//!   parent does not show the latest split yet, a search just takes one extra step.
-//! - A search looks for the position between the entries that are less than the key and all other entries. It enters the
-//!   last block whose lower bound is less than the key. So the entry before the position is in the leaf or does not exist,
-//!   and the entry after it is in the leaf or is the leaf's upper bound. No search has to read a neighbour.
-//! - A parent gets both halves of a split block in two steps. First the right half gets a slot, which changes the order
-//!   word. Then the left half replaces the split block. A reader checks after loading a slot that the order word is still
-//!   the same. Otherwise the reader could enter the left half without knowing that the right half exists. (A full parent is
-//!   not changed. It is split too, and its halves receive the two new blocks.)
-//! - Readers take no lock. They retry a block at most once for each of its slots. Writers wait only for a thread that splits.
+//! - A block's bounds never change. All its keys lie between them: the lower bound is inclusive, the upper
+//!   bound exclusive. Each bound is an entry. That entry is stored in the block whose lower bound it is, or
+//!   in a block that was split from that block.
+//! - If a block once covered a key, its split words lead to the block on the same level that covers the key
+//!   now. If a parent does not show the latest split yet, a search just takes one extra step.
+//! - A search looks for the position between the entries that are less than the key and all other entries. It
+//!   enters the last block whose lower bound is less than the key. So the entry before the position is in the
+//!   leaf or does not exist, and the entry after it is in the leaf or is the leaf's upper bound. No search
+//!   has to read a neighbour.
+//! - A parent gets both halves of a split block in two steps. First the right half gets a slot, which changes
+//!   the order word. Then the left half replaces the split block. A reader checks after loading a slot that
+//!   the order word is still the same. Otherwise the reader could enter the left half without knowing that
+//!   the right half exists. (A full parent is not changed. It is split too, and its halves receive the two
+//!   new blocks.)
+//! - Readers take no lock. They retry a block at most once for each of its slots. Writers wait only for a
+//!   thread that splits.
 
 mod split;
 
@@ -61,10 +66,11 @@ const PARENT_LOCKS: usize = if cfg!(loom) { 2 } else { 64 };
 
 /// The number of blocks that a memtable of `bytes` bytes may need.
 ///
-/// A split makes two blocks, and sometimes one for a new root. At least half of a leaf's slots are filled between one split and
-/// the next split at the same position. So all levels together have at most 0.34 blocks for each entry. All blocks count towards
-/// the memtable's used bytes, even those that were split. The worst case is a tree of full leaves, built from the smallest
-/// entries in ascending order, followed by one batch that adds an entry to each leaf. That makes less than one block for each 100 bytes.
+/// A split makes two blocks, and sometimes one for a new root. At least half of a leaf's slots are filled
+/// between one split and the next split at the same position. So all levels together have at most 0.34 blocks
+/// for each entry. All blocks count towards the memtable's used bytes, even those that were split. The worst
+/// case is a tree of full leaves, built from the smallest entries in ascending order, followed by one batch
+/// that adds an entry to each leaf. That makes less than one block for each 100 bytes.
 pub(super) fn blocks_for(bytes: usize) -> usize {
     bytes / 80 + 64
 }
@@ -86,8 +92,8 @@ pub(super) struct EntryTree {
     pub(super) later_deletes: Apart<LaterDeletes>,
 }
 
-/// A position between two entries. `order` is the leaf's order word at the time of the search. `rank` is the number of
-/// entries in the leaf before the position.
+/// A position between two entries. `order` is the leaf's order word at the time of the search. `rank` is the
+/// number of entries in the leaf before the position.
 #[derive(Clone, Copy)]
 pub(super) struct TreePosition {
     leaf: Block,
@@ -141,8 +147,8 @@ impl EntryTree {
         compare(self.arena.key(node), self.arena.trailer(node), target.key, target.trailer).is_lt()
     }
 
-    /// Breaks a tie between equal key heads by comparing the full keys. Returns whether the slot's entry or block sorts
-    /// before `target`.
+    /// Breaks a tie between equal key heads by comparing the full keys. Returns whether the slot's entry or
+    /// block sorts before `target`.
     #[inline(always)]
     fn tied_is_less(&self, slot: u64, level: usize, target: SearchKey<'_>) -> bool {
         let node = if level == 0 { Node::from_word(slot) } else { self.lower_bound(slot) };
@@ -183,7 +189,8 @@ impl EntryTree {
         less
     }
 
-    /// If the block was split, returns whichever of the two new blocks covers `target`. Otherwise returns `None`.
+    /// If the block was split, returns whichever of the two new blocks covers `target`. Otherwise returns
+    /// `None`.
     #[inline]
     fn half(&self, words: &Words, split: u64, target: SearchKey<'_>) -> Option<Block> {
         let left = Block::from_word(split)?;
@@ -198,12 +205,13 @@ impl EntryTree {
     #[inline]
     fn below(&self, words: &Words, order: SlotOrder, rank: usize) -> Option<u64> {
         let slot = words.slot(order.slot(rank)).load(Ordering::Acquire);
-        // A thread that replaces a slot changes the order first. So if the new slot was loaded, the new order is visible.
+        // A thread that replaces a slot changes the order first. So if the new slot was loaded, the new order
+        // is visible.
         (words.order.load(Ordering::Relaxed) == order.0).then_some(slot)
     }
 
-    /// Descends to the leaf that covers `target`. For each inner block on the way, calls `above` with the level, the block
-    /// and the rank of the chosen slot.
+    /// Descends to the leaf that covers `target`. For each inner block on the way, calls `above` with the
+    /// level, the block and the rank of the chosen slot.
     #[inline(always)]
     fn descend(&self, target: SearchKey<'_>, above: impl FnMut(usize, Block, usize)) -> TreePosition {
         self.descend_from(self.root.load(Ordering::Acquire), target, above)
@@ -233,8 +241,8 @@ impl EntryTree {
             if level == 0 {
                 return TreePosition { leaf: block, order, rank };
             }
-            // Take the last slot that is less than the target. Such a slot always exists, because the first slot holds the
-            // block's own lower bound.
+            // Take the last slot that is less than the target. Such a slot always exists, because the first
+            // slot holds the block's own lower bound.
             let rank = rank.saturating_sub(1);
             if let Some(below) = self.below(words, order, rank) {
                 above(level, block, rank);
@@ -250,7 +258,8 @@ impl EntryTree {
         self.descend(SearchKey { key, trailer }, |_, _, _| {})
     }
 
-    /// Estimates the fraction of the entries that sort before `key`, from zero to one. Assumes that all blocks are equally full.
+    /// Estimates the fraction of the entries that sort before `key`, from zero to one. Assumes that all
+    /// blocks are equally full.
     pub(super) fn share_before(&self, key: &[u8]) -> f64 {
         let mut path = [(0, 1); LEVELS];
         let position = self.descend(SearchKey { key, trailer: Trailer(u64::MAX) }, |level, block, rank| {
@@ -263,7 +272,8 @@ impl EntryTree {
         path.iter().fold(0.0, share).clamp(0.0, 1.0)
     }
 
-    /// Ascending entries at about even distances: at least `count`, or one for each leaf but the first. Nobody may insert meanwhile.
+    /// Ascending entries at about even distances: at least `count`, or one for each leaf but the first.
+    /// Nobody may insert meanwhile.
     pub(super) fn spread(&self, count: usize) -> Vec<Node> {
         let root = self.root.load(Ordering::Acquire);
         let (mut level, mut slots) = (root >> 32, vec![root]);
@@ -288,7 +298,8 @@ impl EntryTree {
     /// The position right after `bound`, an entry that begins a leaf.
     pub(super) fn position_after(&self, bound: Node, parent: &mut Parent) -> TreePosition {
         self.sibling(parent, bound, true).unwrap_or_else(|| {
-            // Trailers descend, so subtracting one gives the next greater internal key. No entry has trailer zero.
+            // Trailers descend, so subtracting one gives the next greater internal key. No entry has trailer
+            // zero.
             let trailer = Trailer(self.arena.trailer(bound).0.saturating_sub(1));
             self.position_below(self.arena.key(bound), trailer, parent)
         })
@@ -300,8 +311,8 @@ impl EntryTree {
             .unwrap_or_else(|| self.position_below(self.arena.key(bound), self.arena.trailer(bound), parent))
     }
 
-    /// Enters the leaf in the parent's next or previous slot. The parent may be outdated, so the leaf must prove by
-    /// its `bound` that it is the neighbour.
+    /// Enters the leaf in the parent's next or previous slot. The parent may be outdated, so the leaf must
+    /// prove by its `bound` that it is the neighbour.
     #[inline]
     fn sibling(&self, parent: &mut Parent, bound: Node, forward: bool) -> Option<TreePosition> {
         let (block, rank) = parent.0.as_mut()?;
@@ -356,8 +367,8 @@ impl EntryTree {
         Node::from_word(words.bounds.load(Ordering::Relaxed) >> 32)
     }
 
-    /// Prefetches the entries after the position in its leaf, and the first entry of the next leaf. Entries lie
-    /// in memory in the order of insertion, so neighbours by key are far apart.
+    /// Prefetches the entries after the position in its leaf, and the first entry of the next leaf. Entries
+    /// lie in memory in the order of insertion, so neighbours by key are far apart.
     #[inline]
     pub(super) fn prefetch_after(&self, position: TreePosition) {
         let bounds = self.arena.block(position.leaf).bounds.load(Ordering::Relaxed);
@@ -367,7 +378,8 @@ impl EntryTree {
         self.prefetch(position, position.rank..position.order.count());
     }
 
-    /// Prefetches the entry that tells a backward scan whether the one before the position is the newest of its key.
+    /// Prefetches the entry that tells a backward scan whether the one before the position is the newest of
+    /// its key.
     #[inline]
     pub(super) fn prefetch_second_before(&self, position: TreePosition) {
         if let Some(node) = self.back(position).and_then(|before| self.after(self.back(before)?)) {
@@ -441,9 +453,9 @@ impl EntryTree {
         search: impl Fn() -> Option<TreePosition>,
     ) -> TreePosition {
         let node = self.arena.node_in(room, key, trailer, value);
-        // Load the filter word before the search, so that it reaches the CPU cache during the search. Update the word just
-        // before the leaf's slots, because each atomic update waits for all earlier writes. The key must be in the filter
-        // before the insert returns.
+        // Load the filter word before the search, so that it reaches the CPU cache during the search. Update
+        // the word just before the leaf's slots, because each atomic update waits for all earlier writes. The
+        // key must be in the filter before the insert returns.
         let prepared = filter.prepare(filter_hash(key), room.nodes);
         let target = SearchKey { key, trailer };
         let mut position =
@@ -461,8 +473,8 @@ impl EntryTree {
         self.descend_from(leaf.word(), SearchKey { key, trailer }, |_, _, _| {})
     }
 
-    /// Finds a leaf that covers each of the `targets`, and starts to load it. All descend together, one level at a time, so
-    /// that their cache misses overlap. A target that meets a split gets `None`.
+    /// Finds a leaf that covers each of the `targets`, and starts to load it. All descend together, one level
+    /// at a time, so that their cache misses overlap. A target that meets a split gets `None`.
     pub(super) fn find_leaves(&self, targets: &[NewEntry<'_>], blocks: &mut [Option<Block>]) {
         let root = self.root.load(Ordering::Acquire);
         blocks.fill(Block::from_word(root));
@@ -480,7 +492,8 @@ impl EntryTree {
         }
     }
 
-    /// The position of `(key, trailer)`, if it is in the leaf of an `earlier` insert. Mostly it follows that entry.
+    /// The position of `(key, trailer)`, if it is in the leaf of an `earlier` insert. Mostly it follows that
+    /// entry.
     #[inline]
     pub(super) fn position_near(
         &self,
@@ -505,8 +518,8 @@ impl EntryTree {
             && Node::from_word(bounds >> 32).is_none_or(|upper| !self.node_is_less(upper, target))
     }
 
-    /// Returns the position after the last entry if `target` belongs there. This is the fast path for keys inserted in
-    /// ascending order.
+    /// Returns the position after the last entry if `target` belongs there. This is the fast path for keys
+    /// inserted in ascending order.
     #[inline]
     fn position_at_end(&self, target: SearchKey<'_>) -> Option<TreePosition> {
         let leaf = Block::from_word(self.last_leaf.load(Ordering::Acquire))?;
@@ -523,7 +536,8 @@ impl EntryTree {
         is_less.then_some(TreePosition { leaf, order, rank })
     }
 
-    /// Adds an entry at its position. Returns `false` if another thread has changed the leaf since the search.
+    /// Adds an entry at its position. Returns `false` if another thread has changed the leaf since the
+    /// search.
     #[inline]
     fn add(&self, position: TreePosition, node: Node, target: SearchKey<'_>) -> bool {
         if let Some(versions) = self.versions_after(position, target.key) {
@@ -542,7 +556,8 @@ impl EntryTree {
             words.slot(order.count()).compare_exchange(0, link, Ordering::AcqRel, Ordering::Acquire);
         match claimed.err().and_then(Node::from_word) {
             None => self.put_in_order(words, order, Some(rank), target),
-            // Another thread has claimed the slot, perhaps for the same key. The next search must see its entry.
+            // Another thread has claimed the slot, perhaps for the same key. The next search must see its
+            // entry.
             Some(other) => {
                 let (key, trailer) = (self.arena.key(other), self.arena.trailer(other));
                 self.put_in_order(words, order, None, SearchKey { key, trailer });
@@ -551,14 +566,15 @@ impl EntryTree {
         claimed.is_ok()
     }
 
-    /// Adds the next slot, which a writer has just claimed, to the order word. `target` is that slot's key, and `rank` is
-    /// its rank if known. If the compare-and-swap fails, another thread has already made the same change.
+    /// Adds the next slot, which a writer has just claimed, to the order word. `target` is that slot's key,
+    /// and `rank` is its rank if known. If the compare-and-swap fails, another thread has already made the
+    /// same change.
     #[inline]
     fn put_in_order(&self, words: &Words, order: SlotOrder, rank: Option<usize>, target: SearchKey<'_>) {
         let rank = rank.unwrap_or_else(|| self.rank(words, order, 0, target));
         let with = order.with(rank);
-        // `with` is the only possible successor of `order`. So the slot is in the order word afterwards, even if this
-        // exchange fails.
+        // `with` is the only possible successor of `order`. So the slot is in the order word afterwards, even
+        // if this exchange fails.
         let _ = words.order.compare_exchange(order.0, with.0, Ordering::AcqRel, Ordering::Acquire);
     }
 }

@@ -1,4 +1,5 @@
-//! [`Versions`]: the entries of one key that share a slot of the tree. So one step of a scan passes all of them.
+//! [`Versions`]: the entries of one key that share a slot of the tree. So one step of a scan passes all of
+//! them.
 //!
 //! The entry in the slot is the *anchor*. Newer entries of its key form a list that ends at the anchor:
 //!
@@ -9,12 +10,12 @@
 //!                     ╰──── shortcut ───►
 //! ```
 //!
-//! Writers may arrive in any order. An entry that is older than the anchor becomes an anchor itself, in the next
-//! slot. An entry gets a slot only while no older entry of its key has one. So no anchor ever comes to lie within a
-//! list, and the lists, slot after slot, are in the order of internal keys.
+//! Writers may arrive in any order. An entry that is older than the anchor becomes an anchor itself, in the
+//! next slot. An entry gets a slot only while no older entry of its key has one. So no anchor ever comes to
+//! lie within a list, and the lists, slot after slot, are in the order of internal keys.
 //!
-//! Each entry has a pseudo-random *height*, and a shortcut to a higher and older one. With these, an old snapshot
-//! finds its version among n in about log² n steps.
+//! Each entry has a pseudo-random *height*, and a shortcut to a higher and older one. With these, an old
+//! snapshot finds its version among n in about log² n steps.
 
 use super::arena::{Arena, Node};
 use esker_table::Trailer;
@@ -75,7 +76,8 @@ impl Versions<'_> {
         self.is_newer(self.newest(), trailer).then(|| self.around(trailer).0)
     }
 
-    /// Adds an entry that is newer than the anchor, and that no other thread can reach yet. Returns the next older one.
+    /// Adds an entry that is newer than the anchor, and that no other thread can reach yet. Returns the next
+    /// older one.
     pub(super) fn add(self, node: Node) -> Node {
         loop {
             let (before, older) = self.around(self.arena.trailer(node));

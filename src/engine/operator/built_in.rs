@@ -1,5 +1,5 @@
-//! The merge operators that every program knows: [`Counter`], [`CheckedCounter`], [`Append`] and [`Set`]. Their encodings are stored on disk, and
-//! so must never change.
+//! The merge operators that every program knows: [`Counter`], [`CheckedCounter`], [`Append`] and [`Set`].
+//! Their encodings are stored on disk, and so must never change.
 
 use super::MergeOperator;
 use esker_table::codec::varint::{self, Reader};
@@ -23,15 +23,16 @@ pub(crate) fn adds(name: &str) -> bool {
     name == Counter.name() || name == CheckedCounter.name()
 }
 
-/// Returns whether a custom operator uses a name that is reserved for built-in ones. If such a name were allowed, a program
-/// without the custom operator would read the keyspace with the built-in operator of that name.
+/// Returns whether a custom operator uses a name that is reserved for built-in ones. If such a name were
+/// allowed, a program without the custom operator would read the keyspace with the built-in operator of that
+/// name.
 pub(crate) fn has_reserved_name(operator: &dyn MergeOperator) -> bool {
     let is_this = |built_in: Arc<dyn MergeOperator>| (*built_in).type_id() == operator.type_id();
     is_built_in(operator.name()) && !by_name(operator.name()).is_some_and(is_this)
 }
 
-/// Adds numbers. Values and operands are big-endian `i64`s of 8 bytes. A missing value counts as 0. Sums wrap around, unlike
-/// those of [`CheckedCounter`].
+/// Adds numbers. Values and operands are big-endian `i64`s of 8 bytes. A missing value counts as 0. Sums wrap
+/// around, unlike those of [`CheckedCounter`].
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -87,8 +88,9 @@ impl MergeOperator for Counter {
     }
 }
 
-/// Adds numbers with the bytes of [`Counter`], but never wraps around. A merge reads nothing, so it cannot refuse an overflow as
-/// [`increment`](crate::Atomic::increment) does. Instead, reads of the key fail with `Unmergeable` until it is put or deleted.
+/// Adds numbers with the bytes of [`Counter`], but never wraps around. A merge reads nothing, so it cannot
+/// refuse an overflow as [`increment`](crate::Atomic::increment) does. Instead, reads of the key fail with
+/// `Unmergeable` until it is put or deleted.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CheckedCounter;
 
@@ -109,7 +111,8 @@ impl MergeOperator for CheckedCounter {
     }
 
     fn combine(&self, key: &[u8], operands: &[&[u8]]) -> Option<Vec<u8>> {
-        // The sum of amounts with both signs could hide an overflow on the way, which a reader has already seen.
+        // The sum of amounts with both signs could hide an overflow on the way, which a reader has already
+        // seen.
         let negative =
             operands.iter().filter(|bytes| Counter::decode(bytes).is_some_and(i64::is_negative)).count();
         if negative == 0 || negative == operands.len() { self.merge(key, None, operands).ok() } else { None }
@@ -150,11 +153,12 @@ impl MergeOperator for Append {
     }
 }
 
-/// Keeps a set of byte strings in each value. Removing the last member leaves an empty value and does not delete the key.
+/// Keeps a set of byte strings in each value. Removing the last member leaves an empty value and does not
+/// delete the key.
 ///
-/// A value lists the members in ascending order, each prefixed by its length as a varint. An operand lists any number of
-/// changes. Each change is one byte (1 to insert, 0 to remove) followed by a length-prefixed member. So concatenated operands
-/// form a valid operand.
+/// A value lists the members in ascending order, each prefixed by its length as a varint. An operand lists
+/// any number of changes. Each change is one byte (1 to insert, 0 to remove) followed by a length-prefixed
+/// member. So concatenated operands form a valid operand.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;

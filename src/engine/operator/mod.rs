@@ -1,8 +1,9 @@
 //! Merge operators: change a value without reading it first.
 //!
-//! [`Keyspace::merge`](crate::Keyspace::merge) stores an *operand*, such as "add 1". The keyspace's [`MergeOperator`] applies
-//! the operands of a key to its value when the key is read, flushed or compacted. [`Counter`], [`CheckedCounter`], [`Append`] and
-//! [`Set`] are built in, so every program, including the `esker` command, can read and compact keyspaces that use them.
+//! [`Keyspace::merge`](crate::Keyspace::merge) stores an *operand*, such as "add 1". The keyspace's
+//! [`MergeOperator`] applies the operands of a key to its value when the key is read, flushed or compacted.
+//! [`Counter`], [`CheckedCounter`], [`Append`] and [`Set`] are built in, so every program, including the
+//! `esker` command, can read and compact keyspaces that use them.
 
 mod built_in;
 mod operands;
@@ -17,8 +18,8 @@ use std::fmt;
 
 /// Applies operands to values.
 ///
-/// Its methods must depend only on their arguments. The engine calls them on the threads of readers and on its background
-/// threads, and may apply the same operands more than once, each time to the same value.
+/// Its methods must depend only on their arguments. The engine calls them on the threads of readers and on
+/// its background threads, and may apply the same operands more than once, each time to the same value.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -50,22 +51,23 @@ use std::fmt;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait MergeOperator: Any + Send + Sync {
-    /// The name of the operator, recorded with the keyspace. The keyspace then rejects any operator with a different name.
-    /// Names that begin with `esker.` are refused: they are reserved for the built-in operators.
+    /// The name of the operator, recorded with the keyspace. The keyspace then rejects any operator with a
+    /// different name. Names that begin with `esker.` are refused: they are reserved for the built-in
+    /// operators.
     fn name(&self) -> &str;
 
-    /// Applies `operands`, oldest first, to `value`, which is `None` if the key has none. There is at least one operand.
-    /// Applying them in several calls must give the same result as applying them in one.
+    /// Applies `operands`, oldest first, to `value`, which is `None` if the key has none. There is at least
+    /// one operand. Applying them in several calls must give the same result as applying them in one.
     ///
     /// # Errors
-    /// Returns a message that says what is wrong with the value or an operand. Reads of the key then fail with
-    /// [`Error::Unmergeable`](crate::Error::Unmergeable) until the key is put or deleted. Compactions keep its entries.
-    /// A panic has the same effect.
+    /// Returns a message that says what is wrong with the value or an operand. Reads of the key then fail
+    /// with [`Error::Unmergeable`](crate::Error::Unmergeable) until the key is put or deleted. Compactions
+    /// keep its entries. A panic has the same effect.
     fn merge(&self, key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String>;
 
-    /// Returns one operand with the same effect as `operands`, which come oldest first. Flushes and compactions call this if
-    /// the value is in a table that is not among their inputs. The default, `None`, keeps the operands until there are enough of them to
-    /// look up the value.
+    /// Returns one operand with the same effect as `operands`, which come oldest first. Flushes and
+    /// compactions call this if the value is in a table that is not among their inputs. The default, `None`,
+    /// keeps the operands until there are enough of them to look up the value.
     fn combine(&self, key: &[u8], operands: &[&[u8]]) -> Option<Vec<u8>> {
         let _ = (key, operands);
         None

@@ -1,8 +1,8 @@
 //! [`Operands`]: the operands of one key that a read or a compaction has collected.
 //!
-//! An operand must be applied exactly once. But after a repair, a store may hold it twice: as it was written, and inside of a
-//! combined operand or a value. So each entry says which writes it contains. It contains all writes of its key from its
-//! [oldest sequence number](oldest_seqno) up to its own.
+//! An operand must be applied exactly once. But after a repair, a store may hold it twice: as it was written,
+//! and inside of a combined operand or a value. So each entry says which writes it contains. It contains all
+//! writes of its key from its [oldest sequence number](oldest_seqno) up to its own.
 
 use super::MergeOperator;
 use crate::entry::{Entry, oldest_seqno};
@@ -18,8 +18,8 @@ pub(crate) struct Operands {
 }
 
 impl Operands {
-    /// The *weight* of an operand of `len` bytes: about the memory that it takes in a memtable, and a measure of the work of
-    /// reading it.
+    /// The *weight* of an operand of `len` bytes: about the memory that it takes in a memtable, and a measure
+    /// of the work of reading it.
     pub(crate) fn weight_of(len: usize) -> usize {
         len + 64
     }
@@ -64,7 +64,8 @@ impl Operands {
         self.list.push((trailer, start..self.bytes.len()));
     }
 
-    /// Removes the operands with sequence numbers up to `seqno`, because the entry at `seqno` already includes them.
+    /// Removes the operands with sequence numbers up to `seqno`, because the entry at `seqno` already
+    /// includes them.
     pub(crate) fn keep_after(&mut self, seqno: SeqNo) {
         while let Some((_, range)) = self.list.pop_if(|(trailer, _)| trailer.seqno() <= seqno) {
             self.bytes.truncate(range.start);
@@ -85,8 +86,8 @@ impl Operands {
         operator.merge(key, value, &self.oldest_first())
     }
 
-    /// Combines all operands into one entry. Returns `None` if there are fewer than two, or if the operator cannot combine
-    /// them.
+    /// Combines all operands into one entry. Returns `None` if there are fewer than two, or if the operator
+    /// cannot combine them.
     pub(crate) fn combine(&self, operator: &dyn MergeOperator, key: &[u8]) -> Option<(Trailer, Vec<u8>)> {
         let oldest = self.oldest().filter(|_| self.list.len() > 1)?;
         let bytes = operator.combine(key, &self.oldest_first())?;

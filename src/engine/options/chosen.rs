@@ -1,7 +1,8 @@
 //! [`Chosen`]: the options that were set for a keyspace, without those left at their defaults.
 //!
-//! The MANIFEST records these. An option that was not set is not recorded, so a program that opens a keyspace with
-//! [`KeyspaceOptions::new`] changes nothing. `log`, `kind` and the names of hooks are recorded separately.
+//! The MANIFEST records these. An option that was not set is not recorded, so a program that opens a keyspace
+//! with [`KeyspaceOptions::new`] changes nothing. `log`, `kind` and the names of hooks are recorded
+//! separately.
 
 use super::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
@@ -33,7 +34,8 @@ pub(crate) struct Chosen {
 }
 
 impl Chosen {
-    /// Extracts the options that were set, either by calling a setter or by assigning a non-default value to a field.
+    /// Extracts the options that were set, either by calling a setter or by assigning a non-default value to
+    /// a field.
     pub(crate) fn of(options: &KeyspaceOptions) -> Chosen {
         fn choice<T: Clone + PartialEq>(is_given: bool, value: &T, default: &T) -> Option<T> {
             (is_given || value != default).then(|| value.clone())

@@ -1,7 +1,8 @@
 //! [`Lent`]: values that were lent out by plain reference, and so must live as long as the lender.
 //!
-//! [`Keyspace::options`](crate::Keyspace::options) returns a reference, although the options may be replaced at any time. So each
-//! handle keeps the options that it has returned. All others are freed as soon as they are replaced.
+//! [`Keyspace::options`](crate::Keyspace::options) returns a reference, although the options may be replaced
+//! at any time. So each handle keeps the options that it has returned. All others are freed as soon as they
+//! are replaced.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 

@@ -36,8 +36,8 @@ impl Bounds {
         Some(ScanPrefix::new(self.lower()?, self.upper()?)).filter(|prefix| prefix.len > 0)
     }
 
-    /// Converts any pair of bounds. The next key after `k` is `k` followed by a zero byte, so an excluded start
-    /// and an included end convert exactly.
+    /// Converts any pair of bounds. The next key after `k` is `k` followed by a zero byte, so an excluded
+    /// start and an included end convert exactly.
     pub(crate) fn new(start: Bound<&[u8]>, end: Bound<&[u8]>) -> Bounds {
         let after = |key: &[u8]| {
             let mut next = Vec::with_capacity(key.len() + 1);

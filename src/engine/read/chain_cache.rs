@@ -1,8 +1,8 @@
 //! [`MergedValues`]: the values that lookups have computed from long chains of merge operands.
 //!
-//! Without this cache, a counter that is read after each change would take quadratic time. A result is kept only if it is much
-//! smaller than the operands that it replaces, and the cache may grow with the memtables. So there is room for the results of all
-//! chains in memtables, however many keys have one.
+//! Without this cache, a counter that is read after each change would take quadratic time. A result is kept
+//! only if it is much smaller than the operands that it replaces, and the cache may grow with the memtables.
+//! So there is room for the results of all chains in memtables, however many keys have one.
 
 use super::point::ReadPoint;
 use crate::operator::Operands;
@@ -11,10 +11,12 @@ use esker_table::{SeqNo, Slice};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 
-/// Operands of a smaller [weight](Operands::weight) are applied again by each lookup. This is about eight short ones.
+/// Operands of a smaller [weight](Operands::weight) are applied again by each lookup. This is about eight
+/// short ones.
 pub(super) const WORTH_KEEPING: usize = 512;
 
-/// A result is kept if its operands weigh this many times its size. The cache may take the same part of the memtables' size.
+/// A result is kept if its operands weigh this many times its size. The cache may take the same part of the
+/// memtables' size.
 const SAVING: usize = 2;
 
 /// The room for results of chains in tables, in bytes.
@@ -23,8 +25,8 @@ const MIN_ROOM: usize = 256 << 10;
 /// The estimated overhead of a result.
 const RESULT_BYTES: usize = 96;
 
-/// The values that keys had at given sequence numbers. Each [`ReadState`](super::ReadState) has its own cache, because a
-/// compaction can invalidate results when a filter removes entries.
+/// The values that keys had at given sequence numbers. Each [`ReadState`](super::ReadState) has its own
+/// cache, because a compaction can invalidate results when a filter removes entries.
 #[derive(Debug, Default)]
 pub(super) struct MergedValues(Mutex<Kept>);
 
@@ -54,7 +56,8 @@ impl MergedValues {
             .cloned()
     }
 
-    /// Keeps `value`, the result of `operands`, if that is worth its memory. `memtables` is the size of the memtables in bytes.
+    /// Keeps `value`, the result of `operands`, if that is worth its memory. `memtables` is the size of the
+    /// memtables in bytes.
     pub(super) fn offer(
         &self,
         key: &[u8],
@@ -98,9 +101,9 @@ impl Kept {
     }
 }
 
-/// Spaces results more widely the older they are. A result is dropped if its two neighbours are no further apart, in sequence
-/// numbers, than the newer neighbour is from the newest result. So the number of results stays logarithmic, and a reader's work
-/// grows only with the age of its snapshot.
+/// Spaces results more widely the older they are. A result is dropped if its two neighbours are no further
+/// apart, in sequence numbers, than the newer neighbour is from the newest result. So the number of results
+/// stays logarithmic, and a reader's work grows only with the age of its snapshot.
 fn thin(results: &mut Results) {
     let newest = results[results.len() - 1].0;
     for at in (1..results.len() - 1).rev() {

@@ -19,7 +19,8 @@ use std::sync::Arc;
 /// return the same error until one of the `seek` methods positions the cursor again. So an error never looks
 /// like the end.
 ///
-/// This includes expiry: the cursor shows the entries that had not [expired](crate::Keyspace::put_expiring) when it was made.
+/// This includes expiry: the cursor shows the entries that had not [expired](crate::Keyspace::put_expiring)
+/// when it was made.
 ///
 /// The cursor keeps alive what it reads: memtables, and tables that have since become obsolete.
 ///
@@ -41,10 +42,11 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Creates a cursor over the keys of `state` that lie within `bounds` and exist at `point`. It has no position yet.
+    /// Creates a cursor over the keys of `state` that lie within `bounds` and exist at `point`. It has no
+    /// position yet.
     ///
-    /// The caller must pin the state *before* it takes the point, unless the point is a snapshot's. No data is read yet, so this
-    /// cannot fail.
+    /// The caller must pin the state *before* it takes the point, unless the point is a snapshot's. No data
+    /// is read yet, so this cannot fail.
     pub(crate) fn at(
         state: Arc<ReadState>,
         point: ReadPoint,
@@ -59,7 +61,8 @@ impl Cursor {
         Value { bytes: self.value_slice(), validity: self.visible.validity(), seqno: self.visible.seqno() }
     }
 
-    /// Tells the cursor that the caller will read values with `shared_value`, so that the cursor need not copy them.
+    /// Tells the cursor that the caller will read values with `shared_value`, so that the cursor need not
+    /// copy them.
     pub(super) fn share_values(&mut self) {
         self.visible.share_values();
     }
@@ -78,8 +81,9 @@ impl Cursor {
     /// Goes to the first key.
     ///
     /// # Errors
-    /// `Corruption`, `MissingFile` or `Io` if a table cannot be read. `Unsupported` if a table or an entry needs a newer
-    /// version of Esker or a feature that is not built in. `Closed` if a table was removed after the store was closed.
+    /// `Corruption`, `MissingFile` or `Io` if a table cannot be read. `Unsupported` if a table or an entry
+    /// needs a newer version of Esker or a feature that is not built in. `Closed` if a table was removed
+    /// after the store was closed.
     pub fn seek_first(&mut self) -> Result<bool> {
         self.visible.seek_first()
     }
@@ -151,7 +155,8 @@ impl Cursor {
         self.shared_value().unwrap_or_else(|| Slice::copy_from(self.value()))
     }
 
-    /// When the current entry [expires](crate::Keyspace::get_expiring). `None` if it does not, or if the cursor stands on no entry.
+    /// When the current entry [expires](crate::Keyspace::get_expiring). `None` if it does not, or if the
+    /// cursor stands on no entry.
     pub fn expires_at(&self) -> Option<std::time::SystemTime> {
         if !self.valid() {
             return None;

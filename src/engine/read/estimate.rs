@@ -1,7 +1,7 @@
 //! Estimates the number of keys: the writes, less the deletes that end one.
 //!
-//! No counter tells whether a delete has ended a key, because a delete reads nothing. If there are enough deletes to matter, a
-//! sample of them is looked up.
+//! No counter tells whether a delete has ended a key, because a delete reads nothing. If there are enough
+//! deletes to matter, a sample of them is looked up.
 
 use super::get::table_for;
 use super::read_state::ReadState;
@@ -29,7 +29,8 @@ enum Part<'a> {
 }
 
 impl Part<'_> {
-    /// Its entries, without range deletes. A memtable also leaves out its later deletes, and the writes that they end.
+    /// Its entries, without range deletes. A memtable also leaves out its later deletes, and the writes that
+    /// they end.
     fn entries(&self) -> u64 {
         match self {
             Part::Memtable(mem) => {
@@ -90,7 +91,8 @@ impl Part<'_> {
     }
 }
 
-/// Maps the keys of a range to numbers in the same order, so that a binary search can compute a key between two others.
+/// Maps the keys of a range to numbers in the same order, so that a binary search can compute a key between
+/// two others.
 ///
 /// A key's number is its first 16 bytes after the common prefix, padded with zeros.
 struct KeyScale<'a> {
@@ -128,7 +130,8 @@ fn bisect(mut low: u128, mut high: u128, is_reached: impl Fn(u128) -> bool) -> u
 
 /// Finds a key from `first` to `last` that has about `share` of the data before it. The key need not exist.
 ///
-/// `rank` estimates the entries or bytes before a key. Memtables and tables cannot seek to a rank, so this searches for it.
+/// `rank` estimates the entries or bytes before a key. Memtables and tables cannot seek to a rank, so this
+/// searches for it.
 fn key_at(share: f64, first: &[u8], last: &[u8], rank: impl Fn(&[u8]) -> u64) -> Vec<u8> {
     let scale = KeyScale::between(first, last);
     let low = scale.number(first);
@@ -138,8 +141,9 @@ fn key_at(share: f64, first: &[u8], last: &[u8], rank: impl Fn(&[u8]) -> u64) ->
     let after_last = [last, &[0]].concat();
     let target = (rank(&after_last) as f64 * share) as u64;
 
-    // All keys of a block have one rank. With blocks at 0, 4096 and 8192 and a target of 5000, the first search finds
-    // the block at 8192. The key just before it has the rank 4096, and the second search finds where that block starts.
+    // All keys of a block have one rank. With blocks at 0, 4096 and 8192 and a target of 5000, the first
+    // search finds the block at 8192. The key just before it has the rank 4096, and the second search finds
+    // where that block starts.
     let next_block = first_with_rank(target + 1);
     let block_rank = rank(&scale.key(next_block.saturating_sub(1)));
     let block_start = first_with_rank(block_rank);
@@ -162,7 +166,8 @@ impl ReadState {
         writes.saturating_sub(self.ended_keys(&parts, deletes).unwrap_or(deletes))
     }
 
-    /// Estimates how many of the `deletes` in `parts` end a key. Each part gets places in proportion to its deletes.
+    /// Estimates how many of the `deletes` in `parts` end a key. Each part gets places in proportion to its
+    /// deletes.
     fn ended_keys(&self, parts: &[Part<'_>], deletes: u64) -> Result<u64> {
         // The deletes of the parts so far.
         let mut passed = 0;
@@ -190,7 +195,8 @@ impl ReadState {
         Ok(if judged == 0 { deletes } else { (ended * deletes as f64 / judged as f64).round() as u64 })
     }
 
-    /// Whether the lookup meets an entry that counts as a write, even if that has expired or lies in a deleted range.
+    /// Whether the lookup meets an entry that counts as a write, even if that has expired or lies in a
+    /// deleted range.
     fn is_written(&self, key: &LookupKey<'_>) -> Result<bool> {
         if let Some(found) = self.memtables().find_map(|mem| mem.get(key)) {
             return Ok(!is_delete(found.trailer));

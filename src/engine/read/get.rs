@@ -1,8 +1,8 @@
 //! Point lookups: search the memtables and then the runs, from newest to oldest, until the answer is known.
 //!
-//! Each memtable or run holds older data than the one before, so the first entry found is the answer. A range tombstone that
-//! covers the key also ends the search, unless the same memtable or table has a newer entry for the key. If the entry is a merge
-//! operand, the lookup starts over in [`super::operand_chain`].
+//! Each memtable or run holds older data than the one before, so the first entry found is the answer. A range
+//! tombstone that covers the key also ends the search, unless the same memtable or table has a newer entry
+//! for the key. If the entry is a merge operand, the lookup starts over in [`super::operand_chain`].
 
 use super::point::ReadPoint;
 use super::read_state::ReadState;
@@ -82,8 +82,8 @@ impl ReadState {
     /// The value of a key at `point`. Allocates nothing if the value is in memory and not compressed.
     ///
     /// # Errors
-    /// Those of [`TableSlot::table`]. `Corruption`, `Io` or `Unsupported` if a table cannot be read. `Unsupported` if the
-    /// entry is of an unknown kind. `Unmergeable`.
+    /// Those of [`TableSlot::table`]. `Corruption`, `Io` or `Unsupported` if a table cannot be read.
+    /// `Unsupported` if the entry is of an unknown kind. `Unmergeable`.
     pub(crate) fn value_at(
         &self,
         key: &[u8],
@@ -95,7 +95,8 @@ impl ReadState {
         Ok(lookup.run()?.map(|bytes| Value { bytes, validity: lookup.validity, seqno: lookup.seqno }))
     }
 
-    /// Whether a key has a value. Follows no pointer, and applies no operand. `point` may be `None` if nothing expires.
+    /// Whether a key has a value. Follows no pointer, and applies no operand. `point` may be `None` if
+    /// nothing expires.
     pub(crate) fn has(
         &self,
         key: &LookupKey<'_>,
@@ -105,7 +106,8 @@ impl ReadState {
         Ok(Lookup { needs_value: false, ..Lookup::new(self, key, point, options) }.run()?.is_some())
     }
 
-    /// Like [`value_at`](ReadState::value_at), for a state in which nothing expires. This is the hot path, so it takes no point.
+    /// Like [`value_at`](ReadState::value_at), for a state in which nothing expires. This is the hot path, so
+    /// it takes no point.
     #[inline]
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Slice>> {
         Lookup::new(self, key, None, options).run()
@@ -126,7 +128,8 @@ impl ReadState {
         table.get(key, options)
     }
 
-    /// The value of `put`, a value or a pointer with the sequence number `seqno`. `None` if it has expired at `point`.
+    /// The value of `put`, a value or a pointer with the sequence number `seqno`. `None` if it has expired at
+    /// `point`.
     pub(super) fn value_of_put(
         &self,
         key: &[u8],
@@ -146,7 +149,8 @@ impl ReadState {
     }
 
     /// For each key, its value at `point`, in the order of `keys`. The lookups run in ascending key
-    /// order, so that neighbouring keys share blocks. The device is asked for the blocks of [`AHEAD`] keys together.
+    /// order, so that neighbouring keys share blocks. The device is asked for the blocks of [`AHEAD`] keys
+    /// together.
     pub(crate) fn multi_get<K: AsRef<[u8]>>(
         &self,
         keys: &[K],
@@ -169,7 +173,8 @@ impl ReadState {
         values
     }
 
-    /// Starts to load the block that probably ends the lookup of `key`. Ignores errors, which the lookup reports.
+    /// Starts to load the block that probably ends the lookup of `key`. Ignores errors, which the lookup
+    /// reports.
     #[inline]
     fn prefetch(&self, key: &LookupKey<'_>, options: &ReadOptions) {
         if self.memtables().any(|memtable| memtable.get(key).is_some()) {
@@ -209,7 +214,8 @@ struct Lookup<'a> {
     key: &'a LookupKey<'a>,
     point: Option<&'a ReadPoint>,
     options: &'a ReadOptions,
-    /// What expiry does to the value that was found. It is not part of the result, which the hot path would have to repack.
+    /// What expiry does to the value that was found. It is not part of the result, which the hot path would
+    /// have to repack.
     validity: Validity,
     /// The sequence number of the entry that was found.
     seqno: SeqNo,
@@ -288,8 +294,8 @@ impl<'a> Lookup<'a> {
         Ok(None)
     }
 
-    /// The value of a key whose newest entry is `found`. `cover` is the newest tombstone that covers the key in the same memtable
-    /// or table.
+    /// The value of a key whose newest entry is `found`. `cover` is the newest tombstone that covers the key
+    /// in the same memtable or table.
     #[inline(always)]
     fn value_of(&mut self, found: Found, cover: Option<SeqNo>, path: Option<&Path>) -> Result<Option<Slice>> {
         let seqno = found.trailer.seqno();

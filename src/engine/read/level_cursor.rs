@@ -1,7 +1,8 @@
 //! [`LevelCursor`]: the entries of a sorted run. Tables are opened when the cursor reaches them.
 //!
-//! It reads entries from a table in batches (the format's [`Run`]) and steps within a batch without calling the format.
-//! Batches are small after a seek and grow while a scan continues in one direction. A value is decoded only if it is asked for.
+//! It reads entries from a table in batches (the format's [`Run`]) and steps within a batch without calling
+//! the format. Batches are small after a seek and grow while a scan continues in one direction. A value is
+//! decoded only if it is asked for.
 
 use super::bounds::Bounds;
 use super::spare;
@@ -16,8 +17,8 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::path::Path;
 
-/// The number of entries in the first batch after a seek. A sorted run with [few](FEW) entries uses `WANT_FEW` instead, because
-/// the scan's next entry is probably in another run.
+/// The number of entries in the first batch after a seek. A sorted run with [few](FEW) entries uses
+/// `WANT_FEW` instead, because the scan's next entry is probably in another run.
 const WANT_FIRST: usize = 8;
 const WANT_FEW: usize = 2;
 
@@ -29,15 +30,17 @@ const MAX_WANTED: usize = 64;
 
 /// A cursor over tables that do not overlap.
 ///
-/// The cursor is either on an entry, or between tables, just before table `index`. In the second case, `next` goes to the first
-/// entry of that table, and `prev` to the last entry of the table before it. Tables outside of the bounds are never opened.
-/// Entries outside of the bounds can still appear, and the caller must stop at the first one.
+/// The cursor is either on an entry, or between tables, just before table `index`. In the second case, `next`
+/// goes to the first entry of that table, and `prev` to the last entry of the table before it. Tables outside
+/// of the bounds are never opened. Entries outside of the bounds can still appear, and the caller must stop
+/// at the first one.
 pub(crate) struct LevelCursor {
     view: Share<LevelView>,
     /// The indexes of the tables that overlap the scan's bounds.
     tables: Range<usize>,
     options: ReadOptions,
-    /// The index of the table that holds the current entry. Without a current entry, the cursor is just before this table.
+    /// The index of the table that holds the current entry. Without a current entry, the cursor is just
+    /// before this table.
     index: usize,
     open: Option<(usize, TableRuns)>,
     run: Run,
@@ -135,7 +138,8 @@ impl LevelCursor {
         (!self.run.is_coded()).then(|| self.run.value_slice(self.at))
     }
 
-    /// The largest sequence number in the current table. It is one more if entries may share it with a range tombstone.
+    /// The largest sequence number in the current table. It is one more if entries may share it with a range
+    /// tombstone.
     pub(crate) fn max_seqno(&self) -> u64 {
         let Some(table) = self.open.as_ref().map(|(_, runs)| runs.table()) else { return u64::MAX };
         let may_be_tied = !table.meta().own || table.collected(crate::tables::TIED).is_some();
@@ -205,7 +209,8 @@ impl LevelCursor {
     pub(crate) fn seek_before(&mut self, user_key: &[u8], trailer: Trailer) -> Result<()> {
         self.rewind();
         let from = self.view.first_not_before(user_key);
-        // A table whose first key is `user_key` may hold entries before `trailer`, unless `trailer` is the first possible one.
+        // A table whose first key is `user_key` may hold entries before `trailer`, unless `trailer` is the
+        // first possible one.
         let inside = from < self.view.len()
             && match compare_bytes(&self.view.meta(from).smallest, user_key) {
                 Ordering::Less => true,
@@ -257,9 +262,9 @@ impl LevelCursor {
         self.prev_run()
     }
 
-    /// The fast path of a forward scan. Moves to the next entry if it is in the current batch, is a put that `snapshot` sees, has
-    /// a different key, and that key lies before the `limits`. Otherwise returns `false` without moving. All calls must
-    /// name the same snapshot.
+    /// The fast path of a forward scan. Moves to the next entry if it is in the current batch, is a put that
+    /// `snapshot` sees, has a different key, and that key lies before the `limits`. Otherwise returns `false`
+    /// without moving. All calls must name the same snapshot.
     #[inline(always)]
     pub(crate) fn next_value<const N: usize>(&mut self, snapshot: SeqNo, limits: [Option<&[u8]>; N]) -> bool {
         let next = self.at + 1;
@@ -290,9 +295,9 @@ impl LevelCursor {
         !self.plain.is_empty()
     }
 
-    /// The fast path of a backward scan. Moves to the previous entry if the current batch shows that it is the newest version of
-    /// its key, is a put that `snapshot` sees, and its key `is_near`. Otherwise returns `false` without moving. The current
-    /// entry must be the newest version of its key.
+    /// The fast path of a backward scan. Moves to the previous entry if the current batch shows that it is
+    /// the newest version of its key, is a put that `snapshot` sees, and its key `is_near`. Otherwise returns
+    /// `false` without moving. The current entry must be the newest version of its key.
     #[inline(always)]
     pub(crate) fn prev_value(&mut self, snapshot: SeqNo, is_near: impl Fn(&[u8]) -> bool) -> bool {
         if self.at < 2 || !is_visible_value(self.run.trailer(self.at - 1), snapshot) {
@@ -306,8 +311,8 @@ impl LevelCursor {
         true
     }
 
-    /// Whether the batch holds the previous entry and that entry has another key. If this is `false`, the current entry
-    /// may still be the first of its key.
+    /// Whether the batch holds the previous entry and that entry has another key. If this is `false`, the
+    /// current entry may still be the first of its key.
     #[inline]
     pub(crate) fn is_first_of_key(&self) -> bool {
         self.key_before().is_some_and(|before| !is_same_key(before, self.key()))

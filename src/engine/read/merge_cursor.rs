@@ -1,9 +1,10 @@
 //! [`MergeCursor`]: merges the entries of several sources in internal key order, in both directions.
 //!
 //! It uses a loser tree over the [heads](KeyHead) of keys. Each inner node stores the source that
-//! lost there, so a step compares along one path only. Most comparisons need only the heads, which are machine words. One source
-//! needs no comparison, and two sources need one. Usually one run has most of the entries. While it leads, it is compared only with
-//! the nearest other source, the *runner-up*, and the tree stays as it is.
+//! lost there, so a step compares along one path only. Most comparisons need only the heads, which are
+//! machine words. One source needs no comparison, and two sources need one. Usually one run has most of the
+//! entries. While it leads, it is compared only with the nearest other source, the *runner-up*, and the tree
+//! stays as it is.
 //!
 //! ```text
 //!              top: 2                      Going forwards, each source stands on its first entry at or after the top entry.
@@ -39,8 +40,8 @@ impl SourceHead {
         SourceHead { key: KeyHead::END, trailer: Trailer::LAST, live: false, is_whole: true };
 }
 
-/// The entries of several sources, with all versions that these show. If two sources hold the same internal key,
-/// the earlier source comes first.
+/// The entries of several sources, with all versions that these show. If two sources hold the same internal
+/// key, the earlier source comes first.
 ///
 /// A new cursor has no position: `next` goes to the first entry and `prev` to the last. After an error every
 /// step returns that error, until the cursor is positioned again.
@@ -86,7 +87,8 @@ impl MergeCursor {
         self.sources[self.top].key()
     }
 
-    /// Returns the key that source `rank` was on before its last step forwards, if that key is still in memory.
+    /// Returns the key that source `rank` was on before its last step forwards, if that key is still in
+    /// memory.
     #[inline]
     pub(crate) fn key_before(&self, rank: usize) -> Option<&[u8]> {
         self.sources[rank].key_before()
@@ -136,7 +138,8 @@ impl MergeCursor {
         Ok(())
     }
 
-    /// Asks the device for the blocks of all runs together, and sets their tolls. Returns whether there are tolls.
+    /// Asks the device for the blocks of all runs together, and sets their tolls. Returns whether there are
+    /// tolls.
     fn prepare_seek(&mut self, key: &[u8], state: &ReadState) -> bool {
         if state.is_cold(1) {
             // The seek reads the newest run at once.
@@ -227,8 +230,8 @@ impl MergeCursor {
         }
     }
 
-    /// The source of the current entry if it is a sorted run among others, and the key of its runner-up. Before that key, the run can step
-    /// as if it were alone. `None` if it is unlikely to.
+    /// The source of the current entry if it is a sorted run among others, and the key of its runner-up.
+    /// Before that key, the run can step as if it were alone. `None` if it is unlikely to.
     #[inline]
     fn leading_run(&mut self) -> Option<(&mut LevelCursor, Option<&[u8]>)> {
         let runner_up = if self.sources.len() == 2 { 1 - self.top } else { self.runner_up? };
@@ -238,8 +241,8 @@ impl MergeCursor {
         }
     }
 
-    /// Tries the fast path [`LevelCursor::next_value`] if the only source is a sorted run. Returns whether the value is coded, or
-    /// `None` without moving. The cursor must be valid and go forwards.
+    /// Tries the fast path [`LevelCursor::next_value`] if the only source is a sorted run. Returns whether
+    /// the value is coded, or `None` without moving. The cursor must be valid and go forwards.
     #[inline(always)]
     pub(crate) fn next_in_run(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> Option<bool> {
         debug_assert!(self.forward && self.valid());
@@ -247,13 +250,14 @@ impl MergeCursor {
         run.next_value(snapshot, [upper]).then(|| run.is_coded())
     }
 
-    /// The same for a run among other sources. Returns whether it has moved. It is a method of its own, so that the loop of a scan of one run stays short.
+    /// The same for a run among other sources. Returns whether it has moved. It is a method of its own, so
+    /// that the loop of a scan of one run stays short.
     pub(crate) fn next_before_runner_up(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
         self.leading_run().is_some_and(|(run, runner_up)| run.next_value(snapshot, [runner_up, upper]))
     }
 
-    /// Tries the fast path [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise returns `false` without
-    /// moving. The cursor must be valid and go backwards.
+    /// Tries the fast path [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise returns
+    /// `false` without moving. The cursor must be valid and go backwards.
     #[inline]
     pub(crate) fn prev_in_run(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         debug_assert!(!self.forward && self.valid());
@@ -272,7 +276,8 @@ impl MergeCursor {
         })
     }
 
-    /// Whether the current entry is known to be the newest of its key. The cursor must be valid and go backwards.
+    /// Whether the current entry is known to be the newest of its key. The cursor must be valid and go
+    /// backwards.
     #[inline]
     pub(crate) fn is_first_of_key(&self) -> bool {
         let (newer, key) = (&self.sources[..self.top], self.key());
@@ -280,8 +285,8 @@ impl MergeCursor {
             && !newer.iter().any(|other| other.valid() && is_same_key(other.key(), key))
     }
 
-    /// Moves to the next entry. From before the first entry it moves to the first entry. After the last entry it does
-    /// nothing.
+    /// Moves to the next entry. From before the first entry it moves to the first entry. After the last entry
+    /// it does nothing.
     #[inline]
     pub(crate) fn next(&mut self) -> Result<()> {
         if self.forward && self.valid() {
@@ -291,8 +296,8 @@ impl MergeCursor {
         self.enter(true)
     }
 
-    /// Moves to the previous entry. From after the last entry it moves to the last entry. Before the first entry it
-    /// does nothing.
+    /// Moves to the previous entry. From after the last entry it moves to the last entry. Before the first
+    /// entry it does nothing.
     #[inline]
     pub(crate) fn prev(&mut self) -> Result<()> {
         if !self.forward && self.valid() {
@@ -302,16 +307,18 @@ impl MergeCursor {
         self.enter(false)
     }
 
-    /// Moves the current entry's source to its first entry at or after `(user_key, trailer)`. The other sources stay.
-    /// The cursor must be going forwards, and `(user_key, trailer)` must lie after the current entry.
+    /// Moves the current entry's source to its first entry at or after `(user_key, trailer)`. The other
+    /// sources stay. The cursor must be going forwards, and `(user_key, trailer)` must lie after the current
+    /// entry.
     pub(crate) fn skip_to(&mut self, user_key: &[u8], trailer: Trailer) -> Result<()> {
         debug_assert!(self.forward && self.valid());
         let moved = self.sources[self.top].seek(user_key, trailer);
         self.moved(moved)
     }
 
-    /// Moves the current entry's source to its last entry strictly before `(user_key, trailer)`. The other sources
-    /// stay. The cursor must be going backwards, and `(user_key, trailer)` must not lie after the current entry.
+    /// Moves the current entry's source to its last entry strictly before `(user_key, trailer)`. The other
+    /// sources stay. The cursor must be going backwards, and `(user_key, trailer)` must not lie after the
+    /// current entry.
     pub(crate) fn skip_before(&mut self, user_key: &[u8], trailer: Trailer) -> Result<()> {
         debug_assert!(!self.forward && self.valid());
         let moved = self.sources[self.top].seek_before(user_key, trailer);

@@ -1,7 +1,8 @@
-//! Finds entries that are newer than a sequence number. A transaction uses this to check that what it read is unchanged.
+//! Finds entries that are newer than a sequence number. A transaction uses this to check that what it read is
+//! unchanged.
 //!
-//! The caller must hold a snapshot at or below that number. A compaction can then drop a newer entry only if the key has no value
-//! with or without that entry.
+//! The caller must hold a snapshot at or below that number. A compaction can then drop a newer entry only if
+//! the key has no value with or without that entry.
 
 use super::bounds::Bounds;
 use super::get::table_for;
@@ -13,8 +14,8 @@ use esker_table::key::MAX_SEQNO;
 use esker_table::{LookupKey, ReadOptions, SeqNo, Trailer};
 
 impl ReadState {
-    /// Whether the key was written, or covered by a range delete, after `since`. Searches only memtables and tables with such
-    /// writes.
+    /// Whether the key was written, or covered by a range delete, after `since`. Searches only memtables and
+    /// tables with such writes.
     ///
     /// # Errors
     /// Those of [`get`](ReadState::get).
@@ -73,8 +74,8 @@ impl ReadState {
         Ok(None)
     }
 
-    /// Finds a key within `bounds` that has an entry after `since`, and for which `counts` is true. Scans the bounds in all
-    /// memtables and tables with such entries.
+    /// Finds a key within `bounds` that has an entry after `since`, and for which `counts` is true. Scans the
+    /// bounds in all memtables and tables with such entries.
     ///
     /// # Errors
     /// Those of [`get`](ReadState::get).

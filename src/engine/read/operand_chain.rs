@@ -1,8 +1,8 @@
-//! Looks up keys whose newest entry is a merge operand. The lookup collects operands from newest to oldest until it reaches a
-//! value, then applies them to that value.
+//! Looks up keys whose newest entry is a merge operand. The lookup collects operands from newest to oldest
+//! until it reaches a value, then applies them to that value.
 //!
-//! A key that is changed often has a long chain of operands. The lookup [caches](super::chain_cache) its result, so that the
-//! next one applies only newer operands.
+//! A key that is changed often has a long chain of operands. The lookup [caches](super::chain_cache) its
+//! result, so that the next one applies only newer operands.
 
 use super::chain_cache::WORTH_KEEPING;
 use super::get::{Value, table_for, unknown_kind};
@@ -17,8 +17,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-/// A walk through the entries of one key, from newest to oldest. It collects operands until it reaches the value that they apply
-/// to.
+/// A walk through the entries of one key, from newest to oldest. It collects operands until it reaches the
+/// value that they apply to.
 struct Descent<'a> {
     state: &'a ReadState,
     key: &'a LookupKey<'a>,
@@ -76,7 +76,8 @@ impl Descent<'_> {
             let cover = memtable.covering_tombstone(user_key, snapshot);
             let mut cursor = memtable.cursor();
             cursor.seek(user_key, Trailer::lookup(snapshot));
-            // Entries that other threads insert meanwhile may come out of order. All of them are newer than the snapshot.
+            // Entries that other threads insert meanwhile may come out of order. All of them are newer than
+            // the snapshot.
             while cursor.valid() && cursor.key() <= user_key {
                 let trailer = cursor.trailer();
                 if trailer.seqno() <= snapshot
@@ -135,7 +136,8 @@ impl ReadState {
         self.merged_for(Asker::Scan, key, point, options)
     }
 
-    /// Like [`merged`](ReadState::merged). The asker decides whether the entries may enter the cache of pairs.
+    /// Like [`merged`](ReadState::merged). The asker decides whether the entries may enter the cache of
+    /// pairs.
     #[cold]
     pub(super) fn merged_for(
         &self,

@@ -20,8 +20,9 @@ impl ReadOptions {
         ReadOptions::default()
     }
 
-    /// Whether every read verifies the checksums of its blocks. If so, blocks are read from the file and not from the cache.
-    /// Otherwise a block is verified when it is first read after its table was opened. Default false.
+    /// Whether every read verifies the checksums of its blocks. If so, blocks are read from the file and not
+    /// from the cache. Otherwise a block is verified when it is first read after its table was opened.
+    /// Default false.
     #[must_use]
     pub fn verify(mut self, yes: bool) -> ReadOptions {
         self.tables.verify = if yes { Verify::Always } else { Verify::FirstTouch };
@@ -36,8 +37,9 @@ impl ReadOptions {
         self
     }
 
-    /// Whether reads skip the damaged blocks of tables. A key may then be absent, or have an older value. Scan only forwards: that also
-    /// skips tables that are missing or cannot be opened. Damage in formats other than `dict` and `block` is still an error. Default false.
+    /// Whether reads skip the damaged blocks of tables. A key may then be absent, or have an older value.
+    /// Scan only forwards: that also skips tables that are missing or cannot be opened. Damage in formats
+    /// other than `dict` and `block` is still an error. Default false.
     #[must_use]
     pub fn skip_damaged(mut self, yes: bool) -> ReadOptions {
         self.tables.skip_damaged = yes;

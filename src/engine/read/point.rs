@@ -1,7 +1,8 @@
 //! [`ReadPoint`]: the one instant at which a read sees a keyspace.
 //!
-//! What a reader sees depends on the writes before it and on the clock. Both must come from the same instant. With an old sequence
-//! number and a new time, a lease that was renewed in time would look expired: a state that never existed.
+//! What a reader sees depends on the writes before it and on the clock. Both must come from the same instant.
+//! With an old sequence number and a new time, a lease that was renewed in time would look expired: a state
+//! that never existed.
 
 use esker_table::SeqNo;
 
@@ -32,8 +33,9 @@ impl ReadPoint {
     }
 }
 
-/// Returns a sequence number that was the newest visible one, and a time at which it was. A thread may be suspended between any two
-/// readings. So this reads both in turns, until one of them has not changed across a reading of the other.
+/// Returns a sequence number that was the newest visible one, and a time at which it was. A thread may be
+/// suspended between any two readings. So this reads both in turns, until one of them has not changed across
+/// a reading of the other.
 pub(super) fn simultaneous(visible: impl Fn() -> SeqNo, clock: impl Fn() -> u64) -> (SeqNo, u64) {
     use std::mem::replace;
     let (mut seqno, mut millis) = (visible(), clock());

@@ -1,7 +1,7 @@
 //! [`Range`]: an iterator over keys and values from both ends. [`Keys`] leaves the values out.
 //!
-//! Each end has its own cursor, which is made when that end is first read. It stands on the key that this end returned last. The
-//! iteration stops when one end reaches or passes the key of the other.
+//! Each end has its own cursor, which is made when that end is first read. It stands on the key that this end
+//! returned last. The iteration stops when one end reaches or passes the key of the other.
 
 use super::bounds::Bounds;
 use super::cursor::Cursor;
@@ -17,7 +17,8 @@ use std::sync::Arc;
 /// Keys and values in order, as they were when the range was made.
 ///
 /// If a table cannot be read, the range returns the error once, and nothing after it from either end. So an
-/// error never looks like the end of the range. `Iterator::count` counts that error like a pair; `try_fold` returns it.
+/// error never looks like the end of the range. `Iterator::count` counts that error like a pair; `try_fold`
+/// returns it.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -47,8 +48,8 @@ pub struct Range {
 }
 
 impl Range {
-    /// Creates a range over the keys of `state` that lie within `bounds` and exist at `point`. See [`Cursor::at`]
-    /// for the arguments.
+    /// Creates a range over the keys of `state` that lie within `bounds` and exist at `point`. See
+    /// [`Cursor::at`] for the arguments.
     pub(crate) fn new(
         state: Arc<ReadState>,
         point: ReadPoint,
@@ -69,8 +70,8 @@ impl Range {
         }
     }
 
-    /// Leaves out `key` and all keys before it. For pagination, pass the last key of a page to get the next page. The range seeks
-    /// to that key, so later pages are no slower than earlier ones.
+    /// Leaves out `key` and all keys before it. For pagination, pass the last key of a page to get the next
+    /// page. The range seeks to that key, so later pages are no slower than earlier ones.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -143,8 +144,8 @@ impl Range {
         Ok(is_valid && !other.as_deref().is_some_and(has_met))
     }
 
-    /// Moves one end on, and returns its cursor. Items are made by inlined code, because copying them from frame to frame would take
-    /// longer than making them.
+    /// Moves one end on, and returns its cursor. Items are made by inlined code, because copying them from
+    /// frame to frame would take longer than making them.
     #[inline(always)]
     fn advance(&mut self, front: bool) -> Option<Result<(&Cursor, &mut Copier)>> {
         match self.step(front) {

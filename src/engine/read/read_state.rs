@@ -20,11 +20,11 @@ use esker_table::key::filter_hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The memtables and the [`Version`] (the list of tables) of one keyspace at one moment. Only the active memtable still changes.
-/// Its new entries have higher sequence numbers, so existing readers do not see them.
+/// The memtables and the [`Version`] (the list of tables) of one keyspace at one moment. Only the active
+/// memtable still changes. Its new entries have higher sequence numbers, so existing readers do not see them.
 ///
-/// A reader pins the state first and then reads the visible sequence number, or uses that of a snapshot. In this order
-/// the state holds everything that a reader at that number must see.
+/// A reader pins the state first and then reads the visible sequence number, or uses that of a snapshot. In
+/// this order the state holds everything that a reader at that number must see.
 // The alignment keeps its reference count out of the cache lines that lookups read.
 #[repr(align(64))]
 pub(crate) struct ReadState {
@@ -42,7 +42,8 @@ pub(crate) struct ReadState {
     pub(super) ttl_buckets: Option<Arc<TtlBuckets>>,
     /// Whether there are `ttl_buckets`, or a table has entries with an expiry.
     is_timed: bool,
-    /// The entries of the active memtable at the last sampled seek. Boxed, so that lookups share no line with it.
+    /// The entries of the active memtable at the last sampled seek. Boxed, so that lookups share no line with
+    /// it.
     sampled_at: Box<AtomicU64>,
 }
 
@@ -60,7 +61,8 @@ pub(crate) struct ReadContext {
     /// The sequence number of the memtable that was flushed last. 0 if none was since the store was opened.
     pub(crate) flushed: SeqNo,
     pub(crate) operator: Option<Arc<dyn MergeOperator>>,
-    /// Counts the changes of the tables and of the time to live. Later generations may lack keys that no write has deleted.
+    /// Counts the changes of the tables and of the time to live. Later generations may lack keys that no
+    /// write has deleted.
     pub(crate) generation: u64,
 }
 
@@ -118,8 +120,8 @@ impl ReadState {
         }
     }
 
-    /// Returns whether all writes after `seqno` are still in the memtables. A reader at `seqno` can then record gaps (ranges of
-    /// deleted keys) for other readers.
+    /// Returns whether all writes after `seqno` are still in the memtables. A reader at `seqno` can then
+    /// record gaps (ranges of deleted keys) for other readers.
     pub(crate) fn has_memtables_since(&self, seqno: SeqNo) -> bool {
         self.context.flushed.max(self.context.ingested) <= seqno
     }
@@ -156,7 +158,8 @@ impl ReadState {
         &self.merged
     }
 
-    /// Whether anything in this state can expire. The answer covers the writes that were visible before the call.
+    /// Whether anything in this state can expire. The answer covers the writes that were visible before the
+    /// call.
     #[inline]
     pub(crate) fn is_timed(&self) -> bool {
         self.is_timed || self.mem.has_expiring() || self.sealed.iter().any(|sealed| sealed.has_expiring())
@@ -171,8 +174,8 @@ impl ReadState {
         self.cache.env()
     }
 
-    /// The time by which a reader at `point` judges an entry with an expiry. A timeless reader meets one only if it is the
-    /// keyspace's very first, or in a table whose record does not mention it.
+    /// The time by which a reader at `point` judges an entry with an expiry. A timeless reader meets one only
+    /// if it is the keyspace's very first, or in a table whose record does not mention it.
     pub(super) fn millis_at(&self, point: &ReadPoint) -> u64 {
         if point.is_timeless() { self.cache.env().now_millis() } else { point.millis }
     }
@@ -205,8 +208,8 @@ impl ReadState {
         levels.zip(&*self.runs).flat_map(|(level, view)| view.slots().iter().map(move |slot| (level, slot)))
     }
 
-    /// Returns whether any reader holds this state, or another state with the same tables. The references held by the keyspace
-    /// and by the caller do not count.
+    /// Returns whether any reader holds this state, or another state with the same tables. The references
+    /// held by the keyspace and by the caller do not count.
     pub(crate) fn has_readers(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) > 2 || Arc::strong_count(&self.runs) > 1
     }
@@ -266,8 +269,8 @@ impl ReadState {
         std::iter::once(&self.mem).chain(&self.sealed)
     }
 
-    /// Estimates how many bytes the entries within `bounds` take in tables. For the whole keyspace, it adds the
-    /// memtables.
+    /// Estimates how many bytes the entries within `bounds` take in tables. For the whole keyspace, it adds
+    /// the memtables.
     ///
     /// # Errors
     /// Those of [`TableSlot::table`].

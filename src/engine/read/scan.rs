@@ -15,9 +15,9 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 impl ReadState {
-    /// Creates a cursor over the keys that exist at `point` within `bounds`. It has no position yet. Empty memtables are left out,
-    /// and so are runs that have no entry in the bounds or are newer than the snapshot. `held` is the snapshot's guard, if the
-    /// reader has one.
+    /// Creates a cursor over the keys that exist at `point` within `bounds`. It has no position yet. Empty
+    /// memtables are left out, and so are runs that have no entry in the bounds or are newer than the
+    /// snapshot. `held` is the snapshot's guard, if the reader has one.
     pub(crate) fn visible(
         self: Arc<Self>,
         point: ReadPoint,

@@ -1,8 +1,8 @@
 //! [`SkippedDeletes`]: the deleted entries that a scan steps over.
 //!
 //! When a scan has stepped over a long series of deleted entries, it records their range as a
-//! [gap](crate::memtable::Gaps). It also jumps over gaps that earlier scans recorded. It looks for one at each
-//! seek forwards, and at deleted entries.
+//! [gap](crate::memtable::Gaps). It also jumps over gaps that earlier scans recorded. It looks for one at
+//! each seek forwards, and at deleted entries.
 
 use super::point::ReadPoint;
 use super::read_state::ReadState;
@@ -10,12 +10,12 @@ use super::snapshot_list::SnapshotGuard;
 use crate::memtable::{FoundGap, GapList};
 use std::sync::Arc;
 
-/// A series of deleted entries needs at least this many entries to be recorded as a gap. Small in tests, so that short histories
-/// have gaps.
+/// A series of deleted entries needs at least this many entries to be recorded as a gap. Small in tests, so
+/// that short histories have gaps.
 const WORTH_NOTING: u64 = if cfg!(test) { 2 } else { 16 };
 
-/// In a series of deleted entries, the scan looks for a known gap at the first two entries, and then every `LOOK_UP_EVERY`
-/// entries.
+/// In a series of deleted entries, the scan looks for a known gap at the first two entries, and then every
+/// `LOOK_UP_EVERY` entries.
 const LOOK_UP_EVERY: u64 = 8;
 
 /// See the head of this file.
@@ -33,8 +33,8 @@ pub(crate) struct SkippedDeletes {
     near: usize,
     /// The number of entries stepped over in the current series.
     steps: u64,
-    /// Whether a series of deleted entries has begun. A series may begin with a gap, before any entry was stepped
-    /// over.
+    /// Whether a series of deleted entries has begun. A series may begin with a gap, before any entry was
+    /// stepped over.
     begun: bool,
     /// Whether the series begins at the end of a known gap.
     at_gap: bool,
@@ -81,8 +81,9 @@ impl SkippedDeletes {
         self.has_met_expired = true;
     }
 
-    /// Called for each deleted key. If the key lies in a known gap, returns where to continue: at the returned
-    /// key when going forwards, before it when going backwards. Looks for a gap only now and then, unless `must_look` is set.
+    /// Called for each deleted key. If the key lies in a known gap, returns where to continue: at the
+    /// returned key when going forwards, before it when going backwards. Looks for a gap only now and then,
+    /// unless `must_look` is set.
     pub(crate) fn step(&mut self, key: &[u8], forward: bool, must_look: bool) -> Option<&[u8]> {
         let looks = must_look || self.steps < 2 || self.steps.is_multiple_of(LOOK_UP_EVERY);
         if looks && self.enter_gap(key, forward) {
@@ -110,8 +111,8 @@ impl SkippedDeletes {
         &self.from
     }
 
-    /// Notes that a seek forwards to `key` has landed on a delete. A gap begins at `key` then, so that the next
-    /// such seek finds it before it asks any source.
+    /// Notes that a seek forwards to `key` has landed on a delete. A gap begins at `key` then, so that the
+    /// next such seek finds it before it asks any source.
     pub(crate) fn begin_at(&mut self, key: &[u8]) {
         put(&mut self.from, key);
         self.begun = true;
@@ -145,8 +146,8 @@ impl SkippedDeletes {
         (self.steps, self.has_jumped) = (self.steps + pieces.saturating_sub(1), true);
     }
 
-    /// Ends the series of deleted entries, if one has begun. If it was long, records it as a gap. `live` returns the key at which
-    /// the scan found the next live entry, or `None` if there is none.
+    /// Ends the series of deleted entries, if one has begun. If it was long, records it as a gap. `live`
+    /// returns the key at which the scan found the next live entry, or `None` if there is none.
     #[inline]
     pub(crate) fn end<'k>(&mut self, live: impl FnOnce() -> Option<&'k [u8]>, forward: bool) {
         if self.begun {

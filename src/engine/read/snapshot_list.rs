@@ -1,11 +1,12 @@
 //! [`SnapshotList`]: the instants of live snapshots. Compaction keeps what they see.
 //!
-//! A snapshot reads its sequence number and the clock, and enters the list, in one step under the lock of its thread's stripe.
-//! Compaction reads the list under all those locks. A snapshot that is not in the list yet is therefore newer and sees
-//! everything that the compaction is about to rewrite.
+//! A snapshot reads its sequence number and the clock, and enters the list, in one step under the lock of its
+//! thread's stripe. Compaction reads the list under all those locks. A snapshot that is not in the list yet
+//! is therefore newer and sees everything that the compaction is about to rewrite.
 //!
-//! A single read takes no snapshot. It pins its [`super::ReadState`] first and then reads the visible sequence number. This order
-//! is safe: any entry that compaction dropped from that state is hidden by a newer entry that the read can see.
+//! A single read takes no snapshot. It pins its [`super::ReadState`] first and then reads the visible
+//! sequence number. This order is safe: any entry that compaction dropped from that state is hidden by a
+//! newer entry that the read can see.
 
 use super::point::{ReadPoint, simultaneous};
 use super::read_state::ReadState;
@@ -60,18 +61,20 @@ impl SnapshotList {
         })
     }
 
-    /// Adds a snapshot of the present, at the sequence number that `visible` returns. `visible` runs under the list's lock and
-    /// must be quick.
+    /// Adds a snapshot of the present, at the sequence number that `visible` returns. `visible` runs under
+    /// the list's lock and must be quick.
     #[cfg(test)]
     pub(crate) fn acquire(self: &Arc<Self>, visible: impl Fn() -> SeqNo) -> Arc<SnapshotGuard> {
         self.add(&visible, None, None)
     }
 
-    /// Adds a snapshot at the sequence number that `visible` returns. `visible` runs under the list's lock and must be quick.
+    /// Adds a snapshot at the sequence number that `visible` returns. `visible` runs under the list's lock
+    /// and must be quick.
     ///
-    /// A transaction passes `latest`. The snapshot's time is then the present, but at most `latest`. Compaction keeps all that has not
-    /// expired at this time, even from later writes. So while the snapshot is held, another one may be added at a later sequence number
-    /// with any time from then on. That is the only way to use a `latest` in the past.
+    /// A transaction passes `latest`. The snapshot's time is then the present, but at most `latest`.
+    /// Compaction keeps all that has not expired at this time, even from later writes. So while the snapshot
+    /// is held, another one may be added at a later sequence number with any time from then on. That is the
+    /// only way to use a `latest` in the past.
     pub(crate) fn add(
         self: &Arc<Self>,
         visible: &dyn Fn() -> SeqNo,
@@ -102,7 +105,8 @@ impl SnapshotList {
         })
     }
 
-    /// A look at one stripe after the other could miss a transaction that renews its snapshot on another thread.
+    /// A look at one stripe after the other could miss a transaction that renews its snapshot on another
+    /// thread.
     fn lock_all(&self) -> Vec<MutexGuard<'_, Live>> {
         self.stripes.all().iter().map(|stripe| std_lock(&stripe.0)).collect()
     }
@@ -129,8 +133,8 @@ impl SnapshotList {
         earliest(&self.lock_all())
     }
 
-    /// A time at or before `instant`, and before which no snapshot lies. Only a call with a later instant than all before
-    /// takes locks, so the others may still count a snapshot that has ended since.
+    /// A time at or before `instant`, and before which no snapshot lies. Only a call with a later instant
+    /// than all before takes locks, so the others may still count a snapshot that has ended since.
     pub(crate) fn floor_at(&self, instant: u64) -> u64 {
         if self.floor_for.load(Relaxed) < instant {
             let stripes = self.lock_all();
@@ -150,8 +154,9 @@ fn earliest(stripes: &[MutexGuard<'_, Live>]) -> Option<u64> {
     stripes.iter().filter_map(|live| live.keys().next()).map(|held| held.millis).min()
 }
 
-/// All keyspaces of a reader in another process, at one moment. The writer knows nothing of that reader's snapshots, and its compactions
-/// drop what they see. So each of them keeps the memtables and tables of its moment.
+/// All keyspaces of a reader in another process, at one moment. The writer knows nothing of that reader's
+/// snapshots, and its compactions drop what they see. So each of them keeps the memtables and tables of its
+/// moment.
 #[derive(Default)]
 pub(crate) struct Shown {
     pub(crate) states: BTreeMap<KeyspaceId, Arc<ReadState>>,
@@ -171,8 +176,9 @@ pub(crate) struct SnapshotGuard {
     /// The place of the stripe in its list.
     index: usize,
     origin: Origin,
-    /// The gaps that the snapshot's readers found, by keyspace. A gap is a key range with only deleted entries. Each pair holds
-    /// the keyspace's own [`Gaps`], used only to identify the keyspace, and the snapshot's gaps for that keyspace.
+    /// The gaps that the snapshot's readers found, by keyspace. A gap is a key range with only deleted
+    /// entries. Each pair holds the keyspace's own [`Gaps`], used only to identify the keyspace, and the
+    /// snapshot's gaps for that keyspace.
     gaps: Mutex<Vec<(Arc<Gaps>, Arc<Gaps>)>>,
 }
 
@@ -182,7 +188,8 @@ impl SnapshotGuard {
         list.stripes.all().get(self.index).is_some_and(|stripe| Arc::ptr_eq(stripe, &self.stripe))
     }
 
-    /// Returns the snapshot's private gaps for a keyspace. `of` is the keyspace's own `Gaps`, and identifies the keyspace.
+    /// Returns the snapshot's private gaps for a keyspace. `of` is the keyspace's own `Gaps`, and identifies
+    /// the keyspace.
     pub(crate) fn gaps(&self, of: &Arc<Gaps>) -> Arc<Gaps> {
         let mut gaps = std_lock(&self.gaps);
         if let Some((_, own)) = gaps.iter().find(|(keyspace, _)| Arc::ptr_eq(keyspace, of)) {
@@ -227,8 +234,8 @@ impl Drop for SnapshotGuard {
 }
 
 impl ReadState {
-    /// The point of `snapshot`, or else the present. `visible` returns the newest visible sequence number. The clock is read only
-    /// if something can expire.
+    /// The point of `snapshot`, or else the present. `visible` returns the newest visible sequence number.
+    /// The clock is read only if something can expire.
     #[inline]
     pub(crate) fn point(&self, snapshot: Option<&SnapshotGuard>, visible: impl Fn() -> SeqNo) -> ReadPoint {
         let seqno = snapshot.map_or_else(&visible, SnapshotGuard::seqno);

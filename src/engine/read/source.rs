@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-/// An input of a [`super::merge_cursor::MergeCursor`]. Once it has passed the last entry, `prev` returns to that entry.
-/// Once it has passed the first entry, `next` returns to that entry.
+/// An input of a [`super::merge_cursor::MergeCursor`]. Once it has passed the last entry, `prev` returns to
+/// that entry. Once it has passed the first entry, `next` returns to that entry.
 // There are few sources and they never move. So their size does not matter, while a box would cost an
 // indirection.
 #[allow(clippy::large_enum_variant)]
@@ -155,8 +155,8 @@ impl Source {
 }
 
 impl MemtableSource {
-    /// Moves the cursor with `how`, forwards if `up` is set. If the cursor runs off the start or the end, records which. Never
-    /// fails.
+    /// Moves the cursor with `how`, forwards if `up` is set. If the cursor runs off the start or the end,
+    /// records which. Never fails.
     #[inline]
     fn went(&mut self, up: bool, how: impl FnOnce(&mut MemtableCursor) -> bool) -> Result<()> {
         self.after_last = !how(&mut self.cursor) && up;

@@ -1,5 +1,5 @@
-//! Keeps the buffers of the cursors that a thread has dropped, for its next ones. Otherwise a short range would spend much of its time
-//! in the allocator.
+//! Keeps the buffers of the cursors that a thread has dropped, for its next ones. Otherwise a short range
+//! would spend much of its time in the allocator.
 
 use esker_table::Run;
 use std::cell::RefCell;

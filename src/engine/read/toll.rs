@@ -1,7 +1,7 @@
 //! What readers lose to a table that lies above others, in bytes of compaction.
 //!
-//! Readers credit their losses to the tables. The picker `cost_model` weighs that credit against the bytes of a
-//! compaction. Only a sample of the reads pays, because all readers share the counters.
+//! Readers credit their losses to the tables. The picker `cost_model` weighs that credit against the bytes of
+//! a compaction. Only a sample of the reads pays, because all readers share the counters.
 
 use crate::memtable::Memtable;
 use crate::tables::TableSlot;
@@ -10,17 +10,20 @@ use std::sync::atomic::Ordering;
 /// One in so many seeks pays for all. A prime, so that the sample does not follow a fixed pattern of seeks.
 pub(super) const SAMPLED: u64 = 127;
 
-/// What a seek in memory pays while nobody writes. To compact these bytes takes longer, but no reader waits for that.
+/// What a seek in memory pays while nobody writes. To compact these bytes takes longer, but no reader waits
+/// for that.
 const BYTES_FOR_A_SEEK: u64 = 1 << 10;
 
 /// A seek costs as much as merging this many entries into a scan.
 const ENTRIES_FOR_A_SEEK: u64 = 16;
 
-/// What a seek pays if the tables are on the device. It has no discount, because a compaction spares the device too.
+/// What a seek pays if the tables are on the device. It has no discount, because a compaction spares the
+/// device too.
 const BYTES_ON_DEVICE: u64 = 8 << 10;
 
 /// Writes soon put new runs on top, and need the disk themselves. So each write for a seek adds
-/// `DISCOUNT_FOR_A_WRITE` to the divisor of the price. The limit protects ranges that lie apart from the writes.
+/// `DISCOUNT_FOR_A_WRITE` to the divisor of the price. The limit protects ranges that lie apart from the
+/// writes.
 const DISCOUNT_FOR_A_WRITE: u64 = 16;
 const MAX_DISCOUNT: u64 = 8;
 
@@ -40,11 +43,13 @@ const MIN_SAMPLES: u64 = 4;
 /// Deleted keys pay in lots of so many.
 pub(super) const SAMPLED_DELETES: u64 = 4096;
 
-/// A flush, and the run that it adds, cost as much as passing so many deleted keys: for each entry, and at least.
+/// A flush, and the run that it adds, cost as much as passing so many deleted keys: for each entry, and at
+/// least.
 const DELETES_FOR_AN_ENTRY: u64 = 4;
 const DELETES_FOR_A_FLUSH: u64 = 256 << 10;
 
-/// At least 1/`DEAD_SHARE` of the entries of a memtable must be puts that it has deleted again, or their deletes.
+/// At least 1/`DEAD_SHARE` of the entries of a memtable must be puts that it has deleted again, or their
+/// deletes.
 const DEAD_SHARE: u64 = 2;
 
 /// Fewer such entries cannot be what slows the scans.

@@ -1,9 +1,10 @@
 //! [`ScanTombstones`]: the range tombstones that cover the keys of a scan.
 //!
-//! The newest tombstone that covers a key is the same for a whole *span* of keys. So the scan caches the last span, and for most
-//! entries it only compares the key with the span's bounds. Without range tombstones there is no cost at all. Only tables with
-//! range tombstones are consulted, and each is opened when the scan reaches it. How far a tombstone reaches beyond the span is
-//! computed only when a source jumps over the deleted range.
+//! The newest tombstone that covers a key is the same for a whole *span* of keys. So the scan caches the last
+//! span, and for most entries it only compares the key with the span's bounds. Without range tombstones there
+//! is no cost at all. Only tables with range tombstones are consulted, and each is opened when the scan
+//! reaches it. How far a tombstone reaches beyond the span is computed only when a source jumps over the
+//! deleted range.
 
 use super::bounds::Bounds;
 use super::skipped_deletes::put;
@@ -102,7 +103,8 @@ impl ScanTombstones {
         }
     }
 
-    /// Forgets the tombstones that are older than all of so many `sources`. They cover nothing that the scan meets.
+    /// Forgets the tombstones that are older than all of so many `sources`. They cover nothing that the scan
+    /// meets.
     #[inline]
     pub(crate) fn keep_above(&mut self, sources: usize) {
         while self.sets.pop_if(|set| set.rank >= sources).is_some() {}
@@ -126,10 +128,11 @@ impl ScanTombstones {
         Ok(self.cover)
     }
 
-    /// Returns where the deleted range around `user_key` ends in this direction, and of how many pieces it consists up to there.
-    /// Its start is inclusive, and its end exclusive. Call this right after [`covering`](ScanTombstones::covering) has returned a
-    /// tombstone for that key. Tombstones of the same memtable or table cover the range without gaps, and all of them are at least
-    /// as new as the returned tombstone.
+    /// Returns where the deleted range around `user_key` ends in this direction, and of how many pieces it
+    /// consists up to there. Its start is inclusive, and its end exclusive. Call this right after
+    /// [`covering`](ScanTombstones::covering) has returned a tombstone for that key. Tombstones of the same
+    /// memtable or table cover the range without gaps, and all of them are at least as new as the returned
+    /// tombstone.
     pub(crate) fn reach(&self, user_key: &[u8], forward: bool) -> Result<(&[u8], u64)> {
         let reach = match &self.sets[self.set].content {
             SetContent::Memtable(index) => index.reach(user_key, self.newest(), self.snapshot, forward),
@@ -157,8 +160,8 @@ impl ScanTombstones {
         fragment.newest(self.snapshot) >= Some(self.newest())
     }
 
-    /// Finds the table that may hold `user_key`. Returns all its fragments, and the index of the fragment for the key. Fragments
-    /// are non-overlapping key ranges, each with all the tombstones that cover it.
+    /// Finds the table that may hold `user_key`. Returns all its fragments, and the index of the fragment for
+    /// the key. Fragments are non-overlapping key ranges, each with all the tombstones that cover it.
     fn row<'a>(&self, view: &'a LevelView, user_key: &[u8]) -> Result<Option<(&'a [Fragment], usize)>> {
         let Some(fragments) = table_fragments(view, user_key, &mut KeySpan::default())? else {
             return Ok(None);
@@ -196,8 +199,8 @@ fn interval_of(span: range_tombstone::Span<'_>, snapshot: SeqNo) -> Interval<'_>
     Interval { start: span.start, end: span.end, seqno: span.fragment.and_then(|f| f.newest(snapshot)) }
 }
 
-/// Finds the table of `view` that may cover `user_key`, and returns its range tombstones. Also narrows `span`, so that it
-/// excludes the tombstones of the run's other tables.
+/// Finds the table of `view` that may cover `user_key`, and returns its range tombstones. Also narrows
+/// `span`, so that it excludes the tombstones of the run's other tables.
 fn table_fragments<'a>(
     view: &'a LevelView,
     user_key: &[u8],
@@ -207,8 +210,8 @@ fn table_fragments<'a>(
     let with = view.with_tombstones();
     let at = with.partition_point(|&i| i < table);
     let Some(&i) = with.get(at) else {
-        // No table at or after the key has range tombstones. Start the span at the key, so that it does not matter where the
-        // earlier tombstones end.
+        // No table at or after the key has range tombstones. Start the span at the key, so that it does not
+        // matter where the earlier tombstones end.
         span.start_at_least(user_key);
         return Ok(None);
     };

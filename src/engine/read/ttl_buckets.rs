@@ -1,7 +1,9 @@
-//! [`TtlBuckets`]: which entries of a keyspace have outlived its time to live, at any instant that a reader may ask for.
+//! [`TtlBuckets`]: which entries of a keyspace have outlived its time to live, at any instant that a reader
+//! may ask for.
 //!
-//! Time is divided into *ticks* of a 32nd of the time to live. The writes of one tick form a *TTL bucket*. They count as written with
-//! the last of them, and expire together. The *horizon* is the newest sequence number of the buckets that have expired.
+//! Time is divided into *ticks* of a 32nd of the time to live. The writes of one tick form a *TTL bucket*.
+//! They count as written with the last of them, and expire together. The *horizon* is the newest sequence
+//! number of the buckets that have expired.
 //!
 //! ```text
 //!   sequence number  ──────────●──────────────●─────────●────────►
@@ -10,11 +12,14 @@
 //!   with a time to live of one hour, at 11:03:  horizon 730
 //! ```
 //!
-//! Older versions of a key have smaller sequence numbers. So all versions that an expired entry hides have expired too.
+//! Older versions of a key have smaller sequence numbers. So all versions that an expired entry hides have
+//! expired too.
 //!
 //! Invariants:
-//! - Only writes form buckets, and a bucket is never split. So background work has no effect on when an entry expires.
-//! - The horizon of a past instant never changes, not even with the time to live. So a snapshot can ask for it at any time.
+//! - Only writes form buckets, and a bucket is never split. So background work has no effect on when an entry
+//!   expires.
+//! - The horizon of a past instant never changes, not even with the time to live. So a snapshot can ask for
+//!   it at any time.
 //! - If the clock goes back, it counts as standing still: entries live longer, and never shorter.
 //!   If it stays behind for a whole time to live, the buckets [follow](TtlBuckets::follow_clock) it.
 
@@ -31,7 +36,8 @@ const TICKS: u64 = 32;
 /// The buckets follow no clock that has been behind them for less than this.
 const MIN_BEHIND: Duration = Duration::from_secs(60);
 
-/// The end of the newest bucket while it takes all further writes. So only the first write of a millisecond changes the buckets.
+/// The end of the newest bucket while it takes all further writes. So only the first write of a millisecond
+/// changes the buckets.
 const OPEN: SeqNo = SeqNo::MAX;
 
 /// Stands for the sequence number of a transaction's own write, which has none yet.
@@ -92,7 +98,8 @@ impl Buckets {
         }
     }
 
-    /// Adds the writes up to `seqno` that are in no bucket yet. Returns the time that they count as written at.
+    /// Adds the writes up to `seqno` that are in no bucket yet. Returns the time that they count as written
+    /// at.
     fn add(&mut self, seqno: SeqNo, millis: u64) -> u64 {
         let Some(ttl) = self.ttl.filter(|_| seqno > self.newest()) else { return millis };
         let tick = (ttl / TICKS).max(1);
@@ -102,7 +109,8 @@ impl Buckets {
         millis
     }
 
-    /// Moves the closed buckets that have expired at `now` to `ended`. None of them counts as expired before `earliest`.
+    /// Moves the closed buckets that have expired at `now` to `ended`. None of them counts as expired before
+    /// `earliest`.
     fn retire(&mut self, now: u64, earliest: u64) {
         let Some(ttl) = self.ttl else { return };
         let count = self.living[..self.expired(now)].partition_point(|bucket| bucket.seqno != OPEN);
@@ -114,7 +122,8 @@ impl Buckets {
     fn change_ttl(&mut self, ttl: Option<u64>, newest: SeqNo, now: u64) {
         self.close(newest);
         self.retire(now, 0);
-        // Without a time to live, compactions join buckets. So ages begin anew if the keyspace gets one again.
+        // Without a time to live, compactions join buckets. So ages begin anew if the keyspace gets one
+        // again.
         self.living.retain(|_| self.ttl.and(ttl).is_some());
         self.ttl = ttl;
         // A snapshot of this very millisecond may have seen the entries that a shorter time to live ends.
@@ -145,8 +154,8 @@ impl Buckets {
     }
 }
 
-/// A copy of the buckets, for a reader in another process. That reader may learn of a write long after its time. The write can then
-/// prolong a bucket that has expired for the reader's snapshots.
+/// A copy of the buckets, for a reader in another process. That reader may learn of a write long after its
+/// time. The write can then prolong a bucket that has expired for the reader's snapshots.
 pub(crate) struct Horizons(Buckets);
 
 impl Horizons {
@@ -200,9 +209,9 @@ impl TtlBuckets {
         self.has_ttl() || !self.read().ended.is_empty()
     }
 
-    /// Notes that the write `seqno` happens at the time of `clock`, and so do all earlier ones whose time is unknown. If `is_open`,
-    /// later writes need not be noted while the clock stands. Returns the time. Writes must be noted in order, before they are
-    /// visible.
+    /// Notes that the write `seqno` happens at the time of `clock`, and so do all earlier ones whose time is
+    /// unknown. If `is_open`, later writes need not be noted while the clock stands. Returns the time. Writes
+    /// must be noted in order, before they are visible.
     pub(crate) fn note_write(&self, seqno: SeqNo, is_open: bool, clock: impl Fn() -> u64) -> u64 {
         let open = self.open_millis.load(Ordering::Relaxed);
         if is_open && open > 0 && clock() <= open {
@@ -210,22 +219,23 @@ impl TtlBuckets {
         }
         let mut buckets = self.write();
         buckets.close(seqno.saturating_sub(1));
-        // The clock is read under the lock. An older reading could prolong a bucket that a reader has already seen expire.
+        // The clock is read under the lock. An older reading could prolong a bucket that a reader has already
+        // seen expire.
         let millis = buckets.add(if is_open { OPEN } else { seqno }, clock());
         self.open_millis.store(if is_open { millis } else { 0 }, Ordering::Relaxed);
         millis
     }
 
-    /// Returns the point for the sequence number and the time that `instant` returns. It runs under the lock, so that the buckets
-    /// of a time that it reads are not [forgotten](TtlBuckets::forget) meanwhile.
+    /// Returns the point for the sequence number and the time that `instant` returns. It runs under the lock,
+    /// so that the buckets of a time that it reads are not [forgotten](TtlBuckets::forget) meanwhile.
     pub(crate) fn point(&self, instant: impl FnOnce() -> (SeqNo, u64)) -> ReadPoint {
         let buckets = self.read();
         let (seqno, millis) = instant();
         ReadPoint { seqno, millis, horizon: buckets.horizon(millis).min(seqno) }
     }
 
-    /// When the time to live ends the write `seqno`, in milliseconds since 1970. Further writes of its tick can still put that off. A
-    /// write that is in no bucket counts as made `now`.
+    /// When the time to live ends the write `seqno`, in milliseconds since 1970. Further writes of its tick
+    /// can still put that off. A write that is in no bucket counts as made `now`.
     fn end_of(&self, seqno: SeqNo, now: impl FnOnce() -> u64) -> Option<u64> {
         let buckets = self.read();
         let time_in =
@@ -246,15 +256,16 @@ impl TtlBuckets {
         own.into_iter().chain(self.end_of(seqno, now)).min()
     }
 
-    /// The sequence numbers at which buckets end, ascending. Entries between two of them expire together for every reader.
+    /// The sequence numbers at which buckets end, ascending. Entries between two of them expire together for
+    /// every reader.
     pub(crate) fn ends(&self) -> Vec<SeqNo> {
         let buckets = self.read();
         let living = buckets.living.iter().filter(|_| buckets.ttl.is_some());
         buckets.ended.iter().chain(living).map(|bucket| bucket.seqno).collect()
     }
 
-    /// Forgets the expired buckets that mark the horizon of no reader. Readers are at one of the times `snapshots`, or at `now` or
-    /// later.
+    /// Forgets the expired buckets that mark the horizon of no reader. Readers are at one of the times
+    /// `snapshots`, or at `now` or later.
     pub(crate) fn forget(&self, snapshots: &[u64], now: u64) {
         let mut buckets = self.write();
         buckets.retire(now, 0);
@@ -273,8 +284,8 @@ impl TtlBuckets {
         }
     }
 
-    /// Whether the clock has been behind the buckets for a whole time to live. By then the entries from before
-    /// it went back are due, whichever time was right. `latest` returns the latest time of a reader.
+    /// Whether the clock has been behind the buckets for a whole time to live. By then the entries from
+    /// before it went back are due, whichever time was right. `latest` returns the latest time of a reader.
     pub(crate) fn must_follow_clock(&self, monotonic: Duration, latest: impl FnOnce() -> u64) -> bool {
         let Some(ttl) = self.read().ttl else { return false };
         let last = self.read().living.last().map_or(0, |last| last.millis);
@@ -285,8 +296,8 @@ impl TtlBuckets {
         buckets.behind_since.is_some_and(|since| monotonic.saturating_sub(since) >= least)
     }
 
-    /// Lets the buckets of the future count as written at the `latest` time of a reader, whose horizon must not
-    /// change. `newest` and `record` are as for [`change_ttl`](TtlBuckets::change_ttl).
+    /// Lets the buckets of the future count as written at the `latest` time of a reader, whose horizon must
+    /// not change. `newest` and `record` are as for [`change_ttl`](TtlBuckets::change_ttl).
     pub(crate) fn follow_clock<E>(
         &self,
         newest: SeqNo,
@@ -303,16 +314,17 @@ impl TtlBuckets {
         Ok(())
     }
 
-    /// Returns the ages for an edit of the MANIFEST that makes the sequence numbers up to `durable` durable. The MANIFEST must not
-    /// record the age of a later number: after a power loss, a younger entry could get that number.
+    /// Returns the ages for an edit of the MANIFEST that makes the sequence numbers up to `durable` durable.
+    /// The MANIFEST must not record the age of a later number: after a power loss, a younger entry could get
+    /// that number.
     pub(crate) fn to_record(&self, durable: SeqNo, now: u64) -> Ages {
         let mut buckets = self.write();
         buckets.durable = buckets.durable.max(durable);
         buckets.ages(now)
     }
 
-    /// Lets the living entries count as written at `now`, and returns the ages for the MANIFEST. For an opening that brings the time
-    /// to live. `newest` is the last write.
+    /// Lets the living entries count as written at `now`, and returns the ages for the MANIFEST. For an
+    /// opening that brings the time to live. `newest` is the last write.
     pub(crate) fn begin_anew(&self, newest: SeqNo, now: u64) -> Ages {
         let mut buckets = self.write();
         let ttl = buckets.ttl.take();
@@ -320,8 +332,9 @@ impl TtlBuckets {
         buckets.ages(now)
     }
 
-    /// Changes the time to live if `record` succeeds, which gets the ages for the MANIFEST. What has expired stays expired, and
-    /// entries of unknown age count as written now. Writers must be paused, and `newest` must be the last and durable write.
+    /// Changes the time to live if `record` succeeds, which gets the ages for the MANIFEST. What has expired
+    /// stays expired, and entries of unknown age count as written now. Writers must be paused, and `newest`
+    /// must be the last and durable write.
     pub(crate) fn change_ttl<E>(
         &self,
         ttl: Option<u64>,

@@ -1,10 +1,10 @@
 //! [`VisibleCursor`]: user keys with the values that a snapshot sees, without deleted ones.
 //!
-//! Going forwards, versions of a key come newest first. The first visible one counts, and the merge cursor stays on it. Going
-//! backwards, they come oldest first, and the last visible one counts. To be sure that a version is the last one, the merge
-//! cursor usually has to step on to the previous key. So `VisibleCursor` saves the key and value first. That is
-//! often not needed, because the source's previous entry is already in memory. If that entry and the newer sources have
-//! different keys, the merge cursor stays where it is.
+//! Going forwards, versions of a key come newest first. The first visible one counts, and the merge cursor
+//! stays on it. Going backwards, they come oldest first, and the last visible one counts. To be sure that a
+//! version is the last one, the merge cursor usually has to step on to the previous key. So `VisibleCursor`
+//! saves the key and value first. That is often not needed, because the source's previous entry is already in
+//! memory. If that entry and the newer sources have different keys, the merge cursor stays where it is.
 //!
 //! ```text
 //!     The current key is c, with the value of c7. The merge stands on the entry in brackets.
@@ -14,11 +14,12 @@
 //!     backwards, c7 saved          … a9 [a4] c7 c2 d5 …
 //! ```
 //!
-//! A scan without range tombstones or entries below the horizon has a fast path: it steps within a run's current batch of entries,
-//! as long as each entry is a visible put with a new key, and comes before the entries of all other sources.
+//! A scan without range tombstones or entries below the horizon has a fast path: it steps within a run's
+//! current batch of entries, as long as each entry is a visible put with a new key, and comes before the
+//! entries of all other sources.
 //!
-//! An entry that has expired at the cursor's [`ReadPoint`] counts as a delete. For a key with merge operands, a point lookup
-//! computes the value.
+//! An entry that has expired at the cursor's [`ReadPoint`] counts as a delete. For a key with merge operands,
+//! a point lookup computes the value.
 //!
 //! Other threads insert into the active memtable during a scan. After a change of direction the merge can
 //! therefore meet entries out of order. All of them are newer than the snapshot. They are skipped before
@@ -55,7 +56,8 @@ enum Position {
     Backward,
     /// On the saved key and value. `merge` is moving backwards and is already on the previous key.
     Copied,
-    /// On the saved key and value, computed from the operand, pointer or expiring put that `merge` is on. `merge` is moving forwards.
+    /// On the saved key and value, computed from the operand, pointer or expiring put that `merge` is on.
+    /// `merge` is moving forwards.
     Resolved,
     BeforeFirst,
     AfterLast,
@@ -72,7 +74,8 @@ pub(crate) struct VisibleCursor {
     point: ReadPoint,
     /// Whether the fast path is allowed.
     is_plain: bool,
-    /// Whether the caller reads values. If not, they are not decoded or looked up, and the cursor shows arbitrary ones.
+    /// Whether the caller reads values. If not, they are not decoded or looked up, and the cursor shows
+    /// arbitrary ones.
     has_values: bool,
     bounds: Bounds,
     position: Position,
@@ -86,7 +89,8 @@ pub(crate) struct VisibleCursor {
 /// What the merge's current entry means for the snapshot.
 enum EntryStatus {
     Value,
-    /// The key has a value, but the stored bytes are not that value: they are an operand or a pointer, or include an expiry.
+    /// The key has a value, but the stored bytes are not that value: they are an operand or a pointer, or
+    /// include an expiry.
     Unresolved,
     Deleted,
     /// Covered by a range tombstone. The merge has already moved on.
@@ -115,10 +119,12 @@ enum Accept {
     OtherKey,
 }
 
-/// How a move over covered entries treats gaps. A gap is a key range that is known to hold only deleted entries.
+/// How a move over covered entries treats gaps. A gap is a key range that is known to hold only deleted
+/// entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Gaps {
-    /// The move neither skips nor records a gap. The key that is being read may be live, and no gap may include it.
+    /// The move neither skips nor records a gap. The key that is being read may be live, and no gap may
+    /// include it.
     Ignore,
     /// The move skips a known gap, and counts the entries towards a new one.
     Use,
@@ -172,7 +178,8 @@ impl VisibleCursor {
         self.skipped.state()
     }
 
-    /// Stops the cursor from copying values. For callers that read them with [`shared_value`](VisibleCursor::shared_value).
+    /// Stops the cursor from copying values. For callers that read them with
+    /// [`shared_value`](VisibleCursor::shared_value).
     pub(crate) fn share_values(&mut self) {
         self.value.share();
     }
@@ -208,7 +215,8 @@ impl VisibleCursor {
         }
     }
 
-    /// The saved key and value, if the cursor stands on them. Not inlined, so that the loops of scans stay short.
+    /// The saved key and value, if the cursor stands on them. Not inlined, so that the loops of scans stay
+    /// short.
     #[inline(never)]
     fn saved_pair(&self) -> (&[u8], &[u8]) {
         match self.position {
@@ -511,8 +519,8 @@ impl VisibleCursor {
         Ok(true)
     }
 
-    /// Moves the source of the merge's entry past the range tombstones that cover it. With [`Gaps::Use`], they count as a series of
-    /// deletes, because many adjacent ones take as long to walk.
+    /// Moves the source of the merge's entry past the range tombstones that cover it. With [`Gaps::Use`],
+    /// they count as a series of deletes, because many adjacent ones take as long to walk.
     fn skip_covered(&mut self, direction: Direction, gaps: Gaps) -> Result<()> {
         if gaps == Gaps::Use && self.leave_gap(direction, GapSearch::Always)? {
             return Ok(());
@@ -582,8 +590,8 @@ impl VisibleCursor {
         self.end(Position::AfterLast)
     }
 
-    /// Stops a forward move at an operand, a pointer or an entry with an expiry, and computes the value. Returns `false` if the value
-    /// is damaged and is to be skipped.
+    /// Stops a forward move at an operand, a pointer or an entry with an expiry, and computes the value.
+    /// Returns `false` if the value is damaged and is to be skipped.
     #[inline(never)]
     fn stop_unresolved(&mut self) -> Result<bool> {
         self.skipped.end(|| Some(self.merge.key()), true);
@@ -609,8 +617,8 @@ impl VisibleCursor {
         Ok(true)
     }
 
-    /// Moves backwards from the merge's entry to the nearest key that the snapshot sees. Saves the key and value unless the merge
-    /// can stay on the entry.
+    /// Moves backwards from the merge's entry to the nearest key that the snapshot sees. Saves the key and
+    /// value unless the merge can stay on the entry.
     fn find_backward(&mut self, accept: Accept) -> Result<bool> {
         let mut skip = accept == Accept::OtherKey;
         // How many versions of `self.key` were seen. 0 if no key is being read.
@@ -624,7 +632,8 @@ impl VisibleCursor {
                 if hidden < STEPS_BEFORE_SEEK {
                     self.step(Direction::Backward)?;
                 } else {
-                    // Going backwards, older versions come first. So this source's other entries of the key are invisible too.
+                    // Going backwards, older versions come first. So this source's other entries of the key
+                    // are invisible too.
                     hidden = 0;
                     put(&mut self.scratch, self.merge.key());
                     self.merge.skip_before(&self.scratch, Trailer::FIRST).map_err(|e| self.fail(e))?;
@@ -677,8 +686,8 @@ impl VisibleCursor {
         self.resolve()
     }
 
-    /// Handles a key with many versions during a backward move. Seeks the newest visible version, saves its value if it has one,
-    /// and moves the merge before the key. Returns whether the key has a value.
+    /// Handles a key with many versions during a backward move. Seeks the newest visible version, saves its
+    /// value if it has one, and moves the merge before the key. Returns whether the key has a value.
     fn newest_of_key(&mut self) -> Result<bool> {
         let at = Trailer::lookup(self.point.seqno);
         self.merge.seek(&self.key, at).map_err(|e| self.fail(e))?;
@@ -701,8 +710,8 @@ impl VisibleCursor {
         Ok(live)
     }
 
-    /// Classifies the merge's current entry, which the snapshot sees. If the entry is covered, the merge moves on in the
-    /// given direction.
+    /// Classifies the merge's current entry, which the snapshot sees. If the entry is covered, the merge
+    /// moves on in the given direction.
     #[inline]
     fn classify(&mut self, direction: Direction, gaps: Gaps) -> Result<EntryStatus> {
         let trailer = self.merge.trailer();
@@ -750,8 +759,8 @@ impl VisibleCursor {
         Ok(EntryStatus::Deleted)
     }
 
-    /// In a forward scan, skips the versions of the current key that are newer than `to`. Only the source of the current entry
-    /// moves. If that source has no older version, it moves past the key.
+    /// In a forward scan, skips the versions of the current key that are newer than `to`. Only the source of
+    /// the current entry moves. If that source has no older version, it moves past the key.
     fn skip_versions(&mut self, to: Trailer) -> Result<()> {
         put(&mut self.scratch, self.merge.key());
         self.merge.skip_to(&self.scratch, to).map_err(|e| self.fail(e))

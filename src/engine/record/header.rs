@@ -1,4 +1,5 @@
-//! The header of a log, in its two forms. That of an encrypted log has a higher version, so older versions of Esker refuse it.
+//! The header of a log, in its two forms. That of an encrypted log has a higher version, so older versions of
+//! Esker refuse it.
 
 use super::{HEADER_LEN, LogHeader, LogKind, MAGIC};
 use crate::encryption::{CHECK_LEN, Cipher, KeyId, KeyUse, Keys, PLAIN, SALT_LEN};
@@ -22,7 +23,8 @@ const SALT: Range<usize> = 32..32 + SALT_LEN;
 const CHECK: Range<usize> = SALT.end..SALT.end + CHECK_LEN;
 const CRC: Range<usize> = 60..HEADER_LEN;
 
-/// Where the kind, the incompatible and the read-only-compatible features, the number, the previous log and its end lie.
+/// Where the kind, the incompatible and the read-only-compatible features, the number, the previous log and
+/// its end lie.
 type Layout = [Range<usize>; 6];
 const PLAIN_LAYOUT: Layout = [12..16, 16..20, 20..24, 32..40, 40..48, 48..56];
 const ENCRYPTED_LAYOUT: Layout = [12..13, 13..14, 14..15, 16..22, 22..28, 28..32];
@@ -90,13 +92,15 @@ pub(crate) fn encode_header(header: &LogHeader) -> [u8; HEADER_LEN] {
     begin_log(header, Features::default(), &Keys::NONE).expect("all numbers fit").0
 }
 
-/// Returns the kind and number of a log from its header, or `None` if `bytes` does not begin with an intact header.
+/// Returns the kind and number of a log from its header, or `None` if `bytes` does not begin with an intact
+/// header.
 pub(crate) fn peek_header(bytes: &[u8]) -> Option<(LogKind, u64)> {
     let [kind, _, _, number, ..] = RawHeader::intact(bytes)?.fields();
     Some((LogKind::from_code(kind as u32)?, number))
 }
 
-/// Returns the data key of a log from its header, or `None` if `bytes` does not begin with an intact header that these keys open.
+/// Returns the data key of a log from its header, or `None` if `bytes` does not begin with an intact header
+/// that these keys open.
 pub(crate) fn peek_key(bytes: &[u8], path: &Path, keys: &Keys) -> Option<KeyId> {
     RawHeader::intact(bytes)?.key(path, keys).ok().map(|(id, _)| id)
 }

@@ -2,11 +2,11 @@
 //!
 //! `FORMAT.md` in this directory is the specification. The format rests on two ideas:
 //!
-//! - A record's checksum covers the number of its log and its own offset. So bytes that were copied, moved or left over
-//!   from another log are never mistaken for a record.
-//! - A record states up to which offset its log was known to be synced when the record was written. After a power loss,
-//!   unsynced sectors survive in any combination, so a bad record followed by good ones may be just a torn tail. But if a
-//!   good record proves that the bad one was synced, the damage is corruption.
+//! - A record's checksum covers the number of its log and its own offset. So bytes that were copied, moved or
+//!   left over from another log are never mistaken for a record.
+//! - A record states up to which offset its log was known to be synced when the record was written. After a
+//!   power loss, unsynced sectors survive in any combination, so a bad record followed by good ones may be
+//!   just a torn tail. But if a good record proves that the bad one was synced, the damage is corruption.
 
 mod header;
 mod packed;
@@ -39,23 +39,26 @@ pub(crate) const MAX_PAYLOAD_LEN: usize = 1 << 31;
 /// The first bytes of every log.
 pub(crate) const MAGIC: [u8; 8] = *b"ESKERLOG";
 
-/// A read-only-compatible feature of MANIFESTs: keyspaces have recorded options. An Esker version that does not know
-/// this feature may read the store but not write to it, because it would drop the options.
+/// A read-only-compatible feature of MANIFESTs: keyspaces have recorded options. An Esker version that does
+/// not know this feature may read the store but not write to it, because it would drop the options.
 pub(crate) const RECORDED_OPTIONS: u32 = 1;
 
-/// A read-only-compatible feature of the write-ahead log: the store keeps changes for a subscription. An Esker version that does
-/// not know this feature may read the store but not write to it, because it would remove the segments that hold those changes.
+/// A read-only-compatible feature of the write-ahead log: the store keeps changes for a subscription. An
+/// Esker version that does not know this feature may read the store but not write to it, because it would
+/// remove the segments that hold those changes.
 const KEPT_CHANGES: u32 = 2;
 
-/// An incompatible feature of the write-ahead log: the store may hold merge operands or entries with an expiry. An Esker
-/// version that does not know them would mistake their records for damage, and its repair would drop them.
+/// An incompatible feature of the write-ahead log: the store may hold merge operands or entries with an
+/// expiry. An Esker version that does not know them would mistake their records for damage, and its repair
+/// would drop them.
 const OPERANDS_OR_EXPIRIES: u32 = 2;
 
-/// An incompatible feature of the write-ahead log: commits may carry their time. An Esker version that does not know this would
-/// mistake them for damage.
+/// An incompatible feature of the write-ahead log: commits may carry their time. An Esker version that does
+/// not know this would mistake them for damage.
 const COMMIT_TIMES: u32 = 4;
 
-/// An incompatible feature of the write-ahead log: commits may be [`Packed`], and the segment may also be a table.
+/// An incompatible feature of the write-ahead log: commits may be [`Packed`], and the segment may also be a
+/// table.
 const PACKED_VALUES: u32 = 8;
 
 /// Adds [`PACKED_VALUES`] to the features of a segment if `has_packed` is set.
@@ -112,14 +115,14 @@ pub(crate) struct LogHeader {
     pub(crate) previous_end: u64,
 }
 
-/// Returns the tag that every record of log `number` carries. The reader searches for this tag to find records among
-/// damaged bytes. The tag differs between logs and, unlike the log number, is not mostly zeros.
+/// Returns the tag that every record of log `number` carries. The reader searches for this tag to find
+/// records among damaged bytes. The tag differs between logs and, unlike the log number, is not mostly zeros.
 fn tag(number: u64) -> u32 {
     crc32c(&number.to_le_bytes())
 }
 
-/// Returns the checksum of a record's position: its log number and offset. This is the seed for the record's checksum.
-/// The [`tag`] is the checksum of the number.
+/// Returns the checksum of a record's position: its log number and offset. This is the seed for the record's
+/// checksum. The [`tag`] is the checksum of the number.
 fn position_crc(tag: u32, offset: u64) -> u32 {
     crc32c_append(tag, &offset.to_le_bytes())
 }

@@ -1,7 +1,8 @@
-//! Payloads of the write-ahead log that let a segment become a value table: *packed* commits, and the *index*.
+//! Payloads of the write-ahead log that let a segment become a value table: *packed* commits, and the
+//! *index*.
 //!
-//! A packed commit has each long value as a stored block, just as a table would have it. The reader of the log unpacks it, so
-//! nothing above this folder meets either kind. `FORMAT.md` draws them.
+//! A packed commit has each long value as a stored block, just as a table would have it. The reader of the
+//! log unpacks it, so nothing above this folder meets either kind. `FORMAT.md` draws them.
 
 use super::MAX_PAYLOAD_LEN;
 use esker_table::Slice;
@@ -9,13 +10,15 @@ use esker_table::codec::Compression;
 use esker_table::codec::varint::{self, Reader};
 use esker_table::layout::stored;
 
-/// How a packed commit begins. No other commit begins with three zeros: the third would be its sequence number.
+/// How a packed commit begins. No other commit begins with three zeros: the third would be its sequence
+/// number.
 const PACKED: [u8; 4] = [0, 0, 0, 1];
 
 /// How the index of an adopted segment begins.
 pub(crate) const INDEX: [u8; 4] = [0, 0, 0, 2];
 
-/// The operations of a commit with their long values packed. It is made before the commit has a sequence number.
+/// The operations of a commit with their long values packed. It is made before the commit has a sequence
+/// number.
 #[derive(Debug, Default)]
 pub(crate) struct Packed {
     /// Bytes that stay as they are, each with the block that follows them.
@@ -50,7 +53,8 @@ impl Packed {
         PACKED.len() + pieces + self.plain.len() + 4 * varint::MAX_LEN
     }
 
-    /// Passes the parts of the payload to `append`, which returns the offset after them. Returns the offset and the length of each block.
+    /// Passes the parts of the payload to `append`, which returns the offset after them. Returns the offset
+    /// and the length of each block.
     pub(crate) fn append_with(&self, header: &[u8], append: impl FnOnce(&[&[u8]]) -> u64) -> Vec<(u64, u32)> {
         let (header, rest) = (frame(header, 0), frame(&self.plain, 0));
         let pieces = self.pieces.iter().flat_map(|piece| [&piece.framed[..], &piece.block]);
@@ -73,7 +77,8 @@ fn frame(plain: &[u8], block_len: usize) -> Vec<u8> {
     framed
 }
 
-/// What a payload of the write-ahead log stands for. An index stands for nothing. A malformed payload stays as it is, and is no batch.
+/// What a payload of the write-ahead log stands for. An index stands for nothing. A malformed payload stays
+/// as it is, and is no batch.
 pub(super) fn unpack(payload: Slice) -> Slice {
     match payload.first_chunk() {
         Some(&PACKED) => join(&payload).map_or(payload, Slice::from),

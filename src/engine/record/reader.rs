@@ -1,7 +1,8 @@
-//! [`LogReader`]: reads a log from front to back and decides whether it ends cleanly, with a torn tail or with corruption.
+//! [`LogReader`]: reads a log from front to back and decides whether it ends cleanly, with a torn tail or
+//! with corruption.
 //!
-//! It keeps one window of the file in memory. It loads a record that is larger than the window only after it has
-//! verified the checksum piece by piece. So a damaged length costs time but no memory.
+//! It keeps one window of the file in memory. It loads a record that is larger than the window only after it
+//! has verified the checksum piece by piece. So a damaged length costs time but no memory.
 
 use super::header::{Decoded, RawHeader};
 use super::{HEADER_LEN, LogHeader, LogKind};
@@ -21,8 +22,9 @@ const WINDOW: usize = 1 << 20;
 /// The first read of a reader, which may need only the header or one record. Later reads double.
 const FIRST_WINDOW: usize = 16 << 10;
 
-/// Limits the search for records among damaged bytes. A search through `n` bytes gives up after it has checksummed about
-/// `SEARCH_FACTOR * n` bytes. Ordinary data needs far less. The limit bounds the cost of crafted input.
+/// Limits the search for records among damaged bytes. A search through `n` bytes gives up after it has
+/// checksummed about `SEARCH_FACTOR * n` bytes. Ordinary data needs far less. The limit bounds the cost of
+/// crafted input.
 const SEARCH_FACTOR: u64 = 16;
 
 /// What the caller knows about a log before reading it.
@@ -32,8 +34,8 @@ pub(crate) struct Expect {
     /// The number in the file's name.
     pub(crate) number: u64,
     pub(crate) recovery: Recovery,
-    /// The offset up to which the log is known to be synced. It is corruption if the log is damaged or ends before this
-    /// offset. `u64::MAX` means that the whole log was synced, but its length is unknown.
+    /// The offset up to which the log is known to be synced. It is corruption if the log is damaged or ends
+    /// before this offset. `u64::MAX` means that the whole log was synced, but its length is unknown.
     pub(crate) synced: u64,
 }
 
@@ -45,14 +47,14 @@ pub(crate) struct Record {
     /// The offset after its last byte.
     pub(crate) end: u64,
     pub(crate) payload: Slice,
-    /// The offset up to which the log was synced when the record was written. In a link record, this field instead holds
-    /// the offset at which the previous log ends.
+    /// The offset up to which the log was synced when the record was written. In a link record, this field
+    /// instead holds the offset at which the previous log ends.
     pub(crate) synced: u64,
 }
 
 impl Record {
-    /// Decodes the record as a link, or returns `None` if it is not one. A link is the first record of its log, and its
-    /// `synced` is larger than its own offset. No other record can have such a value.
+    /// Decodes the record as a link, or returns `None` if it is not one. A link is the first record of its
+    /// log, and its `synced` is larger than its own offset. No other record can have such a value.
     pub(crate) fn link(&self) -> Option<Link> {
         let is_link = self.offset == HEADER_LEN as u64 && self.synced > self.offset;
         is_link.then(|| {
@@ -62,7 +64,8 @@ impl Record {
         })
     }
 
-    /// Whether the record carries data. Links do not. Neither do empty records, which only state how far the log was synced.
+    /// Whether the record carries data. Links do not. Neither do empty records, which only state how far the
+    /// log was synced.
     pub(crate) fn is_commit(&self) -> bool {
         !self.payload.is_empty() && self.link().is_none()
     }
@@ -73,8 +76,8 @@ impl Record {
 pub(crate) struct Link {
     /// Where the records of the previous log end.
     pub(crate) end: u64,
-    /// The number of an earlier log, and an offset in it. When the link was written, that log was synced up to there, and all
-    /// needed logs before it were synced completely.
+    /// The number of an earlier log, and an offset in it. When the link was written, that log was synced up
+    /// to there, and all needed logs before it were synced completely.
     pub(crate) synced: (u64, u64),
 }
 
@@ -83,8 +86,8 @@ pub(crate) struct Link {
 pub(crate) enum LogEnd {
     /// The last record is followed by the end of the file, or only by zeros.
     Clean,
-    /// The log ends with bytes that are not a valid record, and nothing proves that they were synced. A crash during
-    /// unsynced writes can leave such bytes.
+    /// The log ends with bytes that are not a valid record, and nothing proves that they were synced. A crash
+    /// during unsynced writes can leave such bytes.
     Torn {
         /// The offset at which the torn tail begins. 0 if not even the header was durable.
         offset: u64,
@@ -120,8 +123,9 @@ impl LogReader {
     /// Reads and checks the header.
     ///
     /// # Errors
-    /// `Corruption` if the header belongs to another log. Also if the header is damaged, and either it was durable or the
-    /// recovery mode tolerates no damage. `Unsupported` if the log is from a newer version. `WrongKey`, `Io`.
+    /// `Corruption` if the header belongs to another log. Also if the header is damaged, and either it was
+    /// durable or the recovery mode tolerates no damage. `Unsupported` if the log is from a newer version.
+    /// `WrongKey`, `Io`.
     pub(crate) fn open(
         source: Arc<dyn ByteSource>,
         path: &Path,
@@ -147,8 +151,9 @@ impl LogReader {
         Ok(reader)
     }
 
-    /// Creates a reader that starts at `offset`, which must be where a record begins or where the records end. It reads
-    /// nothing after `expect.synced`, and the header only if there are `keys`. Without them, encrypted payloads stay as they are.
+    /// Creates a reader that starts at `offset`, which must be where a record begins or where the records
+    /// end. It reads nothing after `expect.synced`, and the header only if there are `keys`. Without them,
+    /// encrypted payloads stay as they are.
     ///
     /// # Errors
     /// `Corruption` if the file ends before `offset`.
@@ -191,8 +196,8 @@ impl LogReader {
         }
     }
 
-    /// The log's header. `None` if it is damaged. After [`open`](LogReader::open), this means that the creation of the
-    /// log was interrupted, and that it has no records.
+    /// The log's header. `None` if it is damaged. After [`open`](LogReader::open), this means that the
+    /// creation of the log was interrupted, and that it has no records.
     pub(crate) fn header(&self) -> Option<&LogHeader> {
         self.header.as_ref().map(|decoded| &decoded.header)
     }
@@ -269,8 +274,8 @@ impl LogReader {
         Ok(LogReader { header, needs_header: keys.is_encrypted(), ..self })
     }
 
-    /// The record at `offset` as it is stored, if there is one. Subtracts the cost of the checksum from `budget`, and returns `None`
-    /// when the budget is used up.
+    /// The record at `offset` as it is stored, if there is one. Subtracts the cost of the checksum from
+    /// `budget`, and returns `None` when the budget is used up.
     pub(super) fn record_at(&mut self, offset: u64, budget: &mut u64) -> Result<Option<Record>> {
         let rest = self.len - offset;
         let header = self.bytes(offset, rest.min(MAX_RECORD_HEADER_LEN as u64) as usize)?;
@@ -318,8 +323,8 @@ impl LogReader {
         Some(Record { payload, ..stored })
     }
 
-    /// Classifies the rest of the file as a clean end, a torn tail or corruption. Called when there is no valid record at
-    /// `self.at`.
+    /// Classifies the rest of the file as a clean end, a torn tail or corruption. Called when there is no
+    /// valid record at `self.at`.
     fn judge(&mut self, what: &str) -> Result<LogEnd> {
         let (offset, len) = (self.at, self.len);
         if self.only_zeros(offset)? && (offset > 0 || self.expect.synced == 0) {
@@ -351,7 +356,8 @@ impl LogReader {
         Ok(LogEnd::Torn { offset, bytes: len - offset, records })
     }
 
-    /// Fails if the records end cleanly but too early: before the offset up to which the log is known to be synced.
+    /// Fails if the records end cleanly but too early: before the offset up to which the log is known to be
+    /// synced.
     fn check_complete(&self) -> Result<()> {
         if self.expect.synced != u64::MAX && self.at < self.expect.synced {
             let what = format!("the records end here, but the log was synced up to {}", self.expect.synced);
@@ -360,7 +366,8 @@ impl LogReader {
         Ok(())
     }
 
-    /// The first record that begins at or after `from`. `None` if there is none, or if `budget` is used up first.
+    /// The first record that begins at or after `from`. `None` if there is none, or if `budget` is used up
+    /// first.
     pub(super) fn search(&mut self, from: u64, budget: &mut u64) -> Result<Option<Record>> {
         let tag = self.tag.to_le_bytes();
         let mut at = from;
@@ -395,14 +402,16 @@ impl LogReader {
         Ok(true)
     }
 
-    /// Returns `len` bytes at `offset` from the window, and moves the window if necessary. `len` must be at most [`WINDOW`].
+    /// Returns `len` bytes at `offset` from the window, and moves the window if necessary. `len` must be at
+    /// most [`WINDOW`].
     fn bytes(&mut self, offset: u64, len: usize) -> Result<Slice> {
         let (at, bytes) = &self.window;
         if offset < *at || offset + len as u64 > at + bytes.len() as u64 {
             let take = (self.len - offset).min(self.ahead as u64) as usize;
             self.ahead = (2 * self.ahead).min(WINDOW);
             let bytes = match self.source.read(offset, take.max(len)) {
-                // The zeros after the records of an active log may have been truncated since the file was opened.
+                // The zeros after the records of an active log may have been truncated since the file was
+                // opened.
                 Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof && take > len => {
                     self.read(offset, len)?
                 }

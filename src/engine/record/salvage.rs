@@ -1,8 +1,8 @@
 //! [`Salvage`]: reads all intact records of a damaged log, whatever lies between them.
 //!
-//! Tools, checkpoints and repair use this reader. Recovery uses it only to look for proof that a damaged part was synced,
-//! or that the MANIFEST has lost an edit. Recovery never keeps records after damage, because a log with a hole is not a
-//! prefix of what was written.
+//! Tools, checkpoints and repair use this reader. Recovery uses it only to look for proof that a damaged part
+//! was synced, or that the MANIFEST has lost an edit. Recovery never keeps records after damage, because a
+//! log with a hole is not a prefix of what was written.
 
 use super::{Expect, HEADER_LEN, LogKind, LogReader, Record};
 use crate::Result;

@@ -1,5 +1,5 @@
-//! Checked text: a format for small, line-based files with a version and a checksum. Such a file is always replaced as a
-//! whole. `FORMAT.md` has the layout.
+//! Checked text: a format for small, line-based files with a version and a checksum. Such a file is always
+//! replaced as a whole. `FORMAT.md` has the layout.
 
 use crate::encryption::{CHECK_LEN, Keys, SALT_LEN, hex};
 use crate::fs::Env;
@@ -26,8 +26,8 @@ pub(crate) struct TextFormat {
 }
 
 impl TextFormat {
-    /// Returns the content of a file that holds `lines`, with the version line and the checksum added. No line may contain
-    /// a line feed.
+    /// Returns the content of a file that holds `lines`, with the version line and the checksum added. No
+    /// line may contain a line feed.
     pub(crate) fn encode(&self, lines: impl IntoIterator<Item = String>) -> String {
         let mut text = format!("{} {}\n", self.name, self.version);
         text.extend(lines.into_iter().map(|line| line + "\n"));
@@ -58,8 +58,8 @@ impl TextFormat {
         env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
     }
 
-    /// Reads the file at `path`, and calls `each` with the first word and the rest of every line. `each` returns `None` to
-    /// reject a line as invalid. Returns whether the file exists.
+    /// Reads the file at `path`, and calls `each` with the first word and the rest of every line. `each`
+    /// returns `None` to reject a line as invalid. Returns whether the file exists.
     ///
     /// # Errors
     /// `Corruption`, `Unsupported`, `Io`.
@@ -118,7 +118,8 @@ impl TextFormat {
         Ok(vec![format!("{ENCRYPTED} {}", hex::encode(&encrypted))])
     }
 
-    /// Like [`read`](TextFormat::read), for lines that were [encrypted](TextFormat::encrypted). Also fails with `WrongKey`.
+    /// Like [`read`](TextFormat::read), for lines that were [encrypted](TextFormat::encrypted). Also fails
+    /// with `WrongKey`.
     pub(crate) fn read_encrypted(
         &self,
         env: &dyn Env,
@@ -153,7 +154,8 @@ impl TextFormat {
     }
 }
 
-/// Verifies the checksum in the last line, and returns the text before that line. Returns `None` if the check fails.
+/// Verifies the checksum in the last line, and returns the text before that line. Returns `None` if the check
+/// fails.
 fn checked(bytes: &[u8]) -> Option<&str> {
     let (text, last) = bytes.split_at_checked(bytes.len().checked_sub("crc 01234567\n".len())?)?;
     (last == format!("crc {:08x}\n", crc32c(text)).as_bytes()).then(|| std::str::from_utf8(text).ok())?

@@ -1,7 +1,7 @@
 //! Encodes records. `FORMAT.md` draws the layout.
 //!
-//! The records of an encrypted log take two steps. They are encoded with room for their tags, perhaps before their file and its key
-//! exist. [`append_encrypted`] encrypts them on their way to the file.
+//! The records of an encrypted log take two steps. They are encoded with room for their tags, perhaps before
+//! their file and its key exist. [`append_encrypted`] encrypts them on their way to the file.
 
 use super::header::{LogKey, begin_log};
 use super::reader::RecordHeader;
@@ -62,7 +62,8 @@ impl Framing {
         FIXED_LEN + varint::len(len as u64) + varint::len(synced.into()) + len
     }
 
-    /// Like [`append`](Framing::append), into a `record` of the right [length](Framing::record_len). The log must not be encrypted.
+    /// Like [`append`](Framing::append), into a `record` of the right [length](Framing::record_len). The log
+    /// must not be encrypted.
     #[inline]
     pub(crate) fn encode(self, record: &mut [u8], offset: u64, synced: u32, payload_parts: &[&[u8]]) {
         let len: usize = payload_parts.iter().map(|part| part.len()).sum();
@@ -77,7 +78,8 @@ impl Framing {
         self.put_checksum(record, offset);
     }
 
-    /// Appends a link to `out`. It must be the first record of the log, and states where the previous log ends.
+    /// Appends a link to `out`. It must be the first record of the log, and states where the previous log
+    /// ends.
     pub(crate) fn append_link(self, out: &mut Vec<u8>, link: Link) {
         let mut synced = Vec::with_capacity(2 * varint::MAX_LEN);
         varint::put(&mut synced, link.synced.0);
@@ -116,8 +118,9 @@ impl Framing {
     }
 }
 
-/// Appends encoded records to the file of an encrypted log, which ends at `offset`. They are encrypted in place, because a map of the
-/// file must never hold a plain byte. After an error they are as before, so another attempt writes the same bytes.
+/// Appends encoded records to the file of an encrypted log, which ends at `offset`. They are encrypted in
+/// place, because a map of the file must never hold a plain byte. After an error they are as before, so
+/// another attempt writes the same bytes.
 pub(crate) fn append_encrypted(
     file: &dyn WritableFile,
     key: &LogKey,
@@ -149,7 +152,8 @@ pub(crate) fn append_record(
     Framing::of(number, false).append(out, offset, synced, payload_parts);
 }
 
-/// A segment of the write-ahead log that is built in memory, and then written at once. It takes any commit that is not packed.
+/// A segment of the write-ahead log that is built in memory, and then written at once. It takes any commit
+/// that is not packed.
 pub(crate) struct WholeSegment {
     bytes: Vec<u8>,
     framing: Framing,

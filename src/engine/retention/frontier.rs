@@ -3,7 +3,8 @@
 use crate::wal::{LogPlace, Replay};
 use esker_table::SeqNo;
 
-/// A position in the log. All records before it have been written to segment files, and their writes are visible.
+/// A position in the log. All records before it have been written to segment files, and their writes are
+/// visible.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Frontier {
     pub(crate) end: LogPlace,

@@ -1,4 +1,5 @@
-//! [`Ledger`]: the subscriptions of a store, and the changes that bypass the log. `changes/FORMAT.md` specifies its file.
+//! [`Ledger`]: the subscriptions of a store, and the changes that bypass the log. `changes/FORMAT.md`
+//! specifies its file.
 
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
@@ -17,7 +18,8 @@ const FORMAT: TextFormat = TextFormat {
     advice: "`esker repair` does not mend this file: remove it, which ends all subscriptions to changes and loses no data",
 };
 
-/// A position in the change feed. The changes from sequence number `since` on are in log segment `segment` and later segments.
+/// A position in the change feed. The changes from sequence number `since` on are in log segment `segment`
+/// and later segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Anchor {
     pub(crate) since: SeqNo,
@@ -65,7 +67,8 @@ pub(crate) enum Marked {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) kind: Marked,
-    /// The current segment of the log at the time of the change. Readers that begin in a later segment do not need the mark.
+    /// The current segment of the log at the time of the change. Readers that begin in a later segment do not
+    /// need the mark.
     pub(crate) segment: u64,
     pub(crate) keyspace: KeyspaceId,
     pub(crate) name: Arc<str>,
@@ -159,12 +162,13 @@ impl Ledger {
 
     /// Adapts the ledger to what recovery has found. `last` is the last sequence number of the store.
     pub(crate) fn reconcile(&mut self, state: &StoreState, last: SeqNo) {
-        // Remove marks whose change never happened, because a crash came between the mark and its edit of the MANIFEST.
+        // Remove marks whose change never happened, because a crash came between the mark and its edit of the
+        // MANIFEST.
         let has_happened =
             |mark: &Mark| mark.kind != Marked::Drop || !state.keyspaces.contains_key(&mark.keyspace);
         self.marks.retain(|&seqno, mark| seqno <= last && has_happened(mark));
-        // A position is saved only after the writes before it are durable. So a position that is ahead of the store means that
-        // the store has reverted to an older state.
+        // A position is saved only after the writes before it are durable. So a position that is ahead of the
+        // store means that the store has reverted to an older state.
         let is_ahead = |anchor: Anchor| anchor.since > last + 1 || anchor.segment > state.newest_wal;
         if self.repaired != state.repaired || self.anchors().any(is_ahead) {
             self.lose_changes(Standing::Interrupted);

@@ -1,8 +1,8 @@
-//! [`Retention`]: tracks which log segments the subscriptions and feeds still need, and finds the segment that holds a
-//! position. The [ledger] holds the part of that state that survives a restart.
+//! [`Retention`]: tracks which log segments the subscriptions and feeds still need, and finds the segment
+//! that holds a position. The [ledger] holds the part of that state that survives a restart.
 //!
-//! Without a subscription, the log can lose writes in a power loss although the tables keep them. So feeds read segments from
-//! before the store was opened only if a subscription has kept them.
+//! Without a subscription, the log can lose writes in a power loss although the tables keep them. So feeds
+//! read segments from before the store was opened only if a subscription has kept them.
 
 mod frontier;
 mod ledger;
@@ -50,11 +50,11 @@ impl FeedHold {
 #[derive(Debug)]
 pub(crate) struct Retention {
     pub(crate) ledger: Ledger,
-    /// Whether the ledger file must be rewritten. If set, the file may differ from `ledger` in a way that misleads the next
-    /// recovery.
+    /// Whether the ledger file must be rewritten. If set, the file may differ from `ledger` in a way that
+    /// misleads the next recovery.
     is_stale: bool,
-    /// The marks (ingests and drops) whose MANIFEST edits failed. Feeds do not return these marks. They stay in the ledger as
-    /// long as the next recovery could still find the edit in the MANIFEST.
+    /// The marks (ingests and drops) whose MANIFEST edits failed. Feeds do not return these marks. They stay
+    /// in the ledger as long as the next recovery could still find the edit in the MANIFEST.
     in_doubt: BTreeSet<SeqNo>,
     /// The open feeds, by their ids. A feed that is missing here has exceeded `feed_bytes`.
     pub(crate) feeds: BTreeMap<u64, FeedHold>,
@@ -76,7 +76,8 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    /// Reads the subscriptions of a recovered store, whose last sequence number is `last`. Changes nothing on disk.
+    /// Reads the subscriptions of a recovered store, whose last sequence number is `last`. Changes nothing on
+    /// disk.
     pub(crate) fn load(
         env: &dyn Env,
         dir: &Path,
@@ -106,7 +107,8 @@ impl Retention {
         })
     }
 
-    /// Prepares for writes, which begin in `segment`. Removes the segments that were set aside and are not needed any more.
+    /// Prepares for writes, which begin in `segment`. Removes the segments that were set aside and are not
+    /// needed any more.
     pub(crate) fn start_writing(
         &mut self,
         env: &dyn Env,
@@ -142,8 +144,9 @@ impl Retention {
         self.ledger.anchors().next().is_some()
     }
 
-    /// Returns the ledger for a checkpoint or backup. The copy and the store will use the same sequence numbers for different
-    /// writes. So the copy's subscriptions are marked as lost, which tells their readers to start over.
+    /// Returns the ledger for a checkpoint or backup. The copy and the store will use the same sequence
+    /// numbers for different writes. So the copy's subscriptions are marked as lost, which tells their
+    /// readers to start over.
     pub(crate) fn for_a_copy(&self) -> Ledger {
         let mut ledger = self.ledger.clone();
         ledger.lose_changes(Standing::Copied);
@@ -161,8 +164,8 @@ impl Retention {
         matches!(name, FileName::Wal(number) if held.any(|segment| segment <= number))
     }
 
-    /// Keeps a segment for change feeds after recovery has stopped needing it. Returns `false` if no feed needs it either: the
-    /// caller then removes it.
+    /// Keeps a segment for change feeds after recovery has stopped needing it. Returns `false` if no feed
+    /// needs it either: the caller then removes it.
     pub(crate) fn retire(&mut self, store: &StoreContext, number: u64) -> bool {
         let name = FileName::Wal(number);
         if !self.needs(name) {
@@ -170,7 +173,8 @@ impl Retention {
             return false;
         }
         let (env, kept) = (&store.env, store.dir.join(KEPT_LOG));
-        // The directory must be durable before a file moves there. The move need not be: readers look in both places.
+        // The directory must be durable before a file moves there. The move need not be: readers look in both
+        // places.
         let ready = if self.set_aside.is_empty() {
             env.create_dir_all(&kept).and_then(|()| env.sync_dir(&store.dir))
         } else {
@@ -284,8 +288,8 @@ impl Retention {
         self.amend(store, |_| ())
     }
 
-    /// Like [`amend`](Retention::amend), but also removes the segments that `change` makes unnecessary. If the disk is full,
-    /// removes them first, to make space for the ledger file.
+    /// Like [`amend`](Retention::amend), but also removes the segments that `change` makes unnecessary. If
+    /// the disk is full, removes them first, to make space for the ledger file.
     pub(crate) fn shrink(&mut self, store: &StoreContext, change: impl Fn(&mut Ledger)) -> Result<()> {
         match self.amend(store, &change) {
             Err(error) if error.is_out_of_space() => change(&mut self.ledger),
@@ -295,8 +299,8 @@ impl Retention {
         self.amend(store, |_| ())
     }
 
-    /// Like [`amend`](Retention::amend), for a `change` that adds an entry. After an error, tries to restore the old file,
-    /// because the failed write may have left the entry there.
+    /// Like [`amend`](Retention::amend), for a `change` that adds an entry. After an error, tries to restore
+    /// the old file, because the failed write may have left the entry there.
     pub(crate) fn add(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
         self.amend(store, change).inspect_err(|_| drop(self.amend(store, |_| ())))
     }
@@ -370,8 +374,9 @@ impl Retention {
         }
     }
 
-    /// Runs `apply`, which makes a change that bypasses the log, and marks the change for feeds. Each keyspace gets one mark, the
-    /// first at `first`. Writers must be paused, the log must be synced, and `first` must not be visible yet.
+    /// Runs `apply`, which makes a change that bypasses the log, and marks the change for feeds. Each
+    /// keyspace gets one mark, the first at `first`. Writers must be paused, the log must be synced, and
+    /// `first` must not be visible yet.
     pub(crate) fn mark_change(
         &mut self,
         committer: &Committer,
@@ -395,8 +400,8 @@ impl Retention {
         };
         apply().map(tell).inspect_err(|_| {
             self.in_doubt.extend(marked().map(|(seqno, _)| seqno));
-            // If this fails too, a feed may later report an ingest that did not happen. That only makes its reader reread the
-            // keyspace needlessly.
+            // If this fails too, a feed may later report an ingest that did not happen. That only makes its
+            // reader reread the keyspace needlessly.
             let _ = self.amend(store, |_| ());
         })
     }

@@ -17,8 +17,8 @@ use esker_table::{
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Stores assign the ids of keyspaces in order, so an id above this one is damaged or forged. This limit ensures that a
-/// repair can always assign another id.
+/// Stores assign the ids of keyspaces in order, so an id above this one is damaged or forged. This limit
+/// ensures that a repair can always assign another id.
 pub(crate) const HIGHEST_ID: KeyspaceId = KeyspaceId::MAX - 2;
 
 /// A table file and the result of its check.
@@ -34,7 +34,8 @@ pub(crate) struct Candidate {
     pub(crate) format: Option<Arc<dyn TableFormat>>,
     source: BlockSource,
     key_source: Option<KeySource>,
-    /// The properties of an intact table that the MANIFEST does not know. Another engine's table does not record them.
+    /// The properties of an intact table that the MANIFEST does not know. Another engine's table does not
+    /// record them.
     counted: Option<Properties>,
     /// What is wrong. `None` if the whole table is intact.
     pub(crate) damage: Option<String>,
@@ -46,7 +47,8 @@ impl Candidate {
     /// Opens a table and verifies all of it.
     ///
     /// # Errors
-    /// `Unsupported` if the table needs a newer version or a format that was not given. `WrongKey`, `Io`. Damage is not an error here.
+    /// `Unsupported` if the table needs a newer version or a format that was not given. `WrongKey`, `Io`.
+    /// Damage is not an error here.
     pub(crate) fn examine(
         env: &Arc<dyn Env>,
         dir: &Path,
@@ -122,13 +124,14 @@ impl Candidate {
         self.damage.is_none()
     }
 
-    /// Whether the table can be opened or the MANIFEST knows it. Otherwise nothing tells which keyspace it belongs to.
+    /// Whether the table can be opened or the MANIFEST knows it. Otherwise nothing tells which keyspace it
+    /// belongs to.
     pub(crate) fn is_usable(&self) -> bool {
         self.reader.is_some() || self.known.is_some()
     }
 
-    /// Returns the intact entries of a damaged table in ascending order, including those in blocks that the index no longer
-    /// points to. Appends a description of any damage to `what`.
+    /// Returns the intact entries of a damaged table in ascending order, including those in blocks that the
+    /// index no longer points to. Appends a description of any damage to `what`.
     ///
     /// # Errors
     /// `Io`.
@@ -154,8 +157,8 @@ impl Candidate {
                 }
             };
             match format.salvage(self.source.clone(), &mut each) {
-                // The salvage stopped at an unreadable sector. That is not a failure here, because all intact blocks were
-                // already read through the index.
+                // The salvage stopped at an unreadable sector. That is not a failure here, because all intact
+                // blocks were already read through the index.
                 Err(error @ TableError::Io(_)) if self.reader.is_some() => what.push(error.to_string()),
                 salvaged => drop(salvaged.map_err(|e| Error::table(&self.path, e))?),
             }
@@ -174,8 +177,8 @@ impl Candidate {
         Stamp::of(self.properties()?).filter(|stamp| stamp.id <= HIGHEST_ID)
     }
 
-    /// If this is an ingested table that no MANIFEST lists, returns a sequence number older than all its entries. Otherwise
-    /// returns `None`.
+    /// If this is an ingested table that no MANIFEST lists, returns a sequence number older than all its
+    /// entries. Otherwise returns `None`.
     pub(crate) fn ingested_after(&self) -> Option<SeqNo> {
         let properties = self.properties().filter(|_| self.known.is_none())?;
         let bare = properties.max_seqno == 0 && !properties.is_empty() && !properties.is_partial;
@@ -193,7 +196,8 @@ impl Candidate {
         }
     }
 
-    /// Returns whether this table holds the write of `key` at `seqno`, or a newer entry that hides that write.
+    /// Returns whether this table holds the write of `key` at `seqno`, or a newer entry that hides that
+    /// write.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -201,8 +205,8 @@ impl Candidate {
         self.has_entry(key, seqno, |oldest| oldest <= seqno)
     }
 
-    /// Returns whether this table has an entry for `key`, or a range delete that covers `key`, with sequence number `seqno` or
-    /// higher.
+    /// Returns whether this table has an entry for `key`, or a range delete that covers `key`, with sequence
+    /// number `seqno` or higher.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -210,8 +214,8 @@ impl Candidate {
         self.has_entry(key, seqno, |_| true)
     }
 
-    /// Like [`reaches`](Candidate::reaches), but considers an entry only if `counts` returns true for the entry's
-    /// `oldest_seqno`.
+    /// Like [`reaches`](Candidate::reaches), but considers an entry only if `counts` returns true for the
+    /// entry's `oldest_seqno`.
     fn has_entry(&self, key: &[u8], seqno: SeqNo, counts: impl Fn(SeqNo) -> bool) -> Result<bool> {
         let Some(reader) = &self.reader else { return Ok(false) };
         if self.known.as_ref().is_some_and(|meta| !meta.contains(key)) {
@@ -224,8 +228,8 @@ impl Candidate {
                 reader.get(&LookupKey::new(key, snapshot), &ReadOptions::default().with_fill_cache(false));
             Ok(found.map_err(failed)?.filter(|found| counts_as(found.trailer.seqno()) >= seqno))
         };
-        // An operand does not hide older versions, so those may count too. The key may have many versions, so look for the
-        // exact sequence number first.
+        // An operand does not hide older versions, so those may count too. The key may have many versions, so
+        // look for the exact sequence number first.
         let mut next = at(seqno)?.map_or_else(|| at(MAX_SEQNO), |itself| Ok::<_, Error>(Some(itself)))?;
         while let Some(found) = next {
             if counts(oldest_seqno(found.trailer, &found.value)) {
@@ -273,13 +277,14 @@ impl Candidate {
         }
     }
 
-    /// Describes the table for the new MANIFEST from its properties. For tables that the old MANIFEST does not know.
+    /// Describes the table for the new MANIFEST from its properties. For tables that the old MANIFEST does
+    /// not know.
     pub(crate) fn describe(&self, now: u64, guard: Arc<FileGuard>) -> Option<FileMeta> {
         let (properties, format) = (self.properties()?.clone(), self.format.as_ref()?.id());
         let meta = FileMeta::written(self.number, format, self.len, properties, now, guard);
         let (min_seqno, max_seqno) = self.seqnos();
-        // A stamp (the table property that names the keyspace) shows that the engine wrote the table. Only such tables may be
-        // mapped.
+        // A stamp (the table property that names the keyspace) shows that the engine wrote the table. Only
+        // such tables may be mapped.
         let own = self.stamp().is_some();
         Some(FileMeta {
             min_seqno,

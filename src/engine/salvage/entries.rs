@@ -27,7 +27,8 @@ impl Entry {
     }
 }
 
-/// Searches the ascending `entries` of a value table for the value that the entry of `key` with the sequence number `seqno` points to.
+/// Searches the ascending `entries` of a value table for the value that the entry of `key` with the sequence
+/// number `seqno` points to.
 pub(crate) fn value_among<'e>(entries: &'e [Entry], key: &[u8], seqno: SeqNo) -> Option<&'e Slice> {
     let from = entries.partition_point(|entry| &entry.key[..] < key);
     let mut of_key = entries[from..].iter().take_while(|entry| entry.key == key);
@@ -39,8 +40,8 @@ pub(crate) fn clip(tombstones: &Fragments, table: &FileMeta) -> Fragments {
     tombstones.clip(Some(&table.smallest), Some(&table.end()))
 }
 
-/// The intact entries of a table, ascending. The table is read in parts of about one block. If a part cannot be read to
-/// its end, the rest is read backwards from its end, so that only damaged blocks are lost.
+/// The intact entries of a table, ascending. The table is read in parts of about one block. If a part cannot
+/// be read to its end, the rest is read backwards from its end, so that only damaged blocks are lost.
 pub(crate) struct TableEntries {
     cursor: Box<dyn TableCursor>,
     run: Run,
@@ -158,8 +159,8 @@ impl TableEntries {
         Ok(())
     }
 
-    /// Reads a part backwards from its end until an error, or until it meets `reached`, the last entry that the forward pass
-    /// read.
+    /// Reads a part backwards from its end until an error, or until it meets `reached`, the last entry that
+    /// the forward pass read.
     fn backward(
         &mut self,
         from: Option<&[u8]>,
@@ -200,9 +201,9 @@ pub(crate) enum Stream {
     Sorted(std::vec::IntoIter<Entry>),
 }
 
-/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind. Drops an
-/// operand if another entry with the same key and sequence number already includes it, as a combined operand or a value does.
-/// A pointer stands for the put with its sequence number.
+/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number
+/// and kind. Drops an operand if another entry with the same key and sequence number already includes it, as
+/// a combined operand or a value does. A pointer stands for the put with its sequence number.
 pub(crate) struct Merge<'a> {
     pub(crate) streams: Vec<Stream>,
     /// Gets each entry first, and may drop it or change its kind.

@@ -64,7 +64,8 @@ impl Salvaged {
     }
 }
 
-/// The inputs of a rewrite: the entries and range tombstones to merge into new tables, and the damage found in them.
+/// The inputs of a rewrite: the entries and range tombstones to merge into new tables, and the damage found
+/// in them.
 #[derive(Default)]
 pub(crate) struct Rewrite {
     pub(crate) streams: Vec<Stream>,

@@ -16,9 +16,9 @@ type Within<'a> = Scoped<'a, &'a Transaction>;
 
 /// Changes of one key that depend on its value, in a keyspace or a transaction.
 ///
-/// Outside of a transaction, each is one of its own, with the store's default durability or [with options](Keyspace::with).
-/// It runs until it commits, so without `no_stall` it never fails because of other writers.
-/// A change keeps the [expiry](Keyspace::put_expiring) of the value. If the value expires during the
+/// Outside of a transaction, each is one of its own, with the store's default durability or [with
+/// options](Keyspace::with). It runs until it commits, so without `no_stall` it never fails because of other
+/// writers. A change keeps the [expiry](Keyspace::put_expiring) of the value. If the value expires during the
 /// call, the change counts as made just before.
 ///
 /// ```
@@ -70,7 +70,8 @@ pub trait Atomic: Readable + Writable {
         self.try_update(key, |old| Ok(change(old)))
     }
 
-    /// Like [`update`](Atomic::update), but `change` may fail with an error of the program's own. Nothing is written then.
+    /// Like [`update`](Atomic::update), but `change` may fail with an error of the program's own. Nothing is
+    /// written then.
     fn try_update<V: AsRef<[u8]>, E: From<Error>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -84,22 +85,26 @@ pub trait Atomic: Readable + Writable {
         })
     }
 
-    /// Adds `amount` to a counter, and returns the sum. A missing counter begins at 0 and gets `expiry`. An existing one keeps the
-    /// expiry that it has. The value has the bytes of [`Counter`], but the keyspace needs no operator.
+    /// Adds `amount` to a counter, and returns the sum. A missing counter begins at 0 and gets `expiry`. An
+    /// existing one keeps the expiry that it has. The value has the bytes of [`Counter`], but the keyspace
+    /// needs no operator.
     ///
-    /// A [time to live](crate::KeyspaceOptions::ttl) is not renewed either: its end becomes the counter's own expiry. With the operator
-    /// `Counter`, each amount expires by itself instead, like a [merge](Keyspace::merge). With any other operator, the sum
-    /// counts as a new write. A put or [`set_expiry`](Atomic::set_expiry) renews the counter.
+    /// A [time to live](crate::KeyspaceOptions::ttl) is not renewed either: its end becomes the counter's own
+    /// expiry. With the operator `Counter`, each amount expires by itself instead, like a
+    /// [merge](Keyspace::merge). With any other operator, the sum counts as a new write. A put or
+    /// [`set_expiry`](Atomic::set_expiry) renews the counter.
     ///
-    /// Fails with `Invalid` if the value is no counter, if the sum does not fit, or for an expiry in a keyspace with an operator.
+    /// Fails with `Invalid` if the value is no counter, if the sum does not fit, or for an expiry in a
+    /// keyspace with an operator.
     fn increment(&self, key: impl AsRef<[u8]>, amount: i64, expiry: Option<Expiry>) -> Result<i64> {
         self.atomically(|tx| change_counter(tx, key.as_ref(), expiry, |old| old.checked_add(amount)))
     }
 
-    /// Gives a value another expiry, or none. Returns whether the key has a value. The value is written again, so this costs a get
-    /// and a put, and feeds show a put.
+    /// Gives a value another expiry, or none. Returns whether the key has a value. The value is written
+    /// again, so this costs a get and a put, and feeds show a put.
     ///
-    /// Fails with `Invalid` if the keyspace's [time to live](crate::KeyspaceOptions::ttl) would end the value sooner.
+    /// Fails with `Invalid` if the keyspace's [time to live](crate::KeyspaceOptions::ttl) would end the value
+    /// sooner.
     fn set_expiry(&self, key: impl AsRef<[u8]>, expiry: Option<Expiry>) -> Result<bool> {
         self.atomically(|tx| {
             let Some(value) = tx.get(&key)? else { return Ok(false) };
@@ -162,7 +167,8 @@ fn check_within_ttl(keyspace: &Keyspace, expiry: Option<Expiry>) -> Result<()> {
     Err(Error::invalid("expiry", what))
 }
 
-/// The value of a key, and the expiry that is stored with it. This leaves out the time to live, which counts anew from each write.
+/// The value of a key, and the expiry that is stored with it. This leaves out the time to live, which counts
+/// anew from each write.
 fn with_own_expiry(tx: Within<'_>, key: &[u8]) -> Result<Option<(Slice, Option<SystemTime>)>> {
     let value = tx.scope.get_value(tx.keyspace, key)?;
     Ok(value.map(|value| (value.bytes, value.validity.expires_at().map(system_time))))
@@ -175,8 +181,8 @@ fn put(tx: Within<'_>, key: &[u8], value: &[u8], expiry: Option<Expiry>) -> Resu
     }
 }
 
-/// Writes the new value of a key and keeps its expiry. `expires_at` is `None` if the key had no value, and `Some(None)` if the
-/// value had no expiry.
+/// Writes the new value of a key and keeps its expiry. `expires_at` is `None` if the key had no value, and
+/// `Some(None)` if the value had no expiry.
 fn replace(
     tx: Within<'_>,
     key: &[u8],
@@ -234,8 +240,8 @@ impl Atomic for Scoped<'_, &Transaction> {
 ///
 /// Use [`update`](Keyspace::update). The trait [`Atomic`] has more such methods.
 impl Keyspace {
-    /// Sets a key to `new` if its value is `expected`, atomically. `None` stands for no value, so `new: None` deletes the key.
-    /// Returns `Ok(Err(current))` if the key has another value.
+    /// Sets a key to `new` if its value is `expected`, atomically. `None` stands for no value, so `new: None`
+    /// deletes the key. Returns `Ok(Err(current))` if the key has another value.
     ///
     /// [`Atomic`] says what this and the other changes of single keys have in common.
     ///
@@ -276,9 +282,10 @@ impl Keyspace {
         Atomic::insert_if_absent(self, key, value)
     }
 
-    /// Atomically replaces the value of a key with the result of `change`, and returns the new value. `None` stands for no
-    /// value. `change` is called again if another thread writes the key meanwhile, and must not write the key itself. If it
-    /// keeps losing, it gets its turn like a [transaction](crate::Db::transaction).
+    /// Atomically replaces the value of a key with the result of `change`, and returns the new value. `None`
+    /// stands for no value. `change` is called again if another thread writes the key meanwhile, and must not
+    /// write the key itself. If it keeps losing, it gets its turn like a
+    /// [transaction](crate::Db::transaction).
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).

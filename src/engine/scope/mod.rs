@@ -1,7 +1,7 @@
 //! One way to read, and one way to write.
 //!
-//! A *scope* says how a keyspace is used: as of a snapshot, within a transaction, as part of a batch, or with options. The methods
-//! are the same in every scope, and come from three traits:
+//! A *scope* says how a keyspace is used: as of a snapshot, within a transaction, as part of a batch, or with
+//! options. The methods are the same in every scope, and come from three traits:
 //!
 //! | scope | default keyspace | another keyspace | [`Readable`](crate::Readable) | [`Writable`](crate::Writable) | [`Atomic`](crate::Atomic) |
 //! |---|---|---|:-:|:-:|:-:|

@@ -14,7 +14,8 @@ use std::time::SystemTime;
 /// The reads of a keyspace, a snapshot and a transaction. [Scopes](crate::scope) has an example.
 ///
 /// # Errors
-/// All methods have those of [`Keyspace::get`], and `Invalid` if the keyspace and its scope belong to different stores.
+/// All methods have those of [`Keyspace::get`], and `Invalid` if the keyspace and its scope belong to
+/// different stores.
 #[allow(clippy::missing_errors_doc)]
 pub trait Readable: Sealed {
     /// [`Range`], or [`TransactionRange`].
@@ -23,7 +24,8 @@ pub trait Readable: Sealed {
         Self: 'a;
 
     /// [`Keys`], or the keys of a [`TransactionRange`].
-    // Not `impl Trait`: with this trait in scope, `db.keys()` resolves here, and must still return a `Keys` that borrows nothing.
+    // Not `impl Trait`: with this trait in scope, `db.keys()` resolves here, and must still return a `Keys`
+    // that borrows nothing.
     type Keys<'a>: DoubleEndedIterator<Item = Result<Slice>>
     where
         Self: 'a;
@@ -42,7 +44,8 @@ pub trait Readable: Sealed {
     /// The values of several keys, in the order of the keys, all from the same moment.
     fn multi_get<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Vec<Result<Option<Slice>>>;
 
-    /// Whether the key has a value. Outside of a transaction, this reads no long value and applies no operand.
+    /// Whether the key has a value. Outside of a transaction, this reads no long value and applies no
+    /// operand.
     fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         Ok(self.get(key)?.is_some())
     }
@@ -76,9 +79,10 @@ pub trait Readable: Sealed {
     /// A cursor over all pairs. It has no position yet.
     fn cursor(&self) -> Result<Self::Cursor<'_>>;
 
-    /// The exact number of keys. A table that overlaps nothing, and has no deletes and nothing that expires, knows its number. All
-    /// other keys are scanned. So this is quick after a [compaction](Keyspace::compact) or writes in ascending order, and otherwise
-    /// takes as long as a scan. In a transaction, it reads the whole keyspace.
+    /// The exact number of keys. A table that overlaps nothing, and has no deletes and nothing that expires,
+    /// knows its number. All other keys are scanned. So this is quick after a [compaction](Keyspace::compact)
+    /// or writes in ascending order, and otherwise takes as long as a scan. In a transaction, it reads the
+    /// whole keyspace.
     ///
     /// ```
     /// use esker::{Db, Readable};
@@ -97,9 +101,10 @@ pub trait Readable: Sealed {
 
     /// Estimates the number of keys that the keyspace has now, in any scope.
     ///
-    /// It takes each write for a new key. So it is too high by the overwritten, expired and range-deleted entries that no compaction
-    /// has removed yet. Up to one delete for 16 writes, it takes each delete for the end of a key, reads no file, and takes microseconds.
-    /// Beyond that, it looks up at most 512 deletes to learn which share of them has ended a key. That takes milliseconds.
+    /// It takes each write for a new key. So it is too high by the overwritten, expired and range-deleted
+    /// entries that no compaction has removed yet. Up to one delete for 16 writes, it takes each delete for
+    /// the end of a key, reads no file, and takes microseconds. Beyond that, it looks up at most 512 deletes
+    /// to learn which share of them has ended a key. That takes milliseconds.
     fn approximate_len(&self) -> Result<u64> {
         Ok(self.target().newest()?.read_state().approximate_len())
     }
@@ -166,7 +171,8 @@ stored_reads! {
 
 type KeyOfPair = fn(Result<(Slice, Slice)>) -> Result<Slice>;
 
-/// Implements the reads of a transaction. Its ranges borrow it for `$borrowed`, where `'a` is the borrow of the scope.
+/// Implements the reads of a transaction. Its ranges borrow it for `$borrowed`, where `'a` is the borrow of
+/// the scope.
 macro_rules! transaction_reads {
     ($([$($t:lifetime)?] $scope:ty, $a:lifetime, $borrowed:lifetime => |$this:ident| $tx:expr;)*) => {$(
         impl<$($t)?> Readable for $scope {

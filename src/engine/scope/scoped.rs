@@ -33,7 +33,8 @@ impl Options for ReadOptions {}
 
 impl Options for WriteOptions {}
 
-/// What can be put into a scope: a [`Keyspace`], a [`Typed`](crate::Typed) one, or a [`Db`] for its default keyspace.
+/// What can be put into a scope: a [`Keyspace`], a [`Typed`](crate::Typed) one, or a [`Db`] for its default
+/// keyspace.
 pub trait AnyKeyspace: Sealed {
     /// `S` itself for bytes, or `S` with the types of the keyspace.
     type In<S>;
@@ -103,8 +104,8 @@ impl<K: Sealed> Sealed for &K {
 
 /// # Read or write with options
 impl Keyspace {
-    /// This keyspace with options: [`Readable`](crate::Readable) with [`ReadOptions`], and also [`Writable`](crate::Writable) and
-    /// [`Atomic`](crate::Atomic) with [`WriteOptions`].
+    /// This keyspace with options: [`Readable`](crate::Readable) with [`ReadOptions`], and also
+    /// [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic) with [`WriteOptions`].
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -134,15 +135,17 @@ impl Snapshot {
 }
 
 impl Transaction {
-    /// A keyspace within this transaction. The result is [`Readable`](crate::Readable), [`Writable`](crate::Writable) and
-    /// [`Atomic`](crate::Atomic). Its methods fail with `Invalid` if the keyspace belongs to another store.
+    /// A keyspace within this transaction. The result is [`Readable`](crate::Readable),
+    /// [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic). Its methods fail with `Invalid` if the
+    /// keyspace belongs to another store.
     pub fn keyspace<'k, K: AnyKeyspace>(&self, keyspace: &'k K) -> K::In<Scoped<'k, &Transaction>> {
         keyspace.within(self)
     }
 }
 
 impl WriteBatch {
-    /// A keyspace within this batch. The result is [`Writable`](crate::Writable). A write that it refuses leaves the batch as it was.
+    /// A keyspace within this batch. The result is [`Writable`](crate::Writable). A write that it refuses
+    /// leaves the batch as it was.
     pub fn keyspace<'k, K: AnyKeyspace>(&mut self, keyspace: &'k K) -> K::In<Scoped<'k, Batched<'_>>> {
         keyspace.within(Batched(RefCell::new(self)))
     }

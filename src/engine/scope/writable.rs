@@ -12,8 +12,8 @@ use crate::write::WriteOptions;
 /// The writes of a keyspace, a transaction and a batch. [Scopes](crate::scope) has an example.
 ///
 /// # Errors
-/// Each method has those of the method of [`Keyspace`] with the same name. A transaction or a batch goes on without a write that
-/// it has refused.
+/// Each method has those of the method of [`Keyspace`] with the same name. A transaction or a batch goes on
+/// without a write that it has refused.
 #[allow(clippy::missing_errors_doc)]
 pub trait Writable: Sealed {
     /// Sets a key to a value. See [`Keyspace::put`].
@@ -81,7 +81,8 @@ direct_writes! {
     Scoped<'_, WriteOptions> => |scoped: &Self| scoped.scope;
 }
 
-/// Implements writes that go into a batch. `$collector` has a method `add`, which lends the batch for one write.
+/// Implements writes that go into a batch. `$collector` has a method `add`, which lends the batch for one
+/// write.
 macro_rules! collected_writes {
     ($($scope:ty => |$this:ident| $collector:expr;)*) => {$(
         impl Writable for $scope {

@@ -1,4 +1,5 @@
-//! The state of scrubbing, which rereads a store's tables from the device. `background/scrub.rs` does the work.
+//! The state of scrubbing, which rereads a store's tables from the device. `background/scrub.rs` does the
+//! work.
 //!
 //! A *pass* reads the tables that existed at its beginning, in the order of their numbers. So it ends however
 //! fast the store is written. After it, every table was read or written since that beginning.

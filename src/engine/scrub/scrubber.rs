@@ -189,7 +189,8 @@ impl Scrubber {
         false
     }
 
-    /// Counts a read of `bytes`, and puts off the next one as if it had `cost` bytes. Idle time earns no burst.
+    /// Counts a read of `bytes`, and puts off the next one as if it had `cost` bytes. Idle time earns no
+    /// burst.
     pub(super) fn charge(&self, bytes: u64, cost: u64) {
         let mut state = self.state();
         state.stats.read_bytes += bytes;

@@ -13,7 +13,8 @@ pub struct BackupStats {
     pub lag: Duration,
     /// The bytes of log that were sent.
     pub shipped_bytes: u64,
-    /// Why the last attempt has failed. `None` once the backup has all writes again, and its last generation and its last pruning have succeeded.
+    /// Why the last attempt has failed. `None` once the backup has all writes again, and its last generation
+    /// and its last pruning have succeeded.
     pub error: Option<String>,
     /// The numbers of the [histories](crate::tools::History) in its place that are rivals of the store's own.
     /// The store may have started empty where it should have been restored. Updated at the start, and then

@@ -1,7 +1,8 @@
 //! Moves a [reader](Reader) to the present.
 //!
-//! The reader continues its recovery: it applies the new edits of the MANIFEST, and replays the new records of the log into the
-//! memtables that it has. Older reads share these memtables, and do not see the new entries. Tables that are open stay open.
+//! The reader continues its recovery: it applies the new edits of the MANIFEST, and replays the new records
+//! of the log into the memtables that it has. Older reads share these memtables, and do not see the new
+//! entries. Tables that are open stay open.
 //!
 //! The recovery begins anew after an error, with a new MANIFEST, and if the record of a keyspace has changed.
 
@@ -46,8 +47,8 @@ pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
     caught_up.map(|()| progress(reader) != seen)
 }
 
-/// The last write that the reader sees, and the last change of each keyspace that has bypassed the log. An unlogged write appears with
-/// its flush, and may then be older than the last write.
+/// The last write that the reader sees, and the last change of each keyspace that has bypassed the log. An
+/// unlogged write appears with its flush, and may then be older than the last write.
 fn progress(reader: &Reader) -> (SeqNo, Vec<SeqNo>) {
     let shown = reader.shown.load();
     (shown.seqno, shown.bypassed.values().copied().filter(|&seqno| seqno > 0).collect())
@@ -158,8 +159,8 @@ fn publish(core: &Core, reader: &Reader, seqno: SeqNo, retention: Retention) -> 
     Ok(())
 }
 
-/// Whether other entries have outlived their time to live than the reader has thought. A new record can prolong a TTL bucket, and
-/// new ages can end one. Like other tables, that changes which keys there are.
+/// Whether other entries have outlived their time to live than the reader has thought. A new record can
+/// prolong a TTL bucket, and new ages can end one. Like other tables, that changes which keys there are.
 fn has_other_horizon(core: &Core, reader: &Reader, keyspace: &KeyspaceState) -> bool {
     if !keyspace.ttl_buckets.can_expire() {
         return false;

@@ -50,12 +50,13 @@ pub(crate) struct Core {
     pub(crate) reserve: Reserve,
     pub(crate) compaction_rate: RateLimit,
     pub(crate) scrubber: Arc<Scrubber>,
-    /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
-    /// the log.
+    /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and
+    /// before the locks of the log.
     pub(crate) retention: Mutex<Retention>,
     /// Of the continuous backup, while one runs.
     pub(crate) backup_lag: Mutex<Weak<Mutex<BackupLag>>>,
-    /// How often the recorded options of a keyspace have changed. Such a change has no sequence number, and may be undone.
+    /// How often the recorded options of a keyspace have changed. Such a change has no sequence number, and
+    /// may be undone.
     pub(crate) option_changes: AtomicU64,
     pub(crate) directory: Directory,
     /// Set if the store is read beside its writer.
@@ -81,18 +82,20 @@ pub(crate) struct Locks {
     pub(crate) ddl: Mutex<()>,
     /// Held during a large commit. Locked before all others of this struct but `keys`.
     pub(crate) large_commit: Mutex<()>,
-    /// Held while the keys change, and while a copy notes them with the state. Locked after `copying`, and before `closing`.
+    /// Held while the keys change, and while a copy notes them with the state. Locked after `copying`, and
+    /// before `closing`.
     pub(crate) keys: Mutex<()>,
     /// Held during a checkpoint.
     pub(crate) copying: Mutex<()>,
-    /// Held by the thread of a continuous backup. Otherwise the last generation of an earlier one could hide those of the next.
+    /// Held by the thread of a continuous backup. Otherwise the last generation of an earlier one could hide
+    /// those of the next.
     pub(crate) shipping: Mutex<()>,
     /// Held while a backup changes the file with the identity of the store.
     pub(crate) identity: Mutex<()>,
     /// Held while the store is being closed.
     pub(crate) closing: Mutex<()>,
-    /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0, under this
-    /// lock.
+    /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0,
+    /// under this lock.
     pub(crate) log_readers: Mutex<usize>,
     /// How many [`KeptFiles`](crate::tools::KeptFiles) exist. Tables are removed only while this is 0.
     pub(crate) table_keepers: AtomicUsize,
@@ -100,7 +103,8 @@ pub(crate) struct Locks {
     surveys: Surveys,
     /// Held while a thread reads tables for estimates or for a prefix filter. One at a time is enough.
     pub(crate) counting: Mutex<()>,
-    /// Shared by the threads of a pool while they work on the store. They do not begin once it has left the pool.
+    /// Shared by the threads of a pool while they work on the store. They do not begin once it has left the
+    /// pool.
     pub(crate) serving: RwLock<()>,
     pub(crate) has_left: AtomicBool,
 }
@@ -143,8 +147,9 @@ impl Core {
         self.reader.as_ref().map(|reader| std_lock(&reader.replayed))
     }
 
-    /// Shrinks the block cache by the memory of sealed memtables, and by what is lent. Grows it again only if `is_idle`, because a cache that
-    /// shrinks and grows with every flush would lose its history of evicted blocks.
+    /// Shrinks the block cache by the memory of sealed memtables, and by what is lent. Grows it again only if
+    /// `is_idle`, because a cache that shrinks and grows with every flush would lose its history of evicted
+    /// blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
         // A shared cache keeps its size.
         if self.settings.cache.is_some() {
@@ -172,8 +177,8 @@ impl Core {
         }
     }
 
-    /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack of disk space for
-    /// a new table. Reopening the store recovers the logged writes.
+    /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack
+    /// of disk space for a new table. Reopening the store recovers the logged writes.
     pub(crate) fn note_failure<T>(&self, result: Result<T>) -> Result<T> {
         result.map_err(|error| {
             if error.is_out_of_space() {
@@ -191,9 +196,9 @@ impl Core {
         self.note_failure(self.committer.sync_under_locks(self.committer.log_end().0))
     }
 
-    /// Applies a MANIFEST edit on behalf of a user's call. If the edit is rejected before anything is written, nothing changes
-    /// and the store stays writable. Background work does not use this method: there, a rejected edit means a bug, and makes
-    /// the store read-only.
+    /// Applies a MANIFEST edit on behalf of a user's call. If the edit is rejected before anything is
+    /// written, nothing changes and the store stays writable. Background work does not use this method:
+    /// there, a rejected edit means a bug, and makes the store read-only.
     pub(crate) fn log_and_apply(
         &self,
         edit: VersionEdit,
@@ -203,12 +208,14 @@ impl Core {
         if self.store.versions.has_failed() { self.note_failure(installed) } else { installed }
     }
 
-    /// Must be held by background work while it looks at tables that another thread may replace; see [`Surveys`].
+    /// Must be held by background work while it looks at tables that another thread may replace; see
+    /// [`Surveys`].
     pub(crate) fn survey(&self) -> Survey<'_> {
         self.locks.surveys.begin()
     }
 
-    /// Like [`remove_obsolete`](Core::remove_obsolete), but waits for background work that still has such a table in its hands.
+    /// Like [`remove_obsolete`](Core::remove_obsolete), but waits for background work that still has such a
+    /// table in its hands.
     pub(crate) fn remove_replaced(&self) {
         self.locks.surveys.wait_for_running();
         self.remove_obsolete();
@@ -248,13 +255,14 @@ impl Core {
         }
     }
 
-    /// Removes log segments that the MANIFEST does not need. If a subscription or a feed still needs a segment, moves it to
-    /// `kept-log/` instead.
+    /// Removes log segments that the MANIFEST does not need. If a subscription or a feed still needs a
+    /// segment, moves it to `kept-log/` instead.
     pub(crate) fn remove_old_segments(&self) {
         if self.read_only || self.store.health.check_open().is_err() {
             return;
         }
-        // Held to the end, so that no reader of the log starts in between and relies on a segment that is removed here.
+        // Held to the end, so that no reader of the log starts in between and relies on a segment that is
+        // removed here.
         let log_readers = std_lock(&self.locks.log_readers);
         if *log_readers > 0 {
             return;
@@ -268,19 +276,20 @@ impl Core {
         }
     }
 
-    /// Removes a file of the store. Returns whether it existed, or `None` if it could not be removed, which is reported
-    /// as an event.
+    /// Removes a file of the store. Returns whether it existed, or `None` if it could not be removed, which
+    /// is reported as an event.
     fn remove_file(&self, name: FileName) -> Option<bool> {
         let removed = fs::remove_if_there(&*self.store.env, &name.path(&self.store.dir));
         removed.inspect_err(|error| self.store.events.report(error)).ok()
     }
 
-    /// Holds the tables that remaining readers need, because the next process that opens the store may remove their
-    /// files.
+    /// Holds the tables that remaining readers need, because the next process that opens the store may remove
+    /// their files.
     pub(crate) fn leave_tables_to_readers(&self) {
         let states = self.all_keyspaces().into_iter().map(|keyspace| keyspace.read_state());
         let idle = states.filter(|state| !state.has_readers());
-        // A table is not idle if a reader of an earlier read state still uses it. Each cursor holds its state.
+        // A table is not idle if a reader of an earlier read state still uses it. Each cursor holds its
+        // state.
         let of_state = |state: Arc<ReadState>| {
             let unshared = state.runs().iter().filter(|view| Arc::strong_count(view) == 1);
             let slots = unshared.flat_map(|view| view.slots()).chain(state.values().slots());

@@ -1,5 +1,5 @@
-//! The directory of a store: creates, locks and destroys it, and reports who holds a lock. [`Directory`] holds the lock, and detects
-//! when the directory is moved.
+//! The directory of a store: creates, locks and destroys it, and reports who holds a lock. [`Directory`]
+//! holds the lock, and detects when the directory is moved.
 
 use crate::context::StoreContext;
 use crate::error::{Error, Result};
@@ -20,14 +20,15 @@ use std::time::Duration;
 /// The shortest time between two checks of the directory.
 const LOOK_EVERY: Duration = Duration::from_millis(400);
 
-/// The file that marks a temporary directory as an unfinished checkpoint, which may be removed. A directory without this file
-/// may belong to the user, and is removed only if it is empty.
+/// The file that marks a temporary directory as an unfinished checkpoint, which may be removed. A directory
+/// without this file may belong to the user, and is removed only if it is empty.
 pub(crate) const UNFINISHED_CHECKPOINT: &str = "unfinished-checkpoint";
 
 /// The file that marks a directory during a restore.
 pub(crate) const UNFINISHED_RESTORE: &str = "unfinished-restore";
 
-/// The stores that this process has open, so that an error about a locked store can say how many handles still exist.
+/// The stores that this process has open, so that an error about a locked store can say how many handles
+/// still exist.
 static OPENED: Mutex<Vec<Opened>> = Mutex::new(Vec::new());
 
 struct Opened {
@@ -38,8 +39,8 @@ struct Opened {
     snapshots: Weak<SnapshotList>,
 }
 
-/// Returns an environment that looks up the store's files in this directory, even if the directory is moved. Returns
-/// `env` itself if that is not supported or not necessary.
+/// Returns an environment that looks up the store's files in this directory, even if the directory is moved.
+/// Returns `env` itself if that is not supported or not necessary.
 pub(crate) fn hold(env: &Arc<dyn Env>, dir: &Path) -> Result<Arc<dyn Env>> {
     let held = env.hold(dir).map_err(|error| Error::io(dir, "open", error))?;
     Ok(held.unwrap_or_else(|| env.clone()))
@@ -82,8 +83,8 @@ fn held_here(env: &dyn Env, dir: &Path) -> Option<String> {
     let store = opened
         .iter()
         .find(|store| store.dir == dir && !store.origin.is_inherited() && store.handle.strong_count() > 0)?;
-    // Count without upgrading the `Weak`. An upgraded handle could become the last one, and dropping it here would close the
-    // store.
+    // Count without upgrading the `Weak`. An upgraded handle could become the last one, and dropping it here
+    // would close the store.
     let handles = store.handle.strong_count();
     let snapshots = store.snapshots.upgrade().map_or(0, |list| list.count());
     let handles = format!("{handles} {}", if handles == 1 { "handle" } else { "handles" });
@@ -136,7 +137,8 @@ pub(crate) fn sync_parent(env: &dyn Env, path: &Path) -> Result<()> {
     env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))
 }
 
-/// Those of the `names` in `dir` that belong to its store. Users have files named KEYS too, so the content decides there.
+/// Those of the `names` in `dir` that belong to its store. Users have files named KEYS too, so the content
+/// decides there.
 ///
 /// # Errors
 /// `Io`.
@@ -168,11 +170,12 @@ pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     }
     let env = hold(env, dir)?;
     let _lock = lock(env.as_ref(), dir, LockMode::Exclusive)?;
-    // Remove CURRENT first. After a crash, the remaining files cannot be opened as a smaller store, but they can be
-    // destroyed again.
+    // Remove CURRENT first. After a crash, the remaining files cannot be opened as a smaller store, but they
+    // can be destroyed again.
     fs::remove_if_there(env.as_ref(), &FileName::Current.path(dir))?;
     env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
-    // Windows does not remove the lock's file while it is open. Without CURRENT, nobody can open the store any more.
+    // Windows does not remove the lock's file while it is open. Without CURRENT, nobody can open the store
+    // any more.
     #[cfg(windows)]
     drop(_lock);
     env.remove_dir_all(dir).map_err(|error| Error::io(dir, "remove", error))
@@ -197,8 +200,8 @@ impl Directory {
         std_lock(&self.lock).take();
     }
 
-    /// Checks the free disk space, the current log file and the directory lock, at most once per `LOOK_EVERY`. Called by
-    /// background work.
+    /// Checks the free disk space, the current log file and the directory lock, at most once per
+    /// `LOOK_EVERY`. Called by background work.
     pub(crate) fn watch(&self, committer: &Committer, stop_if_removed: bool) {
         let before = {
             let watch = &mut *std_lock(&self.last);
@@ -216,7 +219,8 @@ impl Directory {
         self.watch_lock(committer, before, stop_if_removed);
     }
 
-    /// Makes the store read-only if the current log file was removed, because its records are lost when the process ends.
+    /// Makes the store read-only if the current log file was removed, because its records are lost when the
+    /// process ends.
     fn watch_log(committer: &Committer) {
         let StoreContext { env, dir, health, .. } = &*committer.store;
         let written = || committer.log.written_segment();
@@ -225,7 +229,8 @@ impl Directory {
         };
         let path = FileName::Wal(number).path(dir);
         let is_gone = matches!(env.file_len(&path), Err(error) if error.kind() == io::ErrorKind::NotFound);
-        // The file may also be gone because the log has moved to the next segment and this one was not needed.
+        // The file may also be gone because the log has moved to the next segment and this one was not
+        // needed.
         if is_gone && written() == Some(number) {
             let what = "it was removed while the store is open; entries that are in no table yet are lost when this process ends: copy them elsewhere before that";
             committer.fail(&Error::MissingFile { path, what: what.to_owned() });
@@ -239,7 +244,8 @@ impl Directory {
             Ok(found) => found,
             Err(error) if error.kind() == io::ErrorKind::NotFound && !stop_if_removed => return,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                // No files can be created in a removed directory. New data would be lost when its file is closed.
+                // No files can be created in a removed directory. New data would be lost when its file is
+                // closed.
                 return committer.fail(&Error::io(dir, "find", error));
             }
             Err(error) => {
@@ -261,8 +267,8 @@ impl Directory {
                     FileName::Lock.path(dir).display()
                 );
                 events.report(&what);
-                // Another process may have opened the store. If it did so for writing, CURRENT now names another
-                // MANIFEST.
+                // Another process may have opened the store. If it did so for writing, CURRENT now names
+                // another MANIFEST.
                 if let Err(error) = versions.verify() {
                     committer.fail(&error);
                 }

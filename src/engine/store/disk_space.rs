@@ -22,7 +22,8 @@ fn size(bytes: u64) -> String {
 }
 
 impl Core {
-    /// The space on the store's disk. `None` if the environment does not know it, or the store keeps no reserve.
+    /// The space on the store's disk. `None` if the environment does not know it, or the store keeps no
+    /// reserve.
     pub(crate) fn space(&self) -> Option<Space> {
         if self.settings.reserve_space { self.reserve.measure(&self.committer) } else { None }
     }
@@ -54,7 +55,8 @@ impl Core {
         }
     }
 
-    /// Whether the write that has found the disk full would still be refused. One that is very large for the disk does not count.
+    /// Whether the write that has found the disk full would still be refused. One that is very large for the
+    /// disk does not count.
     pub(crate) fn still_refuses(&self, space: &Space) -> bool {
         !space.is_enough_for(self.reserve.attempts.refused.load(Ordering::Relaxed).min(space.margin))
     }

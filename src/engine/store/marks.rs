@@ -1,7 +1,9 @@
-//! [`Marks`]: an empty file beside each replaced table that is still on disk, for example because a cursor reads it.
+//! [`Marks`]: an empty file beside each replaced table that is still on disk, for example because a cursor
+//! reads it.
 //!
-//! A repair that has lost the MANIFEST would otherwise take such a table for a live one. That would bring back the keys that were
-//! deleted since, and undo what hooks have done. Nothing else needs the marks, so they are not synced, and a failure is no error.
+//! A repair that has lost the MANIFEST would otherwise take such a table for a live one. That would bring
+//! back the keys that were deleted since, and undo what hooks have done. Nothing else needs the marks, so
+//! they are not synced, and a failure is no error.
 
 use crate::context::StoreContext;
 use crate::fs;
@@ -15,7 +17,8 @@ use std::sync::Mutex;
 pub(crate) struct Marks(Mutex<BTreeSet<u64>>);
 
 impl Marks {
-    /// Marks the replaced tables, and removes the marks of those that are gone. The next call repeats what fails.
+    /// Marks the replaced tables, and removes the marks of those that are gone. The next call repeats what
+    /// fails.
     pub(super) fn update(&self, store: &StoreContext) {
         let mut marked = std_lock(&self.0);
         // A store that is closed may no longer own its directory. The next opening removes all marks.

@@ -1,4 +1,5 @@
-//! An open store, below its handles and its background work: the state that they share, and how it comes from the directory.
+//! An open store, below its handles and its background work: the state that they share, and how it comes from
+//! the directory.
 
 mod backup_lag;
 mod catch_up;

@@ -3,10 +3,11 @@
 //! A store is opened in these steps. No file is removed or truncated before step 4:
 //!
 //! 1. Open and lock the directory. From then on, all files are looked up relative to the open directory.
-//! 2. Unwrap the keys, if the store is encrypted. Read CURRENT and the MANIFEST that it names. Check that all tables and the oldest and newest log segments exist.
+//! 2. Unwrap the keys, if the store is encrypted. Read CURRENT and the MANIFEST that it names. Check that all
+//!    tables and the oldest and newest log segments exist.
 //! 3. Replay the log into memtables, except for entries that tables already have.
-//! 4. Unless the store is opened read-only: remove the files that are not needed, because they may have filled the disk.
-//!    Then cut the torn tail, write a new MANIFEST, and begin a new log segment.
+//! 4. Unless the store is opened read-only: remove the files that are not needed, because they may have
+//!    filled the disk. Then cut the torn tail, write a new MANIFEST, and begin a new log segment.
 //!
 //! A reader takes no lock. It does steps 2 and 3 on an [image](Image) of the directory.
 
@@ -47,7 +48,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// Opens the store in `dir`. Returns it with the number of log segments that were replayed. See [`crate::Builder::open`].
+/// Opens the store in `dir`. Returns it with the number of log segments that were replayed. See
+/// [`crate::Builder::open`].
 pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> {
     settings.check()?;
     let exists = prepare_dir(&settings, dir)?;
@@ -65,7 +67,8 @@ pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> 
     load(settings, dir, exists, Access::Locked(lock))
 }
 
-/// Opens a read-only store that has no MANIFEST yet, but this `state`. See [`crate::Builder::open_assembled`].
+/// Opens a read-only store that has no MANIFEST yet, but this `state`. See
+/// [`crate::Builder::open_assembled`].
 pub(crate) fn open_in_state(
     settings: Settings,
     dir: &Path,
@@ -112,7 +115,8 @@ fn load(mut settings: Settings, dir: &Path, exists: bool, access: Access) -> Res
     assemble(settings, dir, Arc::new(set), report, registry, access, reserve)
 }
 
-/// Checks the directory. Creates it if it is missing and the builder allows creating a store. Returns whether there is a store.
+/// Checks the directory. Creates it if it is missing and the builder allows creating a store. Returns whether
+/// there is a store.
 fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
     let env = settings.env.as_ref();
     let names = match env.read_dir(dir) {
@@ -159,7 +163,8 @@ fn create(settings: &Settings, registry: &FormatRegistry, dir: &Path) -> Result<
 
 static NEXT_STORE_ID: AtomicU64 = AtomicU64::new(1);
 
-/// Creates the state of an open store: replays the log and, unless the store is opened read-only, prepares it for writing.
+/// Creates the state of an open store: replays the log and, unless the store is opened read-only, prepares it
+/// for writing.
 fn assemble(
     settings: Settings,
     dir: &Path,
@@ -238,7 +243,8 @@ fn assemble(
     Ok((core, replay.segments))
 }
 
-/// The write path, which continues after `last_seqno` in `segment`. A store that is opened read-only has no such segment.
+/// The write path, which continues after `last_seqno` in `segment`. A store that is opened read-only has no
+/// such segment.
 fn committer(
     settings: &Settings,
     dir: &Path,
@@ -318,7 +324,8 @@ fn refuse_unknown_features(dir: &Path, replay: &wal::Replay) -> Result<()> {
     Ok(())
 }
 
-/// Creates the reserve before the opening syncs the directory, so that it outlasts a power loss. Empties one that is not wanted.
+/// Creates the reserve before the opening syncs the directory, so that it outlasts a power loss. Empties one
+/// that is not wanted.
 fn hold_floor(settings: &Settings, reserve: &ReserveFile) {
     if !settings.reserve_space {
         reserve.shrink(0);
@@ -327,7 +334,8 @@ fn hold_floor(settings: &Settings, reserve: &ReserveFile) {
     }
 }
 
-/// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module documentation).
+/// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module
+/// documentation).
 fn make_writable(
     settings: &Settings,
     dir: &Path,
@@ -346,8 +354,9 @@ fn make_writable(
         with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
     let previous = replay.last.unwrap_or((0, 0));
     let segment = wal::Segment::create_with(env, dir, number, previous, settings.log_io(), features, keys)?;
-    // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store that was
-    // never flushed could disappear unnoticed. Older segments only have entries that are in tables, and may be removed.
+    // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store
+    // that was never flushed could disappear unnoticed. Older segments only have entries that are in tables,
+    // and may be removed.
     let oldest = recovered.first_segment().unwrap_or(number);
     let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ())?;

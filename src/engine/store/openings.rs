@@ -1,4 +1,5 @@
-//! [`Openings`]: lets a store tell its own backups from those of a past that a rollback of its disk has undone.
+//! [`Openings`]: lets a store tell its own backups from those of a past that a rollback of its disk has
+//! undone.
 //!
 //! Each writable opening records the last write, and makes the count of backups skip a random distance. So a
 //! backup of a lost past has a count that the store has not used, or a write that its next opening lacked.

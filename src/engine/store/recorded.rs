@@ -1,19 +1,22 @@
-//! The options that a keyspace is opened with: those that the program gives, combined with those that the MANIFEST records.
+//! The options that a keyspace is opened with: those that the program gives, combined with those that the
+//! MANIFEST records.
 //!
 //! ```text
 //!   built-in default  <  what the defaults of some opening chose  <  what was chosen for this keyspace
 //!                           record.inherited                             record.own
 //! ```
 //!
-//! For each option, the rightmost source that sets it wins. A program either gives a keyspace options of its own or leaves it
-//! to the defaults (see [`crate::Builder::keyspace_defaults`]). In the first case, the options are merged into `record.own`, and
-//! `record.inherited` is cleared. In the second case, the defaults replace all of `record.inherited`, unless they set no
-//! option. So a program that gives no options, such as the command line, uses those of the previous program.
+//! For each option, the rightmost source that sets it wins. A program either gives a keyspace options of its
+//! own or leaves it to the defaults (see [`crate::Builder::keyspace_defaults`]). In the first case, the
+//! options are merged into `record.own`, and `record.inherited` is cleared. In the second case, the defaults
+//! replace all of `record.inherited`, unless they set no option. So a program that gives no options, such as
+//! the command line, uses those of the previous program.
 //!
 //! A program gives a keyspace the same options in every run:
 //! - A new keyspace goes through the same steps as one that is opened.
-//! - What the program sets by a call wins over its builder. `record.overruled` keeps the builder's value, and later openings skip
-//!   that value. Otherwise it would apply until the call is repeated, and could delete data meanwhile.
+//! - What the program sets by a call wins over its builder. `record.overruled` keeps the builder's value, and
+//!   later openings skip that value. Otherwise it would apply until the call is repeated, and could delete
+//!   data meanwhile.
 //! - A default that conflicts with the keyspace's own options is left out.
 
 use super::settings::{Settings, check_formats};
@@ -50,9 +53,9 @@ enum Given {
 }
 
 impl Given {
-    /// Returns the options that `settings` give the keyspace `name`. `record` is `None` for a new store's default keyspace. If
-    /// options from `keyspace_options_by` specify a kind, they apply only to a keyspace of that kind, because another program
-    /// may use similar keyspace names.
+    /// Returns the options that `settings` give the keyspace `name`. `record` is `None` for a new store's
+    /// default keyspace. If options from `keyspace_options_by` specify a kind, they apply only to a keyspace
+    /// of that kind, because another program may use similar keyspace names.
     fn by(
         settings: &Settings,
         registry: &FormatRegistry,
@@ -66,7 +69,8 @@ impl Given {
             options.kind.is_empty() || record.is_none_or(|record| record.kind == options.kind)
         };
         match settings.keyspace_options_by.as_ref().and_then(|by| by(name)).filter(is_meant) {
-            // Options from `keyspace_options_by` are validated only here. `Builder::check` has validated all others.
+            // Options from `keyspace_options_by` are validated only here. `Builder::check` has validated all
+            // others.
             Some(chosen) => {
                 chosen.check().and_then(|()| check_formats(registry, &chosen)).map(|()| Given::Own(chosen))
             }
@@ -92,7 +96,8 @@ fn remove_conflicts(defaults: &mut KeyspaceOptions, record: &KeyspaceRecord) {
     defaults.collector.take_if(|_| record.merge_operator.is_some());
 }
 
-/// Adds `chosen` to the keyspace's own options, and notes which of the builder's options `by_name` are overruled then.
+/// Adds `chosen` to the keyspace's own options, and notes which of the builder's options `by_name` are
+/// overruled then.
 fn choose(record: &mut KeyspaceRecord, chosen: Chosen, by_name: &Chosen) {
     record.own = chosen.over(&record.own);
     record.overruled = by_name.clone().over(&record.overruled).without(&record.own);
@@ -110,8 +115,8 @@ pub(super) fn first(settings: &Settings, registry: &FormatRegistry, name: &str) 
     Ok(KeyspaceRecord { prefers_dict: registry.has_own_dict(), ..record })
 }
 
-/// Returns the MANIFEST record and the effective options for a new keyspace that is created with `options`. `settings` fill in
-/// what they do not set.
+/// Returns the MANIFEST record and the effective options for a new keyspace that is created with `options`.
+/// `settings` fill in what they do not set.
 ///
 /// # Errors
 /// `Invalid` if the options do not go together with those in `settings`.
@@ -142,12 +147,12 @@ pub(super) fn last_defaults<'a>(records: impl Iterator<Item = &'a KeyspaceRecord
     records.map(|record| &record.inherited).find(|chosen| !chosen.is_empty()).cloned().unwrap_or_default()
 }
 
-/// Applies the options in `settings` to an existing keyspace. `last` are the store's [`last_defaults`]. Returns the updated
-/// MANIFEST record and the effective options.
+/// Applies the options in `settings` to an existing keyspace. `last` are the store's [`last_defaults`].
+/// Returns the updated MANIFEST record and the effective options.
 ///
 /// # Errors
-/// `Invalid` if the store is opened for writing and the keyspace cannot be written with these options, or if options from
-/// `keyspace_options_by` are not valid.
+/// `Invalid` if the store is opened for writing and the keyspace cannot be written with these options, or if
+/// options from `keyspace_options_by` are not valid.
 pub(super) fn reopen(
     settings: &Settings,
     registry: &FormatRegistry,
@@ -164,7 +169,8 @@ pub(super) fn reopen(
     }
     let mut given = Given::by(settings, registry, &recorded.name, Some(recorded))?;
     if let Given::Own(own) = &mut given {
-        // A keyspace cannot be written without the fold and the collector that it took from the defaults when it was created.
+        // A keyspace cannot be written without the fold and the collector that it took from the defaults when
+        // it was created.
         let (defaults, names) = (&settings.keyspace_defaults, record_of("", &settings.keyspace_defaults));
         own.fold = own.fold.take().or(defaults.fold.clone().filter(|_| names.fold == recorded.fold));
         let collector = defaults.collector.clone().filter(|_| names.collector == recorded.collector);
@@ -174,8 +180,9 @@ pub(super) fn reopen(
     if !settings.keep_changed_options {
         record.overruled = Chosen::default();
     }
-    // The keyspace got its data without the defaults that the store had at the time. As long as the program does not change
-    // them, it has not asked for this data to be deleted. So the keyspace keeps what it has, as an option of its own.
+    // The keyspace got its data without the defaults that the store had at the time. As long as the program
+    // does not change them, it has not asked for this data to be deleted. So the keyspace keeps what it has,
+    // as an option of its own.
     if let Given::Defaults(defaults) = &given
         && recorded.inherited.is_empty()
     {
@@ -191,8 +198,8 @@ pub(super) fn reopen(
     apply(settings, registry, &record, given)
 }
 
-/// Refuses a new name under which the next opening would give the keyspace other options or hooks. Those could delete its data, or
-/// keep the store from opening.
+/// Refuses a new name under which the next opening would give the keyspace other options or hooks. Those
+/// could delete its data, or keep the store from opening.
 pub(crate) fn check_new_name(
     settings: &Settings,
     registry: &FormatRegistry,
@@ -251,10 +258,12 @@ fn apply(
     Ok((record, options))
 }
 
-/// Applies the options in `given` to an open keyspace. Returns the updated MANIFEST record and the effective options.
+/// Applies the options in `given` to an open keyspace. Returns the updated MANIFEST record and the effective
+/// options.
 ///
 /// # Errors
-/// `Invalid` if one of the given options cannot change while the keyspace is open, or if the resulting options are not valid.
+/// `Invalid` if one of the given options cannot change while the keyspace is open, or if the resulting
+/// options are not valid.
 pub(crate) fn change(
     registry: &FormatRegistry,
     recorded: &KeyspaceRecord,

@@ -1,5 +1,5 @@
-//! [`Recovered`]: replays the log into memtables when a store is opened, and further when a reader catches up.
-//! [`RecoveryReport`] says what was found.
+//! [`Recovered`]: replays the log into memtables when a store is opened, and further when a reader catches
+//! up. [`RecoveryReport`] says what was found.
 
 use super::recorded;
 use super::settings::Settings;
@@ -39,14 +39,15 @@ pub struct RecoveryReport {
     pub replayed_records: u64,
     /// The size of their payloads in bytes.
     pub replayed_bytes: u64,
-    /// How many tables still had temporary names after a crash. They got their final names, unless the store was opened
-    /// read-only.
+    /// How many tables still had temporary names after a crash. They got their final names, unless the store
+    /// was opened read-only.
     pub renamed_tables: usize,
     /// How many files were removed because nothing needs them, for example after a crash.
     pub removed_files: usize,
-    /// Identifies the last [`repair`](crate::repair) of the store. 0 if there was none. Each repair gets a larger number
-    /// than those before it. A program that must know whether the store is still complete can save the number and compare
-    /// it at the next opening. If it is larger, entries may be lost, or deleted entries may be back.
+    /// Identifies the last [`repair`](crate::repair) of the store. 0 if there was none. Each repair gets a
+    /// larger number than those before it. A program that must know whether the store is still complete can
+    /// save the number and compare it at the next opening. If it is larger, entries may be lost, or deleted
+    /// entries may be back.
     pub repaired: u64,
 }
 
@@ -78,11 +79,12 @@ pub(crate) struct Recovered {
     /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
     next_keyspace: KeyspaceId,
     pub(super) last_seqno: SeqNo,
-    /// Whether the tables or the memtables may hold operands or entries with an expiry. If so, new log segments get a feature
-    /// bit (the *mark*) that 0.1.0 rejects. Tables count too: if the MANIFEST is lost, only the mark keeps 0.1.0
-    /// from repairing the store.
+    /// Whether the tables or the memtables may hold operands or entries with an expiry. If so, new log
+    /// segments get a feature bit (the *mark*) that 0.1.0 rejects. Tables count too: if the MANIFEST is lost,
+    /// only the mark keeps 0.1.0 from repairing the store.
     pub(super) needs_mark: bool,
-    /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for them.
+    /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for
+    /// them.
     pub(super) has_times: bool,
     limits: WriteLimits,
     /// How far the log is replayed.
@@ -135,8 +137,9 @@ impl Recovered {
         }
     }
 
-    /// Takes the keyspaces of `set`. Those that were taken before must have the same records. They keep their options, and the entries
-    /// that are in no table yet. One that was not flushed keeps its whole state, and the caller must install its version.
+    /// Takes the keyspaces of `set`. Those that were taken before must have the same records. They keep their
+    /// options, and the entries that are in no table yet. One that was not flushed keeps its whole state, and
+    /// the caller must install its version.
     pub(super) fn take_keyspaces(
         &mut self,
         settings: &Settings,
@@ -180,8 +183,9 @@ impl Recovered {
         settings: &Settings,
         set: &VersionSet,
     ) -> Result<wal::Replay> {
-        // Include segments that are newer than the newest in the MANIFEST. They have no records, because a crash interrupted
-        // their creation. If one had records, `VersionSet::load` would have failed: the MANIFEST would have lost an edit.
+        // Include segments that are newer than the newest in the MANIFEST. They have no records, because a
+        // crash interrupted their creation. If one had records, `VersionSet::load` would have failed: the
+        // MANIFEST would have lost an edit.
         let known = set.with_state(known_log);
         let segments: Vec<u64> =
             wal::list(env, dir)?.into_iter().filter(|&number| number >= known.oldest).collect();
@@ -203,8 +207,8 @@ impl Recovered {
         Ok(replay)
     }
 
-    /// Lets entries count from now if their keyspace gets a time to live. The MANIFEST and the log may hold ages from an earlier one.
-    /// So the new ages must reach the disk together with the option.
+    /// Lets entries count from now if their keyspace gets a time to live. The MANIFEST and the log may hold
+    /// ages from an earlier one. So the new ages must reach the disk together with the option.
     pub(super) fn begin_ages(&mut self, settings: &Settings, set: &VersionSet) {
         for (&id, keyspace) in self.keyspaces.iter_mut().filter(|(_, keyspace)| keyspace.gets_ttl) {
             let ages = keyspace.state.ttl_buckets.begin_anew(self.last_seqno, settings.env.now_millis());
@@ -306,8 +310,9 @@ impl RecoveredKeyspace {
         }
     }
 
-    /// Takes what the writer has `recorded` since. After a flush, the entries that are in no table move to a new state, because
-    /// older reads still use the memtables. Their records are in `oldest_segment` or later.
+    /// Takes what the writer has `recorded` since. After a flush, the entries that are in no table move to a
+    /// new state, because older reads still use the memtables. Their records are in `oldest_segment` or
+    /// later.
     fn follow(&mut self, recorded: &RecordedKeyspace, oldest_segment: u64, limits: &WriteLimits) {
         if recorded.ages != self.ages {
             self.state.ttl_buckets.take_recorded(&recorded.ages);
@@ -360,7 +365,8 @@ impl RecoveredKeyspace {
     }
 }
 
-/// The keys, trailers and values in the memtables that are newer than `seqno`, in the order in which they were written.
+/// The keys, trailers and values in the memtables that are newer than `seqno`, in the order in which they
+/// were written.
 fn entries_after(state: &ReadState, seqno: SeqNo) -> Vec<(Slice, Trailer, Slice)> {
     let mut entries = Vec::new();
     for memtable in state.memtables().filter(|memtable| memtable.max_seqno() > seqno) {

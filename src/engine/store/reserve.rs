@@ -1,7 +1,8 @@
 //! [`Reserve`]: the disk space that a store holds, because freeing space needs some.
 //!
-//! **The invariant:** even if others fill the disk, a store has the space to open, to flush what it has accepted, and to take
-//! a range delete or a drop. Unless it is small and the disk was roomy, it also has the space for one compaction.
+//! **The invariant:** even if others fill the disk, a store has the space to open, to flush what it has
+//! accepted, and to take a range delete or a drop. Unless it is small and the disk was roomy, it also has the
+//! space for one compaction.
 //!
 //! ```text
 //!   ├── floor ──┼── to flush the memtables ──┼── for one compaction ──┼─────────── spare ───────────┤
@@ -10,13 +11,17 @@
 //!
 //! Four rules keep it:
 //!
-//! 1. The space is [allocated](ReserveFile). So other stores and programs cannot take it, and no late report can feign it.
-//! 2. A write is accepted only if it fits into the *spare* part. `background/admission.rs` has the exceptions for deletes.
-//! 3. Flushes and compactions [borrow](crate::fs::LendingEnv) from the file, down to the floor. They pay back when their inputs
-//!    are removed. So a compaction whose inputs somebody keeps must fit into the spare part too.
+//! 1. The space is [allocated](ReserveFile). So other stores and programs cannot take it, and no late report
+//!    can feign it.
+//! 2. A write is accepted only if it fits into the *spare* part. `background/admission.rs` has the exceptions
+//!    for deletes.
+//! 3. Flushes and compactions [borrow](crate::fs::LendingEnv) from the file, down to the floor. They pay back
+//!    when their inputs are removed. So a compaction whose inputs somebody keeps must fit into the spare part
+//!    too.
 //! 4. The floor is lent only to an opening, to the MANIFEST and to writes of a few blocks.
 //!
-//! Asking the system for each write would be slow, so writers get an *allowance* between two looks. The file covers it too.
+//! Asking the system for each write would be slow, so writers get an *allowance* between two looks. The file
+//! covers it too.
 
 use crate::compaction::dead_space::DELETE_BYTES;
 use crate::error::Result;
@@ -29,7 +34,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// A new table takes at most 1/`TABLE_SHARE` of the space that the store can have, so that the reserve stays a small part of it.
+/// A new table takes at most 1/`TABLE_SHARE` of the space that the store can have, so that the reserve stays
+/// a small part of it.
 const TABLE_SHARE: u64 = 32;
 const MIN_TABLE_BYTES: u64 = 256 << 10;
 /// The margin is 1/`MARGIN_SHARE` of that space, within these bounds.
@@ -41,17 +47,19 @@ const ENOUGH: u64 = 4;
 /// The allowance is a quarter of the memtables, within these bounds.
 const MIN_ALLOWED: u64 = 32 << 10;
 const MAX_ALLOWED: u64 = 8 << 20;
-/// One huge table must not keep the store from using the disk. A compaction gets at most a quarter of it, or this many bytes.
+/// One huge table must not keep the store from using the disk. A compaction gets at most a quarter of it, or
+/// this many bytes.
 const HUGE: u64 = 64 << 20;
-/// A disk is *roomy* if it has `ROOMY` times the room for a compaction, and a store is *small* below `SMALL` times that room.
-/// If both hold, only 1/`TABLE_SHARE` of the store's size is allocated for it.
+/// A disk is *roomy* if it has `ROOMY` times the room for a compaction, and a store is *small* below `SMALL`
+/// times that room. If both hold, only 1/`TABLE_SHARE` of the store's size is allocated for it.
 const ROOMY: u64 = 64;
 const SMALL: u64 = 16;
 /// What the MANIFEST needs for a table, beside its keys.
 const RECORD_BYTES: u64 = 128;
 /// The usual unit of space.
 const BLOCK: u64 = 4 << 10;
-/// A compaction in slices splits each of up to `MAX_RUNS` runs, and some of the halves again. Each piece wastes about a block.
+/// A compaction in slices splits each of up to `MAX_RUNS` runs, and some of the halves again. Each piece
+/// wastes about a block.
 const MAX_RUNS: u64 = 64;
 const MORE_PIECES: u64 = 24;
 /// What others have freed on a full disk shows after this time.
@@ -78,7 +86,8 @@ pub(crate) struct Reserve {
     pub(crate) attempts: Attempts,
     /// Held by a compaction that may need the reserve, which has room for only one. Locked after its claim.
     pub(crate) in_use: Mutex<()>,
-    /// Held by a compaction from its look at the disk to its promise, so that no two count on the same bytes. Locked after `in_use`.
+    /// Held by a compaction from its look at the disk to its promise, so that no two count on the same bytes.
+    /// Locked after `in_use`.
     pub(crate) promising: Mutex<()>,
 }
 
@@ -124,7 +133,8 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    /// Whether so many margins would be spare after a write of `bytes` bytes, which is on the disk twice for a while.
+    /// Whether so many margins would be spare after a write of `bytes` bytes, which is on the disk twice for
+    /// a while.
     pub(crate) fn leaves(&self, margins: u64, bytes: u64) -> bool {
         self.spare > margins * self.margin + 2 * bytes
     }
@@ -221,8 +231,9 @@ impl Reserve {
         })
     }
 
-    /// Gives the file the size that it needs before a write of `bytes` bytes, and measures the disk. What the file has too much
-    /// stays for the next memtable, unless space is scarce. Only a caller that `may_wait` brings a late report up to date.
+    /// Gives the file the size that it needs before a write of `bytes` bytes, and measures the disk. What the
+    /// file has too much stays for the next memtable, unless space is scarce. Only a caller that `may_wait`
+    /// brings a late report up to date.
     pub(super) fn replenish(&self, committer: &Committer, bytes: u64, may_wait: bool) -> Option<Space> {
         let mut space = self.measure_with(committer, false)?;
         if may_wait && self.may_mislead(committer, &space, bytes) {
@@ -263,7 +274,8 @@ impl Reserve {
         self.file.floor() + space.for_flush + to_free + ahead
     }
 
-    /// Whether a late report could change a decision. It may count the unsynced log as free, and removed files as taken.
+    /// Whether a late report could change a decision. It may count the unsynced log as free, and removed
+    /// files as taken.
     fn may_mislead(&self, committer: &Committer, space: &Space, bytes: u64) -> bool {
         let written = committer.backpressure.taken_bytes().saturating_sub(std_lock(&self.updated).1);
         let is_much = |bytes: u64| bytes > (space.spare / 2).max(space.margin / 4);

@@ -20,7 +20,8 @@ use std::sync::Arc;
 /// The smallest memory budget, in bytes.
 pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
 
-/// By default a store has one compaction thread for each core, and for this much of its budget, within `COMPACTION_THREADS`.
+/// By default a store has one compaction thread for each core, and for this much of its budget, within
+/// `COMPACTION_THREADS`.
 const BUDGET_A_THREAD: usize = 32 << 20;
 const COMPACTION_THREADS: (usize, usize) = (2, 32);
 
@@ -218,9 +219,10 @@ fn memtable_bytes(budget: usize) -> usize {
     budget / 7
 }
 
-/// Returns the capacity of the block cache while sealed memtables take `sealed` bytes. Cache and memtables share three quarters
-/// of the budget. A seventh of the budget is always reserved for active memtables, and a quarter for the cache. `sealed` is
-/// rounded to a multiple of the size at which memtables are sealed, so that the capacity changes seldom.
+/// Returns the capacity of the block cache while sealed memtables take `sealed` bytes. Cache and memtables
+/// share three quarters of the budget. A seventh of the budget is always reserved for active memtables, and a
+/// quarter for the cache. `sealed` is rounded to a multiple of the size at which memtables are sealed, so
+/// that the capacity changes seldom.
 pub(super) fn cache_bytes(budget: usize, sealed: usize) -> u64 {
     let step = memtable_bytes(budget);
     let memtables = step.saturating_add((sealed.saturating_add(step / 2) / step.max(1)).saturating_mul(step));

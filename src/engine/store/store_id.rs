@@ -18,7 +18,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The fingerprint of the store that has written the file, and its identity. `None` if it is missing or damaged.
+    /// The fingerprint of the store that has written the file, and its identity. `None` if it is missing or
+    /// damaged.
     pub(crate) fn read(env: &dyn Env, dir: &Path) -> Result<Option<(u64, Identity)>> {
         let mut found = None;
         let read = FORMAT.read(env, &dir.join(STORE_ID), |word, rest| {
@@ -46,7 +47,8 @@ impl Identity {
     }
 }
 
-/// The standard library seeds its hashers from the system's randomness. Clones of a running process share the seed.
+/// The standard library seeds its hashers from the system's randomness. Clones of a running process share the
+/// seed.
 pub(crate) fn random() -> u128 {
     let half = || u128::from(RandomState::new().hash_one((std::time::SystemTime::now(), std::process::id())));
     half() << 64 | half()

@@ -1,6 +1,8 @@
-//! [`Surveys`]: the background work that has tables in its hands without a claim, and so may keep a replaced one on disk.
+//! [`Surveys`]: the background work that has tables in its hands without a claim, and so may keep a replaced
+//! one on disk.
 //!
-//! A reader-writer lock would not do: while a writer waits for one long survey, it would keep flushes from beginning theirs.
+//! A reader-writer lock would not do: while a writer waits for one long survey, it would keep flushes from
+//! beginning theirs.
 
 use crate::sync::std_lock;
 use std::sync::{Condvar, Mutex, PoisonError};

@@ -1,4 +1,5 @@
-//! The time to live of a keyspace: recording the ages of entries, and telling background work what has expired.
+//! The time to live of a keyspace: recording the ages of entries, and telling background work what has
+//! expired.
 //!
 //! [`TtlBuckets`](crate::read::TtlBuckets) has the ages in memory. They reach the disk in two ways:
 //!
@@ -70,8 +71,8 @@ pub(crate) fn ages_up_to(core: &Core, keyspace: &KeyspaceState, seqno: SeqNo) ->
     keyspace.ttl_buckets.to_record(seqno, now)
 }
 
-/// Lets recovered entries of unknown age count as written now. They were written by 0.1.0 or 0.1.1, which logged no times,
-/// or were recovered by a repair. Records this, unless the store is read-only.
+/// Lets recovered entries of unknown age count as written now. They were written by 0.1.0 or 0.1.1, which
+/// logged no times, or were recovered by a repair. Records this, unless the store is read-only.
 pub(super) fn date_recovered(core: &Core) -> Result<()> {
     let mut is_changed = false;
     for keyspace in core.all_keyspaces().iter().filter(|keyspace| keyspace.ttl_buckets.has_ttl()) {

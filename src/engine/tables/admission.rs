@@ -1,11 +1,12 @@
-//! [`AdmissionFilter`]: which blocks or pairs were offered to a cache lately. A reader offers what it had to read from a table, and
-//! the cache may refuse it.
+//! [`AdmissionFilter`]: which blocks or pairs were offered to a cache lately. A reader offers what it had to
+//! read from a table, and the cache may refuse it.
 //!
-//! This matters while the tables are larger than memory. Most blocks and pairs are then read only once, and the memory to cache
-//! them is better left to the page cache. So a cache takes one only when it is offered a second time.
+//! This matters while the tables are larger than memory. Most blocks and pairs are then read only once, and
+//! the memory to cache them is better left to the page cache. So a cache takes one only when it is offered a
+//! second time.
 //!
-//! Each offer hashes to one word of an array. The word holds the fingerprints (*marks*) of its last four offers, 16 bits each.
-//! One offer in 16,384 is mistaken for an earlier one.
+//! Each offer hashes to one word of an array. The word holds the fingerprints (*marks*) of its last four
+//! offers, 16 bits each. One offer in 16,384 is mistaken for an earlier one.
 
 use esker_table::random::Random;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,8 +17,8 @@ const WAYS: u32 = u64::BITS / u16::BITS;
 /// The bits of a word that hold its oldest mark.
 const OLDEST: u64 = !(u64::MAX >> u16::BITS);
 
-/// One time in this many, a full word drops its second oldest mark instead. Otherwise five keys that are read in turn would push
-/// each other out for ever.
+/// One time in this many, a full word drops its second oldest mark instead. Otherwise five keys that are read
+/// in turn would push each other out for ever.
 const SPARED_OF: u64 = 4;
 
 /// The smallest and the largest number of marks.

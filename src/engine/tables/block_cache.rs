@@ -1,7 +1,9 @@
-//! [`CachedBlocks`]: the block cache. All tables of a store or of a pool share it, and its size is counted in bytes.
+//! [`CachedBlocks`]: the block cache. All tables of a store or of a pool share it, and its size is counted in
+//! bytes.
 //!
-//! It also owns the [cache of pairs](super::pair_cache), because both live in the same memory. Pairs take what they need, up to a
-//! limit, and blocks get the rest. So no scan evicts a pair, and a store without cached pairs has all the memory for blocks.
+//! It also owns the [cache of pairs](super::pair_cache), because both live in the same memory. Pairs take
+//! what they need, up to a limit, and blocks get the rest. So no scan evicts a pair, and a store without
+//! cached pairs has all the memory for blocks.
 
 use super::admission::AdmissionFilter;
 use super::pair_cache::{Asker, PairCache, PairId};
@@ -33,15 +35,15 @@ impl Weighter<BlockId, CachedBlock> for ByBytes {
     }
 }
 
-/// A full cache admits only one in `KEPT_OF` of the blocks that readers offer to it. So a frequently read block soon gets in,
-/// while a block that is read once rarely evicts another.
+/// A full cache admits only one in `KEPT_OF` of the blocks that readers offer to it. So a frequently read
+/// block soon gets in, while a block that is read once rarely evicts another.
 const KEPT_OF: u64 = 4;
 
 /// The cache checks whether it is full once every `LOOK` offered blocks.
 const LOOK: u64 = 64;
 
-/// The admission filter remembers one block for this many bytes of capacity. If it remembered more, the cache would admit more
-/// blocks that never get a hit.
+/// The admission filter remembers one block for this many bytes of capacity. If it remembered more, the cache
+/// would admit more blocks that never get a hit.
 const BYTES_PER_OFFER: u64 = 4096;
 
 /// Memory goes from blocks to pairs in this many steps, because each step locks all shards.
@@ -53,7 +55,8 @@ const STEPS_FOR_PAIRS: u64 = 56;
 /// What the stores of a pool share.
 struct Shared {
     blocks: Cache<BlockId, CachedBlock, ByBytes, Mix>,
-    /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its second offer.
+    /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its
+    /// second offer.
     seen: AdmissionFilter,
     /// Made by the first get in a store that is larger than memory.
     pairs: OnceLock<PairCache>,
@@ -260,8 +263,8 @@ impl BlockCache for CachedBlocks {
             let is_full = self.shared.blocks.weight() >= self.shared.blocks.capacity() / 16 * 15;
             self.is_full.store(is_full, Ordering::Relaxed);
         }
-        // Choose by a hash. If exactly every fourth offer were admitted, a regular pattern of lookups could make that the same
-        // kind of block each time.
+        // Choose by a hash. If exactly every fourth offer were admitted, a regular pattern of lookups could
+        // make that the same kind of block each time.
         let is_chosen = Mix::default().hash_one(offer).is_multiple_of(KEPT_OF);
         is_chosen || !self.is_full.load(Ordering::Relaxed)
     }

@@ -1,9 +1,9 @@
-//! [`LevelView`]: a sorted run as readers use it: the table slots, and the [heads](key::head) of their smallest and
-//! largest keys in two arrays. A head is the first eight bytes of a key as a number.
+//! [`LevelView`]: a sorted run as readers use it: the table slots, and the [heads](key::head) of their
+//! smallest and largest keys in two arrays. A head is the first eight bytes of a key as a number.
 //!
 //! The keys of a run often share a prefix. So the heads are taken after the common prefix, and a search
-//! compares the prefix once. In a run of one table, as most runs of L0 are, a lookup usually compares two heads and then
-//! checks the table's filter.
+//! compares the prefix once. In a run of one table, as most runs of L0 are, a lookup usually compares two
+//! heads and then checks the table's filter.
 
 use super::table_cache::{TableCache, TableSlot};
 use crate::manifest::FileMeta;
@@ -17,8 +17,8 @@ pub(crate) struct LevelView {
     slots: Vec<Arc<TableSlot>>,
     /// The common prefix of all smallest and largest keys.
     prefix: Prefix,
-    /// The head of each table's largest key, without the prefix. Most binary searches read only this array, a few
-    /// cache lines.
+    /// The head of each table's largest key, without the prefix. Most binary searches read only this array, a
+    /// few cache lines.
     largest_heads: Vec<u64>,
     /// The head of each table's smallest key, without the prefix.
     smallest_heads: Vec<u64>,
@@ -96,8 +96,8 @@ impl LevelView {
         self.first_not_before_rest(user_key, key::head(rest))
     }
 
-    /// Like [`first_not_before`](Self::first_not_before), for a key that begins with the common prefix. `head` is the head of the
-    /// rest of the key.
+    /// Like [`first_not_before`](Self::first_not_before), for a key that begins with the common prefix.
+    /// `head` is the head of the rest of the key.
     #[inline(always)]
     fn first_not_before_rest(&self, user_key: &[u8], head: u64) -> usize {
         let from = self.largest_heads.partition_point(|&h| h < head);
@@ -170,8 +170,8 @@ impl Prefix {
         Prefix { head: key::head(&bytes), mask: u64::MAX.checked_shl(missing).unwrap_or(0), bytes }
     }
 
-    /// Returns `key` without the prefix, or `None` if it does not begin with the prefix. Needs no call of `memcmp` if the prefix
-    /// has at most sixteen bytes and the key at least eight.
+    /// Returns `key` without the prefix, or `None` if it does not begin with the prefix. Needs no call of
+    /// `memcmp` if the prefix has at most sixteen bytes and the key at least eight.
     #[inline]
     fn strip<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         let (front, rest) = key.split_at_checked(self.bytes.len())?;

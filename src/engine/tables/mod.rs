@@ -1,11 +1,13 @@
-//! The files of tables: the format registry, the table cache, the caches of blocks and pairs, views of sorted runs, and new files.
+//! The files of tables: the format registry, the table cache, the caches of blocks and pairs, views of sorted
+//! runs, and new files.
 //!
 //! ```text
 //!   FileMeta ──► TableSlot ──► Table ──► dyn TableReader          opened at first use, shared by all versions
 //!   SortedRun ──► LevelView: the slots, and the heads of their key bounds for a fast binary search
 //! ```
 //!
-//! A version is the list of a keyspace's tables at one moment. A head is a number made of a key's first bytes.
+//! A version is the list of a keyspace's tables at one moment. A head is a number made of a key's first
+//! bytes.
 
 mod admission;
 mod block_cache;
@@ -36,8 +38,8 @@ pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{MIN_CREDIT, TableCache, TableSlot};
 pub(crate) use table_file::UnlistedFile;
 
-/// The collected property of a table whose newest entries have the sequence number of a range tombstone. An ingest makes such entries,
-/// and the tombstone does not cover them.
+/// The collected property of a table whose newest entries have the sequence number of a range tombstone. An
+/// ingest makes such entries, and the tombstone does not cover them.
 pub(crate) const TIED: &str = "esker.tied";
 
 #[cfg(test)]

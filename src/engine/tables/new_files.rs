@@ -1,7 +1,8 @@
 //! [`NewFiles`]: the files of the tables that a job writes.
 //!
-//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the caller. Nothing here
-//! renames a table: that happens after the MANIFEST lists it. A job that fails or is stopped removes what it wrote.
+//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to
+//! the caller. Nothing here renames a table: that happens after the MANIFEST lists it. A job that fails or is
+//! stopped removes what it wrote.
 
 use crate::encryption::{KeySource, TableOutput};
 use crate::error::{Error, Result};
@@ -19,14 +20,16 @@ use std::sync::{Arc, Mutex};
 /// The size of a table's write buffer.
 const PIECE: usize = 512 << 10;
 
-/// Linux can keep an aligned write of this size in one huge page, if the file system has large folios. Reads through a
-/// map then miss the TLB far less often.
+/// Linux can keep an aligned write of this size in one huge page, if the file system has large folios. Reads
+/// through a map then miss the TLB far less often.
 const HUGE_PIECE: usize = 2 << 20;
 
-/// A table goes to the device in steps of this size. Otherwise its sync would fill the device's queue, and the log and readers would wait.
+/// A table goes to the device in steps of this size. Otherwise its sync would fill the device's queue, and
+/// the log and readers would wait.
 const WRITEBACK: u64 = 2 << 20;
 
-/// The files that a job has created. Dropping this removes them, unless they were [handed over](NewFiles::hand_over).
+/// The files that a job has created. Dropping this removes them, unless they were [handed
+/// over](NewFiles::hand_over).
 pub(crate) struct NewFiles<'a> {
     env: &'a Arc<dyn Env>,
     dir: &'a Path,
@@ -142,8 +145,8 @@ impl<'a> NewFiles<'a> {
         }
         let table = UnsyncedTable { path, file };
         match &mut self.unsynced {
-            // An unsynced file stays open until the caller has synced it. To keep few files open, only the first table is
-            // left unsynced.
+            // An unsynced file stays open until the caller has synced it. To keep few files open, only the
+            // first table is left unsynced.
             Some(unsynced) if unsynced.is_empty() => unsynced.push(table),
             _ => table.sync()?,
         }
@@ -156,7 +159,8 @@ impl<'a> NewFiles<'a> {
         FileMeta::written(number, format, len, properties, self.now_millis, self.set.guard(number))
     }
 
-    /// Makes an existing file one of the job's, by a second name. Returns its number, or `None` if the file system has no links.
+    /// Makes an existing file one of the job's, by a second name. Returns its number, or `None` if the file
+    /// system has no links.
     pub(crate) fn link(&mut self, existing: FileName) -> Result<Option<u64>> {
         let number = self.set.new_file_number();
         let path = (self.name)(number).path(self.dir);
@@ -168,8 +172,8 @@ impl<'a> NewFiles<'a> {
         Ok(Some(number))
     }
 
-    /// Makes sure that the file [linked](NewFiles::link) as `number` has the `len` bytes that `existing` has now. A program's
-    /// environment may make a copy instead of a link.
+    /// Makes sure that the file [linked](NewFiles::link) as `number` has the `len` bytes that `existing` has
+    /// now. A program's environment may make a copy instead of a link.
     pub(crate) fn renew_link(&self, existing: FileName, number: u64, len: u64) -> Result<()> {
         let path = (self.name)(number).path(self.dir);
         if self.env.file_len(&path).map_err(|e| Error::io(&path, "look at", e))? == len {
@@ -196,7 +200,8 @@ impl<'a> NewFiles<'a> {
         self.written.append(&mut other.written);
     }
 
-    /// Like [`hand_over`](NewFiles::hand_over), but makes the names durable first. Also returns the size of all tables.
+    /// Like [`hand_over`](NewFiles::hand_over), but makes the names durable first. Also returns the size of
+    /// all tables.
     pub(crate) fn hand_over_durably(&mut self) -> Result<(Vec<AddedFile>, u64)> {
         if !self.done.is_empty() {
             self.env.sync_dir(self.dir).map_err(|e| Error::io(self.dir, "sync", e))?;
@@ -276,7 +281,8 @@ impl Buffer {
 }
 
 impl BufferedFile {
-    /// Writes the buffered bytes and frees the buffer. Returns the length of the table, that of its file, and its key source.
+    /// Writes the buffered bytes and frees the buffer. Returns the length of the table, that of its file, and
+    /// its key source.
     fn finish(&self) -> io::Result<(u64, u64, Option<KeySource>)> {
         let mut buffer = std_lock(&self.0);
         buffer.write_out()?;

@@ -2,10 +2,11 @@
 //!
 //! A hot pair of 100 bytes takes 4 KiB in the block cache or the page cache. Here it takes about 210 bytes.
 //!
-//! An entry is the answer of one table for one key at one snapshot. Tables never change, so nothing is ever invalidated. The answer
-//! is the raw entry: the get applies range tombstones, expiry, operands and pointers to it as if it had read the table. "No entry" is an
-//! answer too, so a false positive of a filter does not reach the device each time. Nobody asks for the answers of a table that was
-//! compacted away, so they are evicted first.
+//! An entry is the answer of one table for one key at one snapshot. Tables never change, so nothing is ever
+//! invalidated. The answer is the raw entry: the get applies range tombstones, expiry, operands and pointers
+//! to it as if it had read the table. "No entry" is an answer too, so a false positive of a filter does not
+//! reach the device each time. Nobody asks for the answers of a table that was compacted away, so they are
+//! evicted first.
 
 use super::admission::AdmissionFilter;
 use super::sharded::{Mix, sharded};
@@ -18,7 +19,8 @@ use std::sync::Arc;
 
 /// A longer pair fills most of its pages, so the page cache holds it as cheaply.
 const LONGEST: usize = 4096;
-/// The admission filter remembers one offer for this many bytes of capacity, which is more offers than pairs fit.
+/// The admission filter remembers one offer for this many bytes of capacity, which is more offers than pairs
+/// fit.
 const BYTES_PER_OFFER: u64 = 128;
 /// The filter knows evicted entries for two bytes each, so the cache itself remembers only a few.
 const FEW_ITEMS: u64 = 1024;
@@ -139,8 +141,8 @@ impl PairCache {
 
     pub(super) fn insert(&self, id: PairId, answer: Answer) {
         self.answers.insert(id, answer);
-        // A full cache soon evicts a new entry that has had no hit. This one has proved itself already. Without the hit, a large
-        // set of hot keys could not replace an old one.
+        // A full cache soon evicts a new entry that has had no hit. This one has proved itself already.
+        // Without the hit, a large set of hot keys could not replace an old one.
         self.answers.get(&id);
     }
 

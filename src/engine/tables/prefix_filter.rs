@@ -1,12 +1,14 @@
-//! [`PrefixFilter`]: a Bloom filter of the first bytes of a table's keys. It spares a narrow scan the tables that have
-//! nothing for it.
+//! [`PrefixFilter`]: a Bloom filter of the first bytes of a table's keys. It spares a narrow scan the tables
+//! that have nothing for it.
 //!
-//! No option names the length of a prefix. Scans that search a table in vain tell it: their bounds share so many
-//! bytes. The filter is only in memory, so it works with every format, and costs nothing where nobody scans.
+//! No option names the length of a prefix. Scans that search a table in vain tell it: their bounds share so
+//! many bytes. The filter is only in memory, so it works with every format, and costs nothing where nobody
+//! scans.
 
 use esker_table::key::{common_len, filter_hash};
 
-/// Each prefix sets `BITS` bits of one word, so a probe is a single load. One in a hundred is a false positive.
+/// Each prefix sets `BITS` bits of one word, so a probe is a single load. One in a hundred is a false
+/// positive.
 const PREFIXES_A_WORD: usize = 5;
 const BITS: u32 = 5;
 
@@ -28,7 +30,8 @@ pub(super) struct Misses {
 }
 
 impl Misses {
-    /// Returns whether to build the filter now: after `enough` misses, and if that fails, after each doubling.
+    /// Returns whether to build the filter now: after `enough` misses, and if that fails, after each
+    /// doubling.
     pub(super) fn add(&mut self, len: usize, enough: u64) -> bool {
         if self.lengths.len() == KEPT_LENGTHS {
             self.lengths.remove(0);
@@ -120,7 +123,8 @@ pub(crate) struct PrefixFilterBuilder {
 }
 
 impl PrefixFilterBuilder {
-    /// Chooses up to three of the `lengths` that scans have asked for: a long one, the median, and a short one.
+    /// Chooses up to three of the `lengths` that scans have asked for: a long one, the median, and a short
+    /// one.
     fn new(mut lengths: Vec<usize>) -> PrefixFilterBuilder {
         lengths.sort_unstable();
         let eighths = [7, 4, 1].into_iter().filter_map(|eighth| lengths.get(lengths.len() * eighth / 8));

@@ -1,13 +1,13 @@
-//! [`ReadMode`]: whether mapped tables are read by mmap or by pread. [`MappedTable`]: a mapped table that is read
-//! in the current mode.
+//! [`ReadMode`]: whether mapped tables are read by mmap or by pread. [`MappedTable`]: a mapped table that is
+//! read in the current mode.
 //!
 //! While all tables fit into memory, reading through a map is fastest: it needs no system call and no copy.
 //! When they do not fit, a map loads one page at a time, the system knows less about which pages are used
 //! often, and evicting a mapped page is slower. Data blocks are then read by pread, and only indexes and
 //! filters through the map.
 //!
-//! These reads go through the page cache, although a block may then be in memory twice. Bypassing it (`RWF_DONTCACHE`) saves no
-//! reads from the device, because a cached page also holds parts of other blocks.
+//! These reads go through the page cache, although a block may then be in memory twice. Bypassing it
+//! (`RWF_DONTCACHE`) saves no reads from the device, because a cached page also holds parts of other blocks.
 
 use crate::fs::{Env, LazyFile};
 use esker_table::{Advice, ByteSource, Slice};
@@ -25,8 +25,9 @@ pub(crate) struct ReadMode {
 }
 
 impl ReadMode {
-    /// Chooses the mode. `tables` is the size of all tables, `others` the memory that the store uses for other things,
-    /// and `limit` the memory of the process. If the tables only just fit, the mode stays as it is.
+    /// Chooses the mode. `tables` is the size of all tables, `others` the memory that the store uses for
+    /// other things, and `limit` the memory of the process. If the tables only just fit, the mode stays as it
+    /// is.
     pub(crate) fn choose(&self, tables: u64, others: u64, limit: Option<u64>) {
         let room = limit.map_or(u64::MAX, |limit| limit.saturating_sub(others));
         if tables > room {

@@ -8,10 +8,12 @@ use std::sync::{Arc, LazyLock};
 /// How many bytes at the end of a file are read to recognise its table format.
 const TAIL_LEN: u64 = 64;
 
-/// It is in no registry's list, because no keyspace can choose it, and a program's format may have its name or its number.
+/// It is in no registry's list, because no keyspace can choose it, and a program's format may have its name
+/// or its number.
 static SEGMENT: LazyLock<Arc<dyn TableFormat>> = LazyLock::new(|| Arc::new(SegmentFormat));
 
-/// The table formats that a store can read and write. There are few, so searching a list is faster than a map.
+/// The table formats that a store can read and write. There are few, so searching a list is faster than a
+/// map.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormatRegistry {
     formats: Vec<Arc<dyn TableFormat>>,
@@ -36,7 +38,8 @@ impl FormatRegistry {
         }
     }
 
-    /// Adds a format. It may take the name or the number of `dict`, `leveldb` or `rocksdb`, which were free before 0.1.2.
+    /// Adds a format. It may take the name or the number of `dict`, `leveldb` or `rocksdb`, which were free
+    /// before 0.1.2.
     ///
     /// # Errors
     /// `Invalid` if another format has its number or its name.
@@ -44,7 +47,8 @@ impl FormatRegistry {
         let clashes = |f: &&Arc<dyn TableFormat>| {
             let yields = match f.id() {
                 FormatId::DICT => !self.is_added(f.id()),
-                // The reader of another engine's store adds these with its own settings, whatever the program has added.
+                // The reader of another engine's store adds these with its own settings, whatever the program
+                // has added.
                 FormatId::LEVELDB | FormatId::ROCKSDB => true,
                 _ => false,
             };
@@ -104,8 +108,8 @@ impl FormatRegistry {
         })
     }
 
-    /// Returns the format of a file that no MANIFEST names. If several [recognize](TableFormat::recognizes) its end, that is the first
-    /// one that does not find it unsupported.
+    /// Returns the format of a file that no MANIFEST names. If several [recognize](TableFormat::recognizes)
+    /// its end, that is the first one that does not find it unsupported.
     ///
     /// # Errors
     /// `Io`.

@@ -4,7 +4,8 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 use std::hash::{BuildHasher, Hash, Hasher};
 
-/// The cache has about one shard for this many bytes, and at most one for each stripe. Smaller shards would hold only a few large blocks.
+/// The cache has about one shard for this many bytes, and at most one for each stripe. Smaller shards would
+/// hold only a few large blocks.
 const SHARD_BYTES: u64 = 4 << 20;
 
 /// Makes a cache of `bytes` bytes. It remembers the ids of about half as many evicted entries as `items`.
@@ -24,8 +25,8 @@ pub(super) fn sharded<K: Eq + Hash, V: Clone, W: Weighter<K, V> + Clone>(
     }
 }
 
-/// Hashes the id of a block or a pair. Ids begin with numbers that the store chooses, so outsiders cannot easily make them collide.
-/// The fixed seed makes runs of a program repeatable.
+/// Hashes the id of a block or a pair. Ids begin with numbers that the store chooses, so outsiders cannot
+/// easily make them collide. The fixed seed makes runs of a program repeatable.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Mix(u64);
 

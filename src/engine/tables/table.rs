@@ -1,9 +1,10 @@
-//! [`Table`]: an open table, with the MANIFEST's corrections applied. [`TableRuns`]: a cursor over its entries, which returns
-//! them in batches of consecutive entries. Such a batch is a [`Run`], and has nothing to do with sorted runs.
+//! [`Table`]: an open table, with the MANIFEST's corrections applied. [`TableRuns`]: a cursor over its
+//! entries, which returns them in batches of consecutive entries. Such a batch is a [`Run`], and has nothing
+//! to do with sorted runs.
 //!
 //! The MANIFEST can correct a file in three ways: it gives one sequence number to all entries of an ingested
-//! file, it narrows the file's key bounds, and it adds range tombstones that the format could not store. Tables
-//! without corrections skip this work. Every error names the file.
+//! file, it narrows the file's key bounds, and it adds range tombstones that the format could not store.
+//! Tables without corrections skip this work. Every error names the file.
 
 use crate::error::{Error, Result};
 use crate::manifest::FileMeta;
@@ -16,8 +17,8 @@ use esker_table::{
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-/// Names the file in the error of a format. A failure of the device may pass. But once scrubbing has failed to
-/// read the table too, it counts as damage, so that the program turns to its other copies.
+/// Names the file in the error of a format. A failure of the device may pass. But once scrubbing has failed
+/// to read the table too, it counts as damage, so that the program turns to its other copies.
 pub(super) fn read_error(meta: &FileMeta, path: &Path, error: TableError) -> Error {
     match Error::table(path, error) {
         Error::Io { source, .. } if meta.guard.is_damaged() => {
@@ -76,8 +77,8 @@ impl Table {
         read_error(&self.meta, &self.path, error)
     }
 
-    /// The newest entry of the key that the lookup's snapshot sees. The entry may be a delete. Range tombstones
-    /// are not applied, and the filter is not checked; see [`may_contain`](Table::may_contain).
+    /// The newest entry of the key that the lookup's snapshot sees. The entry may be a delete. Range
+    /// tombstones are not applied, and the filter is not checked; see [`may_contain`](Table::may_contain).
     ///
     /// # Errors
     /// `Corruption`, `Io` or `Unsupported`. The other methods that read the file fail in the same way.
@@ -166,7 +167,8 @@ impl Table {
         self.reader.verify().map_err(|e| self.fail(e))
     }
 
-    /// Translates a position for the format's cursor, which does not know the corrected bounds and sequence number.
+    /// Translates a position for the format's cursor, which does not know the corrected bounds and sequence
+    /// number.
     #[inline]
     fn seek_target<'a>(
         &'a self,
@@ -178,8 +180,8 @@ impl Table {
             (Some(_), _) if user_key < self.meta.smallest.as_slice() => (&self.meta.smallest, Trailer::FIRST),
             (Some(end), _) if user_key >= end.as_slice() => (end, Trailer::FIRST),
             (_, None) => (user_key, trailer),
-            // An ingested table holds one entry for each user key, so a position lies either before the entry or
-            // after it.
+            // An ingested table holds one entry for each user key, so a position lies either before the entry
+            // or after it.
             (_, Some(seqno)) if trailer.seqno() >= seqno => (user_key, Trailer::FIRST),
             (_, Some(_)) => {
                 user_key.clone_into(scratch);
@@ -217,12 +219,12 @@ impl Scanner {
     }
 }
 
-/// A cursor that returns a table's entries in batches ([`Run`]), with the MANIFEST's corrections applied. The methods are
-/// those of [`TableCursor`].
+/// A cursor that returns a table's entries in batches ([`Run`]), with the MANIFEST's corrections applied. The
+/// methods are those of [`TableCursor`].
 ///
-/// If the MANIFEST narrows the table's bounds or overrides its sequence numbers, each seek target is first clamped to the bounds,
-/// and each batch is then trimmed to them. The format's cursor keeps the position of the untrimmed batch, so stepping back from a
-/// trimmed end finds the last entry within the bounds.
+/// If the MANIFEST narrows the table's bounds or overrides its sequence numbers, each seek target is first
+/// clamped to the bounds, and each batch is then trimmed to them. The format's cursor keeps the position of
+/// the untrimmed batch, so stepping back from a trimmed end finds the last entry within the bounds.
 pub(crate) struct TableRuns {
     inner: Box<dyn TableCursor>,
     plain: bool,
@@ -302,13 +304,15 @@ impl TableRuns {
         self.correct(moved, run)
     }
 
-    /// Moves forwards: fills `run` with up to `want` entries that sort just after the entries that were read last.
+    /// Moves forwards: fills `run` with up to `want` entries that sort just after the entries that were read
+    /// last.
     pub(crate) fn next(&mut self, run: &mut Run, want: usize) -> Result<()> {
         let moved = self.inner.next(run, want);
         self.correct(moved, run)
     }
 
-    /// Moves backwards: fills `run` with up to `want` entries that sort just before the entries that were read last.
+    /// Moves backwards: fills `run` with up to `want` entries that sort just before the entries that were
+    /// read last.
     pub(crate) fn prev(&mut self, run: &mut Run, want: usize) -> Result<()> {
         let moved = self.inner.prev(run, want);
         self.correct(moved, run)

@@ -1,11 +1,12 @@
-//! [`TableCache`]: all tables of the live versions. A version is the list of a keyspace's tables at one moment. Each table
-//! is opened at its first use and shared by all versions.
+//! [`TableCache`]: all tables of the live versions. A version is the list of a keyspace's tables at one
+//! moment. Each table is opened at its first use and shared by all versions.
 //!
-//! Each table has a [`TableSlot`], and the cache holds only weak references to the slots. So a table is closed when the
-//! last version, read or cursor that uses it is gone.
+//! Each table has a [`TableSlot`], and the cache holds only weak references to the slots. So a table is
+//! closed when the last version, read or cursor that uses it is gone.
 //!
-//! As far as the [quota](crate::fs::TableQuota) goes, tables are *resident*: they stay open until then, so a read only borrows them.
-//! Further tables are evicted when they are not in demand, and a read counts a reference to them.
+//! As far as the [quota](crate::fs::TableQuota) goes, tables are *resident*: they stay open until then, so a
+//! read only borrows them. Further tables are evicted when they are not in demand, and a read counts a
+//! reference to them.
 
 use super::block_cache::CachedBlocks;
 use super::prefix_filter::{Misses, PrefixFilter, PrefixFilterBuilder};
@@ -98,8 +99,8 @@ impl TableCache {
         self.shared.wake(duty);
     }
 
-    /// Marks the store as closed, and holds the files that remaining readers need, because the next process that opens the store
-    /// may remove them. `idle` lists tables without readers.
+    /// Marks the store as closed, and holds the files that remaining readers need, because the next process
+    /// that opens the store may remove them. `idle` lists tables without readers.
     pub(crate) fn close(&self, idle: &BTreeSet<u64>) {
         for slot in self.slots_but(idle) {
             let is_mapped = slot.resident.get().is_some() && slot.file.may_be_mapped();
@@ -110,7 +111,8 @@ impl TableCache {
         self.shared.dir.closed.store(true, Ordering::Release);
     }
 
-    /// Lets the tables that are still in use, apart from `listed`, take over their files from an image that will release them.
+    /// Lets the tables that are still in use, apart from `listed`, take over their files from an image that
+    /// will release them.
     pub(crate) fn take_over_files(
         &self,
         listed: &BTreeSet<u64>,
@@ -145,7 +147,8 @@ impl TableCache {
 
     /// The slot of this table. Opens no file.
     pub(crate) fn slot(&self, meta: &Arc<FileMeta>) -> Arc<TableSlot> {
-        // `TableSlot::drop` locks `slots` too. So a slot that does not match `meta` must be dropped after the lock is released.
+        // `TableSlot::drop` locks `slots` too. So a slot that does not match `meta` must be dropped after the
+        // lock is released.
         let _stale;
         let mut slots = std_lock(&self.shared.slots);
         match slots.get(&meta.number).and_then(Weak::upgrade) {
@@ -207,7 +210,8 @@ impl TableCache {
         &self.shared.metrics
     }
 
-    /// Takes the newest table whose prefix filter is paid for, with a builder for the lengths that scans have missed.
+    /// Takes the newest table whose prefix filter is paid for, with a builder for the lengths that scans have
+    /// missed.
     pub(crate) fn take_wanted_filter(&self) -> Option<(Arc<TableSlot>, PrefixFilterBuilder)> {
         std::iter::from_fn(|| std_lock(&self.shared.wanting_filters).pop_last()).find_map(|number| {
             let slot = std_lock(&self.shared.slots).get(&number)?.upgrade()?;
@@ -290,7 +294,8 @@ impl TableSlot {
     /// The open table.
     ///
     /// # Errors
-    /// `MissingFile`, `Corruption`, `Unsupported` or `Io`. `Closed` if the file was removed after the store was closed.
+    /// `MissingFile`, `Corruption`, `Unsupported` or `Io`. `Closed` if the file was removed after the store
+    /// was closed.
     #[inline]
     pub(crate) fn table(&self) -> Result<Cow<'_, Arc<Table>>> {
         match self.resident() {
@@ -299,7 +304,8 @@ impl TableSlot {
         }
     }
 
-    /// Like [`table`](TableSlot::table), but `held` keeps a table that is not resident. So a loop over many slots has nothing to drop.
+    /// Like [`table`](TableSlot::table), but `held` keeps a table that is not resident. So a loop over many
+    /// slots has nothing to drop.
     #[inline(always)]
     pub(crate) fn table_held_by<'a>(&'a self, held: &'a mut Option<Arc<Table>>) -> Result<&'a Table> {
         match self.resident() {
@@ -331,7 +337,8 @@ impl TableSlot {
         }
     }
 
-    /// Notes that a scan has found no key with a prefix of this length. After `enough` such notes, asks for a filter.
+    /// Notes that a scan has found no key with a prefix of this length. After `enough` such notes, asks for a
+    /// filter.
     pub(crate) fn note_missed_prefix(&self, len: usize, enough: u64) {
         if self.prefix_filter().is_none() && std_lock(&self.missed_prefixes).add(len, enough) {
             std_lock(&self.shared.wanting_filters).insert(self.meta.number);
@@ -398,8 +405,8 @@ impl TableSlot {
         Ok(table)
     }
 
-    /// Whether this slot can be used for `meta`, which may be another record of the same file. Both records must look the
-    /// same to readers.
+    /// Whether this slot can be used for `meta`, which may be another record of the same file. Both records
+    /// must look the same to readers.
     fn serves(&self, meta: &Arc<FileMeta>) -> bool {
         let mine = &self.meta;
         Arc::ptr_eq(mine, meta)

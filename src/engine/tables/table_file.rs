@@ -21,8 +21,8 @@ pub(super) struct TableDir {
     pub(super) path: PathBuf,
     pub(super) io: TableIo,
     pub(super) read_mode: Arc<ReadMode>,
-    /// Whether the store is closed. A missing table is then not corruption: the next process that opens the store removes
-    /// obsolete tables, even if readers of this handle still need them.
+    /// Whether the store is closed. A missing table is then not corruption: the next process that opens the
+    /// store removes obsolete tables, even if readers of this handle still need them.
     pub(super) closed: AtomicBool,
 }
 
@@ -36,7 +36,8 @@ impl TableDir {
 pub(super) struct TableFile {
     dir: Arc<TableDir>,
     meta: Arc<FileMeta>,
-    /// Set when the store stops protecting the file. Locked while the file is opened, so that this cannot happen in between.
+    /// Set when the store stops protecting the file. Locked while the file is opened, so that this cannot
+    /// happen in between.
     held: Mutex<Option<Arc<HeldFile>>>,
 }
 
@@ -56,7 +57,8 @@ impl TableFile {
         self.meta.own && self.dir.io == TableIo::Mmap
     }
 
-    /// Calls `call` with the file's path. A new table may still have its temporary name, and may lose it at any moment.
+    /// Calls `call` with the file's path. A new table may still have its temporary name, and may lose it at
+    /// any moment.
     fn at_path<T>(&self, call: impl Fn(&Path) -> io::Result<T>) -> io::Result<T> {
         if self.dir.is_closed() {
             // The name may belong to a table of another store by now.
@@ -111,7 +113,8 @@ impl TableFile {
         }
     }
 
-    /// The file's bytes. Only a resident table is mapped: the values that a program keeps would keep an evicted map alive.
+    /// The file's bytes. Only a resident table is mapped: the values that a program keeps would keep an
+    /// evicted map alive.
     pub(super) fn bytes(self: &Arc<Self>, is_resident: bool) -> Result<Arc<dyn ByteSource>> {
         let len = self.len().map_err(|e| self.fail(e))?;
         self.check_len(len)?;
@@ -187,7 +190,8 @@ impl UnlistedFile {
     }
 }
 
-/// A name that is valid while the store is open. The next opening removes it, and may give it to another file.
+/// A name that is valid while the store is open. The next opening removes it, and may give it to another
+/// file.
 struct TemporaryName {
     dir: Arc<TableDir>,
     path: PathBuf,

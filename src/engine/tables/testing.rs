@@ -1,4 +1,5 @@
-//! Helpers for tests of tables and of the modules that read them: tables in memory, and functions that fill them.
+//! Helpers for tests of tables and of the modules that read them: tables in memory, and functions that fill
+//! them.
 
 mod files;
 mod tiny;

@@ -1,5 +1,5 @@
-//! Tests of tables: opening and sharing them, finding them by key, the format registry, and the sequence numbers and bounds
-//! that the MANIFEST sets.
+//! Tests of tables: opening and sharing them, finding them by key, the format registry, and the sequence
+//! numbers and bounds that the MANIFEST sets.
 
 use super::testing::{TestTables, TinyFormat, entry};
 use super::*;

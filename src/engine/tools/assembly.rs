@@ -1,7 +1,7 @@
 //! [`KeyspaceParts`]: what a store is assembled from if another engine has written its tables.
 //!
-//! Such a store is read-only, and only its MANIFEST is new. That is in memory, and says where each table lies. Writes that are in no
-//! table become one in memory. A checkpoint makes an ordinary store of it all.
+//! Such a store is read-only, and only its MANIFEST is new. That is in memory, and says where each table
+//! lies. Writes that are in no table become one in memory. A checkpoint makes an ordinary store of it all.
 
 use super::table_writer::{Output, TABLE_BYTES};
 use crate::api::{Builder, Db, check_name};
@@ -40,7 +40,8 @@ pub struct TablePart {
     /// Its bounds, its sequence numbers and its counts. The sequence numbers begin with 1,
     /// and their range may be too wide. The counts may be estimates, but must be 0 only if they are exact.
     pub properties: Properties,
-    /// Whether all entries have the highest sequence number of the properties, whatever the file says. It must have one entry for each key.
+    /// Whether all entries have the highest sequence number of the properties, whatever the file says. It
+    /// must have one entry for each key.
     pub has_one_seqno: bool,
     /// Whether the file may have entries or range tombstones beyond the bounds. They do not count.
     pub is_clipped: bool,
@@ -59,8 +60,8 @@ impl TablePart {
 pub struct KeyspaceParts {
     /// Its name.
     pub name: String,
-    /// Its runs, each with its level, newest first. The tables of a run do not overlap. An entry must have a higher sequence number than
-    /// those of its key in later runs.
+    /// Its runs, each with its level, newest first. The tables of a run do not overlap. An entry must have a
+    /// higher sequence number than those of its key in later runs.
     pub runs: Vec<(usize, Vec<TablePart>)>,
     /// Its merge operator, unless the builder gives it one.
     pub merge_operator: Option<Arc<dyn MergeOperator>>,
@@ -84,7 +85,8 @@ impl KeyspaceParts {
         }
     }
 
-    /// Sets a key to a value. This and the other writes are newer than all tables, and apply in the order of their calls.
+    /// Sets a key to a value. This and the other writes are newer than all tables, and apply in the order of
+    /// their calls.
     ///
     /// # Errors
     /// `KeyTooLong`, `ValueTooLong`. So for the other writes.
@@ -212,13 +214,15 @@ impl KeyspaceParts {
 
 /// # For layers: assemble a store
 impl Builder {
-    /// Opens a read-only store whose tables lie elsewhere, and writes no file. The crate `esker-migrate` uses this for the directories
-    /// of LevelDB and RocksDB. A [checkpoint](Db::checkpoint) of it links the tables into an ordinary store, whose compactions then rewrite
-    /// them. The store releases `lock` when it is closed. It uses the local file system, whatever the builder's environment is. Neither
-    /// it nor its checkpoints are encrypted, whatever the builder's key is.
+    /// Opens a read-only store whose tables lie elsewhere, and writes no file. The crate `esker-migrate` uses
+    /// this for the directories of LevelDB and RocksDB. A [checkpoint](Db::checkpoint) of it links the tables
+    /// into an ordinary store, whose compactions then rewrite them. The store releases `lock` when it is
+    /// closed. It uses the local file system, whatever the builder's environment is. Neither it nor its
+    /// checkpoints are encrypted, whatever the builder's key is.
     ///
     /// # Errors
-    /// `Invalid` if a name or an option is not acceptable, or the tables of a run overlap. `Unsupported` for an unknown table format.
+    /// `Invalid` if a name or an option is not acceptable, or the tables of a run overlap. `Unsupported` for
+    /// an unknown table format.
     ///
     /// ```
     /// let mut users = esker::tools::KeyspaceParts::new("users");

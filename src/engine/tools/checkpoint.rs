@@ -1,14 +1,14 @@
 //! Checkpoints: copies of an open store, made with hard links.
 //!
 //! 1. Keyspaces without a log are flushed.
-//! 2. Writers pause. Meanwhile these keyspaces are flushed again, the log's buffer is written to the operating system, and
-//!    the store's state and the end of the log are noted. The state pins its tables. Log segments are kept until they are
-//!    copied.
-//! 3. Writing continues. Tables are linked, the log is copied up to the noted end, and a MANIFEST with the noted state is
-//!    written.
+//! 2. Writers pause. Meanwhile these keyspaces are flushed again, the log's buffer is written to the
+//!    operating system, and the store's state and the end of the log are noted. The state pins its tables.
+//!    Log segments are kept until they are copied.
+//! 3. Writing continues. Tables are linked, the log is copied up to the noted end, and a MANIFEST with the
+//!    noted state is written.
 //!
-//! The copy is made in a directory with a temporary name, which is synced and renamed at the end. So a crash leaves a
-//! complete copy or none.
+//! The copy is made in a directory with a temporary name, which is synced and renamed at the end. So a crash
+//! leaves a complete copy or none.
 
 use crate::api::Db;
 use crate::background;
@@ -47,17 +47,20 @@ impl Drop for KeepLog<'_> {
 
 /// # Copy a store
 impl Db {
-    /// Copies the current state of the store into a new directory, which can be opened as a store. Tables are hard links
-    /// if the file system supports them, so this takes little time and space. Reads continue, and writers pause only briefly.
-    /// A [reader](Db::open_reader) copies the moment that it sees, as a crash would have left it: without unlogged writes that
-    /// were not flushed, and without proof of where its log ends.
+    /// Copies the current state of the store into a new directory, which can be opened as a store. Tables are
+    /// hard links if the file system supports them, so this takes little time and space. Reads continue, and
+    /// writers pause only briefly. A [reader](Db::open_reader) copies the moment that it sees, as a crash
+    /// would have left it: without unlogged writes that were not flushed, and without proof of where its log
+    /// ends.
     ///
-    /// The copy is made next to `to`, under the same name with `.tmp` at the end, and renamed when it is complete. An
-    /// interrupted checkpoint leaves the temporary directory behind. The next checkpoint to `to` replaces it.
+    /// The copy is made next to `to`, under the same name with `.tmp` at the end, and renamed when it is
+    /// complete. An interrupted checkpoint leaves the temporary directory behind. The next checkpoint to `to`
+    /// replaces it.
     ///
     /// # Errors
-    /// `NotEmpty` if `to` exists, or if the temporary directory exists and holds anything but an unfinished checkpoint.
-    /// `MissingFile` or `Corruption` if a segment of the log is missing or damaged. `ReadOnly`, `Closed`, `Io`.
+    /// `NotEmpty` if `to` exists, or if the temporary directory exists and holds anything but an unfinished
+    /// checkpoint. `MissingFile` or `Corruption` if a segment of the log is missing or damaged. `ReadOnly`,
+    /// `Closed`, `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -76,13 +79,14 @@ impl Db {
 fn checkpoint(core: &Core, to: &Path) -> Result<()> {
     let health = &core.store.health;
     if core.read_only { health.check_open() } else { health.check_writable() }?;
-    // One checkpoint at a time. A concurrent checkpoint to the same path would mistake our temporary files for leftovers of a
-    // crash.
+    // One checkpoint at a time. A concurrent checkpoint to the same path would mistake our temporary files
+    // for leftovers of a crash.
     let _one = std_lock(&core.locks.copying);
     let env = core.store.env.as_ref();
-    // Make `to` absolute, so that it keeps its meaning if the working directory changes during the copy. There is a second
-    // reason: the environment resolves every path that starts with the store's path inside the store's directory. If the
-    // working directory has changed since the store was opened, a relative `to` could start with that path by accident.
+    // Make `to` absolute, so that it keeps its meaning if the working directory changes during the copy.
+    // There is a second reason: the environment resolves every path that starts with the store's path inside
+    // the store's directory. If the working directory has changed since the store was opened, a relative `to`
+    // could start with that path by accident.
     let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
     if env.read_dir(to).is_ok() || env.file_len(to).is_ok() {
         foreign::refuse_at(env, to)?;
@@ -152,7 +156,8 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     manifest::write_store(env, tmp, &moment.keys, &moment.state)
 }
 
-/// Copies a store that is opened read-only. Its MANIFEST may have fields that this version does not know, so it is copied as it is.
+/// Copies a store that is opened read-only. Its MANIFEST may have fields that this version does not know, so
+/// it is copied as it is.
 fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     let (_still, env, dir) = (core.hold_still(), core.store.env.as_ref(), &core.store.dir);
     let (state, keys) = (core.store.versions.state(), resting_keys(core)?);
@@ -198,17 +203,20 @@ pub(super) struct Moment {
 }
 
 impl Moment {
-    /// Captures the store's state: steps 1 and 2 of the module documentation. The caller must [keep the log](KeepLog).
+    /// Captures the store's state: steps 1 and 2 of the module documentation. The caller must [keep the
+    /// log](KeepLog).
     pub(super) fn of(core: &Core) -> Result<Moment> {
         let (env, dir) = (core.store.env.as_ref(), &core.store.dir);
         let _keys_stay = std_lock(&core.locks.keys);
-        // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to wait.
+        // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to
+        // wait.
         background::flush_unlogged(core)?;
         let (mut state, (last_segment, log_end), seqno, written, left) = {
             let _pause = core.committer.pause();
             background::flush_unlogged(core)?;
-            // Read the state before the end of the log. A flush may start a new segment at any time and record it as the
-            // oldest. In the other order, the state's oldest segment could lie after that end.
+            // Read the state before the end of the log. A flush may start a new segment at any time and
+            // record it as the oldest. In the other order, the state's oldest segment could lie after that
+            // end.
             let state = core.store.versions.state();
             let (lsn, end, seqno, _) = core.committer.log_end_and_seqnos();
             core.committer.write_to_os(lsn)?;
@@ -222,7 +230,8 @@ impl Moment {
                 _ if number == last_segment => log_end,
                 // The file that is being written has preallocated zeros after its records.
                 Some((segment, len)) if number == segment => len,
-                // A closed segment may still have preallocated zeros, which background work may truncate at any time.
+                // A closed segment may still have preallocated zeros, which background work may truncate at
+                // any time.
                 _ => match left.get(&number) {
                     Some(len) => *len,
                     None => env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?,
@@ -238,11 +247,12 @@ impl Moment {
     }
 }
 
-/// Returns the log segments that `state` needs, up to segment `last`, and checks that they form an unbroken chain.
+/// Returns the log segments that `state` needs, up to segment `last`, and checks that they form an unbroken
+/// chain.
 ///
 /// # Errors
-/// `MissingFile` if one of them is missing, and `Corruption` if a header is damaged: the copy would silently lack entries.
-/// `Unsupported`. `Io`.
+/// `MissingFile` if one of them is missing, and `Corruption` if a header is damaged: the copy would silently
+/// lack entries. `Unsupported`. `Io`.
 fn chain(LogFiles { env, dir, keys }: LogFiles<'_>, state: &StoreState, last: u64) -> Result<Vec<u64>> {
     let mut segments = crate::wal::list(env, dir)?;
     segments.retain(|&number| number >= state.oldest_wal && number <= last);
@@ -260,7 +270,8 @@ fn chain(LogFiles { env, dir, keys }: LogFiles<'_>, state: &StoreState, last: u6
         let path = FileName::Wal(number).path(dir);
         let source = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;
         let log = Salvage::open(source, &path, LogKind::Wal, number, keys)?;
-        // The oldest needed segment may follow one that is not needed any more. The very first segment follows none.
+        // The oldest needed segment may follow one that is not needed any more. The very first segment
+        // follows none.
         let first_needed = number == state.oldest_wal;
         match log.previous() {
             Some(previous) if before != Some(previous) && !first_needed => return missing(previous),

@@ -11,8 +11,8 @@ pub struct KeptFiles(Db);
 
 /// # For layers: keep files
 impl Db {
-    /// Stops the removal of replaced tables and of old log segments, so the directory only grows. To copy a whole store, use
-    /// [`checkpoint`](Db::checkpoint): the MANIFEST and the log still change.
+    /// Stops the removal of replaced tables and of old log segments, so the directory only grows. To copy a
+    /// whole store, use [`checkpoint`](Db::checkpoint): the MANIFEST and the log still change.
     pub fn keep_files(&self) -> KeptFiles {
         let core = self.core();
         if core.is_inherited() {

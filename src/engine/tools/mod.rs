@@ -1,4 +1,5 @@
-//! Work on a store as a whole: copies it, checks it, repairs it, shows its files, and assembles it from those of another engine.
+//! Work on a store as a whole: copies it, checks it, repairs it, shows its files, and assembles it from those
+//! of another engine.
 
 mod assembly;
 mod backup;

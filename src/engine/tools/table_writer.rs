@@ -31,13 +31,15 @@ impl Output<'_> {
         self.next_file.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A guard for a new table. It has no effect here, because no table becomes obsolete before the store is opened for writing.
+    /// A guard for a new table. It has no effect here, because no table becomes obsolete before the store is
+    /// opened for writing.
     pub(super) fn guard(&self, number: u64) -> Arc<FileGuard> {
         FileGuard::new(number, Arc::default())
     }
 
-    /// Writes ascending entries, and tombstones, into tables that do not overlap, and syncs them. A new table begins when one
-    /// reaches `table_bytes`, but never between entries of the same user key. Returns the MANIFEST records of the tables.
+    /// Writes ascending entries, and tombstones, into tables that do not overlap, and syncs them. A new table
+    /// begins when one reaches `table_bytes`, but never between entries of the same user key. Returns the
+    /// MANIFEST records of the tables.
     ///
     /// # Errors
     /// `Io`.

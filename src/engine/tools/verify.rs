@@ -23,10 +23,12 @@ pub struct VerifyReport {
     pub entries: u64,
     /// Records of the write-ahead log that were read.
     pub log_records: u64,
-    /// Torn tails that were dropped from logs when the store was opened. They were never synced, so this is not damage.
+    /// Torn tails that were dropped from logs when the store was opened. They were never synced, so this is
+    /// not damage.
     pub torn: Vec<TornLog>,
-    /// All damage found, as [`Error::Corruption`] or [`Error::MissingFile`]. Also [`Error::Unsupported`], if a file needs a newer
-    /// version or an unknown table format, and [`Error::WrongKey`] for a file that no key of the store opens.
+    /// All damage found, as [`Error::Corruption`] or [`Error::MissingFile`]. Also [`Error::Unsupported`], if
+    /// a file needs a newer version or an unknown table format, and [`Error::WrongKey`] for a file that no
+    /// key of the store opens.
     pub problems: Vec<Error>,
 }
 
@@ -77,12 +79,12 @@ impl fmt::Display for VerifyReport {
 
 /// # Check a store
 impl Db {
-    /// Reads and checks everything that the store needs: every byte that a live table uses, the MANIFEST, and the log. Syncs the
-    /// log first if the store accepts writes.
+    /// Reads and checks everything that the store needs: every byte that a live table uses, the MANIFEST, and
+    /// the log. Syncs the log first if the store accepts writes.
     ///
     /// # Errors
-    /// `Closed`. `Io` if something could not be read or the log could not be synced. Damage is not an error here: the
-    /// report lists it.
+    /// `Closed`. `Io` if something could not be read or the log could not be synced. Damage is not an error
+    /// here: the report lists it.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -10,9 +10,11 @@ use std::fmt;
 use std::ops::Bound::{Included, Unbounded};
 use std::time::SystemTime;
 
-/// A position among the keys that a [`Transaction`] sees. It moves like a [`Cursor`](crate::Cursor), and has its errors.
+/// A position among the keys that a [`Transaction`] sees. It moves like a [`Cursor`](crate::Cursor), and has
+/// its errors.
 ///
-/// Like a [`TransactionRange`], it shows only the transaction's writes from before it was made. Only the keys that it has passed count as read.
+/// Like a [`TransactionRange`], it shows only the transaction's writes from before it was made. Only the keys
+/// that it has passed count as read.
 pub struct TransactionCursor<'a> {
     transaction: &'a Transaction,
     keyspace: Keyspace,

@@ -37,24 +37,28 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Reads and writes that take effect together, as if no other thread used the store meanwhile. Get one from [`Db::transaction`],
-/// which runs a closure until it commits, or from [`Db::begin`].
+/// Reads and writes that take effect together, as if no other thread used the store meanwhile. Get one from
+/// [`Db::transaction`], which runs a closure until it commits, or from [`Db::begin`].
 ///
-/// - Reads see the store as it was at the first read, and the transaction's own writes. They judge all expiry by that instant, so
-///   no value vanishes between two reads.
-/// - The commit makes all writes at once. Dropping the transaction discards them. Beyond [`Db::max_batch_bytes`], they move from
-///   memory to temporary files, so they may be [larger than memory](crate#large-commits).
-/// - The commit fails with [`Error::Conflict`] if anybody has written a key that the transaction read, or a key in a range that it
-///   read. Writes outside of transactions count too. [`Isolation::Snapshot`] checks its writes instead.
-/// - A value that has [expired](Keyspace::put_expiring) since it was read causes a conflict only if another transaction may have
-///   found it gone, and has committed writes. So other readers can see a lease expire before its holder commits. To shut the
-///   holder out, write the lease's key, or act on its absence in a transaction.
+/// - Reads see the store as it was at the first read, and the transaction's own writes. They judge all expiry
+///   by that instant, so no value vanishes between two reads.
+/// - The commit makes all writes at once. Dropping the transaction discards them. Beyond
+///   [`Db::max_batch_bytes`], they move from memory to temporary files, so they may be [larger than
+///   memory](crate#large-commits).
+/// - The commit fails with [`Error::Conflict`] if anybody has written a key that the transaction read, or a
+///   key in a range that it read. Writes outside of transactions count too. [`Isolation::Snapshot`] checks
+///   its writes instead.
+/// - A value that has [expired](Keyspace::put_expiring) since it was read causes a conflict only if another
+///   transaction may have found it gone, and has committed writes. So other readers can see a lease expire
+///   before its holder commits. To shut the holder out, write the lease's key, or act on its absence in a
+///   transaction.
 /// - A serializable transaction without reads never conflicts. Nor does one without writes and locks.
 /// - Entries that are removed by a compaction filter or `Fifo` cause no conflict.
 ///
-/// It is [`Readable`](crate::Readable), [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic) in the default keyspace, and
-/// [`keyspace`](Transaction::keyspace) gives the same methods for another one. A transaction holds a [snapshot](crate::Snapshot), and
-/// a serializable one keeps every key that it has looked up in memory.
+/// It is [`Readable`](crate::Readable), [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic) in the
+/// default keyspace, and [`keyspace`](Transaction::keyspace) gives the same methods for another one. A
+/// transaction holds a [snapshot](crate::Snapshot), and a serializable one keeps every key that it has looked
+/// up in memory.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -74,7 +78,8 @@ pub struct Transaction {
     /// The keyspace for methods without a keyspace argument.
     pub(crate) default: Keyspace,
     options: TransactionOptions,
-    /// Behind a lock, so that a program can write while it iterates over a range, and hold a reference across an `await`.
+    /// Behind a lock, so that a program can write while it iterates over a range, and hold a reference across
+    /// an `await`.
     state: Mutex<TransactionState>,
 }
 
@@ -97,8 +102,8 @@ struct TransactionState {
 
 /// # Begin a transaction that you commit yourself
 impl Db {
-    /// Begins a [`Transaction`]. The caller must commit it, and retry it after a conflict. [`transaction`](Db::transaction)
-    /// does both automatically.
+    /// Begins a [`Transaction`]. The caller must commit it, and retry it after a conflict.
+    /// [`transaction`](Db::transaction) does both automatically.
     #[doc(alias("begin_write", "write_tx"))]
     pub fn begin(&self) -> Transaction {
         self.begin_with(TransactionOptions::new())
@@ -152,18 +157,20 @@ impl Transaction {
         }
     }
 
-    /// Locks a key, which need not exist, until the transaction ends. Waits while another transaction holds the lock. Later reads
-    /// see all that was committed before the lock was granted. The transaction's instant moves to the present too, but not past the
-    /// expiry of a value that it has read, and not at all once it has read a value of a keyspace with a time to live.
+    /// Locks a key, which need not exist, until the transaction ends. Waits while another transaction holds
+    /// the lock. Later reads see all that was committed before the lock was granted. The transaction's
+    /// instant moves to the present too, but not past the expiry of a value that it has read, and not at all
+    /// once it has read a value of a keyspace with a time to live.
     ///
-    /// Transactions that lock each key before they read it take turns instead of conflicting. A lock blocks only other attempts to
-    /// lock the key. A write without the lock proceeds, and causes a conflict for the holder if the holder has read the key.
+    /// Transactions that lock each key before they read it take turns instead of conflicting. A lock blocks
+    /// only other attempts to lock the key. A write without the lock proceeds, and causes a conflict for the
+    /// holder if the holder has read the key.
     ///
     /// With [`Isolation::Snapshot`], the snapshot stays where it is, so lock before the first read or write.
     ///
     /// # Errors
-    /// `Deadlock`. `LockTimeout`. `Conflict` if something that the transaction read earlier has changed. `Invalid` if the keyspace
-    /// belongs to another store. Those of [`Keyspace::get`].
+    /// `Deadlock`. `LockTimeout`. `Conflict` if something that the transaction read earlier has changed.
+    /// `Invalid` if the keyspace belongs to another store. Those of [`Keyspace::get`].
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -214,12 +221,13 @@ impl Transaction {
         let _ = keys.iter().try_for_each(|(keyspace, key)| self.acquire(locks, *keyspace, key));
     }
 
-    /// Takes a new snapshot if all earlier reads are still valid at it. So all reads stay consistent. Its instant stays before the
-    /// first expiry among the values that were read.
+    /// Takes a new snapshot if all earlier reads are still valid at it. So all reads stay consistent. Its
+    /// instant stays before the first expiry among the values that were read.
     fn renew_snapshot(&self, state: &mut TransactionState) -> Result<()> {
         let (core, reads) = (self.default.core(), &mut state.reads);
         let (since, latest) = (reads.since, reads.first_expiry.map_or(u64::MAX, |first| first - 1));
-        // The first check may be long. A snapshot from before it would be so old that the next check is long too.
+        // The first check may be long. A snapshot from before it would be so old that the next check is long
+        // too.
         let renewed = core.committer.check_reads(reads, false).and_then(|()| {
             let snapshot = core.snapshot(Some(latest));
             core.committer.check_reads(reads, false).map(|()| snapshot)
@@ -250,8 +258,8 @@ impl Transaction {
         state.savepoints.push(state.writes.batch.end());
     }
 
-    /// Undoes the writes since the newest savepoint, and removes that savepoint. Locks stay. Reads since the savepoint still count
-    /// for conflicts, because the program may have acted on them.
+    /// Undoes the writes since the newest savepoint, and removes that savepoint. Locks stay. Reads since the
+    /// savepoint still count for conflicts, because the program may have acted on them.
     ///
     /// # Errors
     /// `Invalid` if there is no savepoint.
@@ -292,8 +300,8 @@ impl Transaction {
     /// Writes everything atomically, with the durability in the transaction's options.
     ///
     /// # Errors
-    /// `Conflict`: nothing was written. Those of [`Db::write`]. Those of [`Keyspace::get`], if tables had to be searched for
-    /// conflicts; nothing was written then.
+    /// `Conflict`: nothing was written. Those of [`Db::write`]. Those of [`Keyspace::get`], if tables had to
+    /// be searched for conflicts; nothing was written then.
     pub fn commit(mut self) -> Result<()> {
         self.finish(WriteOptions::default())
     }
@@ -354,8 +362,8 @@ impl Transaction {
         Ok(Commit::submitted(&self.default.core().committer, committed, options))
     }
 
-    /// Writes the batch if there is one, and releases the locks. The locks can be released before the sync, because the next
-    /// holder's writes come later in the log.
+    /// Writes the batch if there is one, and releases the locks. The locks can be released before the sync,
+    /// because the next holder's writes come later in the log.
     fn make_visible(&mut self, options: WriteOptions) -> Result<Option<Committed>> {
         let (core, state) = (self.default.core(), exclusive(&mut self.state));
         core.store.health.origin.check()?;

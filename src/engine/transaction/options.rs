@@ -3,7 +3,8 @@
 use crate::options::Durability;
 use std::time::Duration;
 
-/// What makes a transaction conflict with other writes. At both levels, its reads see one snapshot and its own writes.
+/// What makes a transaction conflict with other writes. At both levels, its reads see one snapshot and its
+/// own writes.
 ///
 /// ```
 /// use esker::{Db, Error, Isolation, TransactionOptions};
@@ -19,11 +20,13 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Isolation {
-    /// The commit fails if somebody has changed what the transaction has read. So transactions act as if they ran one after the other.
+    /// The commit fails if somebody has changed what the transaction has read. So transactions act as if they
+    /// ran one after the other.
     #[default]
     Serializable,
-    /// The commit fails if somebody has changed what the transaction writes, merges into, or has read with `get_for_update`, since its
-    /// first read or write. A transaction that writes nothing never fails. Other reads are neither remembered nor checked. So two transactions can each act on a value that the other
+    /// The commit fails if somebody has changed what the transaction writes, merges into, or has read with
+    /// `get_for_update`, since its first read or write. A transaction that writes nothing never fails. Other
+    /// reads are neither remembered nor checked. So two transactions can each act on a value that the other
     /// changes (*write skew*).
     Snapshot,
 }
@@ -34,8 +37,9 @@ pub enum Isolation {
 pub struct TransactionOptions {
     /// The durability of the commit. `None`, the default, means that of the store.
     pub durability: Option<Durability>,
-    /// How long the transaction waits for one lock, and how long [`Db::transaction`](crate::Db::transaction) keeps retrying its closure
-    /// after the first conflict. Default 10 seconds. Unless it is zero, a slow closure gets the time of eight attempts in addition.
+    /// How long the transaction waits for one lock, and how long [`Db::transaction`](crate::Db::transaction)
+    /// keeps retrying its closure after the first conflict. Default 10 seconds. Unless it is zero, a slow
+    /// closure gets the time of eight attempts in addition.
     pub timeout: Duration,
     /// What makes it conflict. Default [`Isolation::Serializable`].
     pub isolation: Isolation,

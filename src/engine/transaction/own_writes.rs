@@ -1,12 +1,12 @@
 //! [`OwnWrites`]: the batch of a transaction, and an index that lets the transaction read its own writes.
 //!
-//! Operations are indexed only when a read follows them. So a transaction that reads first and then writes costs no more than
-//! its batch.
+//! Operations are indexed only when a read follows them. So a transaction that reads first and then writes
+//! costs no more than its batch.
 //!
 //! Operations that do not fit into memory are [spilled](Spilled). Their spills are their index.
 //!
-//! A range steps over the keys that the transaction has deleted. It notes such a stretch as *empty*, and later ranges jump over
-//! it. So taking the first entry of a queue again and again takes linear time.
+//! A range steps over the keys that the transaction has deleted. It notes such a stretch as *empty*, and
+//! later ranges jump over it. So taking the first entry of a queue again and again takes linear time.
 
 use super::own_range_deletes::OwnRangeDeletes;
 use crate::api::{Keyspace, Spilled};
@@ -24,8 +24,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
 
-/// To note a stretch as empty, a range checks the operations since its creation. It gives up if they outnumber the keys that it
-/// has passed by more than this.
+/// To note a stretch as empty, a range checks the operations since its creation. It gives up if they
+/// outnumber the keys that it has passed by more than this.
 const LATER_OPS: u32 = 16;
 
 /// The transaction's operations that one range shows.
@@ -33,7 +33,8 @@ const LATER_OPS: u32 = 16;
 pub(super) struct OwnView {
     /// It shows those before this position.
     pub(super) end: BatchPosition,
-    /// Counts the views of the transaction. Unlike positions, these numbers are not used again after a rollback.
+    /// Counts the views of the transaction. Unlike positions, these numbers are not used again after a
+    /// rollback.
     number: u64,
 }
 
@@ -48,13 +49,13 @@ pub(super) struct OwnWrites {
     /// The positions of the operations on each key, ascending.
     by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
     range_deletes: OwnRangeDeletes,
-    /// Stretches without a value, each with the number of the first view for which that holds. They count as read, so only the
-    /// transaction's own writes and rollbacks can fill them.
+    /// Stretches without a value, each with the number of the first view for which that holds. They count as
+    /// read, so only the transaction's own writes and rollbacks can fill them.
     empty: BTreeMap<KeyspaceId, RangeMap<u64>>,
     views: u64,
-    /// Caches merge results, so that a read applies only the operands added since the last read. For each key that was read,
-    /// maps the position of its newest applied operand to the resulting value. The cache stays valid: the stored value under
-    /// the operands counts as read, so it cannot change without a conflict.
+    /// Caches merge results, so that a read applies only the operands added since the last read. For each key
+    /// that was read, maps the position of its newest applied operand to the resulting value. The cache stays
+    /// valid: the stored value under the operands counts as read, so it cannot change without a conflict.
     merged: BTreeMap<BatchPosition, Slice>,
 }
 
@@ -130,8 +131,8 @@ impl OwnWrites {
         self.batch.truncate(end);
     }
 
-    /// Notes that `view` shows no value within `bounds`, which must count as read. `passed` is the number of keys that were
-    /// stepped over to learn this.
+    /// Notes that `view` shows no value within `bounds`, which must count as read. `passed` is the number of
+    /// keys that were stepped over to learn this.
     pub(super) fn note_empty(&mut self, keyspace: KeyspaceId, bounds: Bounds, view: OwnView, passed: u32) {
         let fills = |op: Op<'_>| op.keyspace == keyspace && gives_value(&op) && bounds.contains(op.key);
         let later = self.batch.end().count - view.end.count;
@@ -141,8 +142,8 @@ impl OwnWrites {
         }
     }
 
-    /// Returns the stretch at the front of `range` that is known to be empty in `view`, or the one at its back if `forward` is
-    /// false.
+    /// Returns the stretch at the front of `range` that is known to be empty in `view`, or the one at its
+    /// back if `forward` is false.
     pub(super) fn empty_at(
         &self,
         keyspace: KeyspaceId,
@@ -160,7 +161,8 @@ impl OwnWrites {
         (*since <= view.number && !range.is_empty()).then_some(stretch)
     }
 
-    /// Returns the first key in `range` that has an indexed operation, or the last such key if `forward` is false.
+    /// Returns the first key in `range` that has an indexed operation, or the last such key if `forward` is
+    /// false.
     pub(super) fn next_key(
         &mut self,
         keyspace: KeyspaceId,
@@ -184,7 +186,8 @@ impl OwnWrites {
         Ok(if forward { keys.min() } else { keys.max() })
     }
 
-    /// The operations on a key that come before `end`, newest first: each with its position, its trailer and its stored bytes.
+    /// The operations on a key that come before `end`, newest first: each with its position, its trailer and
+    /// its stored bytes.
     fn before<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -208,8 +211,8 @@ impl OwnWrites {
         }))
     }
 
-    /// The value of a key after the operations before `end`, which must be indexed, with expiry judged at `instant`. Calls
-    /// `stored` only if the result depends on the value in the store.
+    /// The value of a key after the operations before `end`, which must be indexed, with expiry judged at
+    /// `instant`. Calls `stored` only if the result depends on the value in the store.
     pub(super) fn value(
         &mut self,
         keyspace: &Keyspace,

@@ -1,4 +1,5 @@
-//! [`TransactionRange`]: merges the stored entries of a range with the transaction's own writes, and records how far it was read.
+//! [`TransactionRange`]: merges the stored entries of a range with the transaction's own writes, and records
+//! how far it was read.
 
 use super::own_writes::OwnView;
 use super::{Transaction, TransactionState};
@@ -13,11 +14,12 @@ use std::ops::Bound::{Excluded, Included};
 /// A stretch is noted as empty if a range has stepped over this many keys in it.
 const WORTH_NOTING: u32 = 2;
 
-/// Keys and values in order, from both ends, as a [`Transaction`] sees them. The transaction may write meanwhile. The range shows
-/// only the writes that were made before the range was created.
+/// Keys and values in order, from both ends, as a [`Transaction`] sees them. The transaction may write
+/// meanwhile. The range shows only the writes that were made before the range was created.
 ///
-/// Only the part that was iterated counts as read. So a transaction that takes the first entry of a queue does not conflict
-/// with writes to later keys. After an error, the range returns nothing more. A cursor also gives each entry's expiry.
+/// Only the part that was iterated counts as read. So a transaction that takes the first entry of a queue
+/// does not conflict with writes to later keys. After an error, the range returns nothing more. A cursor also
+/// gives each entry's expiry.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -128,7 +130,8 @@ impl<'a> TransactionRange<'a> {
         end.stored.as_ref().map(|(_, cursor)| cursor.expiring_value())
     }
 
-    /// Records in the read set that one end has advanced past `key`, or over the whole range if `key` is `None`.
+    /// Records in the read set that one end has advanced past `key`, or over the whole range if `key` is
+    /// `None`.
     fn pass(&mut self, state: &mut TransactionState, key: Option<&Slice>, forward: bool) {
         let mut passed = self.whole.clone();
         match key.cloned() {

@@ -8,10 +8,12 @@ use crate::write::WriteOptions;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-/// The number of conflicts after which a transaction is still retried immediately. Later retries first wait for a random time.
+/// The number of conflicts after which a transaction is still retried immediately. Later retries first wait
+/// for a random time.
 const QUICK_RETRIES: u32 = 2;
 
-/// A transaction takes its turn after this many conflicts, or after the first attempt that took at least [`SLOW`].
+/// A transaction takes its turn after this many conflicts, or after the first attempt that took at least
+/// [`SLOW`].
 const FREE_ATTEMPTS: u32 = 4;
 const SLOW: Duration = Duration::from_millis(5);
 
@@ -25,19 +27,21 @@ const LONGEST_WAIT_BITS: u32 = 10;
 ///
 /// Use [`transaction`](Db::transaction), which commits, and retries after a conflict.
 impl Db {
-    /// Runs `body` in a [`Transaction`], commits it, and returns the result of `body`. After a conflict or a deadlock, runs `body`
-    /// again in a new transaction. So `body` should have no effects outside of the transaction. If `body` returns an error or
-    /// panics, nothing is written.
+    /// Runs `body` in a [`Transaction`], commits it, and returns the result of `body`. After a conflict or a
+    /// deadlock, runs `body` again in a new transaction. So `body` should have no effects outside of the
+    /// transaction. If `body` returns an error or panics, nothing is written.
     ///
-    /// A transaction that keeps losing gets its turn. After four conflicts, or one that cost it 5 ms, other threads wait before they write
-    /// what it has read. If it still loses, they wait before they write to its keyspaces at all. So even a long transaction ends after a
-    /// few attempts, and writers wait for those. Each time they wait for at most a second plus four times its longest attempt, in case
-    /// `body` is waiting for them. If that happens twice, the transaction gets no further turn.
+    /// A transaction that keeps losing gets its turn. After four conflicts, or one that cost it 5 ms, other
+    /// threads wait before they write what it has read. If it still loses, they wait before they write to its
+    /// keyspaces at all. So even a long transaction ends after a few attempts, and writers wait for those.
+    /// Each time they wait for at most a second plus four times its longest attempt, in case `body` is
+    /// waiting for them. If that happens twice, the transaction gets no further turn.
     ///
     /// # Errors
-    /// The error of `body`. Those of [`Transaction::commit`]. `Conflict` or `Deadlock` only if no attempt succeeded within the
-    /// [time limit](TransactionOptions::timeout). `Invalid` if `body` changes what the transaction has read through a keyspace's own
-    /// handle, and does so again in a later attempt. A second such write of the same key is refused, so only the first takes effect.
+    /// The error of `body`. Those of [`Transaction::commit`]. `Conflict` or `Deadlock` only if no attempt
+    /// succeeded within the [time limit](TransactionOptions::timeout). `Invalid` if `body` changes what the
+    /// transaction has read through a keyspace's own handle, and does so again in a later attempt. A second
+    /// such write of the same key is refused, so only the first takes effect.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -160,13 +164,15 @@ struct Losses<'a> {
     deadline: Option<Instant>,
     count: u32,
     longest: Duration,
-    /// Whether an attempt was [`SLOW`] without its waits for the turns of others. If these counted, a queue would keep itself slow.
+    /// Whether an attempt was [`SLOW`] without its waits for the turns of others. If these counted, a queue
+    /// would keep itself slow.
     is_slow: bool,
     /// Its turn, the end of its reservation, and how many attempts it has lost all the same.
     turn: Option<(Turn<'a>, Instant, u32)>,
     /// How many attempts have outlasted their reservations.
     outlasted: u32,
-    /// The locks that the next attempt takes before it reads, because its reservation is suspended while it waits for one.
+    /// The locks that the next attempt takes before it reads, because its reservation is suspended while it
+    /// waits for one.
     locked: Vec<LockedKey>,
 }
 
@@ -176,13 +182,15 @@ impl<'a> Losses<'a> {
         Losses { deadline: Instant::now().checked_add(patience), ..Losses::default() }
     }
 
-    /// Reserves the reads of the last attempt if that is due, and waits if an immediate retry is likely to fail.
+    /// Reserves the reads of the last attempt if that is due, and waits if an immediate retry is likely to
+    /// fail.
     fn prepare_retry(&mut self, reservations: &'a Reservations, reads: ReadSet, took: Duration) {
         (self.count, self.longest) = (self.count.saturating_add(1), self.longest.max(took));
         let (now, is_slow, before) = (Instant::now(), self.is_slow, self.turn.take());
         let lost = before.as_ref().map_or(0, |(.., lost)| lost + 1);
         self.outlasted += u32::from(before.as_ref().is_some_and(|(_, end, _)| now >= *end));
-        // A transaction that loses even so may conflict with itself. It lets the others write before it takes another turn.
+        // A transaction that loses even so may conflict with itself. It lets the others write before it takes
+        // another turn.
         let (whole_after, most) =
             if is_slow { (1, FREE_ATTEMPTS) } else { (FREE_ATTEMPTS, 2 * FREE_ATTEMPTS) };
         let wants_turn = self.count >= FREE_ATTEMPTS || self.longest >= SLOW;

@@ -10,8 +10,9 @@ use crate::read::KeyRange;
 /// Each write is like the method of [`Keyspace`] with the same name, but takes effect at the commit.
 ///
 /// # Errors
-/// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Closed`. `Invalid` if the keyspace refuses this kind of write. `Io` or `ReadOnly` if
-/// writes could not be moved out of memory. `BatchTooLarge` only in a store with a size limit. The transaction then goes on without the write.
+/// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Closed`. `Invalid` if the keyspace refuses this kind of
+/// write. `Io` or `ReadOnly` if writes could not be moved out of memory. `BatchTooLarge` only in a store with
+/// a size limit. The transaction then goes on without the write.
 impl Transaction {
     /// Sets a key of the default keyspace to a value.
     #[doc(alias = "insert")]
@@ -65,7 +66,8 @@ impl Transaction {
         self.add(keyspace, |batch| keyspace.put_expiring_to(batch, key, value, expiry))
     }
 
-    /// Merges an operand into a key of the default keyspace. This is no read, so serializable transactions that only merge do not conflict.
+    /// Merges an operand into a key of the default keyspace. This is no read, so serializable transactions
+    /// that only merge do not conflict.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -21,14 +21,14 @@ pub enum TypedChange<K, V> {
     Merge(K, V),
     /// The key is deleted.
     Delete(K),
-    /// Any number of keys have changed: by a range delete, an ingest, a very large commit, or the drop of the keyspace. The
-    /// [`Change`] says which.
+    /// Any number of keys have changed: by a range delete, an ingest, a very large commit, or the drop of the
+    /// keyspace. The [`Change`] says which.
     Many,
 }
 
 impl<K: Key, V: Value + ?Sized> Typed<K, V> {
-    /// A feed of future changes to the keys that begin with these parts; see [`Keyspace::watch`](crate::Keyspace::watch). For all
-    /// keys, use `raw().watch("")`.
+    /// A feed of future changes to the keys that begin with these parts; see
+    /// [`Keyspace::watch`](crate::Keyspace::watch). For all keys, use `raw().watch("")`.
     ///
     /// # Errors
     /// Those of [`Keyspace::watch`](crate::Keyspace::watch).
@@ -36,8 +36,8 @@ impl<K: Key, V: Value + ?Sized> Typed<K, V> {
         self.raw().watch(prefix.prefix_bytes())
     }
 
-    /// Decodes a change from any feed. Returns `None` if its keyspace has another name. A dropped keyspace of the same name may have had
-    /// other types, so stop at its drop.
+    /// Decodes a change from any feed. Returns `None` if its keyspace has another name. A dropped keyspace of
+    /// the same name may have had other types, so stop at its drop.
     ///
     /// # Errors
     /// `Undecodable`.

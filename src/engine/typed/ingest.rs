@@ -8,7 +8,8 @@ use crate::error::{Error, Result};
 use crate::expiry::Expiry;
 use std::fmt;
 
-/// Takes the entries of one [`Typed::ingest`], in ascending order of their keys. It has the errors of [`IngestWriter`].
+/// Takes the entries of one [`Typed::ingest`], in ascending order of their keys. It has the errors of
+/// [`IngestWriter`].
 pub struct TypedIngestWriter<'w, 'k, K, V: ?Sized> {
     keyspace: &'w Typed<K, V>,
     raw: &'w mut IngestWriter<'k>,
@@ -50,7 +51,8 @@ impl<K, V: ?Sized> fmt::Debug for TypedIngestWriter<'_, '_, K, V> {
 
 #[allow(clippy::missing_errors_doc)]
 impl<K: Key, V: Value + ?Sized> Typed<K, V> {
-    /// Adds the sorted entries that `fill` writes, atomically, and returns their number; see [`Keyspace::ingest`](crate::Keyspace::ingest).
+    /// Adds the sorted entries that `fill` writes, atomically, and returns their number; see
+    /// [`Keyspace::ingest`](crate::Keyspace::ingest).
     pub fn ingest(
         &self,
         fill: impl FnOnce(&mut TypedIngestWriter<'_, '_, K, V>) -> Result<()>,

@@ -6,11 +6,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 
-/// Stores a `T` as JSON. Writes take a `&T`, and reads return a `T`. JSON has no NaN and no infinity: a write of such a float fails
-/// with `Invalid`, except that an `Option` of it becomes `None`.
+/// Stores a `T` as JSON. Writes take a `&T`, and reads return a `T`. JSON has no NaN and no infinity: a write
+/// of such a float fails with `Invalid`, except that an `Option` of it becomes `None`.
 ///
-/// The keyspace records the name of `T` without modules, such as `Vec<User>`. So `T` may move and gain optional fields. After you
-/// rename it, open the keyspace with [`Typed::assume`](crate::Typed::assume).
+/// The keyspace records the name of `T` without modules, such as `Vec<User>`. So `T` may move and gain
+/// optional fields. After you rename it, open the keyspace with [`Typed::assume`](crate::Typed::assume).
 ///
 /// ```
 /// use esker::typed::Json;
@@ -32,7 +32,8 @@ impl<T: Serialize + DeserializeOwned> Value for Json<T> {
     type Read = T;
 
     fn name() -> String {
-        // Compilers differ in the modules that they print, in spaces, and in whether they print default parameters.
+        // Compilers differ in the modules that they print, in spaces, and in whether they print default
+        // parameters.
         let ends_path = |letter: char| !letter.is_alphanumeric() && !"_:".contains(letter);
         let paths = std::any::type_name::<T>().split_inclusive(ends_path);
         let name: String = paths.filter_map(|path| path.rsplit(':').next()).map(str::trim).collect();

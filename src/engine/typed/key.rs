@@ -38,15 +38,17 @@ pub trait Key: AsKey<Self> + Sized {
     /// The name that the keyspace records. Change it when the bytes change.
     fn name() -> String;
 
-    /// Takes a key from the front of `bytes`. Returns `None` if there is none. If `is_last` is set, no other part follows.
+    /// Takes a key from the front of `bytes`. Returns `None` if there is none. If `is_last` is set, no other
+    /// part follows.
     fn read_key(bytes: &mut &[u8], is_last: bool) -> Option<Self>;
 }
 
-/// What can be passed for a key of the type `K`: the key, a reference, `&str` for a `String`, any bytes for a `Vec<u8>`, and tuples
-/// of these.
+/// What can be passed for a key of the type `K`: the key, a reference, `&str` for a `String`, any bytes for a
+/// `Vec<u8>`, and tuples of these.
 #[diagnostic::on_unimplemented(message = "`{Self}` cannot be passed for a key of the type `{K}`")]
 pub trait AsKey<K> {
-    /// Appends the bytes of the key. Unless `is_last` is set, another part follows, so the bytes must show where they end.
+    /// Appends the bytes of the key. Unless `is_last` is set, another part follows, so the bytes must show
+    /// where they end.
     fn write_key(&self, out: &mut KeyWriter, is_last: bool);
 }
 
@@ -267,7 +269,8 @@ impl Key for String {
 }
 
 /// Implements a tuple, as a key and as a value.
-/// Each part has its type, the type that is passed for it, and its index. The last part comes after the semicolon.
+/// Each part has its type, the type that is passed for it, and its index. The last part comes after the
+/// semicolon.
 macro_rules! tuples {
     ($(($($part:ident $passed:ident $at:tt),*; $last:ident $last_passed:ident $last_at:tt))*) => {$(
         impl<$($part, $passed: AsKey<$part>,)* $last, $last_passed: AsKey<$last>> AsKey<($($part,)* $last)>

@@ -25,10 +25,12 @@ use std::time::SystemTime;
 /// The kind of a typed keyspace begins with this. The names of the types follow.
 const KIND: &str = "typed ";
 
-/// A keyspace with keys of the type `K`, in their order, and values of the type `V`. The module [`typed`](crate::typed) lists the types.
+/// A keyspace with keys of the type `K`, in their order, and values of the type `V`. The module
+/// [`typed`](crate::typed) lists the types.
 ///
-/// It has the methods of [`Readable`], [`Writable`] and [`Atomic`], and works in every [scope](crate::scope). `S` is the keyspace of
-/// bytes in that scope. So `fn total<S: Readable>(scores: &Typed<String, u32, S>)` works in all that read.
+/// It has the methods of [`Readable`], [`Writable`] and [`Atomic`], and works in every [scope](crate::scope).
+/// `S` is the keyspace of bytes in that scope. So `fn total<S: Readable>(scores: &Typed<String, u32, S>)`
+/// works in all that read.
 ///
 /// ```
 /// let db = esker::Db::in_memory()?;
@@ -47,18 +49,20 @@ const KIND: &str = "typed ";
 /// ```
 ///
 /// # Errors
-/// Each method fails like the method of that name for bytes. Reads also fail with `Undecodable` if stored bytes are not of the types, and writes
-/// with `Invalid` if a value cannot be encoded.
+/// Each method fails like the method of that name for bytes. Reads also fail with `Undecodable` if stored
+/// bytes are not of the types, and writes with `Invalid` if a value cannot be encoded.
 pub struct Typed<K, V: ?Sized, S = Keyspace>(S, Types<K, V>);
 
 /// # Keyspaces with types
 impl Db {
-    /// Opens a keyspace with types, or creates it, like [`keyspace_or_create`](Db::keyspace_or_create). The keyspace records the
-    /// names of the types as its [kind](Keyspace::kind). The calls for bytes open it too, and check nothing.
+    /// Opens a keyspace with types, or creates it, like [`keyspace_or_create`](Db::keyspace_or_create). The
+    /// keyspace records the names of the types as its [kind](Keyspace::kind). The calls for bytes open it
+    /// too, and check nothing.
     ///
     /// # Errors
-    /// `WrongTypes` if the keyspace was made with other types, or without. `Invalid` if `options` has a kind, or if the keyspace would
-    /// get an operator that does not [suit](Value::suits_operator) `V`. Those of [`keyspace_or_create`](Db::keyspace_or_create).
+    /// `WrongTypes` if the keyspace was made with other types, or without. `Invalid` if `options` has a kind,
+    /// or if the keyspace would get an operator that does not [suit](Value::suits_operator) `V`. Those of
+    /// [`keyspace_or_create`](Db::keyspace_or_create).
     #[doc(alias = "open_table")]
     pub fn typed_keyspace<K: Key, V: Value + ?Sized>(
         &self,
@@ -86,8 +90,8 @@ impl Db {
         }
     }
 
-    /// The operator that a keyspace would get by being opened with `options`. One that it has already does not count, so that its
-    /// data stays within reach.
+    /// The operator that a keyspace would get by being opened with `options`. One that it has already does
+    /// not count, so that its data stays within reach.
     fn new_operator(&self, name: &str, options: &KeyspaceOptions) -> Option<Arc<dyn MergeOperator>> {
         let core = self.core();
         match self.keyspace(name) {
@@ -112,7 +116,8 @@ fn check_operator<V: Value + ?Sized>(operator: Option<&dyn MergeOperator>) -> Re
 }
 
 impl<K, V: ?Sized, S> Typed<K, V, S> {
-    /// Gives types to any keyspace, without a check. This suits a keyspace that was made for bytes, or whose types were renamed.
+    /// Gives types to any keyspace, without a check. This suits a keyspace that was made for bytes, or whose
+    /// types were renamed.
     pub fn assume(keyspace: S) -> Typed<K, V, S> {
         Typed(keyspace, PhantomData)
     }
@@ -178,14 +183,15 @@ impl<K: Key, V: Value + ?Sized, S: Readable> Typed<K, V, S> {
         Pairs(self.0.range(range.key_bounds()), PhantomData)
     }
 
-    /// The pairs whose keys begin with these parts. A part must be equal as a whole: `"ada"` does not find `("adam", 1)`. But if the
-    /// last part of the key is text or bytes, its beginning is enough: `(1, "ada")` finds `(1, "adam")`, unlike with
-    /// [`exact_prefix`](Typed::exact_prefix).
+    /// The pairs whose keys begin with these parts. A part must be equal as a whole: `"ada"` does not find
+    /// `("adam", 1)`. But if the last part of the key is text or bytes, its beginning is enough: `(1, "ada")`
+    /// finds `(1, "adam")`, unlike with [`exact_prefix`](Typed::exact_prefix).
     pub fn prefix<M>(&self, prefix: impl Prefix<K, M>) -> Pairs<K, V, S::Range<'_>> {
         Pairs(self.0.prefix(prefix.prefix_bytes()), PhantomData)
     }
 
-    /// The pairs whose keys begin with exactly these parts, even if one of them is the last: `(1, "ada")` never finds `(1, "adam")`.
+    /// The pairs whose keys begin with exactly these parts, even if one of them is the last: `(1, "ada")`
+    /// never finds `(1, "adam")`.
     pub fn exact_prefix<M>(&self, prefix: impl Prefix<K, M>) -> Pairs<K, V, S::Range<'_>> {
         Pairs(self.0.range(exact_bounds(&prefix)), PhantomData)
     }
@@ -266,8 +272,9 @@ impl<K: Key, V: Value + ?Sized, S: Writable> Typed<K, V, S> {
         self.0.put_expiring(KeyWriter::of(&key), bytes_of::<V>(value)?, expiry)
     }
 
-    /// Merges an operand that is encoded like a value. With the operator [`Counter`](crate::operator::Counter), this adds an `i64`.
-    /// Fails with `Invalid` if the operator does not [suit](Value::suits_operator) the type.
+    /// Merges an operand that is encoded like a value. With the operator
+    /// [`Counter`](crate::operator::Counter), this adds an `i64`. Fails with `Invalid` if the operator does
+    /// not [suit](Value::suits_operator) the type.
     pub fn merge(&self, key: impl AsKey<K>, operand: &V::Written) -> Result<()> {
         self.0.merge(KeyWriter::of(&key), operand_of::<V>(self.0.target(), operand)?)
     }
@@ -283,8 +290,8 @@ impl<K: Key, V: Value + ?Sized, S: Writable> Typed<K, V, S> {
         self.0.delete_range(range.key_bounds())
     }
 
-    /// Deletes the keys that [`prefix`](Typed::prefix) would find. So `(1, "ada")` also deletes the key `(1, "adam")`,
-    /// which [`delete_exact_prefix`](Typed::delete_exact_prefix) spares.
+    /// Deletes the keys that [`prefix`](Typed::prefix) would find. So `(1, "ada")` also deletes the key
+    /// `(1, "adam")`, which [`delete_exact_prefix`](Typed::delete_exact_prefix) spares.
     pub fn delete_prefix<M>(&self, prefix: impl Prefix<K, M>) -> Result<()> {
         self.0.delete_prefix(prefix.prefix_bytes())
     }
@@ -302,7 +309,8 @@ impl<K: Key, V: Value + ?Sized, S: Writable> Typed<K, V, S> {
 
 #[allow(clippy::missing_errors_doc)]
 impl<K: Key, V: Value + ?Sized, S: Atomic> Typed<K, V, S> {
-    /// Sets a key to `new` if its value has the bytes of `expected`. Otherwise returns `Ok(Err(current))`. `None` stands for no value.
+    /// Sets a key to `new` if its value has the bytes of `expected`. Otherwise returns `Ok(Err(current))`.
+    /// `None` stands for no value.
     pub fn compare_and_swap(
         &self,
         key: impl AsKey<K>,
@@ -321,8 +329,8 @@ impl<K: Key, V: Value + ?Sized, S: Atomic> Typed<K, V, S> {
         self.0.insert_if_absent(KeyWriter::of(&key), bytes_of::<V>(value)?)
     }
 
-    /// Replaces the value of a key with the result of `change`, and returns that. `None` stands for no value. `change` may be called
-    /// several times.
+    /// Replaces the value of a key with the result of `change`, and returns that. `None` stands for no value.
+    /// `change` may be called several times.
     pub fn update<N: Borrow<V::Written>>(
         &self,
         key: impl AsKey<K>,
@@ -331,7 +339,8 @@ impl<K: Key, V: Value + ?Sized, S: Atomic> Typed<K, V, S> {
         self.try_update(key, |old| Ok(change(old)))
     }
 
-    /// Like [`update`](Typed::update), but `change` may fail with an error of the program's own. Nothing is written then.
+    /// Like [`update`](Typed::update), but `change` may fail with an error of the program's own. Nothing is
+    /// written then.
     pub fn try_update<N: Borrow<V::Written>, E: From<Error>>(
         &self,
         key: impl AsKey<K>,
@@ -368,7 +377,8 @@ impl<K: Key, V: Value + ?Sized, S: Atomic> Typed<K, V, S> {
 
 #[allow(clippy::missing_errors_doc)]
 impl<K: Key, S: Atomic> Typed<K, i64, S> {
-    /// Adds `amount` to a counter, and returns the sum. A missing counter gets `expiry`; see [`Atomic::increment`].
+    /// Adds `amount` to a counter, and returns the sum. A missing counter gets `expiry`; see
+    /// [`Atomic::increment`].
     pub fn increment(&self, key: impl AsKey<K>, amount: i64, expiry: Option<Expiry>) -> Result<i64> {
         self.0.increment(KeyWriter::of(&key), amount, expiry)
     }
@@ -376,7 +386,8 @@ impl<K: Key, S: Atomic> Typed<K, i64, S> {
 
 #[allow(clippy::missing_errors_doc)]
 impl<K: Key, S: Atomic> Typed<K, u64, S> {
-    /// Adds `amount`, which may be negative, and returns the sum. A sum below 0 is an overflow; see [`Atomic::increment`].
+    /// Adds `amount`, which may be negative, and returns the sum. A sum below 0 is an overflow; see
+    /// [`Atomic::increment`].
     pub fn increment(
         &self,
         key: impl AsKey<K>,

@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 
 impl<K, P: AsKey<K>> AsKey<Reverse<K>> for Reverse<P> {
     fn write_key(&self, out: &mut KeyWriter, _: bool) {
-        // Flipped bits reverse the order only if no key is the beginning of another. So even the last part shows where it ends.
+        // Flipped bits reverse the order only if no key is the beginning of another. So even the last part
+        // shows where it ends.
         let mut ascending = KeyWriter::new();
         self.0.write_key(&mut ascending, false);
         push_flipped(ascending.as_ref(), out);
@@ -31,7 +32,8 @@ fn push_flipped(bytes: &[u8], out: &mut KeyWriter) {
     bytes.iter().for_each(|byte| out.push(&[!byte]));
 }
 
-/// An `f32` or `f64` as a key that compares like a number: -0.0 is the key 0.0. All NaNs are one key, which comes last.
+/// An `f32` or `f64` as a key that compares like a number: -0.0 is the key 0.0. All NaNs are one key, which
+/// comes last.
 ///
 /// ```
 /// use esker::typed::Numeric;

@@ -81,7 +81,8 @@ impl<K, V: ?Sized, R: fmt::Debug> fmt::Debug for Pairs<K, V, R> {
     }
 }
 
-/// A position among the keys, which moves like a [`Cursor`] and has its errors. It decodes only what you ask for.
+/// A position among the keys, which moves like a [`Cursor`] and has its errors. It decodes only what you ask
+/// for.
 pub struct TypedCursor<K, V: ?Sized, C = Cursor>(pub(super) C, pub(super) Types<K, V>);
 
 #[allow(clippy::missing_errors_doc, clippy::should_implement_trait)]

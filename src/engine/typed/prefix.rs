@@ -5,7 +5,8 @@ use crate::read::Bounds;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::{Range, RangeBounds, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive};
 
-/// The beginning of a key of the type `K`: its first part, a tuple of its first parts, or a whole key. The compiler chooses `M`.
+/// The beginning of a key of the type `K`: its first part, a tuple of its first parts, or a whole key. The
+/// compiler chooses `M`.
 ///
 /// For keys of the type `(String, u32, u64)`, these are `"ada"`, `("ada", 7)` and `("ada", 7, 1)`.
 #[diagnostic::on_unimplemented(
@@ -33,7 +34,8 @@ impl<K, P: AsKey<K>> Prefix<K, Shape<'w'>> for P {
     }
 }
 
-/// Implements the prefixes of one tuple. Each group in brackets is one prefix: its parts, the types passed for them, and their indexes.
+/// Implements the prefixes of one tuple. Each group in brackets is one prefix: its parts, the types passed
+/// for them, and their indexes.
 macro_rules! prefixes {
     ($all:tt: $($first:tt)*) => {
         prefixes!(@bare $all);
@@ -68,8 +70,9 @@ prefixes!((A, B, C, D, E): [A P 0] [A P 0, B Q 1] [A P 0, B Q 1, C R 2] [A P 0, 
 prefixes!((A, B, C, D, E, F):
     [A P 0] [A P 0, B Q 1] [A P 0, B Q 1, C R 2] [A P 0, B Q 1, C R 2, D S 3] [A P 0, B Q 1, C R 2, D S 3, E T 4]);
 
-/// A range whose ends are [prefixes](Prefix) of the same shape, or `..`. An end that is included includes all keys that begin with
-/// its parts. An end that is excluded excludes them all. Text and bytes are compared as a whole: `"a"..="b"` leaves out `"ba"`.
+/// A range whose ends are [prefixes](Prefix) of the same shape, or `..`. An end that is included includes all
+/// keys that begin with its parts. An end that is excluded excludes them all. Text and bytes are compared as
+/// a whole: `"a"..="b"` leaves out `"ba"`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a range of keys of the type `{K}`, or of their first parts"
 )]

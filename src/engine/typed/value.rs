@@ -44,7 +44,8 @@ pub trait Value {
     /// What a write takes a reference to.
     type Written: ?Sized;
 
-    /// What a read returns. It may keep the [`Slice`], or parts of it, and then borrows the store's memory instead of copying it.
+    /// What a read returns. It may keep the [`Slice`], or parts of it, and then borrows the store's memory
+    /// instead of copying it.
     type Read;
 
     /// The name that the keyspace records. Types with the same bytes may have the same name.
@@ -62,16 +63,16 @@ pub trait Value {
     /// The read then fails with `Undecodable`.
     fn decode(bytes: Slice) -> Result<Self::Read, ValueError>;
 
-    /// Whether the built-in [operator](crate::operator) of this name makes right values of this type. If not, a typed keyspace refuses
-    /// the operator and its merges. The default accepts all.
+    /// Whether the built-in [operator](crate::operator) of this name makes right values of this type. If not,
+    /// a typed keyspace refuses the operator and its merges. The default accepts all.
     fn suits_operator(name: &str) -> bool {
         let _ = name;
         true
     }
 }
 
-/// Text that shares the store's memory, as a [`Slice`] does. It dereferences to `str`, and checks the bytes each time, because they
-/// may lie in a file.
+/// Text that shares the store's memory, as a [`Slice`] does. It dereferences to `str`, and checks the bytes
+/// each time, because they may lie in a file.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Text(Slice);
 

@@ -1,7 +1,8 @@
 //! [`Adoption`]: a flush makes a segment of the log a value table, instead of copying its long values.
 //!
-//! The segment gets an index and a second name. The log keeps its own name as long as it needs the segment, so feeds and
-//! backups know nothing of this. The memtables have whole values, so a flush that cannot adopt a segment just copies them.
+//! The segment gets an index and a second name. The log keeps its own name as long as it needs the segment,
+//! so feeds and backups know nothing of this. The memtables have whole values, so a flush that cannot adopt a
+//! segment just copies them.
 
 use crate::entry::ValuePlace;
 use crate::error::{Error, Result};
@@ -39,7 +40,8 @@ struct Contents {
 impl Adoption {
     /// Adopts those of the ascending `segments` that are mostly live values of `memtables`.
     ///
-    /// A segment must hold no other writes. Those would stay on the disk after their own keyspace has removed them.
+    /// A segment must hold no other writes. Those would stay on the disk after their own keyspace has removed
+    /// them.
     pub(super) fn begin(
         segments: Vec<ValueSegment>,
         memtables: &[Arc<Memtable>],
@@ -77,7 +79,8 @@ impl Adoption {
             files.remove(number);
             return Ok(());
         };
-        // Other entries count as dead, and lie within the table's bounds. So `compact` finds them, and removes them from the disk.
+        // Other entries count as dead, and lie within the table's bounds. So `compact` finds them, and
+        // removes them from the disk.
         let has_others = index.entries() < contents.entries;
         let value_bytes = if has_others { file.len() } else { index.value_bytes() };
         collected.push(FileMeta::value_bytes_property(value_bytes));

@@ -1,8 +1,9 @@
 //! Long values, which are kept apart from their keys.
 //!
-//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](adoption) segment of the log, that is in
-//! no level. The table in the level gets a [pointer](crate::entry::ValuePlace), so compactions copy only that.
-//! A version needs a value table as long as one of its tables points into it.
+//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](adoption)
+//! segment of the log, that is in no level. The table in the level gets a
+//! [pointer](crate::entry::ValuePlace), so compactions copy only that. A version needs a value table as long
+//! as one of its tables points into it.
 //!
 //! ```text
 //!   L0   table 21 ─────────────────────────► value table 20   all values live
@@ -10,7 +11,8 @@
 //!                   └──► value table 11                       few values live: a compaction will move them
 //! ```
 //!
-//! The MANIFEST [counts](crate::manifest::Pointers) the live bytes. From these, the picker `value_gc` chooses the [`Moves`].
+//! The MANIFEST [counts](crate::manifest::Pointers) the live bytes. From these, the picker `value_gc` chooses
+//! the [`Moves`].
 
 mod adoption;
 mod moves;

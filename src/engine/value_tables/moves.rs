@@ -13,14 +13,16 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// What a compaction does with the values that its inputs point to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Moves {
-    /// The value tables whose values are written anew, until the compaction has moved [enough](MAX_TABLES). All other values stay.
+    /// The value tables whose values are written anew, until the compaction has moved [enough](MAX_TABLES).
+    /// All other values stay.
     pub(crate) out_of: BTreeSet<u64>,
-    /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among them.
+    /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among
+    /// them.
     pub(crate) given_up: Arc<BTreeMap<u64, Vec<salvage::Entry>>>,
 }
 
-/// A compaction moves at most as many bytes as this many tables have. A table of pointers can stand for hundreds of gigabytes, and writers
-/// would wait for a compaction that moved them all.
+/// A compaction moves at most as many bytes as this many tables have. A table of pointers can stand for
+/// hundreds of gigabytes, and writers would wait for a compaction that moved them all.
 const MAX_TABLES: u64 = 16;
 
 /// The values that the inputs of a compaction point to.

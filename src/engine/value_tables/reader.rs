@@ -78,7 +78,8 @@ impl ValueTables {
         }
     }
 
-    /// The numbers of the tables that may have a key from `start` (inclusive) to `end` (exclusive), or cannot be read there.
+    /// The numbers of the tables that may have a key from `start` (inclusive) to `end` (exclusive), or cannot
+    /// be read there.
     pub(crate) fn with_keys_in(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> BTreeSet<u64> {
         let has_key = |slot: &TableSlot| -> Result<bool> {
             // A table whose first key is in the range need not be read.

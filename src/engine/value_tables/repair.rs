@@ -1,7 +1,8 @@
 //! [`ValueRepair`]: the value tables of a store under repair.
 //!
-//! An intact value table stays as it is. A table that points into a damaged or missing one is rewritten: it gets the intact values
-//! themselves, and loses the entries of the others. A value that nothing points to is never restored, because it may have been deleted.
+//! An intact value table stays as it is. A table that points into a damaged or missing one is rewritten: it
+//! gets the intact values themselves, and loses the entries of the others. A value that nothing points to is
+//! never restored, because it may have been deleted.
 
 use crate::Result;
 use crate::entry::Entry as Decoded;

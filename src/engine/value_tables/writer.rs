@@ -12,8 +12,8 @@ use esker_format_block::BlockFormat;
 use esker_table::{SeqNo, Trailer, WriteOptions};
 use std::sync::Arc;
 
-/// A value of at least this many bytes is kept apart. Shorter ones would save little in compactions, and would turn a scan into many small
-/// reads from the device.
+/// A value of at least this many bytes is kept apart. Shorter ones would save little in compactions, and
+/// would turn a scan into many small reads from the device.
 pub(crate) const LONG: usize = 8 << 10;
 
 /// A value table ends at this size. Space is freed one value table at a time.

@@ -1,8 +1,9 @@
-//! [`Follower`]: reads the commits of the log in order, while the log grows and its old segments are moved to another directory.
+//! [`Follower`]: reads the commits of the log in order, while the log grows and its old segments are moved to
+//! another directory.
 //!
-//! The caller passes the position up to which the log is written. Nothing before that position changes any more, so all
-//! damage is corruption. A segment may move from the store's directory to [`KEPT_LOG`], but never back. So a reader that
-//! looks in the directory first, and then in [`KEPT_LOG`], cannot miss it.
+//! The caller passes the position up to which the log is written. Nothing before that position changes any
+//! more, so all damage is corruption. A segment may move from the store's directory to [`KEPT_LOG`], but
+//! never back. So a reader that looks in the directory first, and then in [`KEPT_LOG`], cannot miss it.
 
 use crate::encryption::{KeyId, Keys};
 use crate::fs::Env;
@@ -26,13 +27,14 @@ pub(crate) struct Follower {
     keys: Keys,
     /// The position of the next record.
     place: LogPlace,
-    /// The open reader, positioned at `place`. The second element is the number of the next segment. It is `None` if the
-    /// reader stops at the caller's `end` instead of at the end of its segment.
+    /// The open reader, positioned at `place`. The second element is the number of the next segment. It is
+    /// `None` if the reader stops at the caller's `end` instead of at the end of its segment.
     open: Option<(LogReader, Option<u64>)>,
-    /// The record at `place`, if the caller has put it back. The reader in `open` is then already past this record.
+    /// The record at `place`, if the caller has put it back. The reader in `open` is then already past this
+    /// record.
     returned: Option<Record>,
-    /// The numbers of later segments from the last directory listing, in descending order. This cache avoids one listing
-    /// for each segment of a long log.
+    /// The numbers of later segments from the last directory listing, in descending order. This cache avoids
+    /// one listing for each segment of a long log.
     later: Vec<u64>,
 }
 
@@ -61,8 +63,8 @@ impl Follower {
         self.place
     }
 
-    /// Returns the next commit before `end`, which must be the end of a record. After an error, the next call tries the
-    /// same record again.
+    /// Returns the next commit before `end`, which must be the end of a record. After an error, the next call
+    /// tries the same record again.
     ///
     /// # Errors
     /// `Corruption`, `MissingFile`, `Unsupported`, `Io`.
@@ -86,14 +88,16 @@ impl Follower {
                     }
                 }
                 (None, Some(following)) => self.place = (following, HEADER_LEN as u64),
-                // The reader stopped at the `end` of an earlier call. The next iteration reopens it with the current `end`.
+                // The reader stopped at the `end` of an earlier call. The next iteration reopens it with the
+                // current `end`.
                 (None, None) => {}
             }
         }
         Ok(None)
     }
 
-    /// Puts back the record that [`next`](Follower::next) has just returned, so that the next call returns it again.
+    /// Puts back the record that [`next`](Follower::next) has just returned, so that the next call returns it
+    /// again.
     pub(crate) fn put_back(&mut self, record: &Record) {
         (self.place.1, self.returned) = (record.offset, Some(record.clone()));
     }
@@ -119,7 +123,8 @@ impl Follower {
         Ok(numbers)
     }
 
-    /// The data keys of all these [segments](Follower::segments), apart from those that are being created or removed.
+    /// The data keys of all these [segments](Follower::segments), apart from those that are being created or
+    /// removed.
     pub(crate) fn keys_of_segments(&self) -> Result<Vec<KeyId>> {
         let mut ids = Vec::new();
         for number in self.segments()? {
@@ -133,7 +138,8 @@ impl Follower {
         Ok(ids)
     }
 
-    /// Returns the number of the segment after the current one. `end` must be in a later segment than the current one.
+    /// Returns the number of the segment after the current one. `end` must be in a later segment than the
+    /// current one.
     fn following(&mut self, end: LogPlace) -> Result<u64> {
         let number = self.segment();
         self.later.pop_if(|later| *later == number);
@@ -160,9 +166,9 @@ impl Follower {
         ))
     }
 
-    /// Returns the offset at which the current segment ends, according to the next segment, `following`. Returns `None` if
-    /// `following` never received a record. In that case, recovery has truncated the current segment's file after its last
-    /// record.
+    /// Returns the offset at which the current segment ends, according to the next segment, `following`.
+    /// Returns `None` if `following` never received a record. In that case, recovery has truncated the
+    /// current segment's file after its last record.
     fn end_before(&self, following: u64, end: LogPlace) -> Result<Option<u64>> {
         let (source, path) = self.open_file(following)?;
         let mut reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64), &self.keys)?;

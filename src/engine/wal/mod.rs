@@ -6,15 +6,16 @@
 //!   ├─ synced ─┤             ├┤                       ├┤
 //! ```
 //!
-//! A segment uses the format of [`crate::record`], with one record for each commit. The write path defines the payload of
-//! the records.
+//! A segment uses the format of [`crate::record`], with one record for each commit. The write path defines
+//! the payload of the records.
 //!
-//! A segment's header names the previous segment. Because a segment may be closed without a sync, the next one begins with
-//! a *link* record. The link states where the previous segment ends and how far the log was synced. The first segment after
-//! the store is opened has no link: all earlier segments are synced, and its header states where the last of them ends.
+//! A segment's header names the previous segment. Because a segment may be closed without a sync, the next
+//! one begins with a *link* record. The link states where the previous segment ends and how far the log was
+//! synced. The first segment after the store is opened has no link: all earlier segments are synced, and its
+//! header states where the last of them ends.
 //!
-//! A sync covers all segments that recovery needs, oldest first. So a proof that one offset was synced holds for everything
-//! before it. Such proofs distinguish a lost, truncated or damaged segment from a torn tail.
+//! A sync covers all segments that recovery needs, oldest first. So a proof that one offset was synced holds
+//! for everything before it. Such proofs distinguish a lost, truncated or damaged segment from a torn tail.
 
 mod follow;
 mod replay;
@@ -43,5 +44,6 @@ pub(crate) fn list(env: &dyn Env, dir: &Path) -> Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// A position in the log: the number of bytes appended before it since the store was opened, over all segments.
+/// A position in the log: the number of bytes appended before it since the store was opened, over all
+/// segments.
 pub(crate) type Lsn = u64;

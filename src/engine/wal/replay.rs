@@ -1,11 +1,13 @@
 //! Reads the log at recovery.
 //!
-//! Segments can be closed without a sync. So a power loss may destroy parts of the last segments and leave later
-//! records intact. Recovery keeps everything before the first lost record, which is a prefix of what was written.
+//! Segments can be closed without a sync. So a power loss may destroy parts of the last segments and leave
+//! later records intact. Recovery keeps everything before the first lost record, which is a prefix of what
+//! was written.
 //!
-//! If the lost record had been synced, the log is damaged, and recovery fails. Later records can prove that it was synced,
-//! because syncs run from the oldest segment to the newest. A link states up to which offset of which segment the log
-//! was synced. A record that states a synced offset in its own segment proves that all earlier segments were synced.
+//! If the lost record had been synced, the log is damaged, and recovery fails. Later records can prove that
+//! it was synced, because syncs run from the oldest segment to the newest. A link states up to which offset
+//! of which segment the log was synced. A record that states a synced offset in its own segment proves that
+//! all earlier segments were synced.
 
 use crate::encryption::Keys;
 use crate::fs::filename::FileName;
@@ -49,8 +51,8 @@ pub(crate) struct Known {
     pub(crate) oldest: u64,
     /// The newest segment that was created completely: its header is durable.
     pub(crate) newest: u64,
-    /// The last segment's number and length, as recorded at a clean close. The log is durable up to there. Later records in
-    /// that segment are ignored.
+    /// The last segment's number and length, as recorded at a clean close. The log is durable up to there.
+    /// Later records in that segment are ignored.
     pub(crate) end: Option<(u64, u64)>,
 }
 
@@ -163,7 +165,8 @@ impl ChainSegment {
         }
     }
 
-    /// Returns the offset up to which the segment must be intact. Damage before that offset is corruption, not a torn tail.
+    /// Returns the offset up to which the segment must be intact. Damage before that offset is corruption,
+    /// not a torn tail.
     fn must_reach(&self) -> u64 {
         if self.is_whole { self.end.unwrap_or(u64::MAX) } else { self.synced }
     }
@@ -179,8 +182,8 @@ type EachRecord<'a> = dyn FnMut(u64, u64, &[u8]) -> Result<()> + 'a;
 /// Passes every commit in `segments` (ascending) to `each`, in order. Changes nothing on disk.
 ///
 /// # Errors
-/// `Corruption` for damage in the synced part, or for any damage if `mode` demands it. `MissingFile` if a segment of
-/// the chain is missing. `Unsupported`. `Io`. Any error of `each`.
+/// `Corruption` for damage in the synced part, or for any damage if `mode` demands it. `MissingFile` if a
+/// segment of the chain is missing. `Unsupported`. `Io`. Any error of `each`.
 pub(crate) fn replay(
     files: LogFiles<'_>,
     segments: &[u64],
@@ -191,8 +194,9 @@ pub(crate) fn replay(
     replay_after(files, segments, mode, known, &Progress::default(), each)
 }
 
-/// Like [`replay`], but skips the records that an `earlier` replay has read. The log may only have grown since, and lost its oldest
-/// segments. Apart from the counts of commits, the result is that of a whole replay.
+/// Like [`replay`], but skips the records that an `earlier` replay has read. The log may only have grown
+/// since, and lost its oldest segments. Apart from the counts of commits, the result is that of a whole
+/// replay.
 pub(crate) fn replay_after(
     files: LogFiles<'_>,
     segments: &[u64],
@@ -213,7 +217,8 @@ pub(crate) fn replay_after(
     Ok(report)
 }
 
-/// Passes the commits of one segment to `each`, apart from those that were read `earlier`. Returns its torn tail, if it has one.
+/// Passes the commits of one segment to `each`, apart from those that were read `earlier`. Returns its torn
+/// tail, if it has one.
 fn read_segment(
     files: LogFiles<'_>,
     segment: &ChainSegment,
@@ -253,9 +258,10 @@ fn read_segment(
     };
     match scanned.seal {
         _ if segment.is_settled() => {}
-        // A closing record proves that everything before it was synced. But the closing record itself may exist only in the
-        // page cache, if its own sync failed. So end the log where the closing record begins.
-        // Only the header of a new segment can say so. If an empty segment follows already, the record must be made durable.
+        // A closing record proves that everything before it was synced. But the closing record itself may
+        // exist only in the page cache, if its own sync failed. So end the log where the closing record
+        // begins. Only the header of a new segment can say so. If an empty segment follows already, the
+        // record must be made durable.
         Some(seal) if is_last && torn.is_none() && segment.end.is_none() => end = seal,
         _ => report.unsettled.push(Unsettled { number: segment.number, synced: synced.min(end), end }),
     }
@@ -266,8 +272,8 @@ fn read_segment(
 /// Records in `report` that the first segment of `chain` is torn, and that all later segments are discarded.
 ///
 /// # Errors
-/// `Corruption` if a later segment proves that the torn part was synced, if the search for such a proof takes too long, or
-/// if `mode` allows no torn tail. `Io`.
+/// `Corruption` if a later segment proves that the torn part was synced, if the search for such a proof takes
+/// too long, or if `mode` allows no torn tail. `Io`.
 fn drop_behind(
     files: LogFiles<'_>,
     chain: &[ChainSegment],
@@ -320,15 +326,16 @@ fn drop_behind(
     Ok(())
 }
 
-/// Truncates the torn tail, removes segments that never held a record, and makes all replayed records durable. This must
-/// finish before a new segment receives records. Otherwise a record written there after a sync would falsely prove that all
-/// earlier segments were synced.
+/// Truncates the torn tail, removes segments that never held a record, and makes all replayed records
+/// durable. This must finish before a new segment receives records. Otherwise a record written there after a
+/// sync would falsely prove that all earlier segments were synced.
 ///
-/// After a process was killed, its records may exist only in the page cache. After a failed sync, the page cache may hold
-/// data that no further sync writes. So this function rewrites all records that are not proven to be durable.
+/// After a process was killed, its records may exist only in the page cache. After a failed sync, the page
+/// cache may hold data that no further sync writes. So this function rewrites all records that are not proven
+/// to be durable.
 ///
-/// Segments after a torn one are emptied, oldest first. If a crash interrupts this, the last emptied segment is shorter
-/// than the next segment's link says. The next replay then treats the emptied segment as torn.
+/// Segments after a torn one are emptied, oldest first. If a crash interrupts this, the last emptied segment
+/// is shorter than the next segment's link says. The next replay then treats the emptied segment as torn.
 ///
 /// # Errors
 /// `Io`.
@@ -376,7 +383,8 @@ fn rewrite(env: &dyn Env, dir: &Path, number: u64, end: u64) -> Result<()> {
     replace(env, dir, number, move |append| fs::copy_front(&*source, &path, end, append))
 }
 
-/// Replaces segment `number` with a new file, durably and atomically. `fill` writes the content of the new file.
+/// Replaces segment `number` with a new file, durably and atomically. `fill` writes the content of the new
+/// file.
 fn replace(
     env: &dyn Env,
     dir: &Path,
@@ -459,7 +467,8 @@ fn lost(dir: &Path, number: u64, follower: u64, report: &Replay) -> Error {
 fn first_link(reader: &mut LogReader) -> Result<Option<record::Link>> {
     match reader.next() {
         Ok(record) => Ok(record.and_then(|record| record.link())),
-        // Ignore the damage here. The replay reports it when it reads this segment, unless the log ends in an earlier segment.
+        // Ignore the damage here. The replay reports it when it reads this segment, unless the log ends in an
+        // earlier segment.
         Err(error) if error.is_corruption() => Ok(None),
         Err(error) => Err(error),
     }
@@ -468,7 +477,8 @@ fn first_link(reader: &mut LogReader) -> Result<Option<record::Link>> {
 fn open(files: LogFiles<'_>, segment: &ChainSegment, recovery: Recovery) -> Result<LogReader> {
     let expect =
         Expect { kind: LogKind::Wal, number: segment.number, recovery, synced: segment.must_reach() };
-    // Read nothing after the known end. If the segment is still in use, those bytes may be truncated at any time.
+    // Read nothing after the known end. If the segment is still in use, those bytes may be truncated at any
+    // time.
     LogReader::open_up_to(
         open_file(files.env, &segment.path)?,
         &segment.path,

@@ -13,16 +13,18 @@ use esker_table::footer::Features;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// How many bytes of zeros to preallocate after the records. The zeros are topped up when fewer than [`LITTLE_ROOM`] bytes
-/// remain. A record that overwrites zeros changes neither the file's length nor its block addresses, so its sync needs one write
-/// to the device instead of two. A segment that is never synced while it is written gets only the zeros that a memory map needs.
+/// How many bytes of zeros to preallocate after the records. The zeros are topped up when fewer than
+/// [`LITTLE_ROOM`] bytes remain. A record that overwrites zeros changes neither the file's length nor its
+/// block addresses, so its sync needs one write to the device instead of two. A segment that is never synced
+/// while it is written gets only the zeros that a memory map needs.
 const ROOM: u64 = 256 << 10;
 const LITTLE_ROOM: u64 = 32 << 10;
-/// No zeros are preallocated before a sync of more than this many bytes. Writing the zeros is cheap only while a sync
-/// spends most of its time waiting for the device.
+/// No zeros are preallocated before a sync of more than this many bytes. Writing the zeros is cheap only
+/// while a sync spends most of its time waiting for the device.
 const SHORT_SYNC: u64 = 64 << 10;
 
-/// A segment of the log that is being written. The caller must not append concurrently. A sync may run during an append.
+/// A segment of the log that is being written. The caller must not append concurrently. A sync may run during
+/// an append.
 #[derive(Debug)]
 pub(crate) struct Segment {
     number: u64,
@@ -33,14 +35,15 @@ pub(crate) struct Segment {
     len: AtomicU64,
     /// How many bytes are known to be on the device.
     synced: AtomicU64,
-    /// The offset at which the preallocated zeros end, or `u64::MAX` if preallocation has stopped. Only the thread that has
-    /// the right to append changes this.
+    /// The offset at which the preallocated zeros end, or `u64::MAX` if preallocation has stopped. Only the
+    /// thread that has the right to append changes this.
     room_end: AtomicU64,
     /// Whether records may be written through a memory map. A mapped file preallocates zeros by itself.
     is_mapped: bool,
     /// Held during a sync. True after a sync has failed.
     sync_failed: Mutex<bool>,
-    /// Whether the file is a table, which nothing may touch. Held while it becomes one, and while its zeros are cut off.
+    /// Whether the file is a table, which nothing may touch. Held while it becomes one, and while its zeros
+    /// are cut off.
     has_index: Mutex<bool>,
 }
 
@@ -60,9 +63,10 @@ impl Segment {
         )
     }
 
-    /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its name durable.
-    /// `previous_end` is where the previous segment ends, or 0 if that is unknown. If it is not 0, everything up to there,
-    /// including all earlier segments, must be durable. With [`TableIo::Mmap`], records may be written through a memory map.
+    /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its
+    /// name durable. `previous_end` is where the previous segment ends, or 0 if that is unknown. If it is not
+    /// 0, everything up to there, including all earlier segments, must be durable. With [`TableIo::Mmap`],
+    /// records may be written through a memory map.
     ///
     /// # Errors
     /// `Io`.
@@ -132,8 +136,8 @@ impl Segment {
         self.synced.load(Ordering::Acquire)
     }
 
-    /// Appends encoded records. They must have been encoded for the offset [`len`](Segment::len). An encrypted segment leaves them
-    /// encrypted, unless this fails.
+    /// Appends encoded records. They must have been encoded for the offset [`len`](Segment::len). An
+    /// encrypted segment leaves them encrypted, unless this fails.
     ///
     /// # Errors
     /// `Io`. The segment may then end with a part of the bytes. Nothing more may be appended, unless
@@ -177,7 +181,8 @@ impl Segment {
         self.file.appends_again()
     }
 
-    /// Preallocates more zeros if few remain and the next sync covers few bytes. Nobody may append during the call.
+    /// Preallocates more zeros if few remain and the next sync covers few bytes. Nobody may append during the
+    /// call.
     pub(crate) fn make_room(&self) {
         let (len, room_end) = (self.len(), self.room_end.load(Ordering::Relaxed));
         if room_end < len + LITTLE_ROOM && len - self.synced() <= SHORT_SYNC {
@@ -185,7 +190,8 @@ impl Segment {
         }
     }
 
-    /// Preallocates zeros unconditionally, to check whether the disk has space. Nobody may append during the call.
+    /// Preallocates zeros unconditionally, to check whether the disk has space. Nobody may append during the
+    /// call.
     ///
     /// # Errors
     /// `Io` if there is no space. The zeros that were written are then cut off again.
@@ -193,8 +199,8 @@ impl Segment {
         self.reserve(self.len()).map_err(|e| Error::io(&self.path, "make room in", e))
     }
 
-    /// Writes zeros from `from` on. If the disk has no space for them, stops preallocating and truncates the existing zeros.
-    /// If the truncation fails too, the zeros stay until the segment is closed.
+    /// Writes zeros from `from` on. If the disk has no space for them, stops preallocating and truncates the
+    /// existing zeros. If the truncation fails too, the zeros stay until the segment is closed.
     fn reserve(&self, from: u64) -> io::Result<()> {
         let len = self.len();
         let made = self.file.reserve(from, len + ROOM).inspect_err(|_| drop(self.file.take_back(len)));
@@ -205,8 +211,8 @@ impl Segment {
     /// Makes everything appended before this call durable.
     ///
     /// # Errors
-    /// `Io`. The data may be lost, and a later successful sync would not prove otherwise. So all further syncs fail. To
-    /// guarantee this, each sync waits for the previous one to finish.
+    /// `Io`. The data may be lost, and a later successful sync would not prove otherwise. So all further
+    /// syncs fail. To guarantee this, each sync waits for the previous one to finish.
     pub(crate) fn sync(&self) -> Result<()> {
         let mut failed = lock(&self.sync_failed);
         if *failed {
@@ -230,7 +236,8 @@ impl Segment {
         if *has_index { Ok(()) } else { self.cut_zeros() }
     }
 
-    /// Ends the file of a closed segment with a record that holds `index`, which makes it a table. It must not be encrypted.
+    /// Ends the file of a closed segment with a record that holds `index`, which makes it a table. It must
+    /// not be encrypted.
     ///
     /// # Errors
     /// `Io`. The records stay intact.

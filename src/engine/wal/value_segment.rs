@@ -1,4 +1,5 @@
-//! [`ValueSegment`]: a closed segment that is mostly packed long values, so that a flush may adopt it as a value table.
+//! [`ValueSegment`]: a closed segment that is mostly packed long values, so that a flush may adopt it as a
+//! value table.
 
 use super::segment::Segment;
 use crate::options::Compression;
@@ -29,7 +30,8 @@ pub(crate) struct ValueSegment {
 }
 
 impl ValueSegment {
-    /// Whether values of so many `bytes` are worth keeping a segment of this length. Everything else in it is dead space.
+    /// Whether values of so many `bytes` are worth keeping a segment of this length. Everything else in it is
+    /// dead space.
     pub(crate) fn is_dense(bytes: u64, len: u64) -> bool {
         bytes >= len / 4 * 3
     }

@@ -29,7 +29,8 @@ fn touched<'a>(prefixes: &'a Prefixes, op: &Op<'a>) -> impl Iterator<Item = u64>
     let is_range = op.range_end().is_some();
     let inside = (is_range && op.key < op.value)
         .then(|| prefixes.range::<[u8], _>((Excluded(op.key), Excluded(op.value))).map(|(_, ids)| ids));
-    // Each lookup finds a prefix of the key, or shows that no prefix is longer than the part that the two share.
+    // Each lookup finds a prefix of the key, or shows that no prefix is longer than the part that the two
+    // share.
     let mut rest = (!is_range || inside.is_some()).then_some(op.key);
     let around = std::iter::from_fn(move || {
         loop {
@@ -53,8 +54,8 @@ impl Watches {
         self.queues.is_empty()
     }
 
-    /// Hands a write to the watches that it concerns. `log` is the place of its record, and is empty if it has none. Returns the
-    /// watches to wake once the write is visible.
+    /// Hands a write to the watches that it concerns. `log` is the place of its record, and is empty if it
+    /// has none. Returns the watches to wake once the write is visible.
     #[inline(never)]
     pub(crate) fn tell(&mut self, ops: &Ops<'_>, first: SeqNo, log: Range<LogPlace>) -> Vec<Arc<Watch>> {
         let (seqnos, mut sleeping) = (first..first + u64::from(ops.count()), Vec::new());

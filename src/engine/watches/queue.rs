@@ -1,6 +1,7 @@
 //! [`Watch`] and its [`Queue`].
 //!
-//! A queue holds [`QUEUE_BYTES`]. What does not fit becomes the watch's [`Backlog`], which the feed reads from the log.
+//! A queue holds [`QUEUE_BYTES`]. What does not fit becomes the watch's [`Backlog`], which the feed reads
+//! from the log.
 
 use crate::manifest::KeyspaceId;
 use crate::sync::Condvar;
@@ -101,8 +102,8 @@ impl Matched {
 }
 
 impl Queue {
-    /// Returns the queue's entry of a write, if `bytes` more fit. Otherwise moves the whole write to the backlog. `log` is the
-    /// place of its record.
+    /// Returns the queue's entry of a write, if `bytes` more fit. Otherwise moves the whole write to the
+    /// backlog. `log` is the place of its record.
     pub(super) fn entry(
         &mut self,
         seqnos: &Range<SeqNo>,

@@ -1,4 +1,5 @@
-//! [`Fetchers`]: threads that wait for the device in place of async tasks. They start on demand, and end when they are idle.
+//! [`Fetchers`]: threads that wait for the device in place of async tasks. They start on demand, and end when
+//! they are idle.
 
 use crate::fs::{Background, Env};
 use crate::sync::std_lock;

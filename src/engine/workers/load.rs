@@ -36,7 +36,8 @@ impl Load {
     pub(crate) fn spare(&self, lane: Lane, expects_runs: bool) -> usize {
         let threads = self.compaction_threads();
         if lane == Lane::L0 {
-            // Writers would soon wait for L0. So its compaction shares the cores with the deeper ones that are running, and no others begin.
+            // Writers would soon wait for L0. So its compaction shares the cores with the deeper ones that
+            // are running, and no others begin.
             return threads.saturating_sub(self.in_l0);
         }
         // One thread stays free to begin the next compaction of L0.
@@ -44,7 +45,8 @@ impl Load {
         threads.saturating_sub(self.deeper + self.in_l0.max(kept))
     }
 
-    /// Counts threads for a compaction that could use `wanted` of them. Returns how many it gets, at least one.
+    /// Counts threads for a compaction that could use `wanted` of them. Returns how many it gets, at least
+    /// one.
     pub(crate) fn take(&mut self, lane: Lane, wanted: usize, expects_runs: bool) -> usize {
         let own = usize::from(lane == Lane::Manual);
         let threads = wanted.min(self.spare(lane, expects_runs) + own).clamp(1, self.threads);

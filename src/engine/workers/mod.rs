@@ -24,7 +24,8 @@ pub(crate) enum Duty {
     All,
     Flush,
     Compaction,
-    /// Makes the submitted writes of the stores of a pool durable. Any other store has a thread of its own for that.
+    /// Makes the submitted writes of the stores of a pool durable. Any other store has a thread of its own
+    /// for that.
     Sync,
 }
 
@@ -111,8 +112,8 @@ impl Work {
 }
 
 impl Workers {
-    /// Assigns duties to `threads` background threads, or to none if the environment has no threads. With several threads,
-    /// the first one only flushes.
+    /// Assigns duties to `threads` background threads, or to none if the environment has no threads. With
+    /// several threads, the first one only flushes.
     pub(crate) fn new(background: Background, threads: usize) -> Workers {
         let stepped = background == Background::Stepped;
         let duties = match threads {
@@ -151,8 +152,8 @@ impl Workers {
         *std_lock(&self.load)
     }
 
-    /// All cores but one, if there are several. A thread of the program that wakes on a busy core may wait for
-    /// milliseconds, whatever its priority.
+    /// All cores but one, if there are several. A thread of the program that wakes on a busy core may wait
+    /// for milliseconds, whatever its priority.
     pub(crate) fn cores_for_compactions(&self) -> usize {
         (self.cores - 1).max(1)
     }
@@ -174,8 +175,8 @@ impl Workers {
         Counted::new(&self.awaiting, 1)
     }
 
-    /// Takes note that writers have added `written` bytes to memtables during a flush of `flushed` bytes. Beyond half, they are
-    /// slowed. Below a quarter, fewer threads will do, and these write larger tables.
+    /// Takes note that writers have added `written` bytes to memtables during a flush of `flushed` bytes.
+    /// Beyond half, they are slowed. Below a quarter, fewer threads will do, and these write larger tables.
     pub(crate) fn note_flush(&self, flushed: u64, written: u64) {
         let mut demand = self.flush_demand.load(Ordering::Relaxed);
         if written > flushed / 2 {
@@ -217,8 +218,8 @@ impl Workers {
         self.changed.notify_all();
     }
 
-    /// Waits until there may be work for a thread of this duty, for at most `limit`. Returns whether work was announced,
-    /// or `None` if the thread must end.
+    /// Waits until there may be work for a thread of this duty, for at most `limit`. Returns whether work was
+    /// announced, or `None` if the thread must end.
     pub(crate) fn wait_for_work(&self, duty: Duty, limit: Duration) -> Option<bool> {
         let mut work = std_lock(&self.work);
         let mut was_woken = work.take(duty);

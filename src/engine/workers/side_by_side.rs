@@ -5,8 +5,8 @@ use crate::fs::Background;
 use std::panic::resume_unwind;
 use std::thread;
 
-/// Calls `work` for each of `parts`, and returns the results in their order. The caller's thread takes the first part, and those for
-/// which no thread can be started. It takes all if the environment has no threads.
+/// Calls `work` for each of `parts`, and returns the results in their order. The caller's thread takes the
+/// first part, and those for which no thread can be started. It takes all if the environment has no threads.
 pub(crate) fn side_by_side<P: Sync, T: Send>(
     background: Background,
     name: &str,

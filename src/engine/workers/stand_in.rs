@@ -1,4 +1,5 @@
-//! Lets a thread of a pool leave it before work that sleeps. A *stand-in* takes its place, and it ends after that work.
+//! Lets a thread of a pool leave it before work that sleeps. A *stand-in* takes its place, and it ends after
+//! that work.
 
 use std::cell::RefCell;
 

@@ -8,11 +8,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// A future that resolves when a submitted write is as durable as requested. Its output is the same as the result of
-/// [`Commit::wait`]. `commit.await` creates this future. Dropping the future does not cancel the write.
+/// A future that resolves when a submitted write is as durable as requested. Its output is the same as the
+/// result of [`Commit::wait`]. `commit.await` creates this future. Dropping the future does not cancel the
+/// write.
 ///
-/// The store's sync thread wakes the task, so no thread of the runtime waits for the device. However, `submit` itself
-/// blocks while flushes or compactions are behind, unless [`no_stall`](crate::WriteOptions::no_stall) is set.
+/// The store's sync thread wakes the task, so no thread of the runtime waits for the device. However,
+/// `submit` itself blocks while flushes or compactions are behind, unless
+/// [`no_stall`](crate::WriteOptions::no_stall) is set.
 ///
 /// ```
 /// use esker::{Db, Durability, WriteBatch, WriteOptions};

@@ -1,12 +1,13 @@
 //! [`Backpressure`]: slows or stops writers while flushes and compactions are behind.
 //!
-//! Writers are slowed early and gently, so that they seldom have to stop. Each limited resource has a *soft* and a *hard*
-//! limit. Between the two, the [rate](Pace) of all writers together falls. At the hard limit, they wait for background work.
-//! The resources are the memory of memtables, the runs of L0, and the runs of the deeper levels.
+//! Writers are slowed early and gently, so that they seldom have to stop. Each limited resource has a *soft*
+//! and a *hard* limit. Between the two, the [rate](Pace) of all writers together falls. At the hard limit,
+//! they wait for background work. The resources are the memory of memtables, the runs of L0, and the runs of
+//! the deeper levels.
 //!
-//! A slowed write waits for its turn in the [`Schedule`]. A stopped write continues as soon as background work has brought all
-//! resources below their hard limits, and fails if background work fails. Writers wait on a condition variable that
-//! background work signals.
+//! A slowed write waits for its turn in the [`Schedule`]. A stopped write continues as soon as background
+//! work has brought all resources below their hard limits, and fails if background work fails. Writers wait
+//! on a condition variable that background work signals.
 
 use super::commit_state::ENTRY_BYTES;
 use super::limits::WriteLimits;
@@ -28,11 +29,12 @@ use std::time::{Duration, Instant};
 /// The longest delay for a caller whose writes must not wait, such as a thread that serves many clients.
 const MAX_ASKED_DELAY: Duration = Duration::from_millis(10);
 
-/// In a store with at most this many keyspaces, a batch waits for the backlog of every keyspace, even those it does not
-/// write to. Checking all keyspaces is faster than finding out which ones the batch uses.
+/// In a store with at most this many keyspaces, a batch waits for the backlog of every keyspace, even those
+/// it does not write to. Checking all keyspaces is faster than finding out which ones the batch uses.
 const FEW_KEYSPACES: usize = 16;
 
-/// Does a piece of background work and returns whether there was any. Writers call it if there are no background threads.
+/// Does a piece of background work and returns whether there was any. Writers call it if there are no
+/// background threads.
 pub(crate) type Step<'a> = &'a dyn Fn() -> Result<bool>;
 
 /// Slows or stops writers. See the head of this file.
@@ -44,9 +46,11 @@ pub(crate) struct Backpressure {
     filled: Apart<Filled>,
     /// Bytes in sealed memtables that are not flushed yet.
     sealed_bytes: AtomicUsize,
-    /// One for each reason. So a write that a flush slows a little does not queue behind those of an overrun keyspace.
+    /// One for each reason. So a write that a flush slows a little does not queue behind those of an overrun
+    /// keyspace.
     schedules: Mutex<BTreeMap<&'static str, Schedule>>,
-    /// The schedules go by real time from here on, because an environment's clock need not advance during a sleep.
+    /// The schedules go by real time from here on, because an environment's clock need not advance during a
+    /// sleep.
     opened: Instant,
     /// For each writer that waits for something other than its pace, the reason.
     stopped: Mutex<Vec<&'static str>>,
@@ -89,8 +93,8 @@ pub(crate) struct StallCounters {
     pub(crate) slowed: AtomicU64,
 }
 
-/// Counts how often background work made progress. A writer reads the count before it checks the backlog, so it misses
-/// no progress between the check and its wait.
+/// Counts how often background work made progress. A writer reads the count before it checks the backlog, so
+/// it misses no progress between the check and its wait.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     count: Mutex<u64>,
@@ -160,12 +164,12 @@ impl Backpressure {
         }
     }
 
-    /// Delays or blocks a write, depending on how far flushes and compactions are behind. The caller passes `keyspace` if
-    /// it knows that all operations are in that keyspace.
+    /// Delays or blocks a write, depending on how far flushes and compactions are behind. The caller passes
+    /// `keyspace` if it knows that all operations are in that keyspace.
     ///
     /// # Errors
-    /// `Busy` if writers are stopped and `no_stall` is set. The error of the background work that the write waits for, if
-    /// that work fails. `ReadOnly` or `Closed` if the store stops accepting writes meanwhile.
+    /// `Busy` if writers are stopped and `no_stall` is set. The error of the background work that the write
+    /// waits for, if that work fails. `ReadOnly` or `Closed` if the store stops accepting writes meanwhile.
     #[inline]
     pub(crate) fn wait(
         &self,
@@ -193,15 +197,16 @@ impl Backpressure {
         }
     }
 
-    /// On a full disk, background work may need a delete to go on. So deletes do not wait for it. The disk bounds their size.
+    /// On a full disk, background work may need a delete to go on. So deletes do not wait for it. The disk
+    /// bounds their size.
     #[cold]
     fn is_way_out(&self, keyspace: Option<&KeyspaceState>, ops: &Ops<'_>) -> bool {
         only_deletes(ops)
             && (self.store.health.full_disk.is_full() || self.for_each_written(keyspace, check_room).is_err())
     }
 
-    /// If writers are slowed, waits for the delay that a write of `bytes` bytes would get. Returns at once if writers are
-    /// stopped.
+    /// If writers are slowed, waits for the delay that a write of `bytes` bytes would get. Returns at once if
+    /// writers are stopped.
     pub(crate) fn wait_if_slowed(&self, bytes: usize, step: Step<'_>) -> Result<()> {
         match self.pace(None) {
             Pace::Slow { nanos_per_byte, why } => {
@@ -239,14 +244,16 @@ impl Backpressure {
         if self.store.health.origin.is_inherited() { None } else { std_lock(&self.stopped).last().copied() }
     }
 
-    /// Counts the calling writer as stopped, until the result is dropped. That calls the listeners, so no lock may be held then.
+    /// Counts the calling writer as stopped, until the result is dropped. That calls the listeners, so no
+    /// lock may be held then.
     pub(crate) fn stall(&self, why: &'static str) -> Stall<'_> {
         self.counters.stalls.fetch_add(1, Ordering::Relaxed);
         std_lock(&self.stopped).push(why);
         Stall { backpressure: self, why, began: self.store.env.monotonic() }
     }
 
-    /// Returns the keyspace in `ops` that slows writers most. `None` means that the caller must check all keyspaces.
+    /// Returns the keyspace in `ops` that slows writers most. `None` means that the caller must check all
+    /// keyspaces.
     fn busiest(&self, ops: &Ops<'_>) -> Option<Arc<KeyspaceState>> {
         let keyspaces = self.keyspaces.read();
         if let Ops::Single(op) = ops {

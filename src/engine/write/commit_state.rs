@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The state under the commit lock.
-// The fields that each commit writes come first. So they share a cache line with each other, and with the lock.
+// The fields that each commit writes come first. So they share a cache line with each other, and with the
+// lock.
 #[repr(C)]
 pub(crate) struct CommitState {
     pub(super) next_seqno: SeqNo,
@@ -44,13 +45,13 @@ pub(super) struct ActiveMemtable {
     pub(super) bytes_of_others: usize,
 }
 
-/// The estimated memory of an entry, besides its key and value. In a memtable an entry takes 50 bytes if keys come in
-/// random order, and 42 if they ascend. During the flush, the table's filter also keeps a hash of 8 bytes for each
-/// entry. After a recovery, memtables are counted with their real memory use instead.
+/// The estimated memory of an entry, besides its key and value. In a memtable an entry takes 50 bytes if keys
+/// come in random order, and 42 if they ascend. During the flush, the table's filter also keeps a hash of 8
+/// bytes for each entry. After a recovery, memtables are counted with their real memory use instead.
 pub(crate) const ENTRY_BYTES: usize = 56;
 
-/// The estimated extra memory of a range delete, compared with other entries. This is the average size per range delete of
-/// the memtable's range delete index.
+/// The estimated extra memory of a range delete, compared with other entries. This is the average size per
+/// range delete of the memtable's range delete index.
 const RANGE_DELETE_BYTES: usize = 128;
 
 /// If a range delete covers more entries of the active memtable than this, the memtable is sealed first.
@@ -169,10 +170,11 @@ pub(super) struct Needs {
 
 /// Why no memory could be reserved for a write.
 pub(super) enum NotReady {
-    /// The keyspace's memtable must be sealed first: either the write does not fit, or a range delete covers much of the
-    /// memtable. The second field is the number of bytes that the write needs.
+    /// The keyspace's memtable must be sealed first: either the write does not fit, or a range delete covers
+    /// much of the memtable. The second field is the number of bytes that the write needs.
     Full(KeyspaceId, usize),
-    /// The write has a merge operand or an expiry, so the log must first switch to a [marked](LogBuffer::mark) segment.
+    /// The write has a merge operand or an expiry, so the log must first switch to a
+    /// [marked](LogBuffer::mark) segment.
     Unmarked,
     /// The write must carry its time, so the log must first switch to a segment that may hold such commits.
     Undated,
@@ -180,8 +182,8 @@ pub(super) enum NotReady {
 }
 
 impl ActiveMemtable {
-    /// Adds a write of `bytes` to the memtable's size, before the insert. `segment` is the log segment that holds the
-    /// write's record, or `None` if the write is not logged.
+    /// Adds a write of `bytes` to the memtable's size, before the insert. `segment` is the log segment that
+    /// holds the write's record, or `None` if the write is not logged.
     #[inline]
     fn count(&mut self, bytes: usize, segment: Option<u64>) {
         if self.first_segment.is_none() {
@@ -221,9 +223,9 @@ impl CommitState {
         let parts = demand.parts();
         let needs =
             self.reserve_parts(parts, options).inspect_err(|_| parts.iter_mut().for_each(Part::release))?;
-        // The write can no longer fail, so add it to the memtable sizes. If any keyspace of a batch is logged, the whole
-        // batch is logged, which keeps it atomic after a crash. The memtables of its unlogged keyspaces then depend on the
-        // log segment too.
+        // The write can no longer fail, so add it to the memtable sizes. If any keyspace of a batch is
+        // logged, the whole batch is logged, which keeps it atomic after a crash. The memtables of its
+        // unlogged keyspaces then depend on the log segment too.
         for part in parts {
             if let Some(active) = self.active.get_mut(&part.keyspace) {
                 active.count(part.bytes, needs.logged.then_some(self.log.segment));
@@ -261,7 +263,8 @@ impl CommitState {
         }
     }
 
-    /// Checks the range deletes, and whether the log takes merge operands and expiries. Tells the keyspaces of the expiries.
+    /// Checks the range deletes, and whether the log takes merge operands and expiries. Tells the keyspaces
+    /// of the expiries.
     #[inline(never)]
     fn check(&mut self, ops: &Ops<'_>) -> Result<(), NotReady> {
         for op in ops.iter().filter(needs_check) {
@@ -286,13 +289,15 @@ impl CommitState {
         })
     }
 
-    /// Refuses a range delete if the keyspace has a fold. If the range delete covers much of the active memtable, that
-    /// memtable must be sealed first.
+    /// Refuses a range delete if the keyspace has a fold. If the range delete covers much of the active
+    /// memtable, that memtable must be sealed first.
     ///
-    /// Sealing keeps scans fast. A scan can skip the covered entries if the range delete is in a newer memtable. If both
-    /// are in the same memtable, and that memtable has received later writes, the scan steps over the entries one by one.
+    /// Sealing keeps scans fast. A scan can skip the covered entries if the range delete is in a newer
+    /// memtable. If both are in the same memtable, and that memtable has received later writes, the scan
+    /// steps over the entries one by one.
     ///
-    /// Each range delete is checked separately, because it is not known how many entries several ranges cover together.
+    /// Each range delete is checked separately, because it is not known how many entries several ranges cover
+    /// together.
     fn check_range_delete(&self, op: &Op<'_>) -> Result<(), NotReady> {
         let Some(active) = self.active.get(&op.keyspace) else { return Ok(()) };
         if active.keyspace.refuses_range_deletes() {

@@ -1,16 +1,18 @@
 //! [`Committer`]: the write path. [`Committer::write`] runs every put, delete and batch from start to end.
 //!
-//! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`]. Then [pack](super::log::packing) long values.
-//! 2. *Append* under the commit lock, which is held only briefly: check the reads of a [transaction](super::validation),
-//!    reserve memory in the memtables, assign sequence numbers, give the record its place in the log, and tell the
-//!    [watches](crate::watches).
-//! 3. *Insert* into the memtables, and write the record [in place](super::in_place), in parallel with other writers and without a lock.
-//! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a batch, or a
-//!    write without the writes before it.
+//! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`]. Then [pack](super::log::packing)
+//!    long values.
+//! 2. *Append* under the commit lock, which is held only briefly: check the reads of a
+//!    [transaction](super::validation), reserve memory in the memtables, assign sequence numbers, give the
+//!    record its place in the log, and tell the [watches](crate::watches).
+//! 3. *Insert* into the memtables, and write the record [in place](super::in_place), in parallel with other
+//!    writers and without a lock.
+//! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a
+//!    batch, or a write without the writes before it.
 //! 5. *Persist* the record with the durability that the write requested: see [`super::group_commit`].
 //!
-//! Memtables are also replaced under the commit lock ([`super::seal`]). So all entries up to the last assigned sequence
-//! number go to the old memtable, and all later entries go to the new one.
+//! Memtables are also replaced under the commit lock ([`super::seal`]). So all entries up to the last
+//! assigned sequence number go to the old memtable, and all later entries go to the new one.
 
 use super::backpressure::{Backpressure, Step};
 use super::commit_state::{ActiveMemtable, CommitState, Demand, Needs, NotReady};
@@ -63,7 +65,8 @@ pub(crate) enum Until {
 /// A write that is visible.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committed {
-    /// The log position after the write's record. 0 if the write is not logged, or is as durable as requested already.
+    /// The log position after the write's record. 0 if the write is not logged, or is as durable as requested
+    /// already.
     pub(crate) lsn: Lsn,
     pub(crate) last_seqno: SeqNo,
 }
@@ -105,9 +108,9 @@ impl Committer {
         }
     }
 
-    /// Writes all operations or none. The caller passes `keyspace` if it knows that all operations are in that keyspace. A
-    /// transaction passes its `reads`, and the write fails if any of that data has changed. `step` does background work if
-    /// there are no background threads.
+    /// Writes all operations or none. The caller passes `keyspace` if it knows that all operations are in
+    /// that keyspace. A transaction passes its `reads`, and the write fails if any of that data has changed.
+    /// `step` does background work if there are no background threads.
     pub(crate) fn write(
         &self,
         keyspace: Option<&KeyspaceState>,
@@ -325,8 +328,9 @@ impl Committer {
 
     /// Waits until all writes up to `seqno` are visible. `seqno` must already be assigned.
     pub(crate) fn wait_visible(&self, seqno: SeqNo) {
-        // A writer never blocks between taking its ticket and inserting its entries, so this wait usually lasts no longer
-        // than one insert. Only an ingest holds its ticket longer, until the MANIFEST lists its tables.
+        // A writer never blocks between taking its ticket and inserting its entries, so this wait usually
+        // lasts no longer than one insert. Only an ingest holds its ticket longer, until the MANIFEST lists
+        // its tables.
         while self.publish.visible() < seqno {
             yield_now();
         }
@@ -371,14 +375,15 @@ impl Committer {
         pause
     }
 
-    /// Assigns `count` sequence numbers to a change that is in no memtable, and returns the last. They lie above `skipped`, which
-    /// may be ahead of the store. Writers must be paused.
+    /// Assigns `count` sequence numbers to a change that is in no memtable, and returns the last. They lie
+    /// above `skipped`, which may be ahead of the store. Writers must be paused.
     pub(crate) fn allocate_seqnos(&self, skipped: SeqNo, count: u64) -> (SeqNo, Ticket) {
         let mut state = lock(&self.state);
         let after = state.next_seqno - 1;
         let seqno = skipped.max(after) + count;
         state.next_seqno = seqno + 1;
-        // The list of recent writes would lack the ingested keys. Drop the list, so that conflict checks search the tables.
+        // The list of recent writes would lack the ingested keys. Drop the list, so that conflict checks
+        // search the tables.
         state.recent = None;
         state.searches.note_bypass();
         (seqno, Ticket { after, last_seqno: seqno })

@@ -31,19 +31,21 @@ impl Committer {
     pub(super) fn is_want_of_space(&self, error: &Error) -> bool {
         let versions = &self.store.versions;
         match error {
-            // The error is also `ReadOnly` if another thread's MANIFEST edit did not fit on the disk. The version set knows
-            // whether that was the cause.
+            // The error is also `ReadOnly` if another thread's MANIFEST edit did not fit on the disk. The
+            // version set knows whether that was the cause.
             Error::ReadOnly { .. } => versions.is_out_of_space(),
             _ => error.is_out_of_space() && (versions.is_out_of_space() || !versions.has_failed()),
         }
     }
 
-    /// Handles the failure of a flush, a compaction or other background work. If the failure is just that a table did not
-    /// fit on the disk, the store stays writable: the incomplete table has been removed, and the work is repeated later.
+    /// Handles the failure of a flush, a compaction or other background work. If the failure is just that a
+    /// table did not fit on the disk, the store stays writable: the incomplete table has been removed, and
+    /// the work is repeated later.
     pub(crate) fn background_failed(&self, error: &Error) {
         let StoreContext { env, dir, versions, events, health, .. } = &*self.store;
         match error {
-            // These are not new failures: the work was stopped, or the reason was reported when the store became read-only.
+            // These are not new failures: the work was stopped, or the reason was reported when the store
+            // became read-only.
             Error::Closed | Error::Busy { .. } | Error::ReadOnly { .. } => {}
             _ if error.is_out_of_space() && health.check_writable().is_err() => {}
             _ if error.is_out_of_space() && versions.is_out_of_space() => self.run_out_of_space(error),

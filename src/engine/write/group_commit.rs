@@ -3,23 +3,24 @@
 //! A record takes three steps. Each step has a lock of its own, so a slow step does not block a faster one:
 //!
 //! 1. *Append*, under the commit lock: the record is encoded into a buffer in memory (`LogBuffer`).
-//! 2. *Write*, under the writer's lock ([`LogWriter`]): a thread that needs its record handed to the operating system
-//!    writes the whole buffer with one call, including the records of other threads. Threads that were waiting for the lock
-//!    then find that their records are already written.
-//! 3. *Sync*, one thread at a time (`SyncTurn`): a thread that needs its record on the device syncs everything written
-//!    so far. Threads that arrive during a sync form the next group. So the speed of the device determines the size of
-//!    the groups.
+//! 2. *Write*, under the writer's lock ([`LogWriter`]): a thread that needs its record handed to the
+//!    operating system writes the whole buffer with one call, including the records of other threads. Threads
+//!    that were waiting for the lock then find that their records are already written.
+//! 3. *Sync*, one thread at a time (`SyncTurn`): a thread that needs its record on the device syncs
+//!    everything written so far. Threads that arrive during a sync form the next group. So the speed of the
+//!    device determines the size of the groups.
 //!
 //! Most records of a log that is seldom synced skip the buffer: see [`super::in_place`].
 //!
 //! A pause before each sync, syncs in parallel and direct I/O do not make synced writes faster.
 //!
-//! A position in the log ([`Lsn`]) counts the bytes of records over all segments, and only grows. For segment rotation, see
-//! [`super::rotation`].
+//! A position in the log ([`Lsn`]) counts the bytes of records over all segments, and only grows. For segment
+//! rotation, see [`super::rotation`].
 //!
-//! Locks are taken in this order: the sync lock (`SyncTurn`), the writer's lock, the lock on the prepared next segment, the
-//! commit lock. A thread may take the MANIFEST's lock while it holds the writer's lock or the next segment's lock, but
-//! never while it holds the commit lock. The holder of the writer's lock may wait for commits to be published.
+//! Locks are taken in this order: the sync lock (`SyncTurn`), the writer's lock, the lock on the prepared
+//! next segment, the commit lock. A thread may take the MANIFEST's lock while it holds the writer's lock or
+//! the next segment's lock, but never while it holds the commit lock. The holder of the writer's lock may
+//! wait for commits to be published.
 
 use super::committer::Committer;
 use super::in_place::must_prepare;
@@ -31,8 +32,8 @@ use crate::wal::LogPlace;
 use crate::wal::Lsn;
 use esker_table::SeqNo;
 
-/// A buffer with a larger capacity than this, in bytes, is freed after use. If half of it was used, the limit is
-/// `KEEP_BUSY_BUFFER`, because long values seldom come alone.
+/// A buffer with a larger capacity than this, in bytes, is freed after use. If half of it was used, the limit
+/// is `KEEP_BUSY_BUFFER`, because long values seldom come alone.
 const KEEP_BUFFER: usize = 1 << 20;
 const KEEP_BUSY_BUFFER: usize = 4 << 20;
 
@@ -72,16 +73,17 @@ impl Committer {
     #[inline]
     fn has_written(&self, writer: &mut LogWriter, lsn: Lsn) -> bool {
         let is_written = || self.log.written.load(Ordering::Acquire) >= lsn;
-        // The records of the threads that waited for the lock were written when the lease began. They must leave it in force.
+        // The records of the threads that waited for the lock were written when the lease began. They must
+        // leave it in force.
         if writer.is_leased && !is_written() {
             self.end_lease(writer);
         }
         is_written()
     }
 
-    /// Writes the log's buffer to the operating system. Does nothing if another thread is writing. Also does nothing if the
-    /// buffer spans a segment switch, because the write might have to create a file. Returns whether everything up to `lsn`
-    /// is written.
+    /// Writes the log's buffer to the operating system. Does nothing if another thread is writing. Also does
+    /// nothing if the buffer spans a segment switch, because the write might have to create a file. Returns
+    /// whether everything up to `lsn` is written.
     pub(super) fn try_write_to_os(&self, lsn: Lsn) -> Result<bool> {
         let is_written = || self.log.written.load(Ordering::Acquire) >= lsn;
         let Some(writer) = self.log.writer.as_ref().filter(|_| !is_written()) else { return Ok(true) };
@@ -97,14 +99,15 @@ impl Committer {
         Ok(is_written())
     }
 
-    /// Writes the log's buffer to the operating system if it has become large. Called after writes that no thread waits for.
+    /// Writes the log's buffer to the operating system if it has become large. Called after writes that no
+    /// thread waits for.
     pub(crate) fn write_large_buffer(&self, lsn: Lsn) -> Result<()> {
         let unwritten = lock(&self.state).log.unwritten();
         if unwritten > KEEP_BUFFER / 4 { self.try_write_to_os(lsn).map(|_| ()) } else { Ok(()) }
     }
 
-    /// Writes everything appended so far. If this would need a new file and `may_create` is false, it writes nothing.
-    /// A failure makes the store read-only.
+    /// Writes everything appended so far. If this would need a new file and `may_create` is false, it writes
+    /// nothing. A failure makes the store read-only.
     pub(super) fn write_buffer(&self, writer: &mut LogWriter, may_create: bool) -> Result<()> {
         assert!(!writer.is_leased, "other threads may be writing to the segment");
         let (closed, number, end) = {
@@ -142,9 +145,9 @@ impl Committer {
         self.store.metrics.write.wal_writes.add(1);
     }
 
-    /// Makes the store read-only after a failed write to the log. The store can resume later if the cause was a full disk
-    /// and the segment allows another append. The writer keeps the unwritten records for that case. None of them was
-    /// acknowledged as written.
+    /// Makes the store read-only after a failed write to the log. The store can resume later if the cause was
+    /// a full disk and the segment allows another append. The writer keeps the unwritten records for that
+    /// case. None of them was acknowledged as written.
     #[cold]
     fn fail_to_write(&self, writer: &LogWriter, error: &Error) {
         if self.is_want_of_space(error) && writer.segment.appends_again() {
@@ -162,14 +165,14 @@ impl Committer {
             return Ok(());
         }
         let result = self.sync_group(lsn);
-        // A callback may drop the last handle of the store. That closes the store and takes all locks, so run the callbacks
-        // only after the sync has released its locks.
+        // A callback may drop the last handle of the store. That closes the store and takes all locks, so run
+        // the callbacks only after the sync has released its locks.
         self.notify_done();
         result
     }
 
-    /// Like [`sync_to_device`](Committer::sync_to_device), for callers that hold locks or block writers. The sync thread
-    /// or the next background step runs the callbacks.
+    /// Like [`sync_to_device`](Committer::sync_to_device), for callers that hold locks or block writers. The
+    /// sync thread or the next background step runs the callbacks.
     pub(crate) fn sync_under_locks(&self, lsn: Lsn) -> Result<()> {
         if self.log.synced.load(Ordering::Acquire) >= lsn {
             return Ok(());
@@ -187,8 +190,8 @@ impl Committer {
         let Some(turn) = self.log.sync_turn.take(lsn, synced, appended) else { return Ok(()) };
         self.store.health.check_writable()?;
         self.write_to_os(turn.covers)?;
-        // Everything written so far is in the closed segments or in the current one. Read `written` under the writer's
-        // lock, so that it is consistent with the segment's length.
+        // Everything written so far is in the closed segments or in the current one. Read `written` under the
+        // writer's lock, so that it is consistent with the segment's length.
         let (closed, segment, target, offset) = {
             let mut writer = self.lock_writer(writer);
             writer.unsynced.retain(|segment| segment.synced() < segment.len());
@@ -204,8 +207,8 @@ impl Committer {
         let proof = {
             let buffer = &mut lock(&self.state).log;
             buffer.synced = (segment.number(), offset);
-            // Recovery treats closed segments as synced only if a later record proves it. Append an empty record as that
-            // proof now, instead of waiting for the next commit.
+            // Recovery treats closed segments as synced only if a later record proves it. Append an empty
+            // record as that proof now, instead of waiting for the next commit.
             let is_due = !closed.is_empty() && buffer.segment == segment.number();
             is_due.then(|| buffer.append_payload(&[]))
         };
@@ -223,14 +226,15 @@ impl Committer {
         (state.log.appended, state.log.segment, state.log.offset)
     }
 
-    /// Like [`log_end`](Committer::log_end), with the last sequence number that was assigned by then, and the last one that has a
-    /// record, or 0.
+    /// Like [`log_end`](Committer::log_end), with the last sequence number that was assigned by then, and the
+    /// last one that has a record, or 0.
     pub(crate) fn log_end_and_seqnos(&self) -> (Lsn, LogPlace, SeqNo, SeqNo) {
         let state = lock(&self.state);
         (state.log.appended, state.log.end(), state.next_seqno - 1, state.log.logged)
     }
 
-    /// Notes that all records from the sequence number `since` on come after `place`, which lies between two records.
+    /// Notes that all records from the sequence number `since` on come after `place`, which lies between two
+    /// records.
     pub(crate) fn add_to_log_index(&self, since: SeqNo, place: LogPlace) {
         lock(&self.state).log.index.add(since, place);
     }
@@ -244,7 +248,8 @@ impl Committer {
         state.log.index.offset(since, segment)
     }
 
-    /// The segment and the offset up to which the log is synced, including all older segments that recovery needs.
+    /// The segment and the offset up to which the log is synced, including all older segments that recovery
+    /// needs.
     pub(crate) fn synced_end(&self) -> (u64, u64) {
         lock(&self.state).log.synced
     }

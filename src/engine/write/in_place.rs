@@ -1,14 +1,16 @@
 //! Records that their writers put into the log's pages themselves, in parallel and without a lock.
 //!
-//! While a mapped log is seldom synced, its ready pages are *leased* to the commit state. A commit then takes only an offset under
-//! the commit lock. Its writer encodes, encrypts and checksums the record afterwards, and before it publishes the commit. Commits are
-//! published in order. So when one is acknowledged, the operating system has it and all records before it. A kill may leave a
-//! hole, but only unacknowledged records follow that.
+//! While a mapped log is seldom synced, its ready pages are *leased* to the commit state. A commit then takes
+//! only an offset under the commit lock. Its writer encodes, encrypts and checksums the record afterwards,
+//! and before it publishes the commit. Commits are published in order. So when one is acknowledged, the
+//! operating system has it and all records before it. A kill may leave a hole, but only unacknowledged
+//! records follow that.
 //!
-//! A record that is long, or does not fit, goes to the [buffer](super::group_commit). So do later ones, until the next lease.
+//! A record that is long, or does not fit, goes to the [buffer](super::group_commit). So do later ones, until
+//! the next lease.
 //!
-//! One rule keeps the two ways apart: whoever uses the segment's file or its length first ends the lease. That waits for the places which are
-//! not filled yet, and brings the length of the segment up to date.
+//! One rule keeps the two ways apart: whoever uses the segment's file or its length first ends the lease.
+//! That waits for the places which are not filled yet, and brings the length of the segment up to date.
 
 use super::committer::Committer;
 use super::log::{LogWriter, Place};
@@ -17,8 +19,8 @@ use crate::sync::{Mutex, MutexGuard, Ordering, lock};
 use crate::wal::Lsn;
 use std::ops::Range;
 
-/// The writer that passes a multiple of this many bytes prepares the next pages of the segment, if few are left.
-/// If it has written the buffer, it also begins a lease.
+/// The writer that passes a multiple of this many bytes prepares the next pages of the segment, if few are
+/// left. If it has written the buffer, it also begins a lease.
 const PREPARE_EVERY: u64 = if cfg!(loom) { 1 } else { 4 << 10 };
 
 /// Whether the writer of these bytes has that duty.
@@ -35,7 +37,8 @@ impl Committer {
         writer
     }
 
-    /// Follows a successful write of the buffer, which began at `before`. Begins a lease if one is due, and the file offers it.
+    /// Follows a successful write of the buffer, which began at `before`. Begins a lease if one is due, and
+    /// the file offers it.
     #[inline]
     pub(super) fn lease_if_due(&self, writer: &mut LogWriter, before: Lsn) {
         if let Some(lease) = &writer.lease
@@ -56,7 +59,8 @@ impl Committer {
         writer.is_leased && lock(&self.state).log.last_placed > self.visible()
     }
 
-    /// The position up to which the log must be written for all visible commits. 0 if their writers have done that.
+    /// The position up to which the log must be written for all visible commits. 0 if their writers have done
+    /// that.
     pub(super) fn unwritten_end(&self) -> Lsn {
         let buffer = &lock(&self.state).log;
         if buffer.lease.is_some() && buffer.records.is_empty() { 0 } else { buffer.appended }
@@ -105,8 +109,8 @@ impl Committer {
         }
     }
 
-    /// Returns the number of the segment that is being written, and how many of its bytes are written. `None` if the log is
-    /// read-only.
+    /// Returns the number of the segment that is being written, and how many of its bytes are written. `None`
+    /// if the log is read-only.
     pub(crate) fn written_end(&self) -> Option<(u64, u64)> {
         let writer = self.lock_writer(self.log.writer.as_ref()?);
         Some((writer.segment.number(), writer.segment.len()))

@@ -16,8 +16,9 @@ pub(crate) struct WriteLimits {
 }
 
 impl WriteLimits {
-    /// Returns the capacity for a new memtable that needs at least `room` bytes. The capacity is generous, because the operating
-    /// system provides memory only as the memtable fills. A memtable is usually sealed before it reaches its capacity.
+    /// Returns the capacity for a new memtable that needs at least `room` bytes. The capacity is generous,
+    /// because the operating system provides memory only as the memtable fills. A memtable is usually sealed
+    /// before it reaches its capacity.
     pub(crate) fn memtable_capacity(&self, room: usize) -> usize {
         (self.memtable_bytes * 2).max(room + room / 4) + (1 << 20)
     }

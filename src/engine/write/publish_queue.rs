@@ -7,8 +7,8 @@ use std::sync::{Arc, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Instant;
 
-/// Before it sleeps, a writer polls this often for each entry that is ahead of it, up to `MAX_SPINS`. An insert takes less time
-/// than going to sleep.
+/// Before it sleeps, a writer polls this often for each entry that is ahead of it, up to `MAX_SPINS`. An
+/// insert takes less time than going to sleep.
 const SPINS_AN_ENTRY: u64 = 256;
 const MAX_SPINS: u64 = if cfg!(loom) { 0 } else { 2048 };
 
@@ -23,9 +23,10 @@ pub(crate) struct Ticket {
 
 /// Makes writes visible in the order of their sequence numbers.
 ///
-/// Writers take their tickets under the commit lock. They then insert in parallel and finish in any order. A writer that finds
-/// the write before it visible publishes its own, without a lock. Any other polls for a moment, and then leaves its ticket
-/// and sleeps. The writer before it publishes that ticket too, and wakes it.
+/// Writers take their tickets under the commit lock. They then insert in parallel and finish in any order. A
+/// writer that finds the write before it visible publishes its own, without a lock. Any other polls for a
+/// moment, and then leaves its ticket and sleeps. The writer before it publishes that ticket too, and wakes
+/// it.
 ///
 /// ```text
 ///   ticket       4    5    6    7    8    9     5 finishes: that writer publishes 5, 6 and 7,
@@ -34,11 +35,12 @@ pub(crate) struct Ticket {
 /// ```
 ///
 /// Invariants:
-/// - Only the holder of the ticket that follows `visible` changes it. A ticket that was left belongs to the holder of the lock.
-/// - When `visible` is `s`, every entry up to `s` is in its memtable, and a thread that has read `s` from `visible`
-///   sees these entries (release and acquire).
-/// - A writer stores `visible`, and then loads `waiting`. A sleeper does the opposite. All four accesses are sequentially
-///   consistent, so at least one of the two threads sees the other.
+/// - Only the holder of the ticket that follows `visible` changes it. A ticket that was left belongs to the
+///   holder of the lock.
+/// - When `visible` is `s`, every entry up to `s` is in its memtable, and a thread that has read `s` from
+///   `visible` sees these entries (release and acquire).
+/// - A writer stores `visible`, and then loads `waiting`. A sleeper does the opposite. All four accesses are
+///   sequentially consistent, so at least one of the two threads sees the other.
 /// - Every ticket must be published. Otherwise all later writes wait forever.
 #[repr(align(128))]
 pub(crate) struct PublishQueue {
@@ -98,7 +100,8 @@ impl PublishQueue {
         }
     }
 
-    /// Waits until the entries `ahead` of `ticket` are visible. Returns `false` if another thread has published the ticket.
+    /// Waits until the entries `ahead` of `ticket` are visible. Returns `false` if another thread has
+    /// published the ticket.
     #[cold]
     fn wait_for_turn(&self, ticket: Ticket, ahead: u64) -> bool {
         // If others have polled in vain, a writer ahead of them has probably lost its core.
@@ -137,8 +140,9 @@ impl PublishQueue {
         self.visible.load(Ordering::SeqCst)
     }
 
-    /// Publishes the tickets that were left and are next, and wakes their writers. Also wakes the feeds, so that they check their
-    /// conditions again. They check under the lock, so no wake-up is lost between a check and the sleep.
+    /// Publishes the tickets that were left and are next, and wakes their writers. Also wakes the feeds, so
+    /// that they check their conditions again. They check under the lock, so no wake-up is lost between a
+    /// check and the sleep.
     #[inline(never)]
     pub(crate) fn wake(&self) {
         let (mut sleepers, mut writers) = (lock(&self.sleepers), Vec::new());
@@ -187,8 +191,8 @@ impl PublishQueue {
         drop(sleepers);
     }
 
-    /// Sleeps until `seqno` is visible, the deadline passes, or `has_ended` returns true. A thread that makes `has_ended`
-    /// true must call [`wake`](PublishQueue::wake) afterwards.
+    /// Sleeps until `seqno` is visible, the deadline passes, or `has_ended` returns true. A thread that makes
+    /// `has_ended` true must call [`wake`](PublishQueue::wake) afterwards.
     pub(crate) fn wait_for(&self, seqno: SeqNo, deadline: Option<Instant>, has_ended: impl Fn() -> bool) {
         let mut sleepers = lock(&self.sleepers);
         sleepers.readers += 1;

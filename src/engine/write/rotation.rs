@@ -1,13 +1,14 @@
 //! Log rotation: switching from one segment to the next, and closing the log.
 //!
-//! A segment may be closed before it is synced. The first record of the next segment, the link, says where the closed one
-//! ends and how far the log was synced. A sync first covers the closed segments that recovery may need, oldest first, and
-//! then the current segment. If nobody asks for a sync, much of the log may never reach the device: segments are often
-//! removed before the operating system writes them back.
+//! A segment may be closed before it is synced. The first record of the next segment, the link, says where
+//! the closed one ends and how far the log was synced. A sync first covers the closed segments that recovery
+//! may need, oldest first, and then the current segment. If nobody asks for a sync, much of the log may never
+//! reach the device: segments are often removed before the operating system writes them back.
 //!
-//! Writers should not wait for a new file. So background work [prepares](Committer::rotate_early) the next segment when
-//! the current one is nearly full, and switches to it. If a writer fills the segment before that, it closes the segment
-//! and continues in the log's buffer. The thread that writes the buffer then creates the file.
+//! Writers should not wait for a new file. So background work [prepares](Committer::rotate_early) the next
+//! segment when the current one is nearly full, and switches to it. If a writer fills the segment before
+//! that, it closes the segment and continues in the log's buffer. The thread that writes the buffer then
+//! creates the file.
 
 use super::commit_state::CommitState;
 use super::committer::Committer;
@@ -21,10 +22,11 @@ use crate::sync::{Ordering, lock, std_lock};
 use crate::wal::Segment;
 use std::sync::Arc;
 
-/// The maximum number of closed segments that wait for background work to truncate their preallocated zeros. Beyond this
-/// number, a writer truncates the oldest segment itself.
+/// The maximum number of closed segments that wait for background work to truncate their preallocated zeros.
+/// Beyond this number, a writer truncates the oldest segment itself.
 const MAX_UNTRIMMED: usize = 64;
-/// The maximum number of closed segments that stay open for a later sync. Beyond this number, a writer syncs the oldest.
+/// The maximum number of closed segments that stay open for a later sync. Beyond this number, a writer syncs
+/// the oldest.
 const MAX_UNSYNCED: usize = 64;
 
 impl Committer {
@@ -87,8 +89,8 @@ impl Committer {
     /// Creates the file of segment `number`, which follows `previous`.
     fn create_segment(&self, number: u64, previous: u64) -> Result<Segment> {
         let StoreContext { env, dir, versions, .. } = &*self.store;
-        // After a failed edit, the MANIFEST may or may not name this segment. The segment's file must not be overwritten in
-        // that case, so fail here.
+        // After a failed edit, the MANIFEST may or may not name this segment. The segment's file must not be
+        // overwritten in that case, so fail here.
         versions.check()?;
         let keeps_changes = self.log.keeps_changes.load(Ordering::SeqCst);
         let features = {
@@ -101,7 +103,8 @@ impl Committer {
         Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features, &versions.keys)
     }
 
-    /// Switches to a [marked](segment_features) segment for tables that pass the log by, unless that has been done.
+    /// Switches to a [marked](segment_features) segment for tables that pass the log by, unless that has been
+    /// done.
     pub(crate) fn mark_log(&self) {
         let log = &mut lock(&self.state).log;
         if !log.is_marked {
@@ -109,22 +112,23 @@ impl Committer {
         }
     }
 
-    /// Records that the store was opened with a [marked](segment_features) segment. All later segments are then marked too.
-    /// `has_times` says whether that segment also takes commits with [their time](with_times).
+    /// Records that the store was opened with a [marked](segment_features) segment. All later segments are
+    /// then marked too. `has_times` says whether that segment also takes commits with [their
+    /// time](with_times).
     pub(crate) fn keep_mark(&self, has_times: bool) {
         let log = &mut lock(&self.state).log;
         (log.is_marked, log.has_times) = (true, has_times);
     }
 
-    /// Records segment `number` in the MANIFEST as the newest segment. This must happen before any record is written to the
-    /// segment.
+    /// Records segment `number` in the MANIFEST as the newest segment. This must happen before any record is
+    /// written to the segment.
     fn record_segment(&self, number: u64) -> Result<()> {
         let edit = VersionEdit { newest_wal: Some(number), ..VersionEdit::default() };
         self.store.versions.log_and_apply(edit, |_| ())
     }
 
-    /// Begins the next segment if `shall` returns true. `shall` is called under the writer's lock and the commit lock.
-    /// The new file exists when this returns.
+    /// Begins the next segment if `shall` returns true. `shall` is called under the writer's lock and the
+    /// commit lock. The new file exists when this returns.
     pub(super) fn rotate_if(&self, shall: impl Fn(&CommitState) -> bool) -> Result<()> {
         let Some(writer) = &self.log.writer else { return Ok(()) };
         let mut writer = self.lock_writer(writer);
@@ -139,7 +143,8 @@ impl Committer {
         self.write_buffer(&mut writer, true)
     }
 
-    /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and switches to a new segment that has this flag in its header.
+    /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and switches to a new segment that has this
+    /// flag in its header.
     pub(crate) fn begin_to_keep_changes(&self) -> Result<()> {
         self.log.keeps_changes.store(true, Ordering::SeqCst);
         self.begin_new_segment()
@@ -155,16 +160,17 @@ impl Committer {
         self.rotate_if(|_| true)
     }
 
-    /// If the current segment is nearly full, prepares the next one and switches to it. Called by background work.
+    /// If the current segment is nearly full, prepares the next one and switches to it. Called by background
+    /// work.
     ///
     /// # Errors
-    /// `Io` if the log or the MANIFEST could not be written. The store is then read-only. `ReadOnly` or `Closed` if the
-    /// store was already read-only or closed.
+    /// `Io` if the log or the MANIFEST could not be written. The store is then read-only. `ReadOnly` or
+    /// `Closed` if the store was already read-only or closed.
     pub(crate) fn rotate_early(&self) -> Result<()> {
         let Some(writer) = &self.log.writer else { return Ok(()) };
         let (current, next) = {
-            // The writer switches files only under its lock. If the writer is on the newest segment, that segment's file
-            // exists, and it is safe to create the next one.
+            // The writer switches files only under its lock. If the writer is on the newest segment, that
+            // segment's file exists, and it is safe to create the next one.
             let writer = lock(writer);
             let mut state = lock(&self.state);
             let buffer = &mut state.log;
@@ -184,7 +190,8 @@ impl Committer {
         self.rotate_if(|state| state.log.segment == current)
     }
 
-    /// Prepares segment `next`, the only possible successor of `current`. Returns whether a segment is prepared.
+    /// Prepares segment `next`, the only possible successor of `current`. Returns whether a segment is
+    /// prepared.
     fn prepare_segment(&self, next: u64, current: u64) -> Result<bool> {
         let mut prepared = lock(&self.log.next);
         // Stop if a writer has closed the segment, or if another thread has prepared the next one.
@@ -193,7 +200,8 @@ impl Committer {
         }
         let created = match self.create_segment(next, current) {
             Ok(created) => created,
-            // The current segment still has space. The writer that fills it tries again and reports the error.
+            // The current segment still has space. The writer that fills it tries again and reports the
+            // error.
             Err(error) => {
                 if error.is_out_of_space() {
                     self.background_failed(&error)
@@ -208,12 +216,12 @@ impl Committer {
         Ok(true)
     }
 
-    /// Makes the store writable again if a full disk was the only reason for it to be read-only, and there is space now.
-    /// Background work tries this from time to time.
+    /// Makes the store writable again if a full disk was the only reason for it to be read-only, and there is
+    /// space now. Background work tries this from time to time.
     ///
     /// # Errors
-    /// `Io` if there is still no space or something else fails. `ReadOnly` or `Closed` if the store accepts no
-    /// writes for another reason.
+    /// `Io` if there is still no space or something else fails. `ReadOnly` or `Closed` if the store accepts
+    /// no writes for another reason.
     pub(crate) fn resume(&self) -> Result<()> {
         let StoreContext { versions, events, health, .. } = &*self.store;
         let Some(writer) = self.log.writer.as_ref().filter(|_| health.is_out_of_space()) else {
@@ -240,8 +248,8 @@ impl Committer {
             if let Err(error) = versions.check()
                 && versions.is_out_of_space()
             {
-                // Meanwhile, another thread's MANIFEST edit did not fit on the disk. That thread could not report it,
-                // because the store was read-only already.
+                // Meanwhile, another thread's MANIFEST edit did not fit on the disk. That thread could not
+                // report it, because the store was read-only already.
                 self.run_out_of_space(&error);
                 return Err(error);
             }
@@ -252,9 +260,9 @@ impl Committer {
         health.check_writable()
     }
 
-    /// Truncates the preallocated zeros of closed segments. The zeros are not part of the log, because the next segment
-    /// records where each segment ends. This runs only in background work and when the store closes, because truncating a
-    /// file may wait for the device.
+    /// Truncates the preallocated zeros of closed segments. The zeros are not part of the log, because the
+    /// next segment records where each segment ends. This runs only in background work and when the store
+    /// closes, because truncating a file may wait for the device.
     pub(crate) fn trim_closed_segments(&self) {
         let untrimmed = std::mem::take(&mut *std_lock(&self.log.untrimmed));
         untrimmed.iter().for_each(|segment| self.trim(segment));
@@ -267,8 +275,8 @@ impl Committer {
         }
     }
 
-    /// Forgets the segments before `oldest`, which no longer need a sync. Returns the numbers of the forgotten segments,
-    /// whose files are still on disk.
+    /// Forgets the segments before `oldest`, which no longer need a sync. Returns the numbers of the
+    /// forgotten segments, whose files are still on disk.
     pub(crate) fn forget_segments_before(&self, oldest: u64) -> Vec<u64> {
         if let Some(writer) = &self.log.writer {
             let is_old = |segment: &mut Arc<Segment>| segment.number() < oldest;
@@ -290,9 +298,10 @@ impl Committer {
         std_lock(&self.log.closed).values().sum::<u64>() + last
     }
 
-    /// Writes and syncs the whole log, then appends a closing record, which states that everything before it is synced. After a
-    /// clean close, damage before that record cannot be mistaken for a torn tail. If a segment is prepared, the record goes
-    /// there, because the MANIFEST already names that segment. Returns the record's segment and the offset after the record.
+    /// Writes and syncs the whole log, then appends a closing record, which states that everything before it
+    /// is synced. After a clean close, damage before that record cannot be mistaken for a torn tail. If a
+    /// segment is prepared, the record goes there, because the MANIFEST already names that segment. Returns
+    /// the record's segment and the offset after the record.
     pub(crate) fn close_log(&self) -> Result<(u64, u64)> {
         self.rotate_if(|state| state.log.next.is_some())?;
         let (appended, ..) = self.log_end();

@@ -1,7 +1,8 @@
 //! [`Schedule`]: when each slowed write may go on.
 //!
-//! A write is due its own cost after the one before it, whichever thread made that. So all writers together keep the
-//! rate, and take their turns in the order of their arrival. A program that is slower than the rate does not wait.
+//! A write is due its own cost after the one before it, whichever thread made that. So all writers together
+//! keep the rate, and take their turns in the order of their arrival. A program that is slower than the rate
+//! does not wait.
 
 use std::time::Duration;
 
@@ -19,8 +20,9 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Gives a write its turn. Returns how long it must wait, if at all. It is charged only what it can wait for
-    /// within its `patience`. Otherwise impatient writers would push the turns of all others ever further off.
+    /// Gives a write its turn. Returns how long it must wait, if at all. It is charged only what it can wait
+    /// for within its `patience`. Otherwise impatient writers would push the turns of all others ever further
+    /// off.
     pub(super) fn book(&mut self, cost: Duration, patience: Duration, now: Duration) -> Option<Duration> {
         let wait = (self.due + cost.min(MAX_COST)).saturating_sub(now).min(patience);
         self.due = self.due.max(now + wait);

@@ -1,7 +1,8 @@
-//! Sealing replaces a keyspace's active memtable by a new one. This file also determines which log segments are still needed.
+//! Sealing replaces a keyspace's active memtable by a new one. This file also determines which log segments
+//! are still needed.
 //!
-//! Memtables are sealed under the commit lock. So all entries up to the last assigned sequence number go to the sealed
-//! memtable, and all later entries go to the new one.
+//! Memtables are sealed under the commit lock. So all entries up to the last assigned sequence number go to
+//! the sealed memtable, and all later entries go to the new one.
 
 use super::commit_state::{ActiveMemtable, CommitState};
 use super::committer::Committer;
@@ -16,12 +17,13 @@ use crate::wal::ValueSegment;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A log segment with fewer bytes than this is not closed early. Removing it would free too little space to justify a new
-/// segment.
+/// A log segment with fewer bytes than this is not closed early. Removing it would free too little space to
+/// justify a new segment.
 const WORTH_REMOVING: u64 = 1 << 20;
 const WORTH_IF_SCARCE: u64 = 4 << 10;
 
-/// Seals close the segments of packed commits, so the last one is seldom long. It is closed early at this fraction of that length.
+/// Seals close the segments of packed commits, so the last one is seldom long. It is closed early at this
+/// fraction of that length.
 const SHORTER_IF_PACKED: u64 = 8;
 
 impl Committer {
@@ -64,8 +66,8 @@ impl Committer {
         self.workers.wake();
     }
 
-    /// Decides by a memtable that is about to be sealed whether the next one's values are [packed](super::log::packing). If so,
-    /// closes the segment, so that none has records of both.
+    /// Decides by a memtable that is about to be sealed whether the next one's values are
+    /// [packed](super::log::packing). If so, closes the segment, so that none has records of both.
     fn plan_packing(&self, state: &mut CommitState, id: KeyspaceId) {
         let least = WORTH_REMOVING.min(self.limits.memtable_bytes as u64 / 2);
         let long_bytes = self.log.packing.take_long_bytes();
@@ -76,8 +78,8 @@ impl Committer {
         let compression = value_compression(&options);
         let is_alone = state.active_bytes.checked_sub(active.bytes) == Some(active.bytes_of_others);
         let is_long = ValueSegment::is_dense(long_bytes, active.bytes as u64);
-        // Writers should not wait for Zstandard. Other systems cannot remove one name of a mapped file. Records are
-        // encrypted in another way than tables.
+        // Writers should not wait for Zstandard. Other systems cannot remove one name of a mapped file.
+        // Records are encrypted in another way than tables.
         let is_possible = options.keeps_values_apart()
             && !matches!(compression, Compression::Zstd(_))
             && cfg!(unix)
@@ -96,7 +98,8 @@ impl Committer {
         self.log.packing.choose(packs.then_some((id, compression)));
     }
 
-    /// Takes the segments that a flush of these memtables may adopt. Each is offered once, so it gets at most one index.
+    /// Takes the segments that a flush of these memtables may adopt. Each is offered once, so it gets at most
+    /// one index.
     pub(crate) fn take_value_segments(&self, sealed: &[Sealed]) -> Result<Vec<ValueSegment>> {
         let first = sealed.iter().find_map(|sealed| sealed.first_segment);
         let (Some(first), Some(last)) = (first, sealed.last()) else { return Ok(Vec::new()) };
@@ -114,7 +117,8 @@ impl Committer {
         }
     }
 
-    /// Seals every memtable whose unflushed entries keep too much of the log on disk. This happens in keyspaces with few writes.
+    /// Seals every memtable whose unflushed entries keep too much of the log on disk. This happens in
+    /// keyspaces with few writes.
     pub(crate) fn seal_idle(&self) {
         let mut kept = 0;
         let is_allowed = |&(_, len): &(&u64, &u64)| {
@@ -132,8 +136,8 @@ impl Committer {
         }
     }
 
-    /// Returns the oldest log segment that any memtable needs. Ignores the sealed memtables that are already written to
-    /// tables: `flushed` gives their number for each keyspace, counted from the oldest.
+    /// Returns the oldest log segment that any memtable needs. Ignores the sealed memtables that are already
+    /// written to tables: `flushed` gives their number for each keyspace, counted from the oldest.
     pub(crate) fn oldest_needed_segment(&self, flushed: &BTreeMap<KeyspaceId, usize>) -> u64 {
         let state = lock(&self.state);
         let unflushed = state.active.values().flat_map(|active| {
@@ -152,8 +156,9 @@ impl Committer {
         })
     }
 
-    /// Continues in a new log segment if no active memtable has entries in the current one. The current segment can then
-    /// be removed once the sealed memtables are flushed. Otherwise it would stay on disk until it is full.
+    /// Continues in a new log segment if no active memtable has entries in the current one. The current
+    /// segment can then be removed once the sealed memtables are flushed. Otherwise it would stay on disk
+    /// until it is full.
     pub(crate) fn leave_idle_segment(&self, is_space_scarce: bool) -> Result<()> {
         let worth = if is_space_scarce { WORTH_IF_SCARCE } else { WORTH_REMOVING };
         let usual = worth.min(self.limits.segment_bytes / 4);

@@ -10,9 +10,10 @@ use std::fmt;
 use std::sync::Arc;
 
 /// A submitted write. Readers see it already. [`wait`](Commit::wait), [`poll`](Commit::poll) and
-/// [`on_done`](Commit::on_done) tell when it is as durable as requested, or that it failed. If the handle is dropped, the
-/// write still becomes durable. The exception is a [`deferred`](crate::WriteOptions::deferred) write, which is only sure to
-/// become durable on request. Async code can [await](crate::scope::CommitFuture) the handle.
+/// [`on_done`](Commit::on_done) tell when it is as durable as requested, or that it failed. If the handle is
+/// dropped, the write still becomes durable. The exception is a [`deferred`](crate::WriteOptions::deferred)
+/// write, which is only sure to become durable on request. Async code can [await](crate::scope::CommitFuture)
+/// the handle.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -34,8 +35,8 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Creates the handle of a visible write, and starts to make the write durable unless it is deferred. `committed` is
-    /// `None` for an empty batch.
+    /// Creates the handle of a visible write, and starts to make the write durable unless it is deferred.
+    /// `committed` is `None` for an empty batch.
     pub(crate) fn submitted(
         committer: &Arc<Committer>,
         committed: Option<Committed>,
@@ -57,7 +58,8 @@ impl Commit {
         commit
     }
 
-    /// Requests `durability` for all writes so far, and returns a handle that reports when they have reached it.
+    /// Requests `durability` for all writes so far, and returns a handle that reports when they have reached
+    /// it.
     pub(crate) fn barrier(committer: &Arc<Committer>, durability: Durability) -> Commit {
         // Read the sequence number first. The log up to `lsn` then contains all writes up to that number.
         let seqno = committer.visible();
@@ -82,8 +84,8 @@ impl Commit {
         self.seqno
     }
 
-    /// Starts to give this write, and all earlier ones, the durability that this write requested. Does not wait. This is
-    /// only needed if the write was [`deferred`](crate::WriteOptions::deferred).
+    /// Starts to give this write, and all earlier ones, the durability that this write requested. Does not
+    /// wait. This is only needed if the write was [`deferred`](crate::WriteOptions::deferred).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -105,8 +107,8 @@ impl Commit {
             return;
         }
         let Awaited { lsn, durability } = self.awaited;
-        // An error is not returned here, because the write is visible already. The store becomes read-only, and the other
-        // methods of the handle report the error.
+        // An error is not returned here, because the write is visible already. The store becomes read-only,
+        // and the other methods of the handle report the error.
         let is_done = self.committer.has_reached(self.awaited)
             || durability == Durability::Buffered && self.committer.try_write_to_os(lsn).unwrap_or(false);
         if !is_done {
@@ -123,8 +125,8 @@ impl Commit {
         self.committer.persist(self.awaited.lsn, self.awaited.durability)
     }
 
-    /// Returns `Ok` if the write is as durable as requested, an error if it failed, and `None` if neither is known yet.
-    /// Never blocks. Does not [begin](Commit::begin) a deferred write.
+    /// Returns `Ok` if the write is as durable as requested, an error if it failed, and `None` if neither is
+    /// known yet. Never blocks. Does not [begin](Commit::begin) a deferred write.
     pub fn poll(&self) -> Option<Result<()>> {
         if self.committer.has_reached(self.awaited) {
             return Some(Ok(()));
@@ -132,9 +134,9 @@ impl Commit {
         self.committer.store.health.check_writable().err().map(Err)
     }
 
-    /// [Begins](Commit::begin) the write, and calls `done` once it is as durable as requested, or has failed. If that
-    /// is already known, `done` is called at once. Otherwise it is called on the sync thread, or on any thread that syncs
-    /// the log or closes the store. `done` must not block.
+    /// [Begins](Commit::begin) the write, and calls `done` once it is as durable as requested, or has failed.
+    /// If that is already known, `done` is called at once. Otherwise it is called on the sync thread, or on
+    /// any thread that syncs the log or closes the store. `done` must not block.
     pub fn on_done(self, done: impl FnOnce(Result<()>) + Send + 'static) {
         self.begin();
         if let Some(result) = self.poll() {

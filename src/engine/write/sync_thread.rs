@@ -18,8 +18,8 @@ impl Committer {
         reached.load(Ordering::Acquire) >= awaited.lsn
     }
 
-    /// Asks the sync thread to write or sync the log up to `lsn`. In a store without threads, the next background step does
-    /// the work.
+    /// Asks the sync thread to write or sync the log up to `lsn`. In a store without threads, the next
+    /// background step does the work.
     pub(super) fn request(&self, Awaited { lsn, durability }: Awaited) {
         let mut state = lock(&self.requests.state);
         let wanted = match durability {
@@ -43,7 +43,8 @@ impl Committer {
         [synced, written].into_iter().find(|&awaited| !self.has_reached(awaited))
     }
 
-    /// Whether a callback is due. Other threads write and sync the log too, and not all of them run callbacks.
+    /// Whether a callback is due. Other threads write and sync the log too, and not all of them run
+    /// callbacks.
     fn owes_calls(&self, state: &Requested) -> bool {
         state.callbacks.iter().any(|(awaited, _)| self.has_reached(*awaited))
     }
@@ -57,7 +58,8 @@ impl Committer {
         result
     }
 
-    /// Fulfils pending requests in a store without threads of its own ([`Background::Stepped`]). Returns whether there were any.
+    /// Fulfils pending requests in a store without threads of its own ([`Background::Stepped`]). Returns
+    /// whether there were any.
     pub(crate) fn serve_requests(&self) -> Result<bool> {
         let (wanted, owes_calls) = {
             let state = lock(&self.requests.state);
@@ -71,8 +73,8 @@ impl Committer {
         wanted.map_or(Ok(owes_calls), |awaited| self.bring_to(awaited).map(|()| true))
     }
 
-    /// The body of the sync thread, which makes submitted writes durable. It also prepares pages of the log, and resumes writing when a full disk has
-    /// space again.
+    /// The body of the sync thread, which makes submitted writes durable. It also prepares pages of the log,
+    /// and resumes writing when a full disk has space again.
     pub(crate) fn run_sync_thread(&self) {
         debug_assert_eq!(self.store.env.background(), Background::Threads);
         loop {
@@ -101,8 +103,8 @@ impl Committer {
             if wants_pages {
                 self.prepare_ahead();
             }
-            // A failure on any thread makes the store read-only. The sync thread then reports the failure to the callbacks
-            // and exits. If the disk was merely full, it keeps trying to resume instead.
+            // A failure on any thread makes the store read-only. The sync thread then reports the failure to
+            // the callbacks and exits. If the disk was merely full, it keeps trying to resume instead.
             if self.store.health.check_writable().is_err() {
                 self.notify_done();
                 while self.store.health.is_out_of_space() {
@@ -118,8 +120,8 @@ impl Committer {
         }
     }
 
-    /// Runs the callbacks of writes that are as durable as requested. If the store no longer accepts writes, also runs all
-    /// remaining callbacks, with the error. The caller must hold no lock.
+    /// Runs the callbacks of writes that are as durable as requested. If the store no longer accepts writes,
+    /// also runs all remaining callbacks, with the error. The caller must hold no lock.
     pub(crate) fn notify_done(&self) {
         let failed = self.store.health.check_writable().err();
         for callback in self.requests.take(|awaited| self.has_reached(awaited)) {
@@ -132,8 +134,8 @@ impl Committer {
         }
     }
 
-    /// Runs a callback. If it panics, the sync thread goes on, other writes are not affected, and the other callbacks
-    /// still run.
+    /// Runs a callback. If it panics, the sync thread goes on, other writes are not affected, and the other
+    /// callbacks still run.
     fn call(&self, callback: Callback, result: Result<()>) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(result))) {
             self.store.events.report(&Error::panicked("the callback of a write", &*panic));

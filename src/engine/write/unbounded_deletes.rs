@@ -1,7 +1,7 @@
 //! Gives an end to each range delete that has none.
 //!
-//! The log, the tables and the change feed know only ranges with an end. The commit chooses it: the shortest series of 0xff bytes
-//! that lies after every key of the keyspace. Usually that is one byte.
+//! The log, the tables and the change feed know only ranges with an end. The commit chooses it: the shortest
+//! series of 0xff bytes that lies after every key of the keyspace. Usually that is one byte.
 
 use super::commit_state::CommitState;
 use super::committer::Committer;
@@ -13,8 +13,8 @@ use crate::manifest::KeyspaceId;
 use std::collections::BTreeMap;
 
 impl Committer {
-    /// Returns the operations with ends. The caller must hold the commit lock until they are appended, and writers must not be
-    /// paused.
+    /// Returns the operations with ends. The caller must hold the commit lock until they are appended, and
+    /// writers must not be paused.
     #[cold]
     pub(super) fn close_ends(&self, state: &CommitState, ops: &Ops<'_>) -> WriteBatch {
         self.wait_visible(state.next_seqno - 1);

@@ -1,9 +1,9 @@
 //! The check that no other write has changed what a transaction has [read](ReadSet).
 //!
-//! A transaction commits only if its reads are unchanged up to the last assigned sequence number. The commit lock is held from
-//! the end of the check through the append to the log. So the whole transaction takes effect at that point, and transactions are
-//! serializable in the order of their sequence numbers. Writes outside of transactions cause conflicts too. For expiry, see
-//! [`crate::conflicts::ExpiryConflicts`].
+//! A transaction commits only if its reads are unchanged up to the last assigned sequence number. The commit
+//! lock is held from the end of the check through the append to the log. So the whole transaction takes
+//! effect at that point, and transactions are serializable in the order of their sequence numbers. Writes
+//! outside of transactions cause conflicts too. For expiry, see [`crate::conflicts::ExpiryConflicts`].
 //!
 //! | writes since the reads | how they are checked |
 //! |---|---|
@@ -11,9 +11,10 @@
 //! | few | against [`RecentWrites`], under the commit lock |
 //! | many | by a [search](crate::conflicts::Searches) of the memtables and tables, without the lock. Meanwhile each writer checks its own operations. |
 //!
-//! So the work under the commit lock does not grow with the number of reads. The exception is a stream of ingests and drops of
-//! keyspaces. They have no operations to check, so each one requires another search. After [`FREE_SEARCHES`] searches without the
-//! lock, the next one holds it. This guarantees that the check ends.
+//! So the work under the commit lock does not grow with the number of reads. The exception is a stream of
+//! ingests and drops of keyspaces. They have no operations to check, so each one requires another search.
+//! After [`FREE_SEARCHES`] searches without the lock, the next one holds it. This guarantees that the check
+//! ends.
 
 use super::commit_state::CommitState;
 use super::committer::Committer;
@@ -26,12 +27,12 @@ use std::sync::Arc;
 const FREE_SEARCHES: u32 = 3;
 
 impl Committer {
-    /// Takes the commit lock at a moment when writers are not paused, and the reads are unchanged up to the last assigned sequence
-    /// number. `no_stall` is `None` if the caller has paused the writers itself.
+    /// Takes the commit lock at a moment when writers are not paused, and the reads are unchanged up to the
+    /// last assigned sequence number. `no_stall` is `None` if the caller has paused the writers itself.
     ///
     /// # Errors
-    /// `Conflict`. It is returned only after the conflicting write is visible, so that a retry reads that write. `Busy` if
-    /// `no_stall` is set and writers are paused. `NoSuchKeyspace`. Errors of reading tables.
+    /// `Conflict`. It is returned only after the conflicting write is visible, so that a retry reads that
+    /// write. `Busy` if `no_stall` is set and writers are paused. `NoSuchKeyspace`. Errors of reading tables.
     #[cold]
     pub(super) fn lock_checked(
         &self,
@@ -59,7 +60,8 @@ impl Committer {
                     searches += 1;
                 }
                 None => {
-                    // Writers insert and publish without the commit lock, so they can finish while this thread holds it.
+                    // Writers insert and publish without the commit lock, so they can finish while this
+                    // thread holds it.
                     self.search(&reads.keyspaces, reads.since, last)?;
                     reads.since = last;
                 }
@@ -131,8 +133,8 @@ impl Committer {
         Ok(state)
     }
 
-    /// Checks the reads at least up to the newest visible write, and moves `reads.since` there. Reads that are added afterwards
-    /// must not be older.
+    /// Checks the reads at least up to the newest visible write, and moves `reads.since` there. Reads that
+    /// are added afterwards must not be older.
     ///
     /// # Errors
     /// Those of [`lock_checked`](Committer::lock_checked).

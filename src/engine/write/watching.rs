@@ -32,13 +32,14 @@ impl Committer {
         lock(&self.state).watches.queue(watch)?.pop(self.visible(), end)
     }
 
-    /// Removes the watch's backlog, so that new writes go to its queue again. The caller must keep the log from now on.
+    /// Removes the watch's backlog, so that new writes go to its queue again. The caller must keep the log
+    /// from now on.
     pub(crate) fn take_backlog(&self, watch: &Watch) -> Option<Backlog> {
         lock(&self.state).watches.queue(watch)?.take_backlog()
     }
 
-    /// Sleeps until the watch has a write, and returns its first sequence number. Returns `None` at the deadline, or if the store
-    /// is closed.
+    /// Sleeps until the watch has a write, and returns its first sequence number. Returns `None` at the
+    /// deadline, or if the store is closed.
     pub(crate) fn wait_for_match(&self, watch: &Watch, deadline: Option<Instant>) -> Option<SeqNo> {
         let mut state = lock(&self.state);
         loop {

@@ -1,4 +1,5 @@
-//! Pointers that one handle lends while later calls change that handle. `.ci/deep miri` checks these for undefined behaviour.
+//! Pointers that one handle lends while later calls change that handle. `.ci/deep miri` checks these for
+//! undefined behaviour.
 #![allow(clippy::undocumented_unsafe_blocks, reason = "each test keeps the contract of RocksDB's header")]
 
 use esker_librocksdb::*;

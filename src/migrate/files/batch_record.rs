@@ -1,4 +1,5 @@
-//! [`Record`]: one operation in a `WriteBatch` of LevelDB or RocksDB. `esker-rocksdb` decodes its batches with this too.
+//! [`Record`]: one operation in a `WriteBatch` of LevelDB or RocksDB. `esker-rocksdb` decodes its batches
+//! with this too.
 //!
 //! ```text
 //!   u8 tag │ varint column family, after a tag `FAMILY_…` │ up to two strings, each after its length

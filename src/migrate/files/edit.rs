@@ -1,4 +1,5 @@
-//! [`Edit`]: a record of a MANIFEST. It consists of fields that each begin with a varint, the *tag*. LevelDB has the tags below 10.
+//! [`Edit`]: a record of a MANIFEST. It consists of fields that each begin with a varint, the *tag*. LevelDB
+//! has the tags below 10.
 
 use esker_table::codec::varint::{self, Reader};
 use esker_table::key::MAX_SEQNO;
@@ -23,7 +24,8 @@ const HIGHEST_FAMILY: u64 = 203;
 const IN_GROUP: u64 = 300;
 const BLOB_FILE: u64 = 400;
 const BLOB_GARBAGE: u64 = 401;
-/// A tag with this bit has a length, and may be skipped. But the next four were written without a length for a while.
+/// A tag with this bit has a length, and may be skipped. But the next four were written without a length for
+/// a while.
 const OPTIONAL: u64 = 1 << 13;
 const OLD_BLOB_FILE: u64 = OPTIONAL + 2;
 const OLD_BLOB_GARBAGE: u64 = OPTIONAL + 3;
@@ -220,7 +222,8 @@ impl Edit {
         Some(())
     }
 
-    /// Encodes the fields that an export sets. LevelDB reads the result if it has no families and no sequence numbers of tables.
+    /// Encodes the fields that an export sets. LevelDB reads the result if it has no families and no sequence
+    /// numbers of tables.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let positive = |number| Some(number).filter(|&number| number > 0);

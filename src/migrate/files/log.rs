@@ -1,12 +1,14 @@
 //! [`Log`]: the records of a write-ahead log or a MANIFEST.
 //!
-//! The file consists of blocks of 32 KiB. A record that does not fit into the rest of a block is split into fragments.
+//! The file consists of blocks of 32 KiB. A record that does not fit into the rest of a block is split into
+//! fragments.
 //!
 //! ```text
 //!   fragment   u32 checksum of the rest from `kind` on │ u16 length │ u8 kind │ payload
 //! ```
 //!
-//! RocksDB can write a log over an old one. Such a *recycled* log has its number after each `kind`, and ends where that differs.
+//! RocksDB can write a log over an old one. Such a *recycled* log has its number after each `kind`, and ends
+//! where that differs.
 //!
 //! A crash can tear the end of a log. If an intact fragment follows a broken one, the log is damaged instead.
 
@@ -34,7 +36,8 @@ const TIMESTAMP_SIZES: u8 = 10;
 const RECYCLED_TIMESTAMP_SIZES: u8 = 11;
 /// A reader may skip kinds from this one on.
 const OPTIONAL: u8 = 128;
-/// With `track_and_verify_wals`: has the number and the length of the log before this one, and its last sequence number.
+/// With `track_and_verify_wals`: has the number and the length of the log before this one, and its last
+/// sequence number.
 const PREDECESSOR: u8 = 130;
 const RECYCLED_PREDECESSOR: u8 = 131;
 
@@ -100,7 +103,8 @@ impl<'a> Log<'a> {
         fragment.number.map_or(!self.is_recycled, |number| self.number.is_none_or(|own| own == number))
     }
 
-    /// The number and the length of the log before this one, if this one records them. Needs only the file's [`HEAD`].
+    /// The number and the length of the log before this one, if this one records them. Needs only the file's
+    /// [`HEAD`].
     pub(crate) fn predecessor(&self) -> Option<(u64, u64)> {
         let mut found = fragment(self.bytes, 0)?;
         if found.kind == COMPRESSION {

@@ -12,7 +12,8 @@ pub(crate) use edit::{Edit, TableRecord};
 pub(crate) use log::{HEAD, Log, frame};
 pub(crate) use manifest::{Family, Manifest};
 
-/// The decoders as functions of arbitrary bytes, for fuzzing. If `is_payload`, the bytes get an intact frame first.
+/// The decoders as functions of arbitrary bytes, for fuzzing. If `is_payload`, the bytes get an intact frame
+/// first.
 pub mod fuzz {
     use super::{Batch, Log, Manifest, frame};
     use esker_table::Result;

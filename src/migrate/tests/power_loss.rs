@@ -1,4 +1,5 @@
-//! Cuts the power, kills the process or fails the device at every call of an import, an export, a take-over and a replacement.
+//! Cuts the power, kills the process or fails the device at every call of an import, an export, a take-over
+//! and a replacement.
 
 use super::*;
 use crate::directory::Directory;
@@ -12,8 +13,8 @@ use std::path::Path;
 const ALL: &str = "a b c z";
 const LEVELS: &[u8] = b"[CFOptions \"default\"]\nnum_levels=3\n";
 
-/// Runs `work` on copies of a disk, with a power loss at each call. Quick runs try the other faults only at some calls.
-/// `check` gets what is left, and whether the work had succeeded.
+/// Runs `work` on copies of a disk, with a power loss at each call. Quick runs try the other faults only at
+/// some calls. `check` gets what is left, and whether the work had succeeded.
 fn at_every_call(start: &SimEnv, work: impl Fn(&SimEnv) -> Result<()>, check: impl Fn(&SimEnv, bool)) {
     let whole = start.kill();
     whole.start_trace();

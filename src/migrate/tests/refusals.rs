@@ -15,7 +15,8 @@ fn refusal(env: &SimEnv) -> String {
     error.to_string()
 }
 
-/// Checks that a take-over names the log 8 and the way out, and that this way keeps exactly these keys, for followers too.
+/// Checks that a take-over names the log 8 and the way out, and that this way keeps exactly these keys, for
+/// followers too.
 fn check_gap(env: &SimEnv, kept: &str) {
     let said = refusal(env);
     assert!(said.contains("000008.log") && said.contains("--accept-loss"), "{said}");

@@ -1,7 +1,9 @@
-//! [`Base`]: the entries of a tree that are in pages. It is a B+-tree whose inner pages count the entries below each child.
+//! [`Base`]: the entries of a tree that are in pages. It is a B+-tree whose inner pages count the entries
+//! below each child.
 //!
-//! A page never changes. A change writes new pages up to the root, and the header names the new root. So the write of the header
-//! commits everything. An inner page may have a [patch](super::patch) for each child, with the changes that have not reached it yet.
+//! A page never changes. A change writes new pages up to the root, and the header names the new root. So the
+//! write of the header commits everything. An inner page may have a [patch](super::patch) for each child,
+//! with the changes that have not reached it yet.
 
 use super::copies::Copies;
 use super::encoding::{compare, malformed, split};
@@ -135,7 +137,8 @@ impl Base {
         Ok((own.start.saturating_add(found.0), found.1))
     }
 
-    /// Whether the first key of an entry of `page` is at most `key`. If the page has too little of it, the child decides.
+    /// Whether the first key of an entry of `page` is at most `key`. If the page has too little of it, the
+    /// child decides.
     #[inline(always)]
     fn begins_by(&self, page: &Page, at: usize, key: &[u8]) -> Result<bool, ErrorReply> {
         let entry = page.entry(at);

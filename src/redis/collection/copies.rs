@@ -1,14 +1,16 @@
 //! [`Copies`]: the pages that the earlier attempts of a command have copied to another key.
 //!
-//! On several nodes, an attempt loses if the source changes while it is copied. A copied page keeps its id, and pages never change.
-//! So the next attempt copies only the new pages, and is quick enough to win. The collector removes what is left over.
+//! On several nodes, an attempt loses if the source changes while it is copied. A copied page keeps its id,
+//! and pages never change. So the next attempt copies only the new pages, and is quick enough to win. The
+//! collector removes what is left over.
 
 use super::page::Page;
 use crate::keyspace::PageKey;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// At most this many leaves are remembered, in about 10 MB. Inner pages always are, and each stands for all below it.
+/// At most this many leaves are remembered, in about 10 MB. Inner pages always are, and each stands for all
+/// below it.
 const LEAVES: usize = 200_000;
 
 #[derive(Debug, Default)]

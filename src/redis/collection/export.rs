@@ -47,7 +47,8 @@ impl Export {
         Collection::open(Kind::of(header).ok_or_else(malformed)?, header, home)
     }
 
-    /// Passes `page` the key and the value of each page of a collection. With `key` and `header`, they are all that it consists of.
+    /// Passes `page` the key and the value of each page of a collection. With `key` and `header`, they are
+    /// all that it consists of.
     ///
     /// # Errors
     /// If the collection is damaged or cannot be read, or `page` fails.
@@ -58,8 +59,9 @@ impl Export {
         })
     }
 
-    /// Passes `element` the words of each element, until it returns `false`: a member, a field and its value, a score and its member,
-    /// or an id and its fields. Returns the type, as `TYPE` names it, and the number of all elements.
+    /// Passes `element` the words of each element, until it returns `false`: a member, a field and its value,
+    /// a score and its member, or an id and its fields. Returns the type, as `TYPE` names it, and the number
+    /// of all elements.
     ///
     /// # Errors
     /// If the collection is damaged or cannot be read.
@@ -100,7 +102,8 @@ impl Export {
     }
 }
 
-/// Passes `element` the words of each element, as the command that adds it takes them. It returns whether to go on.
+/// Passes `element` the words of each element, as the command that adds it takes them. It returns whether to
+/// go on.
 fn visit(
     collection: &Collection,
     mut element: impl FnMut(&[&[u8]]) -> Result<bool, ErrorReply>,
@@ -119,7 +122,8 @@ fn visit(
     })
 }
 
-/// Whether a stored pair is a part of a collection that 0.1.2 cannot read: a page with patches, or a header with receipts.
+/// Whether a stored pair is a part of a collection that 0.1.2 cannot read: a page with patches, or a header
+/// with receipts.
 pub fn needs_0_1_3(key: &[u8], value: &[u8]) -> bool {
     if is_page(key) { Page::has_patches(value) } else { !Receipted::of(value).receipts.is_empty() }
 }

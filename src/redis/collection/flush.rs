@@ -1,7 +1,8 @@
 //! [`flush`]: moves the changes that a header has collected into pages.
 //!
-//! A few changes do not pay for a new page. So they wait in the page's parent, as a patch, until more have come. Then they move down
-//! one level together, as in a Bε-tree. A page that has many patches splits, so only trees with scattered changes get deeper.
+//! A few changes do not pay for a new page. So they wait in the page's parent, as a patch, until more have
+//! come. Then they move down one level together, as in a Bε-tree. A page that has many patches splits, so
+//! only trees with scattered changes get deeper.
 
 use super::base::Base;
 use super::encoding::malformed;
@@ -16,11 +17,13 @@ pub(super) const REMOVED: usize = 256;
 /// The patch for a page may also remove only one in this many of its entries.
 const REMOVED_SHARE: usize = 4;
 
-/// An entry waits only if a patch has room for this many like it. With fewer, the larger parents cost more than they save.
+/// An entry waits only if a patch has room for this many like it. With fewer, the larger parents cost more
+/// than they save.
 const ENTRIES_IN_PATCH: usize = 3;
 
-/// Makes `base` hold the entries of `patch`, and returns the patch that is left. If the entries are few and fit into one page,
-/// they stay in the patch, and `base` becomes empty. Unless it `may_patch`, all changes go down to the leaves.
+/// Makes `base` hold the entries of `patch`, and returns the patch that is left. If the entries are few and
+/// fit into one page, they stay in the patch, and `base` becomes empty. Unless it `may_patch`, all changes go
+/// down to the leaves.
 pub(super) fn flush(
     base: &mut Base,
     patch: &Patch<'_>,
@@ -150,7 +153,8 @@ fn may_wait(patch: &Patch<'_>, stored: usize, room: usize) -> bool {
         && stored - totals.kept <= REMOVED.min(stored / REMOVED_SHARE)
 }
 
-/// The pieces of a page's patch that no child has got yet. A single entry between two children goes to the left one.
+/// The pieces of a page's patch that no child has got yet. A single entry between two children goes to the
+/// left one.
 struct Rest<'r, 'p>(&'r mut [Piece<&'p [u8]>]);
 
 impl Rest<'_, '_> {
@@ -171,7 +175,8 @@ impl Rest<'_, '_> {
         }
     }
 
-    /// Takes the pieces for the child at the positions `own`. Makes `merged` one patch of them and of the child's `earlier` one.
+    /// Takes the pieces for the child at the positions `own`. Makes `merged` one patch of them and of the
+    /// child's `earlier` one.
     fn merge(&mut self, own: &Range<usize>, earlier: &Patch<'_>, merged: &mut Patch<'_>) {
         merged.clear();
         loop {

@@ -53,7 +53,8 @@ impl Collection {
         rest.is_empty().then_some(())
     }
 
-    /// Passes `target` the pages that it lacks. Returns the header, or `None` if the collection does not exist.
+    /// Passes `target` the pages that it lacks. Returns the header, or `None` if the collection does not
+    /// exist.
     pub(crate) fn save(
         mut self,
         layout: Layout,
@@ -97,7 +98,8 @@ impl Collection {
         Vec::with_capacity(self.main.held_bytes().min(16 << 10) + 256)
     }
 
-    /// Encodes a list that is not empty as one value, without pages. Returns `None` if that takes more than `limit` bytes.
+    /// Encodes a list that is not empty as one value, without pages. Returns `None` if that takes more than
+    /// `limit` bytes.
     pub(crate) fn short_list(&self, limit: usize) -> Result<Option<Vec<u8>>, ErrorReply> {
         let mut value = self.header_buffer();
         value.extend_from_slice(list::MARK);

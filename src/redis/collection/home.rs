@@ -1,4 +1,5 @@
-//! [`Home`]: where a collection is stored, and within which limits. [`PageCache`]: the pages that were used last.
+//! [`Home`]: where a collection is stored, and within which limits. [`PageCache`]: the pages that were used
+//! last.
 
 use super::encoding::malformed;
 use super::page::Page;
@@ -179,7 +180,8 @@ impl PageCache {
         )
     }
 
-    /// An id that no other page has or had: the time in seconds, 64 random bits of this process, and a counter.
+    /// An id that no other page has or had: the time in seconds, 64 random bits of this process, and a
+    /// counter.
     pub(super) fn new_page_id(&self) -> u128 {
         let count = self.counter.fetch_add(1, Ordering::Relaxed) as u32;
         u128::from((now_ms() / 1000) as u32) << 96 | u128::from(self.salt) << 32 | u128::from(count)

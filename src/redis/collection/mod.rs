@@ -1,8 +1,9 @@
 //! Lists, hashes, sets, sorted sets and streams of any size. All are made of one kind of tree.
 //!
-//! The value of a collection's key is its *header*. A small collection is all in its header. A large one has most of its entries in
-//! *pages*, which are hidden keys. Pages never change, and are written before the header that names them. So a command changes a
-//! single visible key, whatever the size, and needs no more of a keyspace than `INCR` does. `FORMAT.md` has the bytes.
+//! The value of a collection's key is its *header*. A small collection is all in its header. A large one has
+//! most of its entries in *pages*, which are hidden keys. Pages never change, and are written before the
+//! header that names them. So a command changes a single visible key, whatever the size, and needs no more of
+//! a keyspace than `INCR` does. `FORMAT.md` has the bytes.
 //!
 //! | file | purpose |
 //! |---|---|

@@ -15,7 +15,8 @@ const PATCHED_PAGE_BYTES: usize = 6144;
 /// Such a page has room for this many full patches.
 const FULL_PATCHES: usize = 12;
 
-/// The count of a page with patches has this bit set. 0.1.2 would overlook them, but it finds too few offsets and refuses the page.
+/// The count of a page with patches has this bit set. 0.1.2 would overlook them, but it finds too few offsets
+/// and refuses the page.
 const HAS_PATCHES: u16 = 0x8000;
 
 /// A search prefetches at most this many entries of a page.
@@ -24,7 +25,8 @@ const PREFETCHED: usize = 32;
 /// The bytes of a child's id, and of its number of entries.
 const CHILD_BYTES: usize = 24;
 
-/// An inner page keeps this many bytes of each child's first key. So it has many children, however long the keys are.
+/// An inner page keeps this many bytes of each child's first key. So it has many children, however long the
+/// keys are.
 pub(super) const SEPARATOR_BYTES: usize = 64;
 
 /// How many bytes of entries go into pages and patches.
@@ -150,7 +152,8 @@ impl Page {
         bytes.get(start(at)..end).unwrap_or_default()
     }
 
-    /// Brings the entries that a search begins with into the processor's cache. These loads overlap, and those of a search do not.
+    /// Brings the entries that a search begins with into the processor's cache. These loads overlap, and
+    /// those of a search do not.
     #[inline]
     pub(super) fn prefetch(&self) {
         let (bytes, len) = (self.0.as_bytes(), self.len());
@@ -204,7 +207,8 @@ impl Entries {
         entries.for_each(|at| self.push(page.entry(at)));
     }
 
-    /// Appends an entry of an inner page, with `patch` in place of the one that it has. `child` is its page without any patch.
+    /// Appends an entry of an inner page, with `patch` in place of the one that it has. `child` is its page
+    /// without any patch.
     pub(super) fn push_patched(&mut self, entry: &[u8], child: Child, patch: &Patch<'_>) {
         put_entry(&mut self.bytes, split(entry).0, &[]);
         if patch.piece_count() > 1 || patch.len() != child.len {
@@ -223,8 +227,8 @@ impl Entries {
         level > 0 && entries.any(|at| !patch_bytes(self.entry(at)).is_empty())
     }
 
-    /// Cuts the entries into pages of about equal size, and empties itself. Adds an entry for each page to `parent`. `name`
-    /// gets each page, and returns its id.
+    /// Cuts the entries into pages of about equal size, and empties itself. Adds an entry for each page to
+    /// `parent`. `name` gets each page, and returns its id.
     pub(super) fn pack(
         &mut self,
         level: u8,

@@ -212,7 +212,8 @@ impl<'a> Patch<'a> {
         }
     }
 
-    /// Reads a patch for a base of `stored` entries from the beginning of `rest`, and advances that. Returns `None` if it is malformed.
+    /// Reads a patch for a base of `stored` entries from the beginning of `rest`, and advances that. Returns
+    /// `None` if it is malformed.
     pub(super) fn decode(rest: &mut &'a [u8], stored: usize) -> Option<Patch<'a>> {
         let (count, all) = (take_count(rest)?, *rest);
         let mut pieces = Vec::with_capacity(count.min(all.len()) + SPARE_PIECES);
@@ -254,8 +255,8 @@ fn take_piece<'a>(rest: &mut &'a [u8]) -> Option<Piece<&'a [u8]>> {
     }
 }
 
-/// Like [`Patch::find`], in an encoded patch for a base of `stored` entries. Reads only up to the key. Returns `None` if that part
-/// is malformed.
+/// Like [`Patch::find`], in an encoded patch for a base of `stored` entries. Reads only up to the key.
+/// Returns `None` if that part is malformed.
 pub(super) fn find_encoded(
     mut rest: &[u8],
     stored: usize,
@@ -263,7 +264,8 @@ pub(super) fn find_encoded(
     (in_base, value): Found,
 ) -> Option<Found> {
     take_count(&mut rest)?;
-    // Everything up to the last run that ends before the key is smaller, so only the entries behind that run are compared.
+    // Everything up to the last run that ends before the key is smaller, so only the entries behind that run
+    // are compared.
     let (mut gap, mut before, mut passed) = (rest, 0usize, 0usize);
     let mut next = 0;
     while !rest.is_empty() {

@@ -16,11 +16,13 @@ pub(super) type Visit<'v> = &'v mut dyn FnMut(&[u8]) -> Result<bool, ErrorReply>
 /// Gets a page and its id.
 pub(super) type VisitPage<'v> = &'v mut dyn FnMut(u128, Page) -> Result<(), ErrorReply>;
 
-/// One pass over a tree. It reads ahead as far as it has come, so that a long pass needs few requests to other nodes.
+/// One pass over a tree. It reads ahead as far as it has come, so that a long pass needs few requests to
+/// other nodes.
 pub(super) struct Reader<'b> {
     base: &'b Base,
     reverse: bool,
-    /// The pages that were read last on each level, with their ids. Each run of a patch begins its descent anew, and finds them here.
+    /// The pages that were read last on each level, with their ids. Each run of a patch begins its descent
+    /// anew, and finds them here.
     held: Vec<(u128, Page)>,
     /// How many leaves it has read.
     leaves: usize,
@@ -43,7 +45,8 @@ impl<'b> Reader<'b> {
         self.visit_patch(patch, &mut root, positions, visit).map(drop)
     }
 
-    /// Returns whether to go on. `read` gives the page that the patch is for. It is called once, or not at all.
+    /// Returns whether to go on. `read` gives the page that the patch is for. It is called once, or not at
+    /// all.
     fn visit_patch(
         &mut self,
         patch: &Patch<'_>,

@@ -1,10 +1,12 @@
-//! What a stream keeps in the trees of its collection. This is a stored format. Numbers are big-endian, unless they are varints.
+//! What a stream keeps in the trees of its collection. This is a stored format. Numbers are big-endian,
+//! unless they are varints.
 //!
-//! An *id* is 16 bytes: the milliseconds, then the sequence number. The numbers of the collection are the last id (two), the
-//! greatest deleted id (two), and how many entries were ever added.
+//! An *id* is 16 bytes: the milliseconds, then the sequence number. The numbers of the collection are the
+//! last id (two), the greatest deleted id (two), and how many entries were ever added.
 //!
-//! `main` maps the id of each entry to the number of its fields and values, then the length and the bytes of each, with varints.
-//! `side` is sorted by these keys, in which `<name>` is the length of a name as a varint, then the name:
+//! `main` maps the id of each entry to the number of its fields and values, then the length and the bytes of
+//! each, with varints. `side` is sorted by these keys, in which `<name>` is the length of a name as a varint,
+//! then the name:
 //!
 //! | key | value |
 //! |---|---|
@@ -225,7 +227,8 @@ impl Group {
         key
     }
 
-    /// The key of a pending entry among those of `owner`, or among those of the group. Without an id, it is the prefix of all.
+    /// The key of a pending entry among those of `owner`, or among those of the group. Without an id, it is
+    /// the prefix of all.
     fn pending_key(&self, owner: Option<&[u8]>, id: &[u8]) -> Vec<u8> {
         let Some(owner) = owner else { return self.key(b"p", id) };
         let mut key = self.key(b"o", b"");
@@ -272,7 +275,8 @@ impl Group {
         if side.remove(&self.key(b"c", consumer))?.is_none() {
             return Ok(None);
         }
-        // The keys of the group's list come after the owned ones, so removing them leaves these positions as they are.
+        // The keys of the group's list come after the owned ones, so removing them leaves these positions as
+        // they are.
         let owned = self.all_pending(side, Some(consumer))?;
         for position in owned.clone() {
             side.remove(&self.pending_key(None, &Id::at(side, position)?.ok_or_else(malformed)?.key()))?;
@@ -323,7 +327,8 @@ impl Group {
         side.get(&self.pending_key(None, &id.key()))?.map(|value| Pending::decode(id, &value)).transpose()
     }
 
-    /// Stores a pending entry, and takes it from the consumer that had it. The new consumer must exist by the end of the command.
+    /// Stores a pending entry, and takes it from the consumer that had it. The new consumer must exist by the
+    /// end of the command.
     pub(crate) fn assign(&self, side: &mut Tree, pending: &Pending) -> Result<(), ErrorReply> {
         let Pending { id, consumer, delivered_at, deliveries } = pending;
         let value = [&delivered_at.to_be_bytes()[..], &deliveries.to_be_bytes(), consumer].concat();
@@ -343,7 +348,8 @@ impl Group {
     }
 }
 
-/// Visits, in order, the ids that are pending in some group although their entries are gone. Each comes with its rank in `main`.
+/// Visits, in order, the ids that are pending in some group although their entries are gone. Each comes with
+/// its rank in `main`.
 fn visit_orphans(
     stream: &Collection,
     visit: &mut dyn FnMut(Id, usize) -> Result<(), ErrorReply>,
@@ -398,7 +404,8 @@ fn export_group(key: &[u8], side: &Tree, group: &Group, command: Words<'_>) -> R
     })
 }
 
-/// Passes `command` the commands that rebuild a stream in a key that does not exist. No command sets when a consumer was last seen.
+/// Passes `command` the commands that rebuild a stream in a key that does not exist. No command sets when a
+/// consumer was last seen.
 pub(super) fn export(key: &[u8], stream: &Collection, command: Words<'_>) -> Result<(), ErrorReply> {
     let (Collection { main, side, .. }, Counters { last, max_deleted, added }) =
         (stream, Counters::of(stream));

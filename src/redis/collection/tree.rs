@@ -1,8 +1,8 @@
 //! [`Tree`]: a sequence of entries of any length, each with a key and a value.
 //!
-//! The header of a collection holds a tree as a [patch](super::patch) for the entries that are in pages. A small tree has no pages. A
-//! change edits only the patch, so most commands write nothing but the header. Once the patch outgrows the header, it is
-//! [flushed](super::flush) into pages.
+//! The header of a collection holds a tree as a [patch](super::patch) for the entries that are in pages. A
+//! small tree has no pages. A change edits only the patch, so most commands write nothing but the header.
+//! Once the patch outgrows the header, it is [flushed](super::flush) into pages.
 
 use super::base::{Base, Target};
 use super::encoding::{put_varint, split, take_count};
@@ -22,8 +22,9 @@ const OPEN_PIECES: usize = 600;
 /// The same for the bytes of its buffer, which also has the entries that were removed.
 const OPEN_BYTES: usize = 1 << 20;
 
-/// What a page with one entry needs besides that entry's key and value: 5 bytes for itself, and at most 5 for the key's length.
-/// It must not exceed the 31 bytes that a short list needs, or lists would refuse elements that 0.1.1 took.
+/// What a page with one entry needs besides that entry's key and value: 5 bytes for itself, and at most 5 for
+/// the key's length. It must not exceed the 31 bytes that a short list needs, or lists would refuse elements
+/// that 0.1.1 took.
 const OVERHEAD: usize = 10;
 
 /// What a usual entry takes in a page besides its key and value: its offset, and the length of the key.
@@ -38,12 +39,14 @@ pub(crate) type VisitPair<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<bool, 
 /// Gets some byte strings: the words of a command, or the key and the value of a page.
 pub type Words<'w> = &'w mut dyn FnMut(&[&[u8]]) -> Result<(), ErrorReply>;
 
-/// A sequence of entries. Use it by position only, or keep it sorted by key. After an error, it must be dropped.
+/// A sequence of entries. Use it by position only, or keep it sorted by key. After an error, it must be
+/// dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree {
     pub(super) base: Base,
     patch: Patch<'static>,
-    /// Whether the patch may remove a long entry from the pages. That must not wait, because it takes much space.
+    /// Whether the patch may remove a long entry from the pages. That must not wait, because it takes much
+    /// space.
     frees_much: bool,
     /// How often it was changed.
     pub(super) changes: u64,
@@ -184,7 +187,8 @@ impl Tree {
         Ok(())
     }
 
-    /// About how many bytes its entries take. If it has pages, only `samples` entries are read, unless that is 0.
+    /// About how many bytes its entries take. If it has pages, only `samples` entries are read, unless that
+    /// is 0.
     pub(super) fn estimated_bytes(&self, samples: usize) -> Result<usize, ErrorReply> {
         let mut bytes = 0;
         let mut add = |key: &[u8], value: &[u8]| {
@@ -207,7 +211,8 @@ impl Tree {
         self.patch.held_bytes() + self.base.fresh_bytes
     }
 
-    /// Flushes the tree if its header would be too large, and passes the pages that `target` lacks to it. A copy lacks all.
+    /// Flushes the tree if its header would be too large, and passes the pages that `target` lacks to it. A
+    /// copy lacks all.
     pub(super) fn save(
         &mut self,
         is_copy: bool,
@@ -252,7 +257,8 @@ impl Tree {
         self.patch.encode(out);
     }
 
-    /// Fills an empty tree from the beginning of `rest`, and advances that. Returns `None` if it is malformed.
+    /// Fills an empty tree from the beginning of `rest`, and advances that. Returns `None` if it is
+    /// malformed.
     pub(super) fn decode(&mut self, rest: &mut &[u8]) -> Option<()> {
         let len = take_count(rest)?;
         if len > 0 {

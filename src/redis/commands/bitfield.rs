@@ -101,7 +101,8 @@ impl Field {
         match action {
             Action::Get => Some((old, old)),
             Action::Set(number, overflow) => {
-                // As in Redis, a negative number is too large for an unsigned field, and one near -2⁶³ for a narrow signed one.
+                // As in Redis, a negative number is too large for an unsigned field, and one near -2⁶³ for a
+                // narrow signed one.
                 let is_near_least = self.width < 64 && i128::from(number) + self.least() < i64::MIN.into();
                 let number =
                     if self.is_signed && !is_near_least { number.into() } else { (number as u64).into() };
@@ -156,8 +157,8 @@ fn read(context: &mut CommandContext<'_>, key: &[u8], steps: Vec<(Field, Action)
     })
 }
 
-/// Runs the steps and writes the reply. Returns whether that counts as a change. As in Redis, a value that `has_grown` counts only
-/// if a step has written to it.
+/// Runs the steps and writes the reply. Returns whether that counts as a change. As in Redis, a value that
+/// `has_grown` counts only if a step has written to it.
 fn run(steps: &[(Field, Action)], text: &mut [u8], has_grown: bool, reply: &mut Reply<'_>) -> bool {
     let mut has_changed = false;
     reply.array(steps.len());

@@ -32,8 +32,8 @@ pub(super) static ROWS: &[Command] = &[
 pub(super) const BAD_OFFSET: ErrorReply =
     ErrorReply::fixed("ERR bit offset is not an integer or out of range");
 
-/// Parses a bit offset. Returns the index of its byte and the mask of the bit in that byte. Bit 0 is the highest bit of the first
-/// byte.
+/// Parses a bit offset. Returns the index of its byte and the mask of the bit in that byte. Bit 0 is the
+/// highest bit of the first byte.
 fn locate(offset: &[u8]) -> Result<(usize, u8), ErrorReply> {
     let offset = parse_integer(offset).and_then(|offset| u32::try_from(offset).ok());
     let offset = offset.ok_or(BAD_OFFSET)?;
@@ -73,8 +73,8 @@ fn unit(word: Option<&Vec<u8>>) -> Result<usize, ErrorReply> {
     }
 }
 
-/// The first and last bit of a range, or `None` if there are none. `start` and `end` are in units, inclusive, and count from the
-/// end if negative.
+/// The first and last bit of a range, or `None` if there are none. `start` and `end` are in units, inclusive,
+/// and count from the end if negative.
 fn span(start: i64, end: i64, unit: usize, bytes: usize) -> Option<(usize, usize)> {
     let len = (bytes * 8 / unit) as i64;
     let from_start = |at: i64| if at < 0 { at.saturating_add(len).max(0) } else { at };

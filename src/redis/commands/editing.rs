@@ -1,7 +1,8 @@
 //! Access to some bytes of a string.
 //!
-//! Outside a transaction or script, these are a read or a read-modify-write of the whole value. On a workspace, the value stays
-//! open from command to command, so each costs only as much as the part that it uses.
+//! Outside a transaction or script, these are a read or a read-modify-write of the whole value. On a
+//! workspace, the value stays open from command to command, so each costs only as much as the part that it
+//! uses.
 
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
@@ -17,7 +18,8 @@ pub(super) fn string(stored: Option<&StoredValue>) -> Result<Option<&[u8]>, Erro
     }
 }
 
-/// Writes `bytes` at the offset `at` of `text`, and fills a gap with zeros. After an error, `text` is unchanged.
+/// Writes `bytes` at the offset `at` of `text`, and fills a gap with zeros. After an error, `text` is
+/// unchanged.
 fn patch(text: &mut Vec<u8>, at: usize, bytes: &[u8]) -> Result<(), ErrorReply> {
     let (len, end) = (text.len(), at + bytes.len());
     text.resize(len.max(end), 0);
@@ -43,8 +45,9 @@ pub(super) fn read_string(
     Ok(Completion::Done)
 }
 
-/// Overwrites a part of a string atomically. `decide` gets the string, which is empty if the key does not exist. It writes the
-/// reply, and returns an offset and the bytes to write there. It may return `None` if the key exists.
+/// Overwrites a part of a string atomically. `decide` gets the string, which is empty if the key does not
+/// exist. It writes the reply, and returns an offset and the bytes to write there. It may return `None` if
+/// the key exists.
 pub(super) fn patch_string<B: AsRef<[u8]>>(
     context: &mut CommandContext<'_>,
     key: &[u8],

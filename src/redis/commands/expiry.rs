@@ -43,7 +43,8 @@ impl Conditions {
         Ok(conditions)
     }
 
-    /// Whether the conditions allow the new expiry. A key without an expiry counts as expiring later than any other.
+    /// Whether the conditions allow the new expiry. A key without an expiry counts as expiring later than any
+    /// other.
     fn allow(&self, before: Option<u64>, at: i64) -> bool {
         let later = before.is_some_and(|before| at > before as i64);
         let earlier = before.is_none_or(|before| at < before as i64);
@@ -87,8 +88,8 @@ pub(super) fn pexpireat(context: &mut CommandContext<'_>, args: Args<'_>) -> Com
     expire_by(context, args, TimeUnit::AtMillis)
 }
 
-/// Replies -2 if the key does not exist, -1 if it has no expiry, and otherwise the result of `show` for the expiry and the
-/// current time.
+/// Replies -2 if the key does not exist, -1 if it has no expiry, and otherwise the result of `show` for the
+/// expiry and the current time.
 fn time_left(context: &mut CommandContext<'_>, key: &[u8], show: fn(u64, u64) -> u64) -> CommandResult {
     let keyspace = context.keyspace.clone();
     context.read(key, move |stored, reply| {

@@ -46,8 +46,8 @@ pub(super) fn command(context: &mut CommandContext<'_>, args: Args<'_>) -> Comma
     Ok(Completion::Done)
 }
 
-/// Writes the `COMMAND INFO` entry of `command`: name, arity, flags, key positions and categories. The last three fields (tips,
-/// key specifications and subcommands) are empty.
+/// Writes the `COMMAND INFO` entry of `command`: name, arity, flags, key positions and categories. The last
+/// three fields (tips, key specifications and subcommands) are empty.
 fn describe(command: &Command, reply: &mut Reply<'_>) {
     reply.array(10);
     reply.bulk(command.name.as_bytes());

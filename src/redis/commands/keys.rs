@@ -50,7 +50,8 @@ pub(super) fn flushdb(context: &mut CommandContext<'_>, args: Args<'_>) -> Comma
     flush(context, vec![(context.session.database, context.keyspace.clone())])
 }
 
-/// Deletes all keys of these databases, and replies. Those that need no wait are cleared first, with no wait between them.
+/// Deletes all keys of these databases, and replies. Those that need no wait are cleared first, with no wait
+/// between them.
 pub fn flush(context: &mut CommandContext<'_>, databases: Vec<(usize, Arc<dyn Keyspace>)>) -> CommandResult {
     if context.must_wait() {
         return Ok(Completion::RunAgain);

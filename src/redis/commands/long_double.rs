@@ -1,8 +1,8 @@
 //! Floating-point numbers for `INCRBYFLOAT`, with the precision of Redis on x86-64: `long double` of C.
 //!
-//! Such a number has a mantissa of 64 bits, eleven more than an `f64`. So 0.1 + 0.2 is shown as 0.3 with 17 decimal places.
-//! Clients compare and store these texts, so the results must be the same on every machine. Parsing and addition round to the
-//! nearest number, and ties to even.
+//! Such a number has a mantissa of 64 bits, eleven more than an `f64`. So 0.1 + 0.2 is shown as 0.3 with 17
+//! decimal places. Clients compare and store these texts, so the results must be the same on every machine.
+//! Parsing and addition round to the nearest number, and ties to even.
 
 use rustc_apfloat::ieee::X87DoubleExtended;
 use rustc_apfloat::{Float, Round, Status};
@@ -21,8 +21,8 @@ pub(super) struct LongDouble(X87DoubleExtended);
 impl LongDouble {
     pub(super) const ZERO: LongDouble = LongDouble(X87DoubleExtended::ZERO);
 
-    /// Parses all of a text as `strtold` does. `None` if it is not a number, if the number is too large, or if it is not 0 but
-    /// rounds to 0.
+    /// Parses all of a text as `strtold` does. `None` if it is not a number, if the number is too large, or
+    /// if it is not 0 but rounds to 0.
     pub(super) fn parse(text: &[u8]) -> Option<LongDouble> {
         if text.len() >= LONGEST {
             return None;
@@ -63,7 +63,8 @@ fn without_sign(text: &str) -> &str {
     text.strip_prefix(['+', '-']).unwrap_or(text)
 }
 
-/// Parses a number in lower case without a sign. Checks the grammar itself, because that of the library is not that of C.
+/// Parses a number in lower case without a sign. Checks the grammar itself, because that of the library is
+/// not that of C.
 fn parse_finite(text: &str) -> Option<X87DoubleExtended> {
     let (prefix, radix, marker) = if text.starts_with("0x") { ("0x", 16, 'p') } else { ("", 10, 'e') };
     let (mantissa, exponent) = text.split_once(marker).unwrap_or((text, "0"));

@@ -1,4 +1,5 @@
-//! `HSCAN`, `SSCAN` and `ZSCAN`. Members are sorted, so the cursor is like that of `SCAN` in a plain keyspace.
+//! `HSCAN`, `SSCAN` and `ZSCAN`. Members are sorted, so the cursor is like that of `SCAN` in a plain
+//! keyspace.
 
 use super::scan::{cursor, filter};
 use crate::args::Args;
@@ -14,7 +15,8 @@ const AT_ONCE: usize = 128;
 /// A page ends once it has this many bytes.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// The database under which the positions of these scans are remembered. A member says the same in every collection.
+/// The database under which the positions of these scans are remembered. A member says the same in every
+/// collection.
 const MEMBERS: usize = usize::MAX;
 
 /// The position of the member whose hash has these bits. If it was removed, the scan begins again.

@@ -3,7 +3,8 @@
 use crate::args::{Args, parse_integer};
 use std::ops::Range;
 
-/// The positions from `start` to `stop`, inclusive, among `len` elements. Negative numbers count from the end.
+/// The positions from `start` to `stop`, inclusive, among `len` elements. Negative numbers count from the
+/// end.
 pub(super) fn positions(len: usize, start: i64, stop: i64) -> Range<usize> {
     let from_head = |index: i64| if index < 0 { index.saturating_add(len as i64) } else { index };
     let within = |at: i64| at.clamp(0, len as i64) as usize;

@@ -69,8 +69,8 @@ fn database(context: &CommandContext<'_>, word: &[u8]) -> Result<Database, Error
     number.and_then(|number| Some((number, context.host.keyspace(number)?))).ok_or(ErrorReply::NO_DATABASE)
 }
 
-/// Copies or moves a value to another database. No lock covers two keyspaces, so the command takes a reservation on
-/// both keys instead.
+/// Copies or moves a value to another database. No lock covers two keyspaces, so the command takes a
+/// reservation on both keys instead.
 fn to_database(context: &mut CommandContext<'_>, target: &Database, transfer: Transfer<'_>) -> CommandResult {
     let name = context.command.name.to_uppercase();
     let not_across = || {

@@ -1,4 +1,5 @@
-//! `SORT` and `SORT_RO`: the elements of a list, set or sorted set in order, or values that patterns find for them.
+//! `SORT` and `SORT_RO`: the elements of a list, set or sorted set in order, or values that patterns find for
+//! them.
 //!
 //! `ALPHA` compares bytes, as Redis does in the C locale.
 
@@ -86,8 +87,9 @@ fn destination(args: Args<'_>) -> Range<usize> {
     Options::parse(args, true).ok().and_then(|options| options.destination).map_or(0..0, |at| at..at + 1)
 }
 
-/// The value that a pattern finds for an element: the element for `#`, or else the string at the key with the element in place of
-/// the first `*`. If `->` and a field follow, it is that field of a hash. The keys that are read stay in memory, so they count.
+/// The value that a pattern finds for an element: the element for `#`, or else the string at the key with the
+/// element in place of the first `*`. If `->` and a field follow, it is that field of a hash. The keys that
+/// are read stay in memory, so they count.
 fn look_up(
     context: &mut CommandContext<'_>,
     allowance: &mut Allowance,
@@ -155,7 +157,8 @@ fn weigh(
     }
 }
 
-/// Returns the elements that `LIMIT` selects, in order. It holds at most twice as many as those and the ones before them.
+/// Returns the elements that `LIMIT` selects, in order. It holds at most twice as many as those and the ones
+/// before them.
 fn sorted(
     context: &mut CommandContext<'_>,
     allowance: &mut Allowance,

@@ -168,7 +168,8 @@ pub(super) fn getex(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
 pub(super) fn mget(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let limit = context.redis.options.client_output_limit;
     context.read_many(args.from(1), move |stored_values, reply| {
-        // Repeated keys share one value in memory, but the reply copies each. So check the size before building the reply.
+        // Repeated keys share one value in memory, but the reply copies each. So check the size before
+        // building the reply.
         let bytes: usize = stored_values.iter().flatten().map(|stored| stored.value.len()).sum();
         if bytes > limit {
             return Err(ErrorReply::refusal(format!(

@@ -1,4 +1,5 @@
-//! The rows of this crate's commands, by subject. Bits, `SORT` and each type of collection have theirs in their own modules.
+//! The rows of this crate's commands, by subject. Bits, `SORT` and each type of collection have theirs in
+//! their own modules.
 //!
 //! ```text
 //!   Command::new(name, arity, access to keys, positions of the keys, group in `COMMAND DOCS`,

@@ -43,7 +43,8 @@ impl TimeUnit {
         }
     }
 
-    /// Parses the expiry of a new value, and converts it to milliseconds since 1970. The number must be positive.
+    /// Parses the expiry of a new value, and converts it to milliseconds since 1970. The number must be
+    /// positive.
     pub(super) fn expiry(
         self,
         number: &[u8],

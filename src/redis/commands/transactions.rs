@@ -1,8 +1,9 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
 //!
-//! After `MULTI`, commands are checked and queued. `EXEC` runs them as a [`Job`], so that others see either all of their writes or
-//! none, also after a restart. A keyspace that cannot do this refuses `MULTI`, and every command up to `EXEC` or `DISCARD` is
-//! refused too. So a client that checks only the reply to `EXEC` learns that nothing was done.
+//! After `MULTI`, commands are checked and queued. `EXEC` runs them as a [`Job`], so that others see either
+//! all of their writes or none, also after a restart. A keyspace that cannot do this refuses `MULTI`, and
+//! every command up to `EXEC` or `DISCARD` is refused too. So a client that checks only the reply to `EXEC`
+//! learns that nothing was done.
 
 use crate::args::Args;
 use crate::error_reply::ErrorReply;

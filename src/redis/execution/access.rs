@@ -1,4 +1,5 @@
-//! How a command with [`Flag::Collection`](super::Flag::Collection) reaches its keys. It always has a workspace.
+//! How a command with [`Flag::Collection`](super::Flag::Collection) reaches its keys. It always has a
+//! workspace.
 
 use super::command::{CommandContext, CommandResult, Completion};
 use super::retry::{KEPT_LOSING, Stage};
@@ -35,7 +36,8 @@ impl CommandContext<'_> {
         workspace.load(key, &**self.keyspace).map(|_| workspace)
     }
 
-    /// The collection in a key, which is empty if the key does not exist. A command that only reads counts a hit or a miss.
+    /// The collection in a key, which is empty if the key does not exist. A command that only reads counts a
+    /// hit or a miss.
     pub(crate) fn view(&mut self, key: &[u8], kind: Kind) -> Result<Arc<Collection>, ErrorReply> {
         if self.command.access == KeyAccess::Read {
             let is_found = self.holding(key)?.peek(key).is_some();
@@ -64,8 +66,9 @@ impl CommandContext<'_> {
             .filter(|value| !is_collection(value)))
     }
 
-    /// Lets `edit` change the collection in a key, which is empty if the key does not exist. Keeps the expiry. Deletes the key if
-    /// the collection ceases to exist, and wakes the clients that wait for it if it grows.
+    /// Lets `edit` change the collection in a key, which is empty if the key does not exist. Keeps the
+    /// expiry. Deletes the key if the collection ceases to exist, and wakes the clients that wait for it if
+    /// it grows.
     pub(crate) fn edit<T>(
         &mut self,
         key: &[u8],
@@ -94,7 +97,8 @@ impl CommandContext<'_> {
         Collection::new(kind, self.storage().home(key, kind, &[]))
     }
 
-    /// Replaces the value and the expiry of a key, or deletes it if `with` is empty. Returns whether the key existed.
+    /// Replaces the value and the expiry of a key, or deletes it if `with` is empty. Returns whether the key
+    /// existed.
     pub(crate) fn replace(&mut self, key: &[u8], with: Collection) -> Result<bool, ErrorReply> {
         if !with.exists() {
             return self.set_string(key, None);
@@ -122,8 +126,8 @@ impl CommandContext<'_> {
         self.holding(key).map(|workspace| workspace.apply(key, change)).map(|()| existed)
     }
 
-    /// Lets `edit` change the string in a key, which is empty if the key does not exist. Keeps the expiry. Both return
-    /// whether the string has changed.
+    /// Lets `edit` change the string in a key, which is empty if the key does not exist. Keeps the expiry.
+    /// Both return whether the string has changed.
     pub(crate) fn edit_string(
         &mut self,
         key: &[u8],
@@ -138,8 +142,8 @@ impl CommandContext<'_> {
         Ok(has_changed)
     }
 
-    /// Stores the value and the expiry of a key under another one. Returns `None` if there is no source, and otherwise whether the
-    /// destination was free or may be replaced.
+    /// Stores the value and the expiry of a key under another one. Returns `None` if there is no source, and
+    /// otherwise whether the destination was free or may be replaced.
     pub(crate) fn transfer(&mut self, transfer: Transfer<'_>) -> Result<Option<bool>, ErrorReply> {
         let (Transfer { source, destination, replaces, events }, storage) = (transfer, self.storage());
         let Some(copy) = self.holding(source)?.copy_of(source, storage)? else { return Ok(None) };
@@ -165,9 +169,9 @@ impl CommandContext<'_> {
         self.session.database = selected;
     }
 
-    /// Like [`transfer`](CommandContext::transfer) to another local database, for a command that has a reservation on
-    /// both keys and no workspace. Replies whether it has done anything. The source is deleted last, so a crash may
-    /// leave both keys, but never none.
+    /// Like [`transfer`](CommandContext::transfer) to another local database, for a command that has a
+    /// reservation on both keys and no workspace. Replies whether it has done anything. The source is deleted
+    /// last, so a crash may leave both keys, but never none.
     pub(crate) fn transfer_to(
         &mut self,
         (database, keyspace): &Database,
@@ -222,7 +226,8 @@ impl CommandContext<'_> {
         self.session.has_blocked()
     }
 
-    /// Says that the reply is the one for a timeout. If the command may still wait, it does, and then runs again.
+    /// Says that the reply is the one for a timeout. If the command may still wait, it does, and then runs
+    /// again.
     pub(crate) fn found_nothing(&mut self, memo: Vec<u8>) {
         self.session.effects.nothing = Some(memo);
     }

@@ -29,7 +29,8 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Announces a change of a key. `del` follows if the change has [emptied](CommandContext::note_emptied) it.
+    /// Announces a change of a key. `del` follows if the change has [emptied](CommandContext::note_emptied)
+    /// it.
     pub(crate) fn notify(&mut self, class: u8, name: &'static str, key: &[u8]) {
         let was_emptied = self.session.effects.emptied.take_if(|emptied| emptied == key).is_some();
         match (was_emptied, class) {
@@ -73,7 +74,8 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Wakes the clients that wait for a key, on all nodes, when the command or its transaction or script has ended.
+    /// Wakes the clients that wait for a key, on all nodes, when the command or its transaction or script has
+    /// ended.
     pub(crate) fn wake_later(&mut self, key: &[u8]) {
         let database = self.session.database;
         if self.session.effects.pushed.insert(QueueId::of(database, key)) && self.keyspace.is_shared() {

@@ -1,5 +1,5 @@
-//! Finds and removes the pages that no header names: those of collections that were deleted, overwritten or have expired, and
-//! those that a crash has left. So `DEL` and expiry touch only the header.
+//! Finds and removes the pages that no header names: those of collections that were deleted, overwritten or
+//! have expired, and those that a crash has left. So `DEL` and expiry touch only the header.
 //!
 //! The collector must not remove a page whose header is still to come. So it lists pages, then *fences* their
 //! key, and removes those that the fenced header does not lead to. No clock has a part in that proof. A fence
@@ -86,7 +86,8 @@ impl Collector {
         }
     }
 
-    /// Looks at some more pages. Returns whether the pass goes on. Blocks the thread, which must belong to a runtime.
+    /// Looks at some more pages. Returns whether the pass goes on. Blocks the thread, which must belong to a
+    /// runtime.
     ///
     /// # Errors
     /// If the pages cannot be listed. A collection that cannot be read or written keeps its pages.

@@ -1,7 +1,8 @@
 //! The one rule for a command on a local keyspace whose keys have changed between its run and its commit.
 //!
-//! Nothing here loops. The command [resumes](Resume), and its executor runs it again from the start, as after a lost attempt on
-//! several nodes. The session counts the runs. The first are *quick*. Later ones are *long*, and have a reservation on the keys.
+//! Nothing here loops. The command [resumes](Resume), and its executor runs it again from the start, as after
+//! a lost attempt on several nodes. The session counts the runs. The first are *quick*. Later ones are
+//! *long*, and have a reservation on the keys.
 
 use super::command::{CommandContext, Completion, Resume};
 use super::waits::{Reservation, Reservations, ReservedKeys};
@@ -9,7 +10,8 @@ use std::sync::Arc;
 
 const QUICK_RUNS: u8 = 8;
 
-/// A job needs more than two long runs only if it uses other keys each time, or if the writers ignore its reservation.
+/// A job needs more than two long runs only if it uses other keys each time, or if the writers ignore its
+/// reservation.
 const LONG_RUNS: u8 = 8;
 
 /// Why a command gives up.

@@ -1,11 +1,12 @@
 //! [`transact`]: runs a command, `EXEC` or `WATCH` in a transaction, whatever the keyspace is.
 //!
-//! A local keyspace locks the keys, so the work runs once. A remote one gives an [`Attempt`](crate::keyspace::Attempt) with the values that the keys
-//! probably hold. The work runs on these, and its reply and effects are set aside until the commit has succeeded. If a key holds
-//! something else, the command runs again in the next attempt. So a client gets only a reply that rests on confirmed values.
+//! A local keyspace locks the keys, so the work runs once. A remote one gives an
+//! [`Attempt`](crate::keyspace::Attempt) with the values that the keys probably hold. The work runs on these,
+//! and its reply and effects are set aside until the commit has succeeded. If a key holds something else, the
+//! command runs again in the next attempt. So a client gets only a reply that rests on confirmed values.
 //!
-//! A job blocks its thread while it reads or writes pages on other nodes. So it holds a [`ThreadPermit`] while it runs, but not
-//! while it waits for its attempt or its commit.
+//! A job blocks its thread while it reads or writes pages on other nodes. So it holds a [`ThreadPermit`]
+//! while it runs, but not while it waits for its attempt or its commit.
 
 use super::command::{CommandContext, CommandResult, Completion, Effects, Outcome, Redis, Resume, Trial};
 use super::storage::{Purpose, Unwritten, Workspace, locked};
@@ -29,12 +30,13 @@ pub(crate) struct Ran {
     pub(super) outcome: Outcome,
 }
 
-/// The work of a transaction, which also writes the reply. If it fails, it must not have written any key. In an attempt, it may
-/// return a long run instead of doing anything.
+/// The work of a transaction, which also writes the reply. If it fails, it must not have written any key. In
+/// an attempt, it may return a long run instead of doing anything.
 type Work<'w> =
     &'w mut dyn FnMut(&mut CommandContext<'_>, &mut dyn Transaction) -> Result<Option<Later<Ran>>, Unwritten>;
 
-/// Runs `work` atomically on `keys`, which are sorted, and commits. The command, and so `work`, may run several times.
+/// Runs `work` atomically on `keys`, which are sorted, and commits. The command, and so `work`, may run
+/// several times.
 pub(crate) fn transact(
     context: &mut CommandContext<'_>,
     keys: &[&[u8]],
@@ -157,7 +159,8 @@ impl Trial {
         }
     }
 
-    /// Whether the outcome needs no commit. An error may come from a wrong guess, and a missing page from a later write.
+    /// Whether the outcome needs no commit. An error may come from a wrong guess, and a missing page from a
+    /// later write.
     fn is_settled(&mut self, failure: Option<&ErrorReply>) -> bool {
         self.attempt.is_confirmed()
             && !self.attempt.transaction().has_changes()

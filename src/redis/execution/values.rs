@@ -1,7 +1,8 @@
 //! How a command reaches whole values.
 //!
-//! There are three kinds of access: reads, blind writes, and read-modify-writes, which run in a [transaction](mod@super::transact).
-//! Inside `EXEC` or a script, all three use the workspace instead of the keyspace.
+//! There are three kinds of access: reads, blind writes, and read-modify-writes, which run in a
+//! [transaction](mod@super::transact). Inside `EXEC` or a script, all three use the workspace instead of the
+//! keyspace.
 
 use super::command::{Command, CommandContext, CommandResult, Completion, Flag};
 use super::storage::{Purpose, Workspace, sorted};
@@ -120,7 +121,8 @@ impl CommandContext<'_> {
         })
     }
 
-    /// Deletes keys, atomically if the keyspace can, and replies how many existed. A key that is named twice counts once.
+    /// Deletes keys, atomically if the keyspace can, and replies how many existed. A key that is named twice
+    /// counts once.
     pub(crate) fn delete(&mut self, keys: Args<'_>) -> CommandResult {
         if let Reach::Remote(remote) = self.keyspace.reach()
             && !self.is_in_transaction()

@@ -10,13 +10,14 @@
 //!   └───┴───┴─────────────────────────────────┘
 //! ```
 //!
-//! Any other number, such as a cursor from Esker 0.1.0, starts the scan from the beginning. Then keys are returned
-//! twice, but none is missed. Some clients store the cursor as a double, so it has at most 53 bits.
+//! Any other number, such as a cursor from Esker 0.1.0, starts the scan from the beginning. Then keys are
+//! returned twice, but none is missed. Some clients store the cursor as a double, so it has at most 53 bits.
 //!
-//! Replicated keyspaces are sorted by token, so the high bits of a token are enough to continue. Plain keyspaces are sorted by
-//! key, and 51 bits cannot distinguish keys with a long common prefix. So their cursor holds the hash of the next key, and
-//! [`ScanPositions`] caches the key itself. On a cache miss, the scan searches the keyspace for a key with that hash. If that key
-//! was deleted, the scan starts from the beginning.
+//! Replicated keyspaces are sorted by token, so the high bits of a token are enough to continue. Plain
+//! keyspaces are sorted by key, and 51 bits cannot distinguish keys with a long common prefix. So their
+//! cursor holds the hash of the next key, and [`ScanPositions`] caches the key itself. On a cache miss, the
+//! scan searches the keyspace for a key with that hash. If that key was deleted, the scan starts from the
+//! beginning.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -77,15 +78,16 @@ impl ScanPosition {
 const REMEMBERED: usize = 16_384;
 const REMEMBERED_BYTES: usize = 16 << 20;
 
-/// A cache that maps a database and a cursor to the key at which a scan of a plain keyspace continues. Scans are correct without
-/// the cache, only slower.
+/// A cache that maps a database and a cursor to the key at which a scan of a plain keyspace continues. Scans
+/// are correct without the cache, only slower.
 #[derive(Debug, Default)]
 pub(crate) struct ScanPositions(Mutex<Remembered>);
 
 #[derive(Debug, Default)]
 struct Remembered {
     keys: HashMap<(usize, u64), (u64, Vec<u8>)>,
-    /// An entry for each call of `remember`, the oldest first: the number of the call, and which key it remembered.
+    /// An entry for each call of `remember`, the oldest first: the number of the call, and which key it
+    /// remembered.
     order: VecDeque<(u64, (usize, u64))>,
     calls: u64,
     bytes: usize,
@@ -118,8 +120,8 @@ impl ScanPositions {
     }
 }
 
-/// Returns the hash that assigns `key` to a lock or a queue. The hash is neither stored nor sent, so the function may change
-/// between releases.
+/// Returns the hash that assigns `key` to a lock or a queue. The hash is neither stored nor sent, so the
+/// function may change between releases.
 pub(crate) fn hash(key: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(key)
 }

@@ -1,5 +1,5 @@
-//! [`Glob`]: the patterns of `KEYS`, `SCAN` and `CONFIG GET`: `*`, `?`, `[abc]`, `[^a-z]`, and a backslash before a character
-//! that is meant literally.
+//! [`Glob`]: the patterns of `KEYS`, `SCAN` and `CONFIG GET`: `*`, `?`, `[abc]`, `[^a-z]`, and a backslash
+//! before a character that is meant literally.
 
 /// A pattern over bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +28,9 @@ impl Glob {
         &self.prefix
     }
 
-    /// Whether the pattern matches all of `text`. After a mismatch, the search backtracks only to the most recent `*`, which then
-    /// consumes one more byte. So the time is at most proportional to the product of the two lengths.
+    /// Whether the pattern matches all of `text`. After a mismatch, the search backtracks only to the most
+    /// recent `*`, which then consumes one more byte. So the time is at most proportional to the product of
+    /// the two lengths.
     pub fn matches(&self, text: &[u8]) -> bool {
         let pattern = self.pattern.as_slice();
         let (mut p, mut t) = (0, 0);
@@ -62,7 +63,8 @@ impl Glob {
     }
 }
 
-/// Matches `byte` against the first element of `pattern`. Returns the length of that element, or `None` on a mismatch.
+/// Matches `byte` against the first element of `pattern`. Returns the length of that element, or `None` on a
+/// mismatch.
 fn one(pattern: &[u8], byte: u8) -> Option<usize> {
     match *pattern.first()? {
         b'?' => Some(1),
@@ -72,7 +74,8 @@ fn one(pattern: &[u8], byte: u8) -> Option<usize> {
     }
 }
 
-/// Like [`one`], for a class in brackets. As in Redis, a class that is not closed extends to the end of the pattern.
+/// Like [`one`], for a class in brackets. As in Redis, a class that is not closed extends to the end of the
+/// pattern.
 fn class(pattern: &[u8], byte: u8) -> Option<usize> {
     let mut at = 1;
     let negated = pattern.get(at) == Some(&b'^');

@@ -1,18 +1,23 @@
 //! [`KeyLocks`]: locks that make a read-modify-write atomic.
 //!
-//! A command whose write depends on a read must block other writes to the key in between. The engine's transactions and key
-//! locks could do that, but they do more work for each `INCR`: a snapshot, a copy of the key and a check for conflicts, or one
-//! mutex for the whole store and a queue for each key. Their locks also leave blind writes free, which `WATCH` must be ordered with.
+//! A command whose write depends on a read must block other writes to the key in between. The engine's
+//! transactions and key locks could do that, but they do more work for each `INCR`: a snapshot, a copy of the
+//! key and a check for conflicts, or one mutex for the whole store and a queue for each key. Their locks also
+//! leave blind writes free, which `WATCH` must be ordered with.
 //!
-//! The locks are striped: keys are distributed over stripes by their hash, and each stripe has a readers-writer lock.
+//! The locks are striped: keys are distributed over stripes by their hash, and each stripe has a
+//! readers-writer lock.
 //!
-//! - A read-modify-write locks the stripes of its keys *exclusively*, from before its read until its write is visible.
-//! - A blind write locks the stripes of its keys *shared* while it becomes visible. Blind writes do not block each other, because
-//!   the engine orders them. But none of them can come between the read and the write of a read-modify-write.
-//! - A read locks nothing. It sees a consistent state of the store, because every write becomes visible atomically.
+//! - A read-modify-write locks the stripes of its keys *exclusively*, from before its read until its write is
+//!   visible.
+//! - A blind write locks the stripes of its keys *shared* while it becomes visible. Blind writes do not block
+//!   each other, because the engine orders them. But none of them can come between the read and the write of
+//!   a read-modify-write.
+//! - A read locks nothing. It sees a consistent state of the store, because every write becomes visible
+//!   atomically.
 //!
-//! So no other write to the key comes between the read and the write of a read-modify-write. No thread waits for durability while
-//! it holds a stripe.
+//! So no other write to the key comes between the read and the write of a read-modify-write. No thread waits
+//! for durability while it holds a stripe.
 //!
 //! Each operation locks all its stripes together, in ascending order. So there is no deadlock.
 
@@ -41,8 +46,8 @@ impl Stripes {
     }
 }
 
-/// Keeps stripes locked until it is dropped. Most writes lock a single stripe, so the first guard is stored inline, without an
-/// allocation.
+/// Keeps stripes locked until it is dropped. Most writes lock a single stripe, so the first guard is stored
+/// inline, without an allocation.
 #[derive(Debug)]
 #[must_use = "the stripes are held as long as this lives"]
 pub(crate) struct StripeGuards<G> {

@@ -1,8 +1,8 @@
 //! The interface below the commands. Commands know no kind of keyspace, only these traits.
 //!
-//! A [`Keyspace`] is [`Local`] or [`Remote`]. Both run a [`Transaction`]: the first while it holds locks, the second as an
-//! [`Attempt`] that other nodes must accept. Reads and blind writes need no transaction, and have calls of their own, so that
-//! those of a pipeline can go together.
+//! A [`Keyspace`] is [`Local`] or [`Remote`]. Both run a [`Transaction`]: the first while it holds locks, the
+//! second as an [`Attempt`] that other nodes must accept. Reads and blind writes need no transaction, and
+//! have calls of their own, so that those of a pipeline can go together.
 //!
 //! A large collection is one key and its [`Pages`]. So a keyspace needs no ranges, and knows no types.
 

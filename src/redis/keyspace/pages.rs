@@ -1,7 +1,7 @@
 //! [`Pages`]: where large collections keep their pages. [`PageKey`]: the hidden key of a page.
 //!
-//! A page is an ordinary pair in the keyspace of its collection. So replication, anti-entropy, moves, backups and adoption carry
-//! pages without knowing of them. Only scans and counts of keys leave them out.
+//! A page is an ordinary pair in the keyspace of its collection. So replication, anti-entropy, moves, backups
+//! and adoption carry pages without knowing of them. Only scans and counts of keys leave them out.
 
 use crate::error_reply::ErrorReply;
 use esker::Slice;
@@ -38,7 +38,8 @@ pub fn is_claim(key: &[u8]) -> bool {
     PageKey::decode(key).is_some_and(|key| key.page == CLAIM)
 }
 
-/// The key of the collection that a page belongs to. `None` for any other key. Pass it to [`esker::Builder::key_owner`] in a cache.
+/// The key of the collection that a page belongs to. `None` for any other key. Pass it to
+/// [`esker::Builder::key_owner`] in a cache.
 pub fn owner_of_page(key: &[u8]) -> Option<&[u8]> {
     PageKey::decode(key).map(|key| key.owner)
 }
@@ -53,8 +54,9 @@ pub(crate) struct PageKey<'a> {
 }
 
 impl PageKey<'_> {
-    /// The hash tag is the owner's with a zero byte in front. That does not change its CRC, so the pages have the slot and the
-    /// replicas of their collection. But they are a group of their own, whose consensus does not delay the collection's.
+    /// The hash tag is the owner's with a zero byte in front. That does not change its CRC, so the pages have
+    /// the slot and the replicas of their collection. But they are a group of their own, whose consensus does
+    /// not delay the collection's.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let behind = memchr::memchr(b'{', self.owner).map(|open| &self.owner[open + 1..]);
         let tag = behind.and_then(|behind| Some(&behind[..memchr::memchr(b'}', behind)?]));
@@ -77,10 +79,12 @@ impl PageKey<'_> {
 
 /// Reads pages.
 pub trait PageSource: Send + Sync {
-    /// Reads a page. A page never changes, so any copy of it is right. May block the thread while it asks other nodes.
+    /// Reads a page. A page never changes, so any copy of it is right. May block the thread while it asks
+    /// other nodes.
     fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply>;
 
-    /// Reads pages of one collection, like [`read_page`](PageSource::read_page). Other nodes are asked only once for all.
+    /// Reads pages of one collection, like [`read_page`](PageSource::read_page). Other nodes are asked only
+    /// once for all.
     fn read_pages(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Slice>>, ErrorReply> {
         keys.iter().map(|key| self.read_page(key)).collect()
     }

@@ -44,13 +44,14 @@ pub trait Keyspace: Any + Pages {
         crate::value::now_ms()
     }
 
-    /// What must happen before the first write, such as the creation of the keyspace. The command then runs again, on the
-    /// keyspace that its host has by then.
+    /// What must happen before the first write, such as the creation of the keyspace. The command then runs
+    /// again, on the keyspace that its host has by then.
     fn preparation(&self) -> Option<Later<()>> {
         None
     }
 
-    /// Refuses `command` if several commands cannot run atomically here. `instead` is the alternative that the error suggests.
+    /// Refuses `command` if several commands cannot run atomically here. `instead` is the alternative that
+    /// the error suggests.
     fn check_atomic(&self, _command: &str, _instead: &str) -> Result<(), ErrorReply> {
         Ok(())
     }
@@ -65,7 +66,8 @@ pub trait Keyspace: Any + Pages {
         false
     }
 
-    /// Whether all nodes that have its pages can read patches in them, as releases from 0.1.3 on do. A shared keyspace must say so.
+    /// Whether all nodes that have its pages can read patches in them, as releases from 0.1.3 on do. A shared
+    /// keyspace must say so.
     fn all_read_patches(&self) -> bool {
         !self.is_shared()
     }
@@ -145,7 +147,8 @@ pub struct Put<'a> {
     pub expires_at: Option<u64>,
 }
 
-/// A keyspace that answers at once. A write is visible when its call returns, and its [`Commit`] tells when it is durable.
+/// A keyspace that answers at once. A write is visible when its call returns, and its [`Commit`] tells when
+/// it is durable.
 pub trait Local {
     /// Reads a key.
     fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply>;
@@ -167,10 +170,12 @@ pub trait Local {
     /// Starts to watch a key, as [`Transaction::watch`](super::Transaction::watch) does on a remote keyspace.
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply>;
 
-    /// Runs `work` in a transaction on `keys`, which are sorted and distinct, and commits it. Nobody else writes them meanwhile.
+    /// Runs `work` in a transaction on `keys`, which are sorted and distinct, and commits it. Nobody else
+    /// writes them meanwhile.
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply>;
 
-    /// Like [`transact`](Local::transact), for a single command. It uses no watches, so there may be a quicker way.
+    /// Like [`transact`](Local::transact), for a single command. It uses no watches, so there may be a
+    /// quicker way.
     fn update(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
         self.transact(keys, work)
     }
@@ -208,7 +213,8 @@ pub trait Remote {
     /// Reads a key. Counts a hit or a miss if `counts` is set.
     fn get(&self, outbox: Outbox<'_>, key: &[u8], counts: bool, answer: Answer) -> Result<Sent, ErrorReply>;
 
-    /// Reads keys, and counts hits and misses. With `ignores_content`, any of a key's concurrent values will do.
+    /// Reads keys, and counts hits and misses. With `ignores_content`, any of a key's concurrent values will
+    /// do.
     fn get_all(
         &self,
         outbox: Outbox<'_>,
@@ -226,17 +232,20 @@ pub trait Remote {
     /// Whether these keys can change atomically. If so, a command on several of them runs in a transaction.
     fn can_join(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> bool;
 
-    /// Whether a blind write of this key should run in a transaction too, because it can then share a commit with others.
+    /// Whether a blind write of this key should run in a transaction too, because it can then share a commit
+    /// with others.
     fn is_busy(&self, _key: &[u8]) -> bool {
         false
     }
 
-    /// How long an attempt may wait for a thread. After that its command fails with `OVERLOADED`, and has done nothing.
+    /// How long an attempt may wait for a thread. After that its command fails with `OVERLOADED`, and has
+    /// done nothing.
     fn patience(&self) -> Duration {
         Duration::from_secs(5)
     }
 
-    /// Begins a transaction of `command` on `keys`, which are sorted and distinct. Unless `access` writes, it is confirmed.
+    /// Begins a transaction of `command` on `keys`, which are sorted and distinct. Unless `access` writes, it
+    /// is confirmed.
     fn begin(
         &self,
         keys: &[&[u8]],

@@ -53,7 +53,8 @@ pub struct ScanPage {
     pub next: ScanPosition,
 }
 
-/// The keys that match a pattern, for `KEYS`. Each is encoded as it is read, so that the keys are not in memory twice.
+/// The keys that match a pattern, for `KEYS`. Each is encoded as it is read, so that the keys are not in
+/// memory twice.
 #[derive(Debug)]
 pub struct Matches {
     pub(crate) pattern: Glob,

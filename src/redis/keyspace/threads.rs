@@ -1,8 +1,9 @@
 //! [`ThreadQuota`]: how many threads one kind of work may block at once.
 //!
-//! Tokio has one limited pool of threads. A task that blocks in place hands its worker to a thread of that pool. If clients could
-//! use up the pool, no worker would be left to run the timers and sockets that end their waits. So work that a client causes
-//! takes a permit before it blocks, and holds no thread while it waits for the permit.
+//! Tokio has one limited pool of threads. A task that blocks in place hands its worker to a thread of that
+//! pool. If clients could use up the pool, no worker would be left to run the timers and sockets that end
+//! their waits. So work that a client causes takes a permit before it blocks, and holds no thread while it
+//! waits for the permit.
 //!
 //! | work | quota |
 //! |---|---|
@@ -11,7 +12,8 @@
 //! | a [scan](scan_on_thread) of that store | `SCANS` |
 //! | a long run of a script | 16, counted by `Scripts` |
 //!
-//! Only a script waits for a permit while it holds one: that of a scan, which waits for none. So the quotas cannot deadlock.
+//! Only a script waits for a permit while it holds one: that of a scan, which waits for none. So the quotas
+//! cannot deadlock.
 
 use crate::error_reply::ErrorReply;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -84,8 +86,8 @@ pub async fn scan_on_thread<T: Send + 'static>(
 
 /// Runs a write that the store makes wait, but first moves this thread's other tasks to another thread.
 ///
-/// The writer holds locks, so it cannot wait for a permit. Instead, [later writers](crate::Executor::would_stall) do. So each
-/// worker loses at most one thread without a permit.
+/// The writer holds locks, so it cannot wait for a permit. Instead, [later
+/// writers](crate::Executor::would_stall) do. So each worker loses at most one thread without a permit.
 ///
 /// # Panics
 /// In a runtime with only one thread.
@@ -107,8 +109,8 @@ pub(crate) fn is_any_write_stalled() -> bool {
     STALLED.load(Ordering::Relaxed) > 0
 }
 
-/// Blocks the thread until `future` is ready, but first moves the thread's other tasks to another. If clients decide how many
-/// threads call this, each must hold a [`ThreadPermit`].
+/// Blocks the thread until `future` is ready, but first moves the thread's other tasks to another. If clients
+/// decide how many threads call this, each must hold a [`ThreadPermit`].
 ///
 /// # Panics
 /// Outside a runtime with several threads.

@@ -1,4 +1,5 @@
-//! [`Transaction`]: reads and writes of some keys that take effect together. [`Attempt`]: one that other nodes must accept.
+//! [`Transaction`]: reads and writes of some keys that take effect together. [`Attempt`]: one that other
+//! nodes must accept.
 
 use super::pages::PageChanges;
 use crate::error_reply::ErrorReply;
@@ -21,8 +22,8 @@ pub type Reader = Box<dyn Fn(&[u8]) -> Result<Option<StoredValue>, ErrorReply> +
 /// What runs in a transaction, once. It returns whether the transaction is to be committed.
 pub type Work<'a> = &'a mut dyn FnMut(&mut dyn Transaction) -> bool;
 
-/// Reads and writes of the keys with which the transaction began. Read a key before you write it: reads need not show the
-/// transaction's own writes.
+/// Reads and writes of the keys with which the transaction began. Read a key before you write it: reads need
+/// not show the transaction's own writes.
 pub trait Transaction {
     /// What a key holds.
     fn get(&mut self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply>;
@@ -41,7 +42,8 @@ pub trait Transaction {
         None
     }
 
-    /// Names a new page that the changes need. The transaction of a cache fails if the page goes before the commit.
+    /// Names a new page that the changes need. The transaction of a cache fails if the page goes before the
+    /// commit.
     fn rest_on(&mut self, _page: &[u8]) {}
 
     /// Hands the transaction of an [`Attempt`] the pages to remove once its outcome is known.
@@ -52,7 +54,8 @@ pub trait Transaction {
         Ok(Box::new(()))
     }
 
-    /// Whether a key was neither written nor has expired since `watch` began. A keyspace that cannot tell says no.
+    /// Whether a key was neither written nor has expired since `watch` began. A keyspace that cannot tell
+    /// says no.
     fn is_intact(&mut self, _key: &[u8], _watch: &Watch) -> Result<bool, ErrorReply> {
         Ok(false)
     }
@@ -63,10 +66,12 @@ pub trait Attempt: Send + Sync {
     /// The assumed values, and the changes to them.
     fn transaction(&mut self) -> &mut dyn Transaction;
 
-    /// Has the values confirmed, and writes the changes. If the keys hold other values, returns the next attempt instead.
+    /// Has the values confirmed, and writes the changes. If the keys hold other values, returns the next
+    /// attempt instead.
     fn commit(self: Box<Self>) -> Later<Option<Box<dyn Attempt>>>;
 
-    /// Whether the values were read from the replicas. Otherwise they are a guess, on which no reply may rest.
+    /// Whether the values were read from the replicas. Otherwise they are a guess, on which no reply may
+    /// rest.
     fn is_confirmed(&self) -> bool {
         true
     }
@@ -74,7 +79,8 @@ pub trait Attempt: Send + Sync {
     /// Says that the command has needed this long to make the changes, and may need as long again.
     fn allow_for(&mut self, _long_run: Duration) {}
 
-    /// Says that the command has stopped halfway, because a page was gone. Other writers should wait for its next attempt.
+    /// Says that the command has stopped halfway, because a page was gone. Other writers should wait for its
+    /// next attempt.
     fn missed_page(&mut self) {}
 }
 

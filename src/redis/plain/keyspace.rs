@@ -1,9 +1,11 @@
 //! [`PlainKeyspace`]: a keyspace with keys and values as the user wrote them, and a single copy.
 //!
-//! The engine stores the expiry of a key with its value, hides the value once it has expired, and removes it from disk.
+//! The engine stores the expiry of a key with its value, hides the value once it has expired, and removes it
+//! from disk.
 //!
-//! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of the connection:
-//! they take microseconds, and the number of LSM levels limits how much they read from the device.
+//! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of
+//! the connection: they take microseconds, and the number of LSM levels limits how much they read from the
+//! device.
 
 use super::scan;
 use super::watch::{KeyWatch, Watches};
@@ -28,16 +30,16 @@ thread_local! {
     static BLIND_WRITES: RefCell<WriteBatch> = RefCell::default();
 }
 
-/// A keyspace of the engine, with keys and values as the user wrote them. All connections to it must share one of these or its
-/// clones, because it has the locks.
+/// A keyspace of the engine, with keys and values as the user wrote them. All connections to it must share
+/// one of these or its clones, because it has the locks.
 #[derive(Clone, Debug)]
 pub struct PlainKeyspace {
     db: Db,
     data: esker::Keyspace,
     locks: Arc<KeyLocks>,
     watches: Arc<Watches>,
-    /// Whether writes are refused. A writer checks this flag while it holds its key's lock. So once `close` has set the flag and
-    /// taken every lock, no write is in progress.
+    /// Whether writes are refused. A writer checks this flag while it holds its key's lock. So once `close`
+    /// has set the flag and taken every lock, no write is in progress.
     closed: Arc<AtomicBool>,
     why_closed: Arc<OnceLock<ErrorReply>>,
     options: WriteOptions,
@@ -66,8 +68,9 @@ impl PlainKeyspace {
         })
     }
 
-    /// Makes the commits of transactions [deferred](WriteOptions::deferred), as those of blind writes are. Then connections that run
-    /// their requests before any [confirms](crate::PipelineWrites::confirm) share a write of the log, and a sync.
+    /// Makes the commits of transactions [deferred](WriteOptions::deferred), as those of blind writes are.
+    /// Then connections that run their requests before any [confirms](crate::PipelineWrites::confirm) share a
+    /// write of the log, and a sync.
     #[must_use]
     pub fn deferring(self) -> PlainKeyspace {
         PlainKeyspace { defers: true, ..self }
@@ -83,7 +86,8 @@ impl PlainKeyspace {
         &self.data
     }
 
-    /// Refuses writes from now on, with the first reason that was ever given. Earlier writes are visible when this returns.
+    /// Refuses writes from now on, with the first reason that was ever given. Earlier writes are visible when
+    /// this returns.
     pub fn close(&self, why: ErrorReply) {
         self.why_closed.get_or_init(|| why);
         self.closed.store(true, Ordering::Release);
@@ -135,8 +139,9 @@ impl PlainKeyspace {
         })
     }
 
-    /// Writes `batch` and makes it visible, without waiting for durability. If `is_deferred`, it becomes durable only on request,
-    /// such as a call of [`Commit::begin`]. Blocks during a write stall, but first moves this thread's other tasks to another.
+    /// Writes `batch` and makes it visible, without waiting for durability. If `is_deferred`, it becomes
+    /// durable only on request, such as a call of [`Commit::begin`]. Blocks during a write stall, but first
+    /// moves this thread's other tasks to another.
     fn submit(&self, batch: &WriteBatch, is_deferred: bool) -> Result<Commit, ErrorReply> {
         self.submit_if_kept(batch, &[], is_deferred)
     }

@@ -3,7 +3,8 @@
 use crate::keyspace::{KeyCounts, PAGE_PREFIX, PageList, Scan, ScanPage, ScanPosition, hash_bits, is_page};
 use esker::{Cursor, Keyspace, ReadOptions};
 
-/// Passes `visit` the cursor at each key from `from` on, in order, until it returns `false`. Leaves out the pages of collections.
+/// Passes `visit` the cursor at each key from `from` on, in order, until it returns `false`. Leaves out the
+/// pages of collections.
 pub(super) fn visit(
     data: &Keyspace,
     from: &[u8],
@@ -61,10 +62,12 @@ pub(super) fn count(data: &Keyspace) -> esker::Result<KeyCounts> {
     Ok(counts)
 }
 
-/// Examines the next `wanted.count` keys from `position` on, and returns those that match. `positions` caches the key that each
-/// cursor stands for. Without it, all keys with the pattern's prefix may be read to find that key.
+/// Examines the next `wanted.count` keys from `position` on, and returns those that match. `positions` caches
+/// the key that each cursor stands for. Without it, all keys with the pattern's prefix may be read to find
+/// that key.
 ///
-/// Every key that exists during the whole scan is returned at least once, even if the process restarts in between.
+/// Every key that exists during the whole scan is returned at least once, even if the process restarts in
+/// between.
 pub(super) fn page(
     data: &Keyspace,
     Scan { position, wanted, positions, database }: Scan,
@@ -100,8 +103,8 @@ pub(super) fn page(
     Ok(ScanPage { keys, next })
 }
 
-/// Returns a random key: the first one after a random position between the first and the last key. Some keys are more likely
-/// than others.
+/// Returns a random key: the first one after a random position between the first and the last key. Some keys
+/// are more likely than others.
 pub(super) fn random_key(data: &Keyspace, random: u64) -> esker::Result<Option<Vec<u8>>> {
     let last = match data.last()? {
         Some((key, _)) if is_page(&key) => {
@@ -136,7 +139,8 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    /// Scans everything in pages of seven keys. `between` runs between pages, and returns the `ScanPositions` to use next.
+    /// Scans everything in pages of seven keys. `between` runs between pages, and returns the `ScanPositions`
+    /// to use next.
     fn walk(
         keyspace: &Keyspace,
         mut between: impl FnMut(usize, Arc<ScanPositions>) -> Arc<ScanPositions>,
@@ -172,8 +176,8 @@ mod tests {
         assert_eq!(walk(&keyspace, |_, positions| positions), expected);
         // The cache is empty for each page, so the scan must search for the cursor's key.
         assert_eq!(walk(&keyspace, |_, _| Arc::<ScanPositions>::default()), expected);
-        // After one of the pages, the key at which the scan would continue is deleted. Keys are returned again, but none is
-        // missed.
+        // After one of the pages, the key at which the scan would continue is deleted. Keys are returned
+        // again, but none is missed.
         let seen = walk(&keyspace, |number, positions| {
             if number != 10 {
                 return positions;

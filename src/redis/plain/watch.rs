@@ -1,8 +1,8 @@
 //! [`Watches`]: the watched keys of a plain keyspace. [`KeyWatch`]: whether a watched key was written.
 //!
-//! Keys in a plain keyspace have no version number that `WATCH` could compare. Instead, each writer reports its key here while it
-//! holds the key's lock in `KeyLocks`. A new watch takes the same lock exclusively. So each write is either reported to the
-//! watch, or was visible before the watch started.
+//! Keys in a plain keyspace have no version number that `WATCH` could compare. Instead, each writer reports
+//! its key here while it holds the key's lock in `KeyLocks`. A new watch takes the same lock exclusively. So
+//! each write is either reported to the watch, or was visible before the watch started.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -34,8 +34,8 @@ impl Watches {
         }
     }
 
-    /// Marks the watches of all existing keys as broken, because the keyspace is being cleared. `is_there` tells whether a key
-    /// exists. The caller must hold all key locks.
+    /// Marks the watches of all existing keys as broken, because the keyspace is being cleared. `is_there`
+    /// tells whether a key exists. The caller must hold all key locks.
     pub(super) fn touch_all(&self, is_there: impl Fn(&[u8]) -> bool) {
         if self.count.load(Ordering::Acquire) > 0 {
             let by_key = self.by_key();
@@ -62,8 +62,8 @@ impl KeyWatch {
         KeyWatch { watches: watches.clone(), key: key.to_vec(), touched, was_there }
     }
 
-    /// Whether this is one of `watches`, and its key was neither written nor has expired. `is_there` says whether the key exists
-    /// now. The caller must hold the key's lock.
+    /// Whether this is one of `watches`, and its key was neither written nor has expired. `is_there` says
+    /// whether the key exists now. The caller must hold the key's lock.
     pub(super) fn is_intact(&self, watches: &Arc<Watches>, is_there: bool) -> bool {
         Arc::ptr_eq(&self.watches, watches)
             && !self.touched.load(Ordering::Acquire)

@@ -1,4 +1,5 @@
-//! [`Arguments`]: what a script passes to a function in Rust. Conversions and errors are those of Lua's own functions.
+//! [`Arguments`]: what a script passes to a function in Rust. Conversions and errors are those of Lua's own
+//! functions.
 
 use super::failure::{position_of_caller, type_name};
 use super::limits::Running;

@@ -11,7 +11,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The SHA-1 of a script, in hexadecimal digits.
 pub(crate) type Digest = String;
 
-/// The capacity of the cache in bytes. Beyond it, the oldest scripts are evicted, and their clients must send them again.
+/// The capacity of the cache in bytes. Beyond it, the oldest scripts are evicted, and their clients must send
+/// them again.
 const KEPT_BYTES: usize = 16 << 20;
 
 /// About how many bytes a script takes besides its text.
@@ -105,7 +106,8 @@ impl Scripts {
         *self.kept() = Kept::default();
     }
 
-    /// Counts a long run until the returned permit is dropped. If there are too many, waits up to `patience` for one to end.
+    /// Counts a long run until the returned permit is dropped. If there are too many, waits up to `patience`
+    /// for one to end.
     pub(crate) async fn begin_long(&self, patience: Duration) -> Result<OwnedSemaphorePermit, ErrorReply> {
         let permit = tokio::time::timeout(patience, self.long_runs.clone().acquire_owned()).await;
         permit.ok().and_then(Result::ok).ok_or_else(|| {

@@ -7,7 +7,8 @@ use mlua::{Lua, LuaString, Value};
 /// The name of a script in its error messages, as in Redis.
 pub(super) const NAME: &str = "user_script";
 
-/// The names of the chunks that stand between a script and Lua's functions. A script's errors never name them.
+/// The names of the chunks that stand between a script and Lua's functions. A script's errors never name
+/// them.
 const OWN_CHUNKS: [&str; 3] = ["sandbox", "strings", PCALL];
 
 /// The chunk through which `pcall` calls its function.
@@ -46,7 +47,8 @@ fn position(lua: &Lua, running: &Running) -> String {
     found.map_or_else(String::new, |(chunk, line)| format!("{chunk}:{line}: "))
 }
 
-/// The position from which the current function in Rust was called. As in Lua, there is none if the caller is a C function.
+/// The position from which the current function in Rust was called. As in Lua, there is none if the caller is
+/// a C function.
 pub(super) fn position_of_caller(lua: &Lua, running: &Running) -> String {
     match frame(lua, 1) {
         Some((chunk, Some(_))) if chunk != PCALL => position(lua, running),
@@ -77,8 +79,8 @@ fn root(error: &mlua::Error) -> (&mlua::Error, usize) {
 
 /// Converts an error to the value that a script catches. Fails if the script must stop instead.
 ///
-/// A lack of memory always stops the script. It may have left Lua's tables half changed, and a quick run would see an error that
-/// a long run does not have.
+/// A lack of memory always stops the script. It may have left Lua's tables half changed, and a quick run
+/// would see an error that a long run does not have.
 pub(super) fn caught(lua: &Lua, running: &Running, error: Value) -> mlua::Result<Value> {
     running.check()?;
     match error {
@@ -130,8 +132,9 @@ fn caught_text(lua: &Lua, running: &Running, text: LuaString) -> mlua::Result<Lu
     lua.create_string([position.as_bytes(), message].concat())
 }
 
-/// Builds the error reply for an error that the script did not catch. Call this before the Lua stack unwinds, because it reads
-/// the line number there. It runs no code of the script: the hook that checks the limits may be off.
+/// Builds the error reply for an error that the script did not catch. Call this before the Lua stack unwinds,
+/// because it reads the line number there. It runs no code of the script: the hook that checks the limits may
+/// be off.
 pub(super) fn describe(lua: &Lua, running: &Running, error: Value, digest: &str) -> mlua::Result<String> {
     let text = match caught(lua, running, error)? {
         Value::Table(table) => match table.raw_get("err")? {

@@ -1,8 +1,10 @@
-//! [`Header`]: the first line of a script, if it begins with `#!`. Since Redis 7.0 it may be `#!lua flags=a,b`.
+//! [`Header`]: the first line of a script, if it begins with `#!`. Since Redis 7.0 it may be
+//! `#!lua flags=a,b`.
 
 use crate::error_reply::ErrorReply;
 
-/// Flags that make no difference here: there are no stale replicas, and a script that does not fit writes nothing anyway.
+/// Flags that make no difference here: there are no stale replicas, and a script that does not fit writes
+/// nothing anyway.
 const IGNORED_FLAGS: [&str; 3] = ["allow-oom", "allow-stale", "allow-cross-slot-keys"];
 
 /// What the first line of a script says.
@@ -14,7 +16,8 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    /// Returns the header and the code of a script. The code keeps the header's line end, so that line numbers stay right.
+    /// Returns the header and the code of a script. The code keeps the header's line end, so that line
+    /// numbers stay right.
     pub(super) fn split(text: &[u8]) -> Result<(Header, &[u8]), ErrorReply> {
         if !text.starts_with(b"#!") {
             return Ok((Header::default(), text));
@@ -51,7 +54,8 @@ impl Header {
         self.no_writes
     }
 
-    /// Checks that the script may run. `is_ro` is set for `EVAL_RO` and `EVALSHA_RO`, and `is_shared` on several nodes.
+    /// Checks that the script may run. `is_ro` is set for `EVAL_RO` and `EVALSHA_RO`, and `is_shared` on
+    /// several nodes.
     pub(crate) fn check(&self, is_ro: bool, is_shared: bool) -> Result<(), ErrorReply> {
         if self.no_cluster && is_shared {
             Err(ErrorReply::refusal("ERR Can not run script on cluster, 'no-cluster' flag is set."))

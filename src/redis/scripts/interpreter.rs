@@ -1,7 +1,7 @@
 //! [`Interpreter`]: Lua, with limits on time and memory.
 //!
-//! Creating an interpreter takes longer than most scripts run. So each thread keeps one and uses it again. `sandbox.lua` says how
-//! scripts are kept apart.
+//! Creating an interpreter takes longer than most scripts run. So each thread keeps one and uses it again.
+//! `sandbox.lua` says how scripts are kept apart.
 
 use super::arguments::{Arguments, function};
 use super::cache::{Digest, Script};
@@ -18,15 +18,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// An interpreter is discarded if it still uses more than this many bytes after a script. The rest is for the next quick run.
+/// An interpreter is discarded if it still uses more than this many bytes after a script. The rest is for the
+/// next quick run.
 const KEEP_MEMORY: usize = QUICK_MEMORY / 2;
 
-/// The most compiled scripts that an interpreter caches. Each takes one of the 8000 values that `mlua` can hold, which the
-/// arguments of a call need too.
+/// The most compiled scripts that an interpreter caches. Each takes one of the 8000 values that `mlua` can
+/// hold, which the arguments of a call need too.
 const KEEP_COMPILED: usize = 64;
 
-/// The limits are checked after this many instructions, in a quick and in a long run. The numbers are low, because a single
-/// instruction may compare two long texts.
+/// The limits are checked after this many instructions, in a quick and in a long run. The numbers are low,
+/// because a single instruction may compare two long texts.
 const CHECK_AFTER: (u32, u32) = (32, 128);
 
 thread_local! {
@@ -211,7 +212,8 @@ impl Interpreter {
         if ok {
             return Writer { reply, running, typed: self.state.resp3.get() }.write(&value, 0);
         }
-        // Lua does not call `describe` if memory or the stack has run out, and `describe` returns nil if memory runs out.
+        // Lua does not call `describe` if memory or the stack has run out, and `describe` returns nil if
+        // memory runs out.
         let Value::String(text) = value else { return Err(running.stop(Stopped::Memory)) };
         match text.to_string_lossy() {
             text if text.contains(" script: ") => reply.error(&text),
@@ -237,7 +239,8 @@ struct Calls<'a, 'c> {
 }
 
 impl Calls<'_, '_> {
-    /// Runs a Redis command. The outer `Result` carries Lua errors, and the inner one carries the command's error reply.
+    /// Runs a Redis command. The outer `Result` carries Lua errors, and the inner one carries the command's
+    /// error reply.
     fn call(&self, lua: &Lua, args: MultiValue) -> mlua::Result<Result<Value, ErrorReply>> {
         let running = &self.state.running;
         let reply = match self.command(args)? {

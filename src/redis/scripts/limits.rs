@@ -1,8 +1,10 @@
-//! [`Limits`]: when a run must stop. [`Running`]: the limits of the script that an interpreter runs, and why it was stopped.
+//! [`Limits`]: when a run must stop. [`Running`]: the limits of the script that an interpreter runs, and why
+//! it was stopped.
 //!
-//! A Lua hook checks the limits after every few instructions, but cannot interrupt one. An instruction or a call may pass over
-//! all of the script's memory, so a quick run, which keeps other connections waiting, gets little of it. A function that may take
-//! longer than such a pass checks the limits itself, or has a guard in `sandbox.lua`.
+//! A Lua hook checks the limits after every few instructions, but cannot interrupt one. An instruction or a
+//! call may pass over all of the script's memory, so a quick run, which keeps other connections waiting, gets
+//! little of it. A function that may take longer than such a pass checks the limits itself, or has a guard in
+//! `sandbox.lua`.
 
 use crate::error_reply::ErrorReply;
 use std::cell::{Cell, RefCell};
@@ -16,14 +18,15 @@ pub(crate) const MAX_MEMORY: usize = 64 << 20;
 pub(super) const QUICK_MEMORY: usize = 1 << 20;
 pub(crate) const QUICK_TIME: Duration = Duration::from_millis(10);
 
-/// How deeply the tables of `cjson` and `cmsgpack` may be nested. Each level takes space on the thread's stack.
+/// How deeply the tables of `cjson` and `cmsgpack` may be nested. Each level takes space on the thread's
+/// stack.
 pub(super) const MAX_DEPTH: i32 = 1000;
 
 /// The most positions of a table that one call may visit in a quick run.
 const QUICK_POSITIONS: f64 = 1e4;
 
-/// Lua's limit does not count the text and traceback of an error from Rust. Each caught error may have this many bytes, and the
-/// rest is counted separately.
+/// Lua's limit does not count the text and traceback of an error from Rust. Each caught error may have this
+/// many bytes, and the rest is counted separately.
 const FREE_ERROR_BYTES: usize = 1 << 10;
 
 /// Why a run was stopped. All its writes are discarded.
@@ -106,7 +109,8 @@ pub(super) struct Running {
     stopped: RefCell<Option<Stopped>>,
     /// Whether the script has met a refusal: an error that Redis would not have raised.
     pub(super) is_refused: Cell<bool>,
-    /// Whether the script has one line. An error is then in that line, even if a tail call has removed the script's frame.
+    /// Whether the script has one line. An error is then in that line, even if a tail call has removed the
+    /// script's frame.
     pub(super) has_one_line: Cell<bool>,
     /// Bytes of the errors that the script has caught, beyond `FREE_ERROR_BYTES` each.
     error_bytes: Cell<usize>,
@@ -125,7 +129,8 @@ impl Running {
         self.stopped.take()
     }
 
-    /// Records `why`, and returns the Lua error that stops the script. Every function that catches errors raises this one again.
+    /// Records `why`, and returns the Lua error that stops the script. Every function that catches errors
+    /// raises this one again.
     pub(super) fn stop(&self, why: Stopped) -> mlua::Error {
         self.stopped.borrow_mut().get_or_insert(why);
         mlua::Error::runtime("the script is stopped")
@@ -160,8 +165,8 @@ impl Running {
         self.check_size(self.error_bytes.get())
     }
 
-    /// Like [`check`](Running::check), but also checks the length of the reply. A table can refer to itself several times, so a
-    /// small one may have a huge reply.
+    /// Like [`check`](Running::check), but also checks the length of the reply. A table can refer to itself
+    /// several times, so a small one may have a huge reply.
     pub(super) fn check_reply(&self, len: usize) -> mlua::Result<()> {
         match &*self.limits.borrow() {
             Some(limits) if len > limits.reply_bytes => Err(self.stop(Stopped::LongReply)),
@@ -169,8 +174,8 @@ impl Running {
         }
     }
 
-    /// Like [`check`](Running::check), but also checks how many positions of a table a C function is about to visit. A table
-    /// with gaps may have far more positions than elements.
+    /// Like [`check`](Running::check), but also checks how many positions of a table a C function is about to
+    /// visit. A table with gaps may have far more positions than elements.
     pub(super) fn check_positions(&self, positions: f64) -> mlua::Result<()> {
         // An element takes at least 16 bytes.
         const MAX_COUNT: usize = MAX_MEMORY / 16;

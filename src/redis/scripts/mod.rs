@@ -1,5 +1,5 @@
-//! Scripts in Lua 5.1: the interpreter, and what scripts can reach in it. A job in `execution` makes a script atomic, and chooses
-//! its thread.
+//! Scripts in Lua 5.1: the interpreter, and what scripts can reach in it. A job in `execution` makes a script
+//! atomic, and chooses its thread.
 //!
 //! | file | purpose |
 //! |---|---|

@@ -78,7 +78,8 @@ impl Writer<'_> {
         self.out.extend_from_slice(&number.to_be_bytes()[8 - width..]);
     }
 
-    /// Writes `number` in the first form that holds it. `mark` has `width` bytes, and each following mark has twice as many.
+    /// Writes `number` in the first form that holds it. `mark` has `width` bytes, and each following mark has
+    /// twice as many.
     fn shortest(&mut self, mark: u8, width: usize, number: u64) {
         if width < 8 && number >> (8 * width) != 0 {
             self.shortest(mark + 1, 2 * width, number)
@@ -126,8 +127,8 @@ impl Writer<'_> {
     }
 }
 
-/// Returns the offset of the rest (-1 at the end), and up to `limit` values from `offset` on. If both are 0, returns only all
-/// values.
+/// Returns the offset of the rest (-1 at the end), and up to `limit` values from `offset` on. If both are 0,
+/// returns only all values.
 fn unpack(args: &Arguments<'_>, text: &LuaString, limit: i32, offset: i32) -> mlua::Result<MultiValue> {
     let (text, is_all) = (text.as_bytes(), limit == 0 && offset == 0);
     let len = text.len();

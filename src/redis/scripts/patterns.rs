@@ -1,7 +1,7 @@
 //! The patterns of Lua 5.1, as `string.find`, `match`, `gmatch` and `gsub` use them.
 //!
-//! Lua's own matcher can be neither interrupted nor limited: a short pattern may run for hours, or overflow the stack. This
-//! matcher checks the script's limits while it runs.
+//! Lua's own matcher can be neither interrupted nor limited: a short pattern may run for hours, or overflow
+//! the stack. This matcher checks the script's limits while it runs.
 
 use super::arguments::{Arguments, function};
 use super::limits::Running;
@@ -41,7 +41,8 @@ fn find(args: &Arguments<'_>) -> mlua::Result<MultiValue> {
     Search::new(&text, &pattern, args.running).next_values(args.lua, from, true, 0)
 }
 
-/// Returns where the next match begins and ends, and its captures. `^` is an ordinary character unless the last argument is true.
+/// Returns where the next match begins and ends, and its captures. `^` is an ordinary character unless the
+/// last argument is true.
 fn next_match(args: &Arguments<'_>) -> mlua::Result<MultiValue> {
     let (text, pattern) = (args.text(0)?.as_bytes(), args.text(1)?.as_bytes());
     let from = position(args.optional_number(2)?, text.len());
@@ -57,7 +58,8 @@ fn range(start: usize, end: usize) -> MultiValue {
     MultiValue::from_vec(vec![Value::Integer(start as i64 + 1), Value::Integer(end as i64)])
 }
 
-/// Converts Lua's start position `from` to an offset in a text of `len` bytes. Negative positions count from the end.
+/// Converts Lua's start position `from` to an offset in a text of `len` bytes. Negative positions count from
+/// the end.
 fn position(from: Option<f64>, len: usize) -> usize {
     let from = from.unwrap_or(1.0) as i64;
     let from = if from < 0 { from.saturating_add(len as i64 + 1) } else { from };
@@ -115,7 +117,8 @@ impl<'a> Search<'a> {
         Search { text, pattern, captures: Vec::new(), depth: 0, steps: 0, running }
     }
 
-    /// Returns the start and end of the first match at or after `from`. A leading `^` is an anchor only if `anchors` is set.
+    /// Returns the start and end of the first match at or after `from`. A leading `^` is an anchor only if
+    /// `anchors` is set.
     fn next(&mut self, from: usize, anchors: bool) -> mlua::Result<Option<(usize, usize)>> {
         let is_anchored = anchors && self.pattern.first() == Some(&b'^');
         for start in from..=self.text.len() {
@@ -130,7 +133,8 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// Like [`next`](Search::next), but returns the match as Lua values: its range, and at least `least` captures.
+    /// Like [`next`](Search::next), but returns the match as Lua values: its range, and at least `least`
+    /// captures.
     fn next_values(
         &mut self,
         lua: &Lua,
@@ -146,7 +150,8 @@ impl<'a> Search<'a> {
         Ok(values)
     }
 
-    /// Returns capture `number` of the match `start..end`. If the pattern has no captures, capture 0 is the whole match.
+    /// Returns capture `number` of the match `start..end`. If the pattern has no captures, capture 0 is the
+    /// whole match.
     fn capture(&self, lua: &Lua, number: usize, start: usize, end: usize) -> mlua::Result<Value> {
         let (start, end) = match self.captures.get(number) {
             None => (start, end),
@@ -315,7 +320,8 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// `%f[set]`: the place between a character outside of a set and one in it. The ends of the text count as the character 0.
+    /// `%f[set]`: the place between a character outside of a set and one in it. The ends of the text count as
+    /// the character 0.
     fn frontier(&mut self, s: usize, p: usize) -> mlua::Result<Option<usize>> {
         if self.pattern.get(p) != Some(&b'[') {
             return Err(fault("missing '[' after '%f' in pattern"));
@@ -369,7 +375,8 @@ enum Item {
     One(usize),
     /// The item matched the empty string. Holds the offset of the pattern's next item.
     None(usize),
-    /// The result for the whole rest of the pattern is known. Holds the end of the match, or `None` if there is no match.
+    /// The result for the whole rest of the pattern is known. Holds the end of the match, or `None` if there
+    /// is no match.
     Ends(Option<usize>),
 }
 
@@ -393,7 +400,8 @@ fn is_in_set(byte: u8, set: &[u8]) -> bool {
     is_negated
 }
 
-/// Whether a character is of a class such as `%a`. A capital letter stands for all characters outside of the class.
+/// Whether a character is of a class such as `%a`. A capital letter stands for all characters outside of the
+/// class.
 fn is_of_class(byte: u8, class: u8) -> bool {
     let is_in = match class.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),

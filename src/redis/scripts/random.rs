@@ -1,5 +1,5 @@
-//! `math.random` and `math.randomseed`, with the generator of Redis: `rand48` of POSIX. Lua's own functions use `rand` of C, whose
-//! state all threads share.
+//! `math.random` and `math.randomseed`, with the generator of Redis: `rand48` of POSIX. Lua's own functions
+//! use `rand` of C, whose state all threads share.
 
 use super::arguments::{Arguments, function};
 use super::limits::Running;

@@ -1,4 +1,5 @@
-//! The library `redis`, except the functions that need the commands of a run: `call`, `pcall` and `acl_check_cmd`.
+//! The library `redis`, except the functions that need the commands of a run: `call`, `pcall` and
+//! `acl_check_cmd`.
 
 use super::cache::Scripts;
 use crate::error_reply::ErrorReply;
@@ -87,7 +88,8 @@ fn only_number(lua: &Lua, args: MultiValue, otherwise: &'static str) -> mlua::Re
     Ok(lua.coerce_number(value.clone())?.unwrap_or(0.0) as i64)
 }
 
-/// Implements `redis.status_reply` and `redis.error_reply`: returns a table with the text in `field`, which is `ok` or `err`.
+/// Implements `redis.status_reply` and `redis.error_reply`: returns a table with the text in `field`, which
+/// is `ok` or `err`.
 fn reply(lua: &Lua, field: &str, args: MultiValue) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let text = match (args.len(), args.front()) {

@@ -1,4 +1,5 @@
-//! The library `struct`: values to and from the bytes that a format describes. Sizes are those of C on a 64-bit machine.
+//! The library `struct`: values to and from the bytes that a format describes. Sizes are those of C on a
+//! 64-bit machine.
 
 use super::arguments::{Arguments, function};
 use super::limits::Running;
@@ -24,7 +25,8 @@ enum Item {
     },
     Float,
     Padding,
-    /// A string of a given size. With the size 0, the whole string is packed, and the value before it says how much to unpack.
+    /// A string of a given size. With the size 0, the whole string is packed, and the value before it says
+    /// how much to unpack.
     Chars,
     /// A string that ends with a zero.
     Terminated,

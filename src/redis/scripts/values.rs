@@ -18,8 +18,8 @@ use crate::numbers::general;
 use crate::reply::Reply;
 use mlua::{Lua, Table, Value};
 
-/// How deeply the tables of a reply may be nested. Redis is limited only by the Lua stack, and gives the same error message at
-/// its limit.
+/// How deeply the tables of a reply may be nested. Redis is limited only by the Lua stack, and gives the same
+/// error message at its limit.
 const MAX_DEPTH: usize = 1000;
 
 /// Converts the RESP reply at the beginning of `rest` to a Lua value, and advances `rest` past it.
@@ -144,8 +144,8 @@ impl Writer<'_, '_> {
             .try_fold(0, |count, pair| pair.and(self.running.check()).map(|()| count + 1))
     }
 
-    /// Writes the elements up to the first nil. They are read twice, because `mlua` can hold only some thousand values at the
-    /// same time.
+    /// Writes the elements up to the first nil. They are read twice, because `mlua` can hold only some
+    /// thousand values at the same time.
     fn write_array(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
         let mut count = 0;
         while !matches!(table.raw_get(count + 1)?, Value::Nil) {

@@ -1,8 +1,8 @@
 //! [`Kind`]: the type of a collection, and how a stored value shows it.
 //!
-//! The type is part of the value, because records and messages between nodes have no field for it. So everything that copies
-//! values also preserves types. A value is a collection if it begins with [`MARK`], or is a [short list](super::list). Every other
-//! value is a string. Two things keep them apart:
+//! The type is part of the value, because records and messages between nodes have no field for it. So
+//! everything that copies values also preserves types. A value is a collection if it begins with [`MARK`], or
+//! is a [short list](super::list). Every other value is a string. Two things keep them apart:
 //!
 //! - Each mark has 128 random bits. A string from an earlier release cannot begin with them by chance.
 //! - RESP and gRPC refuse to write a string of such a form, and never return a collection as a string.
@@ -10,7 +10,8 @@
 use super::list::is_list;
 use crate::error_reply::ErrorReply;
 
-/// The prefix of a header. It must never change. Its readable text lets a person recognise a collection in an export.
+/// The prefix of a header. It must never change. Its readable text lets a person recognise a collection in an
+/// export.
 pub(crate) const MARK: &[u8] =
     b"\xe8esker-many\x5d\x91\x07\xc6\xae\x34\xf2\x8b\x19\xe0\x63\xd4\x4a\xb7\x2f\x85";
 

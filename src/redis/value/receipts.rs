@@ -1,4 +1,5 @@
-//! [`Receipted`]: a header together with the receipts of the pops that have changed it. `collection/FORMAT.md` has the bytes.
+//! [`Receipted`]: a header together with the receipts of the pops that have changed it.
+//! `collection/FORMAT.md` has the bytes.
 
 use super::kind::{Kind, MARK};
 
@@ -11,12 +12,14 @@ pub struct Receipt {
     pub number: u64,
 }
 
-/// A stored value, split into its receipts and the rest. Only collections in linearizable keyspaces have receipts.
+/// A stored value, split into its receipts and the rest. Only collections in linearizable keyspaces have
+/// receipts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipted<'a> {
     /// At most 255, oldest first.
     pub receipts: Vec<Receipt>,
-    /// Whether the round of the last receipt takes all elements. Readers still see them, and the next writer must delete the key.
+    /// Whether the round of the last receipt takes all elements. Readers still see them, and the next writer
+    /// must delete the key.
     pub is_doomed: bool,
     /// The value without receipts. It is the end of the stored one.
     pub value: &'a [u8],

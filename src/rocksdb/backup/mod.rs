@@ -1,5 +1,6 @@
-//! [`Backups`]: RocksDB's backup engine. New backups are the engine's generations, in a folder of their own. Those that
-//! [RocksDB made](of_rocksdb) in the same directory keep their ids, and can still be restored and purged.
+//! [`Backups`]: RocksDB's backup engine. New backups are the engine's generations, in a folder of their own.
+//! Those that [RocksDB made](of_rocksdb) in the same directory keep their ids, and can still be restored and
+//! purged.
 
 mod info;
 mod of_rocksdb;
@@ -14,7 +15,8 @@ use of_rocksdb::{OldBackup, io, names_in};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The start of the folder's name. The rest is RocksDB's last id, after which the ids of the generations go on.
+/// The start of the folder's name. The rest is RocksDB's last id, after which the ids of the generations go
+/// on.
 const FOLDER: &str = "esker-after-";
 
 /// A directory of backups.
@@ -139,8 +141,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Restores a backup, or the newest one, in `to`. A store that is there is replaced once the backup has been read whole. A backup of
-    /// RocksDB becomes a store of RocksDB, which the next opening can take over.
+    /// Restores a backup, or the newest one, in `to`. A store that is there is replaced once the backup has
+    /// been read whole. A backup of RocksDB becomes a store of RocksDB, which the next opening can take over.
     pub fn restore(&self, id: Option<u32>, to: &Path, log_dir: &Path) -> Result<()> {
         let none = || Code::NotFound.with(format!("{} has no backup", self.dir.display()));
         let id = id.or(self.ids()?.pop()).ok_or_else(none)?;

@@ -1,7 +1,7 @@
 //! [`OldBackup`]: a backup that RocksDB has made.
 //!
-//! The text file `meta/ID` has its time and a line for each file, such as `private/1/CURRENT crc32 123`. Backups share their tables,
-//! whose names have an addition after an underscore.
+//! The text file `meta/ID` has its time and a line for each file, such as `private/1/CURRENT crc32 123`.
+//! Backups share their tables, whose names have an addition after an underscore.
 
 use super::info::BackupInfo;
 use esker::env::{Env, LocalEnv};
@@ -102,7 +102,8 @@ impl OldBackup {
         to.map_or(Ok(()), |to| LocalEnv.sync_dir(to).map_err(io(to, "sync")))
     }
 
-    /// Removes a backup, and the files that no other one needs. One with a damaged list cannot be restored, and needs none.
+    /// Removes a backup, and the files that no other one needs. One with a damaged list cannot be restored,
+    /// and needs none.
     pub(super) fn remove(dir: &Path, id: u32) -> Result<()> {
         let others = OldBackup::ids(dir)?
             .into_iter()

@@ -17,7 +17,8 @@ pub struct ReadOptions {
     pub lower_bound: Option<Slice>,
     /// An iterator shows only keys below this.
     pub upper_bound: Option<Slice>,
-    /// Whether an iterator ends where the [prefix](crate::Prefix) differs from that of its seek. Without an extractor it goes on.
+    /// Whether an iterator ends where the [prefix](crate::Prefix) differs from that of its seek. Without an
+    /// extractor it goes on.
     pub prefix_same_as_start: bool,
     /// Whether an iterator also shows writes that come after its creation.
     pub tailing: bool,
@@ -27,7 +28,8 @@ pub struct ReadOptions {
     pub has_timestamp: bool,
     /// Whether only the tables or only the memtables should be read. Reads then fail.
     pub reads_one_tier: bool,
-    /// Whether a get fails with `Incomplete` if it [would wait](esker::Keyspace::fetch). Iterators ignore this.
+    /// Whether a get fails with `Incomplete` if it [would wait](esker::Keyspace::fetch). Iterators ignore
+    /// this.
     pub reads_only_memory: bool,
     /// Whether the program wants to leave out tables. Reads then fail.
     pub has_table_filter: bool,
@@ -38,7 +40,8 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// Makes reads see a snapshot, or the newest data. The options and their iterators keep the snapshot alive.
+    /// Makes reads see a snapshot, or the newest data. The options and their iterators keep the snapshot
+    /// alive.
     #[inline]
     pub fn set_snapshot(&mut self, snapshot: Option<&Snapshot>) {
         let engine = esker::ReadOptions::new().fill_cache(!self.skips_cache);
@@ -47,8 +50,8 @@ impl ReadOptions {
         self.engine = if let Some(snapshot) = snapshot { engine.snapshot(snapshot) } else { engine };
     }
 
-    /// Like [`set_snapshot`](ReadOptions::set_snapshot), but the options do not keep the snapshot alive, as in RocksDB. Once it is
-    /// dropped, new reads fail with `InvalidArgument`. Iterators that exist go on.
+    /// Like [`set_snapshot`](ReadOptions::set_snapshot), but the options do not keep the snapshot alive, as
+    /// in RocksDB. Once it is dropped, new reads fail with `InvalidArgument`. Iterators that exist go on.
     pub fn refer_to_snapshot(&mut self, snapshot: Option<&Arc<Snapshot>>) {
         self.set_snapshot(None);
         self.has_snapshot = snapshot.is_some();

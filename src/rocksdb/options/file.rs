@@ -5,7 +5,8 @@ use crate::status::{Code, Result, Status};
 use std::fmt::Write;
 use std::path::Path;
 
-/// What a file may have beside options, and the options that name objects of the program. That sets them itself.
+/// What a file may have beside options, and the options that name objects of the program. That sets them
+/// itself.
 const SKIPPED: [&str; 6] = [
     "rocksdb_version",
     "options_file_version",
@@ -16,8 +17,8 @@ const SKIPPED: [&str; 6] = [
 ];
 
 impl Options {
-    /// Reads the options of a store and of its families from a file in RocksDB's form. `InvalidArgument` names each line that is wrong,
-    /// or has an unknown option without `skips_unknown`.
+    /// Reads the options of a store and of its families from a file in RocksDB's form. `InvalidArgument`
+    /// names each line that is wrong, or has an unknown option without `skips_unknown`.
     pub fn load(path: &Path, skips_unknown: bool) -> Result<(Options, Vec<(String, Options)>)> {
         let bytes = std::fs::read(path).map_err(Status::io(path, "read"))?;
         let text = String::from_utf8_lossy(&bytes);
@@ -108,7 +109,8 @@ impl OptionsFile {
             } else if let Some(seqno) = line.strip_prefix("last_of_rocksdb=") {
                 file.last_of_rocksdb = seqno.parse().ok();
             } else if line == "allow_2pc=true" {
-                // RocksDB writes this for every store with pessimistic transactions. `prepare` is refused by itself.
+                // RocksDB writes this for every store with pessimistic transactions. `prepare` is refused by
+                // itself.
             } else if let Some((name, value)) = line.split_once('=') {
                 let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
                 let value = if name.trim() == ESCAPED { &unescape(value) } else { value };

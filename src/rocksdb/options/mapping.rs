@@ -1,4 +1,5 @@
-//! The engine's options that follow from RocksDB's. The engine remembers options and RocksDB does not, so all of them are always given.
+//! The engine's options that follow from RocksDB's. The engine remembers options and RocksDB does not, so all
+//! of them are always given.
 
 use super::{Options, Treatment, text};
 use crate::hooks::{Filter, Operator};
@@ -52,7 +53,8 @@ impl Options {
         self.integer("use_delta_encoding") == Some(0)
     }
 
-    /// Whether one of Esker's own flags is true, as an option or as the environment variable of that name in capitals.
+    /// Whether one of Esker's own flags is true, as an option or as the environment variable of that name in
+    /// capitals.
     pub(crate) fn allows(&self, name: &str) -> bool {
         self.flag(name)
             || std::env::var(name.to_uppercase()).is_ok_and(|value| text::flag(&value) == Some(true))
@@ -160,7 +162,8 @@ impl Options {
         self.is_fifo() && self.fifo_codec() != Some(NO_CODEC)
     }
 
-    /// The strongest of the codecs with which RocksDB writes the flushes, compactions and blobs of a FIFO family.
+    /// The strongest of the codecs with which RocksDB writes the flushes, compactions and blobs of a FIFO
+    /// family.
     fn fifo_codec(&self) -> Option<u64> {
         let mut codecs = vec![self.codec_at(0).0];
         if self.flag("allow_compaction") {
@@ -172,7 +175,8 @@ impl Options {
         codecs.into_iter().max_by_key(|&codec| (is_strong(codec), codec != Some(NO_CODEC))).flatten()
     }
 
-    /// Why a FIFO family gets no size limit: with this, RocksDB may fit any multiple of Esker's pairs into it.
+    /// Why a FIFO family gets no size limit: with this, RocksDB may fit any multiple of Esker's pairs into
+    /// it.
     pub(crate) fn lifts_fifo_limit(&self) -> Option<&'static str> {
         if !self.is_fifo() || self.allows("esker_strict_fifo") {
             None
@@ -201,7 +205,8 @@ impl Options {
         if !self.is_compressed_fifo() {
             return CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_add(max_bytes / 2) };
         }
-        // Also, LZ4 loses up to a third against Snappy, and each piece of a larger block may take as much as the whole.
+        // Also, LZ4 loses up to a third against Snappy, and each piece of a larger block may take as much as
+        // the whole.
         let pieces = self.block_size().div_ceil(MAX_BLOCK);
         CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_mul(2 * pieces) }
     }
@@ -253,7 +258,8 @@ impl Options {
         }
     }
 
-    /// The compression of a table that RocksDB may read. The program's build of it is only known to have the codec that it has chosen.
+    /// The compression of a table that RocksDB may read. The program's build of it is only known to have the
+    /// codec that it has chosen.
     pub(crate) fn portable_compression(&self) -> Compression {
         match self.codec_at(6) {
             (Some(LZ4 | LZ4HC), _) => Compression::Lz4,

@@ -30,11 +30,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-/// Keeps stores in memory, by their paths, until the last clone is dropped. Each has a flag that says whether it is open.
+/// Keeps stores in memory, by their paths, until the last clone is dropped. Each has a flag that says whether
+/// it is open.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryEnv(pub(crate) Arc<Mutex<BTreeMap<PathBuf, (esker::Db, bool)>>>);
 
-/// Options. As in RocksDB's C interface, one type serves stores and families. The fields are the options that are no text.
+/// Options. As in RocksDB's C interface, one type serves stores and families. The fields are the options that
+/// are no text.
 #[derive(Clone, Default)]
 pub struct Options {
     /// The options that were set.
@@ -43,7 +45,8 @@ pub struct Options {
     pub merge_operator: Option<Arc<dyn MergeOperator>>,
     /// Decides about values in compactions.
     pub compaction_filter: Option<Arc<dyn CompactionFilter>>,
-    /// Makes a filter for each compaction, by [`for_compaction`](CompactionFilter::for_compaction). A `compaction_filter` wins over it.
+    /// Makes a filter for each compaction, by [`for_compaction`](CompactionFilter::for_compaction). A
+    /// `compaction_filter` wins over it.
     pub compaction_filter_factory: Option<Arc<dyn CompactionFilter>>,
     pub(crate) prefix_extractor: Option<Prefix>,
     /// Memory for blocks.
@@ -127,7 +130,8 @@ impl Options {
         self.text(name).and_then(text::number)
     }
 
-    /// The value of an option as the C interface gives it, with its sign. A flag is 0 or 1, and a choice has its number.
+    /// The value of an option as the C interface gives it, with its sign. A flag is 0 or 1, and a choice has
+    /// its number.
     pub fn integer(&self, name: &str) -> Option<i128> {
         self.text(name).and_then(text::integer)
     }

@@ -12,13 +12,15 @@ use std::sync::Arc;
 const DEFAULT_CACHE: u64 = 32 << 20;
 const MIN_BUDGET: usize = 8 << 20;
 
-/// RocksDB gives each family its own memtables, but few fill theirs at once. So only this many count for the budget.
+/// RocksDB gives each family its own memtables, but few fill theirs at once. So only this many count for the
+/// budget.
 const BUSY_FAMILIES: usize = 4;
 
 /// The least rate of compactions that the engine takes, in bytes a second.
 const MIN_RATE: u64 = 64 << 10;
 
-/// The log keeps growing during the flush that frees it, and ends with a segment in use. So a flush begins at this part of its limit.
+/// The log keeps growing during the flush that frees it, and ends with a segment in use. So a flush begins at
+/// this part of its limit.
 const LOG_PARTS: u64 = 3;
 
 /// What a store needs, by its options and those of its families.
@@ -83,7 +85,8 @@ impl<'a> Needs<'a> {
         self.caches.iter().chain(&self.options.write_buffer_manager).chain(&self.options.sst_file_manager)
     }
 
-    /// The builder for the store, and what it must hold while it is open. One that writes has a part in the `threads` of the process.
+    /// The builder for the store, and what it must hold while it is open. One that writes has a part in the
+    /// `threads` of the process.
     pub(crate) fn builder(&self, threads: Option<&Threads>) -> Result<(Builder, Vec<Share>)> {
         let is_absolute = number(self.options, "wal_recovery_mode") == 1;
         let log_bytes = self.options.number("max_total_wal_size").filter(|&bytes| bytes > 0);
@@ -131,7 +134,8 @@ impl<'a> Needs<'a> {
             let bytes = possible(manager.bytes() as u64);
             return manager.share(&[], || Pool::of_memtables(bytes, count)).map(Some);
         }
-        // A program with one cache may have thousands of stores. Those with equal needs share their memtables.
+        // A program with one cache may have thousands of stores. Those with equal needs share their
+        // memtables.
         if let Some(cache) = self.caches.iter().find(|cache| cache.has_stores()) {
             let bytes = self.memtables.min(self.budget / 2);
             return cache.share(&[bytes, count], || Pool::of_memtables(bytes, count)).map(Some);

@@ -45,7 +45,8 @@ const COMPRESSION_PARTS: [(&str, &str); 11] = [
 /// The options that have those parts.
 const COMPRESSION_GROUPS: [&str; 2] = ["compression_opts", "bottommost_compression_opts"];
 
-/// Mapped options that take any text, because programs for earlier releases may rely on that. One that makes no sense has no effect.
+/// Mapped options that take any text, because programs for earlier releases may rely on that. One that makes
+/// no sense has no effect.
 const LENIENT: [&str; 8] = [
     "allow_compaction",
     "blob_compression_type",
@@ -75,7 +76,8 @@ pub(super) fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// A number, perhaps with a fraction, or with `k`, `m`, `g` or `t` for a power of 1024. `b` or `ib` may follow.
+/// A number, perhaps with a fraction, or with `k`, `m`, `g` or `t` for a power of 1024. `b` or `ib` may
+/// follow.
 pub(super) fn number(text: &str) -> Option<u64> {
     let text = text.to_ascii_lowercase();
     let text = text.strip_suffix("ib").or(text.strip_suffix('b')).unwrap_or(&text);
@@ -115,7 +117,8 @@ fn object(text: &str) -> &str {
     }
 }
 
-/// Cuts a string into its pairs. Braces around all of them do not count. Semicolons within other braces belong to the value.
+/// Cuts a string into its pairs. Braces around all of them do not count. Semicolons within other braces
+/// belong to the value.
 fn pairs(text: &str) -> Result<Vec<(&str, &str)>> {
     let text = unbraced(text);
     let mut depth = 0i64;
@@ -209,7 +212,8 @@ impl Options {
         Ok(())
     }
 
-    /// Sets the parts of a compression group, given by name or in order. It is as lenient as the options in [`LENIENT`].
+    /// Sets the parts of a compression group, given by name or in order. It is as lenient as the options in
+    /// [`LENIENT`].
     fn set_known_parts(&mut self, name: &str, text: &str) {
         let in_order = COMPRESSION_PARTS.iter().map(|(part, _)| *part).zip(text.split(':'));
         let parts = if text.contains('=') { pairs(text).unwrap_or_default() } else { in_order.collect() };

@@ -1,5 +1,5 @@
-//! What is done to a store that is not open. A directory of RocksDB changes only with the same leave as for a take-over, because some
-//! programs destroy a store that they cannot open.
+//! What is done to a store that is not open. A directory of RocksDB changes only with the same leave as for a
+//! take-over, because some programs destroy a store that they cannot open.
 
 use super::{Store, side_files};
 use crate::lock;
@@ -29,7 +29,8 @@ impl Store {
         Ok(names)
     }
 
-    /// The options that a store was last opened with, and those of each family. They lack the program's own objects.
+    /// The options that a store was last opened with, and those of each family. They lack the program's own
+    /// objects.
     pub fn latest_options(path: &Path) -> Result<(Options, Vec<(String, Options)>)> {
         let names = Store::list_families(path, &Options::default()).map_err(|status| {
             if path.join("CURRENT").exists() { status } else { Code::NotFound.with(status.message) }

@@ -12,8 +12,8 @@ fn is_overlap(status: &Status) -> bool {
 }
 
 impl Store {
-    /// Adds table files atomically, and with `moves` removes them afterwards. Of equal keys, the later file wins. Only if such files have
-    /// range deletes or operands are they added one by one.
+    /// Adds table files atomically, and with `moves` removes them afterwards. Of equal keys, the later file
+    /// wins. Only if such files have range deletes or operands are they added one by one.
     pub fn ingest(&self, family: &Family, files: &[PathBuf], moves: bool) -> Result<()> {
         match self.ingest_all(&[(family, files, moves)]) {
             Err(status) if files.len() > 1 && is_overlap(&status) => {
@@ -23,13 +23,14 @@ impl Store {
         }
     }
 
-    /// Adds the table files of several families in one atomic step, or none. The flag says whether the files are removed afterwards.
+    /// Adds the table files of several families in one atomic step, or none. The flag says whether the files
+    /// are removed afterwards.
     pub fn ingest_all(&self, parts: &[(&Family, &[PathBuf], bool)]) -> Result<()> {
         self.ingest_by(parts, Db::ingest_files_in)
     }
 
-    /// Like [`ingest_all`](Store::ingest_all), without `allow_global_seqno`. `InvalidArgument` if the range of a file has a key of its
-    /// family, or meets that of another file.
+    /// Like [`ingest_all`](Store::ingest_all), without `allow_global_seqno`. `InvalidArgument` if the range
+    /// of a file has a key of its family, or meets that of another file.
     pub fn ingest_in_gaps(&self, parts: &[(&Family, &[PathBuf], bool)]) -> Result<()> {
         match self.ingest_by(parts, Db::ingest_files_in_gaps) {
             // Programs search the error for its first words.

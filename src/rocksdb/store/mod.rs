@@ -42,7 +42,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Instant;
 
-/// An open store. Dropping it closes it, even if families, iterators or snapshots are left. A forked child cannot use it.
+/// An open store. Dropping it closes it, even if families, iterators or snapshots are left. A forked child
+/// cannot use it.
 #[derive(Debug)]
 pub struct Store {
     db: Arc<Db>,

@@ -1,4 +1,5 @@
-//! Opens a store: checks the options and the families, takes a directory of RocksDB over, and gives the engine its options.
+//! Opens a store: checks the options and the families, takes a directory of RocksDB over, and gives the
+//! engine its options.
 
 use super::retention::Retention;
 use super::{Store, side_files};
@@ -25,7 +26,8 @@ pub enum Access<'a> {
     Write,
     /// For writing, with a time to live in seconds for each family. 0 means for ever.
     WriteWithTtl(&'a [u64]),
-    /// For reading, also beside a writer: as a read-only or a secondary instance. Any of the families may be named.
+    /// For reading, also beside a writer: as a read-only or a secondary instance. Any of the families may be
+    /// named.
     Read,
     /// The same, but only if all writes are in tables.
     ReadWithoutLog,
@@ -48,8 +50,8 @@ struct Opening<'a> {
 impl Store {
     /// Opens a store, and returns the families in the order of `families`. One of them must be `default`.
     ///
-    /// A directory of RocksDB is read in place. To be written it is taken over, if the option `esker_take_over` or the environment
-    /// variable `ESKER_TAKE_OVER` allows that.
+    /// A directory of RocksDB is read in place. To be written it is taken over, if the option
+    /// `esker_take_over` or the environment variable `ESKER_TAKE_OVER` allows that.
     pub fn open(
         path: &Path,
         options: &Options,
@@ -244,7 +246,8 @@ impl Opening<'_> {
         Err(Code::InvalidArgument.with(format!("{}: {wrong}", self.path.join("CURRENT").display())))
     }
 
-    /// Compares the families that the program names with those that exist. Programs search the errors for these words.
+    /// Compares the families that the program names with those that exist. Programs search the errors for
+    /// these words.
     fn wrong_families(&self, existing: &[String]) -> Vec<Status> {
         let unnamed = existing.iter().map(String::as_str).filter(|name| {
             self.writes && *name != STATISTICS_FAMILY && self.families.iter().all(|family| family.0 != *name)

@@ -1,7 +1,8 @@
 //! [`Retention`]: keeps the log for `WAL_ttl_seconds` and up to `WAL_size_limit_MB`.
 //!
-//! A subscription keeps the log, and a thread moves it on. The thread notes *marks*: which sequence number was next at which second.
-//! They are in the file `LOG-TIMES`, so that a program that runs only briefly frees its log too.
+//! A subscription keeps the log, and a thread moves it on. The thread notes *marks*: which sequence number
+//! was next at which second. They are in the file `LOG-TIMES`, so that a program that runs only briefly frees
+//! its log too.
 
 use super::side_files;
 use crate::options::Options;

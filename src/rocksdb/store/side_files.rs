@@ -113,7 +113,8 @@ impl Store {
         }
     }
 
-    /// Logs which engine this is, what recovery or a take-over has dropped, and what becomes of each option that the program has set.
+    /// Logs which engine this is, what recovery or a take-over has dropped, and what becomes of each option
+    /// that the program has set.
     pub(super) fn begin_log(&self, notes: &[String]) {
         let (log, file) = (logger(&self.path, &self.options), self.options_file());
         if self.options.env.is_none() && self.options.info_log.is_none() {

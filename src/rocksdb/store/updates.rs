@@ -8,10 +8,12 @@ use esker::{Db, Durability, Error};
 use esker_migrate::{OLD_STORE, OldBatches};
 use std::collections::BTreeMap;
 
-/// A position among the batches in the log. Ingests and writes without a log are missing, as in RocksDB, and leave a gap in the numbers.
+/// A position among the batches in the log. Ingests and writes without a log are missing, as in RocksDB, and
+/// leave a gap in the numbers.
 #[derive(Debug)]
 pub struct Updates {
-    /// The batches from before a take-over, which come first, and the last sequence number that they can have.
+    /// The batches from before a take-over, which come first, and the last sequence number that they can
+    /// have.
     old: Option<(OldBatches, u64)>,
     feed: Changes,
     db: Db,
@@ -30,10 +32,11 @@ fn ids_of(db: &Db) -> BTreeMap<String, u32> {
 }
 
 impl Store {
-    /// The batches from the one with this sequence number on. If the log no longer has that one, they begin with its oldest.
+    /// The batches from the one with this sequence number on. If the log no longer has that one, they begin
+    /// with its oldest.
     ///
-    /// If the options keep the log, the batches from before a take-over come from the folder `before-esker`. `NotFound` if one of them
-    /// is asked for and the folder is gone.
+    /// If the options keep the log, the batches from before a take-over come from the folder `before-esker`.
+    /// `NotFound` if one of them is asked for and the folder is gone.
     pub fn updates_since(&self, seqno: u64) -> Result<Updates> {
         let last = self.seqno();
         if seqno > last {
@@ -76,7 +79,8 @@ impl Store {
 }
 
 impl Updates {
-    /// The current batch, with the sequence number of its first operation. `None` after the last one, and after an error.
+    /// The current batch, with the sequence number of its first operation. `None` after the last one, and
+    /// after an error.
     pub fn current(&self) -> Option<&(u64, Batch)> {
         self.current.as_ref().ok()?.as_ref()
     }

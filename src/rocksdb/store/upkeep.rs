@@ -27,7 +27,8 @@ impl Store {
         Ok(family.keyspace.flush()?)
     }
 
-    /// Waits until the listeners have had all notices so far. One of them may wait for the caller, so this gives up after ten seconds.
+    /// Waits until the listeners have had all notices so far. One of them may wait for the caller, so this
+    /// gives up after ten seconds.
     pub fn wait_for_listeners(&self) {
         if self.check_origin().is_ok() {
             self.listeners.errands.wait_at_most(Duration::from_secs(10));
@@ -58,7 +59,8 @@ impl Store {
         }
     }
 
-    /// Fails if the store takes no writes. After a full disk it resumes by itself, and after other errors by a new opening.
+    /// Fails if the store takes no writes. After a full disk it resumes by itself, and after other errors by
+    /// a new opening.
     pub fn resume(&self) -> Result<()> {
         self.check_writable()?;
         match self.stats().read_only {
@@ -80,7 +82,8 @@ impl Store {
         Ok(if sync && self.is_writable { self.db.sync_log() } else { Ok(()) }?)
     }
 
-    /// Compacts the keys from `first` to `last` into the last level. An error is also logged, because the C interface drops it.
+    /// Compacts the keys from `first` to `last` into the last level. An error is also logged, because the C
+    /// interface drops it.
     pub fn compact(&self, family: &Family, first: Option<&[u8]>, last: Option<&[u8]>) -> Result<()> {
         self.check_writable()?;
         let goes_on = || *lock(&self.manual_pauses) == 0;
@@ -109,7 +112,8 @@ impl Store {
         work().and(family.change_options(|_| Ok(())))
     }
 
-    /// Like [`compact`](Store::compact), but returns at once. It counts as background work, so a family that pauses that ignores it.
+    /// Like [`compact`](Store::compact), but returns at once. It counts as background work, so a family that
+    /// pauses that ignores it.
     pub fn suggest_compaction(
         &self,
         family: &Family,
@@ -138,7 +142,8 @@ impl Store {
         Ok(())
     }
 
-    /// Makes calls of [`compact`](Store::compact) fail, also running ones after their current step, or undoes one such call.
+    /// Makes calls of [`compact`](Store::compact) fail, also running ones after their current step, or undoes
+    /// one such call.
     pub fn pause_manual_compaction(&self, yes: bool) {
         let mut pauses = lock(&self.manual_pauses);
         *pauses = if yes { pauses.saturating_add(1) } else { pauses.saturating_sub(1) };
@@ -168,7 +173,8 @@ impl Store {
         if is_done { Ok(()) } else { Err(Code::TimedOut.with("compactions are still running")) }
     }
 
-    /// Prepares the end of a program that may not close the store. Flushes the writes that have no log, and begins no more compactions.
+    /// Prepares the end of a program that may not close the store. Flushes the writes that have no log, and
+    /// begins no more compactions.
     pub fn stop_background_work(&self, waits: bool) -> Result<()> {
         self.check_origin()?;
         self.is_stopping.store(true, SeqCst);

@@ -100,7 +100,8 @@ impl Store {
         Ok(out)
     }
 
-    /// Refuses what adds `bytes` bytes to tables that have reached their limit. Deletes pass, because they make room.
+    /// Refuses what adds `bytes` bytes to tables that have reached their limit. Deletes pass, because they
+    /// make room.
     #[inline]
     fn check_space(&self, write: Write, bytes: usize) -> Result<()> {
         match (&self.options.sst_file_manager, write) {

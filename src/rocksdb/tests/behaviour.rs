@@ -1,4 +1,5 @@
-//! What the seeded comparison with RocksDB cannot show: threads, time, refusals, and directories of the other engine.
+//! What the seeded comparison with RocksDB cannot show: threads, time, refusals, and directories of the other
+//! engine.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 use esker_migrate::{Engine, Export, Source};
@@ -425,7 +426,8 @@ fn a_follower_with_all_writes_of_rocksdb_does_not_need_the_old_store() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("store");
     store_of_rocksdb(&dir);
-    // A family with operands is rewritten if the take-over has no operator for it. That takes a sequence number.
+    // A family with operands is rewritten if the take-over has no operator for it. That takes a sequence
+    // number.
     std::fs::write(dir.join("OPTIONS-000020"), "[CFOptions \"default\"]\nmerge_operator=PutOperator\n")
         .unwrap();
     std::fs::write(dir.join("000009.log"), log_with(Merge, 2, "b")).unwrap();

@@ -1,4 +1,5 @@
-//! A forked child inherits a store that keeps its log, and a locked key. Nothing that it does may write or hang.
+//! A forked child inherits a store that keeps its log, and a locked key. Nothing that it does may write or
+//! hang.
 //!
 //! This file uses `unsafe` to fork. The child never returns to the test harness, whose threads it lacks.
 

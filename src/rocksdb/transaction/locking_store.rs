@@ -1,4 +1,5 @@
-//! [`LockingStore`]: RocksDB's `TransactionDB`. All its writes lock their keys, also those outside of transactions.
+//! [`LockingStore`]: RocksDB's `TransactionDB`. All its writes lock their keys, also those outside of
+//! transactions.
 
 use crate::batch::{Batch, Write};
 use crate::family::Family;

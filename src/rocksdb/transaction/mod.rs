@@ -1,8 +1,10 @@
-//! [`Transaction`]: both of RocksDB's kinds. They conflict on writes, and not on reads as the engine's own do.
+//! [`Transaction`]: both of RocksDB's kinds. They conflict on writes, and not on reads as the engine's own
+//! do.
 //!
-//! A transaction *tracks* each key that it writes or reads for update. An optimistic one checks at its commit that none has changed
-//! since its snapshot, or without one since the key was first tracked. One of a [`LockingStore`] locks the key, and then checks it
-//! against its snapshot at once. Plain reads see the newest data, unless their options have a snapshot.
+//! A transaction *tracks* each key that it writes or reads for update. An optimistic one checks at its commit
+//! that none has changed since its snapshot, or without one since the key was first tracked. One of a
+//! [`LockingStore`] locks the key, and then checks it against its snapshot at once. Plain reads see the
+//! newest data, unless their options have a snapshot.
 
 mod locking_store;
 
@@ -50,8 +52,8 @@ pub struct Transaction {
     locking: Option<(Arc<LockingStore>, LockOwner)>,
     options: TransactionOptions,
     write_options: WriteOptions,
-    /// The one that the options ask for. Without it, an optimistic transaction takes one with its first tracked key, so that
-    /// compactions keep the traces of later changes.
+    /// The one that the options ask for. Without it, an optimistic transaction takes one with its first
+    /// tracked key, so that compactions keep the traces of later changes.
     snapshot: Option<Snapshot>,
     /// Its iterators share them.
     writes: Arc<Mutex<IndexedBatch>>,
@@ -69,7 +71,8 @@ pub struct Transaction {
 struct Tracked {
     family: FamilyId,
     key: Slice,
-    /// Changes after this sequence number fail the commit. `None` for a locked key, which nobody else changes.
+    /// Changes after this sequence number fail the commit. `None` for a locked key, which nobody else
+    /// changes.
     since: Option<u64>,
 }
 
@@ -244,7 +247,8 @@ impl Transaction {
         lock(&self.writes).set_savepoint();
     }
 
-    /// Undoes the writes since the newest savepoint, stops tracking the keys since then, and removes the savepoint.
+    /// Undoes the writes since the newest savepoint, stops tracking the keys since then, and removes the
+    /// savepoint.
     pub fn rollback_to_savepoint(&mut self) -> Result<()> {
         lock(&self.writes).roll_back()?;
         let count = self.savepoints.pop().unwrap_or(0);

@@ -1,8 +1,8 @@
 //! [`Checkpoints`]: the checkpoints that a node keeps while backups copy them.
 //!
-//! A checkpoint keeps old tables on disk, and the command that asked for it may be killed before it releases the checkpoint. So
-//! each checkpoint has a lease, which every read renews. Leases exist only in memory, so a node removes all backup checkpoints
-//! when it starts.
+//! A checkpoint keeps old tables on disk, and the command that asked for it may be killed before it releases
+//! the checkpoint. So each checkpoint has a lease, which every read renews. Leases exist only in memory, so a
+//! node removes all backup checkpoints when it starts.
 
 use crate::database::now_ms;
 use crate::tasks;
@@ -69,8 +69,8 @@ impl Checkpoints {
         Ok((id, files))
     }
 
-    /// Returns the path of the file `name` in the checkpoint `id`, and renews the lease. Returns `None` unless
-    /// [`create`](Self::create) listed that file.
+    /// Returns the path of the file `name` in the checkpoint `id`, and renews the lease. Returns `None`
+    /// unless [`create`](Self::create) listed that file.
     pub(crate) fn path_of(&self, id: &str, name: &str) -> Option<PathBuf> {
         let mut leases = locked(&self.leases);
         let lease = leases.get_mut(id).filter(|lease| lease.files.contains_key(name))?;
@@ -107,9 +107,9 @@ impl Checkpoints {
     }
 }
 
-/// Flushes the store if its log is long. A checkpoint copies the log, and a restore has to hold the log's unflushed writes in
-/// memory. A short log is left alone: otherwise frequent backups would cause compactions, and would then have to copy the new
-/// tables.
+/// Flushes the store if its log is long. A checkpoint copies the log, and a restore has to hold the log's
+/// unflushed writes in memory. A short log is left alone: otherwise frequent backups would cause compactions,
+/// and would then have to copy the new tables.
 fn shorten_log(db: &Db) {
     let stats = db.stats();
     if (stats.memtable_bytes > UNFLUSHED_BYTES || stats.wal_segments > 2)

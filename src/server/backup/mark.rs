@@ -1,4 +1,5 @@
-//! [`Mark`]: the file `RESTORING`, which every member has in its data directory while a restore is unfinished.
+//! [`Mark`]: the file `RESTORING`, which every member has in its data directory while a restore is
+//! unfinished.
 //!
 //! ```text
 //!   BACKUP into CLUSTER      identifies the backup, and the cluster that takes it
@@ -6,8 +7,8 @@
 //!   through HOST:PORT        the node that takes the pairs; absent on that node itself
 //! ```
 //!
-//! Only the node that takes the pairs lets a restore continue, and it is the first to remove its mark. So a mark that another member
-//! has failed to remove never lets a restore write into a cluster that clients use.
+//! Only the node that takes the pairs lets a restore continue, and it is the first to remove its mark. So a
+//! mark that another member has failed to remove never lets a restore write into a cluster that clients use.
 
 use super::protocol::Announcement;
 use crate::events::RestorePart;
@@ -28,8 +29,8 @@ pub(crate) struct Mark {
     through: Option<String>,
 }
 
-/// If the node with the data directory `data` holds an unfinished restore, returns a sentence that names the backup and says what to
-/// do. Otherwise costs one system call.
+/// If the node with the data directory `data` holds an unfinished restore, returns a sentence that names the
+/// backup and says what to do. Otherwise costs one system call.
 pub(crate) fn unfinished_restore(data: &Path) -> Option<String> {
     let Mark { restore, description, through } = Mark::read(data)?;
     let backup = description.unwrap_or_else(|| format!("the backup {restore}"));
@@ -41,7 +42,8 @@ pub(crate) fn unfinished_restore(data: &Path) -> Option<String> {
 }
 
 impl Mark {
-    /// The mark for an announced restore into `cluster`. `through` is `None` on the node that takes the pairs.
+    /// The mark for an announced restore into `cluster`. `through` is `None` on the node that takes the
+    /// pairs.
     pub(super) fn new(announced: &Announcement, cluster: u128, through: Option<&str>) -> Mark {
         let line = |text: &str| text.replace(char::is_control, " ");
         Mark {

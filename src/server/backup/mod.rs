@@ -1,8 +1,9 @@
-//! The node's side of `esker cluster backup` and `esker cluster restore`. The commands do the rest, and can run on any machine.
+//! The node's side of `esker cluster backup` and `esker cluster restore`. The commands do the rest, and can
+//! run on any machine.
 //!
-//! For a backup, each node keeps a [checkpoint](Checkpoints) while the command copies its files. For a restore, the command joins
-//! the copies, and sends the pairs to one node. That node [prepares](target) its cluster, and [writes](writing) the pairs like a
-//! client. Meanwhile every member has a [mark].
+//! For a backup, each node keeps a [checkpoint](Checkpoints) while the command copies its files. For a
+//! restore, the command joins the copies, and sends the pairs to one node. That node [prepares](target) its
+//! cluster, and [writes](writing) the pairs like a client. Meanwhile every member has a [mark].
 
 mod checkpoints;
 mod mark;

@@ -1,4 +1,5 @@
-//! The bodies of the HTTP requests and responses of backups and restores. Pairs are sent as protocol buffers, the rest as JSON.
+//! The bodies of the HTTP requests and responses of backups and restores. Pairs are sent as protocol buffers,
+//! the rest as JSON.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,7 +1,7 @@
 //! Prepares a cluster for a restore: checks that it is empty, and creates its keyspaces.
 //!
-//! While a restore is incomplete, the node's [`Mark`] names the backup. A cluster that already has keys accepts only that
-//! backup. This lets an interrupted restore continue.
+//! While a restore is incomplete, the node's [`Mark`] names the backup. A cluster that already has keys
+//! accepts only that backup. This lets an interrupted restore continue.
 
 use super::mark::{Mark, unfinished_restore};
 use super::protocol::Announcement;
@@ -15,19 +15,22 @@ use esker_cluster::request::{Level, Response};
 use esker_cluster::store::{KeyspaceDefinition, is_internal};
 use std::time::Duration;
 
-/// `TRIES` is how many times `define` asks the cluster to create or change a keyspace. `PAUSE` is how long it waits each time.
+/// `TRIES` is how many times `define` asks the cluster to create or change a keyspace. `PAUSE` is how long it
+/// waits each time.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The number of records per scan request when `has_keys` checks whether a keyspace is empty.
 const SCANNED: usize = 1000;
 
-/// The maximum length of a keyspace name. The engine allows 255 bytes, and the node's store appends `.bodies`.
+/// The maximum length of a keyspace name. The engine allows 255 bytes, and the node's store appends
+/// `.bodies`.
 const NAME_BYTES: usize = 248;
 
 const NO_CLUSTER: &str = "the node is of no cluster yet; try again when it has joined";
 
-/// Returns a handle to the replicated keyspace `name` that makes synced writes. The node need not serve the keyspace to clients.
+/// Returns a handle to the replicated keyspace `name` that makes synced writes. The node need not serve the
+/// keyspace to clients.
 pub(super) fn keyspace(server: &Server, name: &str) -> ReplicatedKeyspace {
     ReplicatedKeyspace::new(server.node.clone(), name, Durability::Synced, server.config.request_timeout)
 }
@@ -42,7 +45,8 @@ pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<b
     if mark.is_continued(server) {
         return Ok(true);
     }
-    // All members must be up. The first write assigns the keys to nodes, and may remove a member that is down.
+    // All members must be up. The first write assigns the keys to nodes, and may remove a member that is
+    // down.
     if let Some(absent) = status.members.iter().find(|member| member.liveness != Liveness::Alive) {
         return Err(format!(
             "all nodes must be up, and {} at {} is not: start it",
@@ -87,7 +91,8 @@ async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {
     Ok(false)
 }
 
-/// Creates the keyspace `name` if it is missing. If `mode` is given, makes sure that the keyspace has this conflict mode.
+/// Creates the keyspace `name` if it is missing. If `mode` is given, makes sure that the keyspace has this
+/// conflict mode.
 pub(crate) async fn define(
     server: &Server,
     name: &str,

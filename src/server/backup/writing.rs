@@ -1,7 +1,7 @@
 //! Writes restored pairs to their replicas, at QUORUM and synced.
 //!
-//! A batch may be sent again after a failure or an interruption. In that case the node first reads each key, and writes only the
-//! missing values. Otherwise the repeated write could become a sibling of the first one.
+//! A batch may be sent again after a failure or an interruption. In that case the node first reads each key,
+//! and writes only the missing values. Otherwise the repeated write could become a sibling of the first one.
 
 use super::protocol::{Pair, RestoreBatch, Value};
 use super::target;
@@ -58,8 +58,8 @@ pub(crate) async fn write(
 impl Writer {
     async fn write_pair(self: Arc<Self>, Pair { key, mut values }: Pair) -> Result<(), NotWritten> {
         let (id, key) = (self.definition.id, Slice::from(key));
-        // To restore several values as siblings, write each with an empty context: in a causal keyspace, such a write replaces
-        // nothing. Writes in the other modes must have no context.
+        // To restore several values as siblings, write each with an empty context: in a causal keyspace, such
+        // a write replaces nothing. Writes in the other modes must have no context.
         let context =
             (self.definition.mode == ConflictMode::Causal && values.len() > 1).then(Context::default);
         if self.is_repeated {
@@ -79,8 +79,8 @@ impl Writer {
     }
 }
 
-/// Returns the values of `wanted` that are not yet in `found`. Returns no values if `found` has a value that is not in `wanted`,
-/// because a client has then written the key in the meantime.
+/// Returns the values of `wanted` that are not yet in `found`. Returns no values if `found` has a value that
+/// is not in `wanted`, because a client has then written the key in the meantime.
 fn missing(mut wanted: Vec<Value>, found: &[Version]) -> Vec<Value> {
     let is_same = |value: &Value, version: &Version| {
         value.bytes == *version.value && value.expires_at == version.expires_at

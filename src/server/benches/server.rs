@@ -1,4 +1,5 @@
-//! Measures what TLS and consensus cost in a cluster of three processes: `cargo bench -p esker-server --bench server`.
+//! Measures what TLS and consensus cost in a cluster of three processes:
+//! `cargo bench -p esker-server --bench server`.
 
 #![allow(clippy::unwrap_used, reason = "a measurement that cannot go on fails here")]
 #![allow(dead_code, reason = "the tests use more of their modules")]
@@ -26,14 +27,15 @@ fn main() {
     throughput_with_and_without_tls();
 }
 
-/// Prints the latencies of commands on a causal and on a linearizable keyspace. One client sends them to each node in turn.
-/// Each ratio compares with the first kind, a `SET` at QUORUM.
+/// Prints the latencies of commands on a causal and on a linearizable keyspace. One client sends them to each
+/// node in turn. Each ratio compares with the first kind, a `SET` at QUORUM.
 fn compare_and_set_beside_a_quorum_put() {
     let rounds = 6000;
     let clusters = [Cluster::start(3), Cluster::start_with(3, &["--conflicts=linearizable"])];
     let mut clients =
         clusters.each_ref().map(|cluster| [0, 1, 2].map(|n| cluster.nodes[n].connect().unwrap()));
-    // A proposer skips the prepare for a key that it has just written. So `IFEQ` is also timed on keys written long before.
+    // A proposer skips the prepare for a key that it has just written. So `IFEQ` is also timed on keys
+    // written long before.
     for n in 0..rounds {
         assert_eq!(clients[1][n % 3].say(&format!("SET old-{n} v")).unwrap().text(), "OK");
     }
@@ -94,8 +96,8 @@ fn throughput(cluster: &Cluster, command: &[&[u8]], depth: usize) -> f64 {
     answered as f64 / began.elapsed().as_secs_f64()
 }
 
-/// Prints the throughput with and without TLS. Each figure is the median of five rounds, which alternate between the two
-/// clusters.
+/// Prints the throughput with and without TLS. Each figure is the median of five rounds, which alternate
+/// between the two clusters.
 fn throughput_with_and_without_tls() {
     let clusters = [Cluster::start(3), secured(3)];
     let (set, get): (&[&[u8]], &[&[u8]]) = (&[b"SET", &[b'v'; 100]], &[b"GET"]);

@@ -1,4 +1,5 @@
-//! `esker backup`: makes, lists, verifies and removes the backups of a store. It also lists, verifies and removes those of a cluster.
+//! `esker backup`: makes, lists, verifies and removes the backups of a store. It also lists, verifies and
+//! removes those of a cluster.
 
 use super::borrowed::Server;
 use super::failure::{Failure, Outcome, RunResult};
@@ -19,7 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
-/// Back up a store to a directory or a bucket, and list, verify or remove backups, also those that `esker cluster backup` made.
+/// Back up a store to a directory or a bucket, and list, verify or remove backups, also those that
+/// `esker cluster backup` made.
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
 pub(crate) struct Backup {
@@ -98,7 +100,8 @@ struct Remove {
     /// Remove all generations of this history, which must be replaced or have a rival.
     #[arg(long, value_name = "N", conflicts_with_all = ["generation", "keep"])]
     history: Option<u64>,
-    /// Remove all but the newest N generations of each store and cluster. Those of a continuous backup, or without an identity, stay.
+    /// Remove all but the newest N generations of each store and cluster. Those of a continuous backup, or
+    /// without an identity, stay.
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
 }

@@ -9,10 +9,11 @@ use esker::WriteOptions;
 use esker_tools::bench::{self, Engine, Report, Session, Settings, Workload, Wrong};
 use std::error::Error;
 
-/// Run workloads one after the other and measure them. Each checks the data that it reads. Exit status 1 if any of it is wrong.
+/// Run workloads one after the other and measure them. Each checks the data that it reads. Exit status 1 if
+/// any of it is wrong.
 ///
-/// Workloads use only the keyspace `bench`, which is created if needed. A workload that needs records writes them first if there
-/// are fewer than --num.
+/// Workloads use only the keyspace `bench`, which is created if needed. A workload that needs records writes
+/// them first if there are fewer than --num.
 #[derive(Args)]
 pub(crate) struct Bench {
     #[command(flatten)]

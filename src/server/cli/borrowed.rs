@@ -1,7 +1,8 @@
 //! [`Borrowed`]: a short-lived checkpoint, through which a command reads a store that a server has open.
 //!
-//! The server writes the checkpoint into its own data directory, and the command copies it from there. So no request can make the
-//! server write elsewhere, and the copy is made with the permissions of the user who runs the command.
+//! The server writes the checkpoint into its own data directory, and the command copies it from there. So no
+//! request can make the server write elsewhere, and the copy is made with the permissions of the user who
+//! runs the command.
 
 use super::cluster::ask_for_checkpoint;
 use super::failure::Failure;
@@ -18,13 +19,15 @@ const DIRECTORY: &str = "checkpoints";
 /// The prefix of the names of borrowed checkpoints. The time in milliseconds and the process id follow.
 const PREFIX: &str = "borrowed-";
 
-/// The age in milliseconds at which a borrowed checkpoint is stale. A command that still reads it by then has its files open.
+/// The age in milliseconds at which a borrowed checkpoint is stale. A command that still reads it by then has
+/// its files open.
 const STALE_AFTER: u64 = 120_000;
 
 /// The server that has the store open.
 #[derive(Args)]
 pub(super) struct Server {
-    /// The HTTP address of the server that has the store open, so that the copy includes keyspaces without a log. Begin it with `https://` for TLS. It must run on this machine.
+    /// The HTTP address of the server that has the store open, so that the copy includes keyspaces without a
+    /// log. Begin it with `https://` for TLS. It must run on this machine.
     #[arg(long, value_name = "HOST:PORT")]
     at: Option<String>,
     /// With --at: the file of the authority that signs the server's certificate. [env: ESKER_TLS_CA]

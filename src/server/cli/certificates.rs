@@ -8,8 +8,8 @@ use std::path::PathBuf;
 
 /// Make certificates for the nodes of a cluster, and the authority that signs them.
 ///
-/// A node's certificate lasts 823 days. Run the command again to renew it, or for a new node: it uses the authority in the
-/// directory. A running node uses new files within seconds.
+/// A node's certificate lasts 823 days. Run the command again to renew it, or for a new node: it uses the
+/// authority in the directory. A running node uses new files within seconds.
 #[derive(Args)]
 pub(crate) struct Certificates {
     /// The directory of the authority, created if it is missing. Each node gets a folder in it.

@@ -11,16 +11,18 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Use an embedded store; then start a cluster of real processes on this machine, kill a node under load, and bring it back.
+/// Use an embedded store; then start a cluster of real processes on this machine, kill a node under load, and
+/// bring it back.
 ///
-/// This takes about twenty seconds. At the end, also after an error, all processes are stopped and the temporary directory is
-/// removed.
+/// This takes about twenty seconds. At the end, also after an error, all processes are stopped and the
+/// temporary directory is removed.
 #[derive(Args)]
 pub(crate) struct Demo {
     /// Number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
     nodes: u8,
-    /// Directory for the data, which is kept. It must be empty or not exist. [default: a temporary directory, removed at the end]
+    /// Directory for the data, which is kept. It must be empty or not exist. [default: a temporary directory,
+    /// removed at the end]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Leave the nodes running, and print how to connect to them.

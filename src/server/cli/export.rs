@@ -15,7 +15,8 @@ use std::path::PathBuf;
 
 /// Write the pairs of a store as a new store of LevelDB or RocksDB. Keyspaces become column families.
 ///
-/// If the other engine cannot hold something, such as expiry times, that is named and nothing is written without --accept-loss.
+/// If the other engine cannot hold something, such as expiry times, that is named and nothing is written
+/// without --accept-loss.
 #[derive(Args)]
 pub(crate) struct Export {
     /// The engine.
@@ -31,7 +32,8 @@ pub(crate) struct Export {
     /// The compression of blocks.
     #[arg(long, value_enum, default_value_t)]
     compression: Codec,
-    /// RocksDB's option `num_levels` in the program that will open the store. [default: what it has set on Esker, or 7]
+    /// RocksDB's option `num_levels` in the program that will open the store. [default: what it has set on
+    /// Esker, or 7]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     num_levels: Option<u8>,
     /// Write the store although the other engine cannot hold everything.

@@ -15,7 +15,8 @@ const IF_A_NODE_RUNS: &str =
 pub(crate) enum Outcome {
     /// Success: exit status 0.
     Done,
-    /// A negative result, such as a missing key or a failed verification. The details have already been printed. Exit status 1.
+    /// A negative result, such as a missing key or a failed verification. The details have already been
+    /// printed. Exit status 1.
     Negative,
     /// Another exit status.
     Status(ExitCode),
@@ -81,7 +82,8 @@ impl From<esker::Error> for Failure {
     }
 }
 
-/// The engine's error message usually says what to do. Returns the advice for the errors whose message does not.
+/// The engine's error message usually says what to do. Returns the advice for the errors whose message does
+/// not.
 pub(super) fn advice(error: &esker::Error) -> &'static str {
     match error {
         esker::Error::Corruption { path, .. } if is_of_other_engine(path) => {

@@ -1,4 +1,5 @@
-//! Opens a place of backups, applies `--keep`, and describes generations. This is the same for stores and clusters.
+//! Opens a place of backups, applies `--keep`, and describes generations. This is the same for stores and
+//! clusters.
 
 use super::failure::Failure;
 use crate::backup::place;
@@ -15,7 +16,8 @@ use std::path::Path;
 #[derive(Default)]
 pub(super) struct Kept {
     pub(super) removed: Vec<u64>,
-    /// The generations that no later backup from their path will remove, because they have another identity, or none.
+    /// The generations that no later backup from their path will remove, because they have another identity,
+    /// or none.
     pub(super) others: Vec<u64>,
 }
 
@@ -66,7 +68,8 @@ pub(super) fn sentence_on_others(others: &[u64]) -> String {
     }
 }
 
-/// Reads the generations, from the oldest on. Skips those that are removed meanwhile, as by the pruning of a continuous backup.
+/// Reads the generations, from the oldest on. Skips those that are removed meanwhile, as by the pruning of a
+/// continuous backup.
 pub(super) fn all(
     backups: &Backups,
 ) -> esker::Result<impl DoubleEndedIterator<Item = esker::Result<Generation>>> {

@@ -8,7 +8,8 @@ use clap::{Args, ValueHint};
 use esker_migrate::{ImportReport, Mode, SourceOptions};
 use std::path::PathBuf;
 
-/// Create a store from a directory of LevelDB or RocksDB, which does not change. Column families become keyspaces.
+/// Create a store from a directory of LevelDB or RocksDB, which does not change. Column families become
+/// keyspaces.
 ///
 /// DIR must not exist, or be empty. The store appears there only when it is complete.
 #[derive(Args)]
@@ -30,7 +31,8 @@ pub(crate) struct Import {
     /// The directory of RocksDB's logs, if its option wal_dir has put them elsewhere.
     #[arg(long, value_name = "DIR", value_hint = ValueHint::AnyPath)]
     wal_dir: Option<PathBuf>,
-    /// If a log is damaged or missing, drop the logged writes from there on. A power loss can leave such a log.
+    /// If a log is damaged or missing, drop the logged writes from there on. A power loss can leave such a
+    /// log.
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]

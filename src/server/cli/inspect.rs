@@ -10,7 +10,8 @@ use esker_tools::pairs::jsonl::member;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
-/// Print the contents of a table, a log segment, a MANIFEST or a CURRENT file, also of LevelDB or RocksDB. Changes nothing.
+/// Print the contents of a table, a log segment, a MANIFEST or a CURRENT file, also of LevelDB or RocksDB.
+/// Changes nothing.
 ///
 /// The file need not be in a store. Damage is reported with its position, and the exit status is then 2.
 #[derive(Args)]

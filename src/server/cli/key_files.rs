@@ -13,10 +13,12 @@ pub(super) const KEY_VARIABLE: &str = "ESKER_KEY_FILE";
 /// The keys.
 #[derive(Args, Clone)]
 pub(crate) struct KeyFiles {
-    /// The key of an encrypted store: 32 random bytes, raw or in hexadecimal. If this is repeated, any of the keys may fit.
+    /// The key of an encrypted store: 32 random bytes, raw or in hexadecimal. If this is repeated, any of the
+    /// keys may fit.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = KeyInFile)]
     key_file: Vec<MasterKey>,
-    /// Also take a store that is not wholly encrypted. Its plain files are not authenticated, and stay plain in a copy.
+    /// Also take a store that is not wholly encrypted. Its plain files are not authenticated, and stay plain
+    /// in a copy.
     #[arg(long, requires = "key_file", hide_short_help = true)]
     encrypt_existing: bool,
 }

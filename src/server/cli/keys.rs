@@ -13,7 +13,8 @@ use esker::stats::EncryptionStats;
 
 /// Encrypt an existing store with the key in --key-file. After an interruption, run the same command again.
 ///
-/// Exit status 1 if a subscription still needs a part of the old log. Checkpoints, backups and the folder `lost` stay as they are.
+/// Exit status 1 if a subscription still needs a part of the old log. Checkpoints, backups and the folder
+/// `lost` stay as they are.
 #[derive(Args)]
 #[command(mut_arg("key_file", |key| key.required(true)))]
 pub(crate) struct Encrypt {
@@ -44,9 +45,11 @@ pub(crate) struct Keys {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Replace the key at once, without rewriting data. Keep the old one for the backups that were made with it.
+    /// Replace the key at once, without rewriting data. Keep the old one for the backups that were made with
+    /// it.
     Change(Change),
-    /// Rewrite the files that have old data keys, and forget those keys. Exit status 1 if a subscription or the folder `lost` still needs one.
+    /// Rewrite the files that have old data keys, and forget those keys. Exit status 1 if a subscription or
+    /// the folder `lost` still needs one.
     Retire(Location),
 }
 

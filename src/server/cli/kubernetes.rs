@@ -1,4 +1,5 @@
-//! Tests of `examples/kubernetes`. They parse the pod's flags as `esker serve` does. `tests/kubernetes/run` runs the pods.
+//! Tests of `examples/kubernetes`. They parse the pod's flags as `esker serve` does. `tests/kubernetes/run`
+//! runs the pods.
 
 use super::{Command, parse};
 use crate::config::{Config, Sources};

@@ -14,7 +14,8 @@ use std::ops::Bound;
 
 /// Print the value of a key.
 ///
-/// If the key has siblings, each value is a line, and the newest is last. Exit status 1 if the key does not exist.
+/// If the key has siblings, each value is a line, and the newest is last. Exit status 1 if the key does not
+/// exist.
 #[derive(Args)]
 pub(crate) struct Get {
     #[command(flatten)]
@@ -80,8 +81,8 @@ struct WriteTarget {
 }
 
 impl WriteTarget {
-    /// Opens the store, calls `fill` to build a batch, and writes the batch. If `create` is set, creates a missing store or
-    /// keyspace.
+    /// Opens the store, calls `fill` to build a batch, and writes the batch. If `create` is set, creates a
+    /// missing store or keyspace.
     fn write(&self, create: bool, fill: impl FnOnce(&Keyspace, &mut WriteBatch)) -> RunResult {
         let (db, keyspace) = self.layout.open_keyspace(&self.location, &self.keyspace, create)?;
         let mut batch = WriteBatch::new();
@@ -139,8 +140,8 @@ impl Delete {
     }
 }
 
-/// Delete all keys from FROM (inclusive) to TO (exclusive), or all with a prefix. This takes a single write, however many keys
-/// there are.
+/// Delete all keys from FROM (inclusive) to TO (exclusive), or all with a prefix. This takes a single write,
+/// however many keys there are.
 #[derive(Args)]
 pub(crate) struct DeleteRange {
     #[command(flatten)]
@@ -215,8 +216,8 @@ impl Keyspaces {
     }
 }
 
-/// Returns the engine keyspace called `name`. If there is none, returns one of the internal keyspaces that store the replicated
-/// keyspace `name`.
+/// Returns the engine keyspace called `name`. If there is none, returns one of the internal keyspaces that
+/// store the replicated keyspace `name`.
 fn stored_in(db: &Db, name: &str) -> Result<Keyspace, Failure> {
     match db.keyspace(name) {
         Err(missing @ esker::Error::NoSuchKeyspace { .. }) => {

@@ -1,8 +1,9 @@
 //! `esker load`: reads pairs from files or a stream and writes them to a store.
 //!
-//! One thread reads and parses the input. It submits the pairs read so far as a batch, so no pair has to wait for further input.
-//! A second thread waits for each batch to be written, in order, and acknowledges it. The queue between the threads limits the
-//! number of batches, and batches have a size limit, so memory use does not grow with the input.
+//! One thread reads and parses the input. It submits the pairs read so far as a batch, so no pair has to wait
+//! for further input. A second thread waits for each batch to be written, in order, and acknowledges it. The
+//! queue between the threads limits the number of batches, and batches have a size limit, so memory use does
+//! not grow with the input.
 
 use super::failure::{Failure, Outcome, RunResult};
 use super::output::{finish_with, say, say_plainly};
@@ -24,12 +25,13 @@ use std::time::Instant;
 
 /// Load pairs from files or from standard input. Creates the store and the keyspace if needed.
 ///
-/// The format of each file is detected: the output of `scan`, text with tabs, CSV, JSON, and dumps of PostgreSQL and MySQL. Files
-/// may be compressed with gzip or zstd, and may be in UTF-16. If a file can be read in two ways, `load` asks which one is
-/// meant. docs/server/loading.md shows each format.
+/// The format of each file is detected: the output of `scan`, text with tabs, CSV, JSON, and dumps of
+/// PostgreSQL and MySQL. Files may be compressed with gzip or zstd, and may be in UTF-16. If a file can be
+/// read in two ways, `load` asks which one is meant. docs/server/loading.md shows each format.
 ///
-/// tsv: one pair per line. The first tab separates key and value. The value may be empty. `\t \n \r \\ \xNN` are escapes.
-/// jsonl: one object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
+/// tsv: one pair per line. The first tab separates key and value. The value may be empty. `\t \n \r \\ \xNN`
+/// are escapes. jsonl: one object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes
+/// that are not UTF-8.
 #[derive(Args)]
 pub(crate) struct Load {
     #[command(flatten)]
@@ -47,7 +49,8 @@ pub(crate) struct Load {
     /// The column or JSON field of the key, by name or number.
     #[arg(long, value_name = "COLUMN")]
     key: Option<String>,
-    /// The column or JSON field of the value. If only --key is given, the value is the whole row or object, as JSON.
+    /// The column or JSON field of the value. If only --key is given, the value is the whole row or object,
+    /// as JSON.
     #[arg(long, value_name = "COLUMN")]
     value: Option<String>,
     /// The first line has the names of the columns.
@@ -65,7 +68,8 @@ pub(crate) struct Load {
     /// Remove the quotes that a spreadsheet put around cells.
     #[arg(long)]
     quoted: bool,
-    /// The encoding of the text, such as windows-1252, or `binary` for unchanged bytes. [default: UTF-8, or UTF-16 if detected]
+    /// The encoding of the text, such as windows-1252, or `binary` for unchanged bytes. [default: UTF-8, or
+    /// UTF-16 if detected]
     #[arg(long, value_name = "NAME", value_parser = parse_charset)]
     encoding: Option<Charset>,
     /// When a pair counts as acknowledged.
@@ -118,7 +122,8 @@ type Submitted = (Commit, u64);
 
 impl Load {
     pub(crate) fn run(&self) -> RunResult {
-        // The input is checked before the store is opened, so that a wrong file does not create an empty store.
+        // The input is checked before the store is opened, so that a wrong file does not create an empty
+        // store.
         let choices = self.choices();
         let spinner = progress::spinner("checking");
         let checked = self.files.iter().map(|path| check(path, &choices)).collect::<Result<Vec<_>, _>>();
@@ -212,8 +217,8 @@ fn name(path: &Path) -> String {
     if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 
-/// Finds out how to read a file, and returns that and its length. `None` for standard input and pipes, because their data can be
-/// read only once.
+/// Finds out how to read a file, and returns that and its length. `None` for standard input and pipes,
+/// because their data can be read only once.
 fn check(path: &Path, choices: &Choices) -> Result<Option<(Reading, u64)>, Failure> {
     if path == Path::new("-") {
         return Ok(None);
@@ -321,8 +326,8 @@ impl Loader<'_> {
         }
         let commit = self.db.submit(&self.batch, WriteOptions::new(self.load.durability.into()))?;
         self.batch.clear();
-        // The send fails only if the acknowledging thread has ended with an error. `run` reports that error after it joins the
-        // thread.
+        // The send fails only if the acknowledging thread has ended with an error. `run` reports that error
+        // after it joins the thread.
         self.queue
             .send((commit, self.loaded.pairs))
             .map_err(|_| Failure::new("the load ended because a write failed"))

@@ -1,8 +1,8 @@
 //! The command line, with one file per subcommand.
 //!
-//! Exit status 0: success. 1: a negative result, such as a missing key or a failed verification. 2: wrong usage, or an error.
-//! 130: ended early by a signal. Results go to standard output. Everything else goes to standard error, and an error is one
-//! sentence.
+//! Exit status 0: success. 1: a negative result, such as a missing key or a failed verification. 2: wrong
+//! usage, or an error. 130: ended early by a signal. Results go to standard output. Everything else goes to
+//! standard error, and an error is one sentence.
 
 mod backup;
 mod bench;
@@ -45,7 +45,8 @@ use std::process::ExitCode;
 
 /// A key-value store: run a node, manage a cluster, or work with the files of a store.
 ///
-/// `esker demo` shows what it does. Exit status: 0 done; 1 not found, or verification failed; 2 wrong usage, or an error.
+/// `esker demo` shows what it does. Exit status: 0 done; 1 not found, or verification failed; 2 wrong usage,
+/// or an error.
 #[derive(Parser)]
 #[command(name = "esker", version, propagate_version = true)]
 struct CommandLine {
@@ -130,8 +131,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Parses a command line. Values from a fixed list of choices are case-insensitive. Expands a leading `~` in a path after `=`,
-/// because shells do not.
+/// Parses a command line. Values from a fixed list of choices are case-insensitive. Expands a leading `~` in
+/// a path after `=`, because shells do not.
 fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CommandLine, clap::Error> {
     let mut command = ignoring_case(CommandLine::command());
     let arguments = resolve_home(arguments, &command);
@@ -161,7 +162,8 @@ fn resolve_home(arguments: impl Iterator<Item = OsString>, mut command: &clap::C
     arguments.map(|argument| resolve(argument.clone()).unwrap_or(argument)).collect()
 }
 
-/// Reports an error from `clap`. Prints help and version output unchanged, and shortens any other message to one sentence.
+/// Reports an error from `clap`. Prints help and version output unchanged, and shortens any other message to
+/// one sentence.
 fn wrong_usage(error: &clap::Error) -> RunResult {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
@@ -174,7 +176,8 @@ fn wrong_usage(error: &clap::Error) -> RunResult {
     }
 }
 
-/// Formats an error from `clap` as one line: its first paragraph, a suggestion if there is one, and a pointer to `esker help`.
+/// Formats an error from `clap` as one line: its first paragraph, a suggestion if there is one, and a pointer
+/// to `esker help`.
 fn sentence(error: &clap::Error) -> String {
     let message = error.to_string();
     let paragraph = message.strip_prefix("error: ").unwrap_or(&message);

@@ -1,10 +1,11 @@
-//! Standard output and standard error. If the reader of standard output closes it, the command ends without a message.
+//! Standard output and standard error. If the reader of standard output closes it, the command ends without a
+//! message.
 
 use super::failure::{Failure, Outcome, RunResult};
 use std::io::{self, BufWriter, StdoutLock, Write};
 
-/// Standard output, locked and buffered. Call [`Output::finish`] at the end. Dropping an `Output` also flushes it, but cannot
-/// report errors.
+/// Standard output, locked and buffered. Call [`Output::finish`] at the end. Dropping an `Output` also
+/// flushes it, but cannot report errors.
 pub(crate) struct Output {
     out: BufWriter<StdoutLock<'static>>,
 }

@@ -1,4 +1,5 @@
-//! [`PairSource`]: reads the pairs of a keyspace from a directory that no process has open. The keyspace is plain or replicated.
+//! [`PairSource`]: reads the pairs of a keyspace from a directory that no process has open. The keyspace is
+//! plain or replicated.
 
 use super::failure::Failure;
 use super::store::{KeyspaceName, Location, open_any_for_reading};
@@ -30,8 +31,8 @@ pub(super) struct Pair {
 pub(super) type SourceResult<T> = Result<T, Failure>;
 
 impl PairSource {
-    /// Opens a keyspace for reading. If a plain and a replicated keyspace both have this name, reads the plain one unless it is
-    /// empty. A server makes the same choice.
+    /// Opens a keyspace for reading. If a plain and a replicated keyspace both have this name, reads the
+    /// plain one unless it is empty. A server makes the same choice.
     pub(super) fn open(location: &Location, keyspace: &KeyspaceName) -> SourceResult<PairSource> {
         PairSource::of(&open_any_for_reading(location)?.0, &keyspace.keyspace)
     }
@@ -138,8 +139,8 @@ fn values(set: &SiblingSet) -> Vec<(Slice, Option<u64>)> {
     visible.into_iter().filter_map(value).collect()
 }
 
-/// Returns the names of a store's keyspaces, except those that a node or server uses internally. A replicated keyspace appears
-/// once, under its own name.
+/// Returns the names of a store's keyspaces, except those that a node or server uses internally. A replicated
+/// keyspace appears once, under its own name.
 pub(super) fn keyspaces_of_users(db: &Db) -> SourceResult<Vec<String>> {
     let offline = Offline::of(db)?;
     let all = db.keyspaces();

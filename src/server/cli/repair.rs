@@ -11,8 +11,8 @@ use esker_cluster::formation;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// Restore a damaged store from its intact files, and report what is lost. Deletes nothing: files that the repaired store does
-/// not need are moved aside. An intact store is not changed.
+/// Restore a damaged store from its intact files, and report what is lost. Deletes nothing: files that the
+/// repaired store does not need are moved aside. An intact store is not changed.
 #[derive(Args)]
 pub(crate) struct Repair {
     #[command(flatten)]
@@ -53,8 +53,8 @@ fn refuse_member(Location { db: dir, keys }: &Location) -> Result<(), Failure> {
     }
 }
 
-/// The number of members in the newest cluster state that can be read in `dir`, or 0. Searches file by file, because a damaged store
-/// may not open.
+/// The number of members in the newest cluster state that can be read in `dir`, or 0. Searches file by file,
+/// because a damaged store may not open.
 fn members(dir: &Path, key: Option<MasterKey>) -> usize {
     let mut newest = (0, 0);
     let mut look = |part: Inspected<'_>| {

@@ -16,21 +16,24 @@ use std::time::SystemTime;
 
 /// Make a store from a backup. The directory of the store must be missing or empty.
 ///
-/// By default the store gets all that the backups have, also the writes of a continuous backup after its last generation. An encrypted
-/// store needs its key only for such writes, but a key that is given is checked first. If the backups have
-/// rival histories, the command names them. If the store may lack something, it warns on standard error.
+/// By default the store gets all that the backups have, also the writes of a continuous backup after its last
+/// generation. An encrypted store needs its key only for such writes, but a key that is given is checked
+/// first. If the backups have rival histories, the command names them. If the store may lack something, it
+/// warns on standard error.
 #[derive(Args)]
 pub(crate) struct Restore {
     /// The directory of the store.
     #[arg(long, value_name = "DIR")]
     db: PathBuf,
-    /// Only this generation, as `esker backup list` shows it. With --until or --until-seqno, begin with it. [default: the newest]
+    /// Only this generation, as `esker backup list` shows it. With --until or --until-seqno, begin with it.
+    /// [default: the newest]
     #[arg(long, value_name = "N")]
     generation: Option<u64>,
     /// This history, as `esker backup list` shows it. [default: the only one that is not replaced]
     #[arg(long, value_name = "N", conflicts_with_all = ["generation", "node"])]
     history: Option<u64>,
-    /// Leave out the writes after this time, such as `2027-01-31 14:05:00 UTC`, `2027-01-31T15:05:00+01:00`, `15m ago` or `now`.
+    /// Leave out the writes after this time, such as `2027-01-31 14:05:00 UTC`, `2027-01-31T15:05:00+01:00`,
+    /// `15m ago` or `now`.
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with_all = ["until_seqno", "node"])]
     until: Option<SystemTime>,
     /// Leave out the writes after this sequence number.

@@ -58,8 +58,8 @@ enum PairFormat {
     /// One object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
     #[value(alias = "json", alias = "ndjson")]
     Jsonl,
-    /// Commands for `redis-cli --pipe`: `SET` for a string; `DEL`, and `RPUSH`, `HSET` or the like for a collection.
-    /// `PEXPIREAT` follows if the key expires.
+    /// Commands for `redis-cli --pipe`: `SET` for a string; `DEL`, and `RPUSH`, `HSET` or the like for a
+    /// collection. `PEXPIREAT` follows if the key expires.
     Resp,
     /// The same commands for people to read, one on each line.
     Text,
@@ -151,7 +151,8 @@ pub(super) fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
 /// The bounds of a scan.
 type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-/// Returns the range of the keys that lie in `from..to` and begin with `prefix`, or `None` if that range is empty.
+/// Returns the range of the keys that lie in `from..to` and begin with `prefix`, or `None` if that range is
+/// empty.
 fn intersection(from: Option<Vec<u8>>, to: Option<Vec<u8>>, prefix: Option<Vec<u8>>) -> Option<Bounds> {
     let prefix_end = prefix.as_deref().and_then(after_prefix);
     let start = from.max(prefix);

@@ -8,7 +8,8 @@ use crate::runtime::{self, ServeError};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, error::Error};
 use std::path::PathBuf;
 
-/// The warning about `--password`. It is not among the warnings in `/status`, because reading those needs no password.
+/// The warning about `--password`. It is not among the warnings in `/status`, because reading those needs no
+/// password.
 const VISIBLE_PASSWORD: &str = "other users of this machine can see --password in the process list; set `password` in the file \
                                 of --config, or set ESKER_PASSWORD";
 

@@ -25,8 +25,8 @@ impl Stats {
     }
 }
 
-/// Formats the table statistics of each keyspace as text. Leaves out the counters, which restart at zero whenever a process opens
-/// the store.
+/// Formats the table statistics of each keyspace as text. Leaves out the counters, which restart at zero
+/// whenever a process opens the store.
 fn text(stats: &esker::Stats) -> String {
     let all = stats.to_string();
     let is_of_keyspace = |line: &&str| line.starts_with("keyspace ") || line.starts_with("  ");
@@ -54,7 +54,8 @@ fn keyspace(stats: &esker::KeyspaceStats) -> Value {
     json!({ "entries": stats.entries, "sealed_memtables": stats.sealed_memtables, "levels": Value::from_iter(levels) })
 }
 
-/// Converts [`esker::Stats`] to a JSON object with the same field names. The keyspaces become an object keyed by name.
+/// Converts [`esker::Stats`] to a JSON object with the same field names. The keyspaces become an object keyed
+/// by name.
 fn object(stats: &esker::Stats) -> Value {
     let keyspaces: serde_json::Map<String, Value> =
         stats.keyspaces.iter().map(|k| (k.name.clone(), keyspace(k))).collect();

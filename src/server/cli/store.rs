@@ -47,7 +47,8 @@ pub(crate) struct Layout {
     /// Memory for memtables, caches and compaction, such as 64MiB. [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory_budget: Option<u64>,
-    /// The format of new tables: dict, block, plain, leveldb or rocksdb. [default: as before; for a new keyspace, dict]
+    /// The format of new tables: dict, block, plain, leveldb or rocksdb. [default: as before; for a new
+    /// keyspace, dict]
     #[arg(long, value_name = "NAME")]
     table_format: Option<String>,
     /// The compression of new blocks. [default: as before; for a new keyspace, lz4]
@@ -100,8 +101,8 @@ impl Layout {
 
     /// Opens a store for writing, with the further options of `builder`.
     pub(crate) fn open_by(&self, builder: Builder, location: &Location) -> Result<Db, Failure> {
-        // The directory may belong to a node. With the node's keyspace options, a command can compact the store or write plain
-        // pairs to it without losing the node's data.
+        // The directory may belong to a node. With the node's keyspace options, a command can compact the
+        // store or write plain pairs to it without losing the node's data.
         let options = DirectoryOptions::default();
         let of_keyspaces = options.clone();
         let builder = self.budgeted(builder).keyspace_options_by(move |name| of_keyspaces.of_keyspace(name));
@@ -111,8 +112,8 @@ impl Layout {
         Ok(db)
     }
 
-    /// Opens an existing store for writing. Applies the flags to `keyspace`, or to all keyspaces if it is `None`, and returns
-    /// these keyspaces.
+    /// Opens an existing store for writing. Applies the flags to `keyspace`, or to all keyspaces if it is
+    /// `None`, and returns these keyspaces.
     pub(crate) fn open(
         &self,
         location: &Location,
@@ -159,8 +160,9 @@ fn creating_builder(Location { db, keys }: &Location) -> Builder {
     keys.builder()
 }
 
-/// Returns an error if a command must not write directly to the keyspace `name`. That is the case if the keyspace is replicated
-/// and has data, because the cluster would not know of the new pairs, or if the node uses the keyspace internally.
+/// Returns an error if a command must not write directly to the keyspace `name`. That is the case if the
+/// keyspace is replicated and has data, because the cluster would not know of the new pairs, or if the node
+/// uses the keyspace internally.
 fn refuse_replicated(db: &Db, name: &str) -> Result<(), Failure> {
     let offline = Offline::of(db)?;
     if offline.has_records(name)? {
@@ -182,7 +184,8 @@ pub(crate) fn open_for_reading(location: &Location) -> Result<Db, esker::Error> 
     location.keys.builder().open_reader(&location.db).inspect(say_what_was_dropped)
 }
 
-/// Like [`open_for_reading`], but also opens a directory or a file of LevelDB or RocksDB, and then returns it too.
+/// Like [`open_for_reading`], but also opens a directory or a file of LevelDB or RocksDB, and then returns it
+/// too.
 pub(crate) fn open_any_for_reading(location: &Location) -> Result<(Db, Option<Source>), Failure> {
     match open_for_reading(location) {
         Err(esker::Error::NotEmpty { .. }) if Source::recognizes(&location.db) => {
@@ -240,7 +243,8 @@ impl From<EngineChoice> for Engine {
     }
 }
 
-/// Opens a store to copy it. Prints a note for each keyspace without a log, whose newest writes a running writer would have only in memory.
+/// Opens a store to copy it. Prints a note for each keyspace without a log, whose newest writes a running
+/// writer would have only in memory.
 pub(crate) fn open_for_copying(location: &Location) -> Result<Db, esker::Error> {
     // A copy reads each table once. Through maps, the whole store would count as memory of this process.
     let builder = location.keys.builder().table_io(TableIo::Pread);

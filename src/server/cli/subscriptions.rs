@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 pub(crate) struct Subscriptions {
     #[command(flatten)]
     location: Location,
-    /// End this subscription and free its log. Its reader must then read the store anew. Exit status 1 if there is none.
+    /// End this subscription and free its log. Its reader must then read the store anew. Exit status 1 if
+    /// there is none.
     #[arg(long, value_name = "NAME")]
     release: Option<String>,
     /// Print JSON: one object for each subscription, with the fields `name`, `since`, `bytes` and `lost`.

@@ -97,8 +97,8 @@ impl Client {
         self.killed.load(Ordering::Acquire)
     }
 
-    /// Waits until the client is killed, gets mail, or the server stops. Another wait may have consumed the notification, so
-    /// check for these first.
+    /// Waits until the client is killed, gets mail, or the server stops. Another wait may have consumed the
+    /// notification, so check for these first.
     pub(crate) async fn notified(&self) {
         self.wake.notified().await;
     }

@@ -1,8 +1,10 @@
-//! [`Mailbox`]: messages that a client did not request, and that wait until its connection is between two replies.
+//! [`Mailbox`]: messages that a client did not request, and that wait until its connection is between two
+//! replies.
 
 use std::collections::VecDeque;
 
-/// A chunk takes no more messages once it is this long. A connection holds one chunk outside the mailbox while it sends.
+/// A chunk takes no more messages once it is this long. A connection holds one chunk outside the mailbox
+/// while it sends.
 const CHUNK_BYTES: usize = 32 << 10;
 
 /// Encoded messages, oldest first.

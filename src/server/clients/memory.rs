@@ -1,10 +1,10 @@
 //! [`ClientMemory`]: limits the memory for the requests and replies of all clients.
 //!
-//! Each client has limits of its own, but many clients below their limits can still use too much. So each connection records how
-//! much it holds while it waits for its client: a part of a request, or replies that the client has not read. While the total is
-//! over the limit, no connection starts new requests. If the total stays over the limit, the client that holds the most is
-//! disconnected, as in Redis. Requests that are answered without a wait are not counted, except for long replies.
-//! Messages in mailboxes always count.
+//! Each client has limits of its own, but many clients below their limits can still use too much. So each
+//! connection records how much it holds while it waits for its client: a part of a request, or replies that
+//! the client has not read. While the total is over the limit, no connection starts new requests. If the
+//! total stays over the limit, the client that holds the most is disconnected, as in Redis. Requests that are
+//! answered without a wait are not counted, except for long replies. Messages in mailboxes always count.
 
 use super::connected::{Client, Clients};
 use crate::rpc::Memory;
@@ -19,8 +19,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub(crate) struct ClientMemory {
     limit: u64,
     held: AtomicU64,
-    /// The part of `held` that belongs to gRPC calls. New calls are refused once it reaches half of the limit, so gRPC calls
-    /// alone cannot make RESP clients wait.
+    /// The part of `held` that belongs to gRPC calls. New calls are refused once it reaches half of the
+    /// limit, so gRPC calls alone cannot make RESP clients wait.
     grpc_held: AtomicU64,
     freed: Notify,
     /// How long to wait for free memory before the client that holds the most is disconnected.
@@ -70,8 +70,8 @@ impl ClientMemory {
         }
     }
 
-    /// Adds a message to a client's mailbox. Messages from other nodes do not wait for room, so if there is none and the client
-    /// that holds the most has mail, it is cut off at once.
+    /// Adds a message to a client's mailbox. Messages from other nodes do not wait for room, so if there is
+    /// none and the client that holds the most has mail, it is cut off at once.
     pub(crate) fn add_mail(&self, clients: &Clients, client: &Client, message: &[u8]) {
         let mut mailbox = client.mailbox();
         if mailbox.is_closed {

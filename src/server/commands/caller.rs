@@ -53,7 +53,8 @@ pub(crate) struct Caller {
     pub(crate) subscription_bytes: usize,
     pub(super) tracking: Option<Mode>,
     pub(super) caching: Caching,
-    /// The pending command uses no keys, and its connection must send the mail now. The connection resets this.
+    /// The pending command uses no keys, and its connection must send the mail now. The connection resets
+    /// this.
     pub(crate) waits_for_events: bool,
     /// `CLIENT TRACKING ON` has waited for the other nodes, and runs again.
     pub(super) has_asked_for_changes: bool,

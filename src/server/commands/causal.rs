@@ -15,7 +15,8 @@ struct Options<'a> {
     level: Option<Level>,
     /// The context in hexadecimal digits.
     context: Option<&'a [u8]>,
-    /// The session token. If the client gives one, the reply is an array that begins with the token for its next request.
+    /// The session token. If the client gives one, the reply is an array that begins with the token for its
+    /// next request.
     session: Option<SessionToken>,
 }
 
@@ -55,7 +56,8 @@ fn options(args: Args<'_>) -> Result<Options<'_>, ErrorReply> {
     Ok(options)
 }
 
-/// Handles a command on a keyspace that is not replicated: creates the keyspace if it is absent, and refuses if it is plain.
+/// Handles a command on a keyspace that is not replicated: creates the keyspace if it is absent, and refuses
+/// if it is plain.
 fn not_replicated(context: &CommandContext<'_>) -> CommandResult {
     context.keyspace.preparation().map(|creation| context.after(creation)).ok_or(ErrorReply::fixed(
         "ERR this keyspace is plain: its values have no contexts, siblings or levels; `esker cluster adopt` converts it to a replicated one",
@@ -126,7 +128,8 @@ pub(super) fn del(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     write(context, args.get(1), Change::Delete, args.from(2))
 }
 
-/// Shows or sets the consistency levels of the connection: `EK.LEVEL level`, `EK.LEVEL READ level WRITE level`.
+/// Shows or sets the consistency levels of the connection: `EK.LEVEL level`,
+/// `EK.LEVEL READ level WRITE level`.
 pub(super) fn set_levels(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let mut levels = Caller::of(context.host).levels;
     match args.len() {

@@ -1,9 +1,10 @@
 //! `CLUSTER`: describes the cluster in the terms of Redis Cluster.
 //!
-//! Clients of Redis Cluster send a key to the master of its slot. To count or scan all keys they ask every master and add up the
-//! results. In Esker any node answers for every key. So each node reports itself as the master of all slots and the other nodes
-//! as its replicas. A client's sum then counts each key once, and clients that ask different nodes spread the load. A node that
-//! cannot take requests itself names another member as the master. A plain keyspace is on one node, which reports no replicas.
+//! Clients of Redis Cluster send a key to the master of its slot. To count or scan all keys they ask every
+//! master and add up the results. In Esker any node answers for every key. So each node reports itself as the
+//! master of all slots and the other nodes as its replicas. A client's sum then counts each key once, and
+//! clients that ask different nodes spread the load. A node that cannot take requests itself names another
+//! member as the master. A plain keyspace is on one node, which reports no replicas.
 
 use super::caller::Caller;
 use crate::database::ServedKeyspace;
@@ -49,7 +50,8 @@ impl Known {
         member.id == self.status.id
     }
 
-    /// The members that have the database. The first is reported as the master of all slots, the others as its replicas.
+    /// The members that have the database. The first is reported as the master of all slots, the others as
+    /// its replicas.
     fn members(&self) -> Vec<&MemberStatus> {
         let has_it = |member: &&MemberStatus| !self.is_plain || self.is_me(member);
         let mut members: Vec<&MemberStatus> = self.status.members.iter().filter(has_it).collect();
@@ -61,8 +63,9 @@ impl Known {
         members
     }
 
-    /// Counts the slots that are available, doubtful and unavailable. A slot is available if a quorum of its replicas is alive
-    /// and ready. It is doubtful if a quorum needs replicas that are not ready, or are suspected to be down.
+    /// Counts the slots that are available, doubtful and unavailable. A slot is available if a quorum of its
+    /// replicas is alive and ready. It is doubtful if a quorum needs replicas that are not ready, or are
+    /// suspected to be down.
     fn slots(&self) -> (u32, u32, u32) {
         let Some(state) = self.state.as_deref().filter(|_| !self.is_plain) else { return (SLOTS, 0, 0) };
         let member = |id: NodeId| self.status.members.iter().find(|member| member.id == id);

@@ -47,7 +47,8 @@ fn use_database(context: &mut CommandContext<'_>, number: usize) {
     Caller::of(context.host).client.database.store(number, Ordering::Relaxed);
 }
 
-/// Whether `SELECT` would change the database. In a transaction some clients select the current one again, which is allowed.
+/// Whether `SELECT` would change the database. In a transaction some clients select the current one again,
+/// which is allowed.
 pub(super) fn selects_another(args: Args<'_>, session: &Session) -> bool {
     !integer(args.get(1)).is_ok_and(|number| usize::try_from(number) == Ok(session.database))
 }
@@ -96,8 +97,8 @@ pub(super) fn auth(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
     Ok(Completion::Done)
 }
 
-/// Validates a name that `CLIENT LIST` shows. The name must not contain spaces or line breaks, which separate fields and lines
-/// there.
+/// Validates a name that `CLIENT LIST` shows. The name must not contain spaces or line breaks, which separate
+/// fields and lines there.
 pub(super) fn printable(text: &[u8]) -> Result<String, ErrorReply> {
     let fits = text.len() <= 256 && text.iter().all(u8::is_ascii_graphic);
     fits.then(|| String::from_utf8_lossy(text).into_owned())
@@ -165,8 +166,8 @@ pub(super) fn hello(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
     Ok(Completion::Done)
 }
 
-/// `READONLY`, `READWRITE` and `ASKING` tell a node of Redis Cluster which keys it may answer for. Here every node answers for
-/// all keys, so these commands change nothing.
+/// `READONLY`, `READWRITE` and `ASKING` tell a node of Redis Cluster which keys it may answer for. Here every
+/// node answers for all keys, so these commands change nothing.
 pub(super) fn accept(context: &mut CommandContext<'_>, _args: Args<'_>) -> CommandResult {
     context.reply.ok();
     Ok(Completion::Done)

@@ -1,5 +1,5 @@
-//! What the server adds to `esker-redis`: the commands about connections, the server and the cluster, and [`Caller`], the host
-//! that gives each connection its user and its keyspaces.
+//! What the server adds to `esker-redis`: the commands about connections, the server and the cluster, and
+//! [`Caller`], the host that gives each connection its user and its keyspaces.
 
 mod caller;
 mod causal;

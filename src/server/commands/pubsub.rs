@@ -1,4 +1,5 @@
-//! Publish and subscribe. `PUBLISH` counts only this node's subscribers, as in Redis Cluster, because it waits for no other node.
+//! Publish and subscribe. `PUBLISH` counts only this node's subscribers, as in Redis Cluster, because it
+//! waits for no other node.
 
 use super::caller::{Caller, not_for_subscribers};
 use crate::events::{Counts, Family, Wanted};
@@ -97,7 +98,8 @@ pub(super) fn pubsub(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
     context.reply_later(Box::pin(async { tokio::spawn(counted).await.map_err(|_| STOPPING) }), answer)
 }
 
-/// Takes the place of the `PING` of `esker-redis`, because a subscriber in RESP2 expects every reply in the form of a message.
+/// Takes the place of the `PING` of `esker-redis`, because a subscriber in RESP2 expects every reply in the
+/// form of a message.
 pub(super) fn ping(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     match args.len() {
         3.. => return Err(ErrorReply::fixed("ERR wrong number of arguments for 'ping' command")),

@@ -35,9 +35,9 @@ pub(super) fn flushall(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
 /// The longest time that `WAIT` waits.
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 
-/// `WAIT`. Replies with the number of replicas that had acknowledged this connection's last write when the write was answered,
-/// minus one, because Redis does not count the master. Later acknowledgements are not counted. So if the client asks for more
-/// replicas, the command waits for the whole timeout.
+/// `WAIT`. Replies with the number of replicas that had acknowledged this connection's last write when the
+/// write was answered, minus one, because Redis does not count the master. Later acknowledgements are not
+/// counted. So if the client asks for more replicas, the command waits for the whole timeout.
 pub(super) fn wait(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let replicas = integer(args.get(1))?;
     let millis = integer(args.get(2))
@@ -51,8 +51,8 @@ pub(super) fn wait(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
         context.reply.integer(others);
         return Ok(Completion::Done);
     }
-    // In Redis, 0 means no limit. Here the wait is always limited, because a waiting connection does not notice that its client
-    // has left.
+    // In Redis, 0 means no limit. Here the wait is always limited, because a waiting connection does not
+    // notice that its client has left.
     let limit = if millis == 0 { LONGEST_WAIT } else { Duration::from_millis(millis).min(LONGEST_WAIT) };
     let server = Caller::of(context.host).server.clone();
     let pause = async move {
@@ -164,7 +164,8 @@ fn config_get(context: &mut CommandContext<'_>, patterns: Args<'_>) {
     }
 }
 
-/// Whether the cluster has other members. A node without other members is reported as a standalone Redis server.
+/// Whether the cluster has other members. A node without other members is reported as a standalone Redis
+/// server.
 fn is_in_cluster(server: &Server) -> bool {
     server.node.cluster_state().is_some_and(|state| state.members.len() > 1)
 }
@@ -200,8 +201,8 @@ pub(super) fn info(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
         if is_requested(name) || everything || default && *name != "Commandstats" {
             let _ = write!(text, "{}# {name}\r\n", if text.is_empty() { "" } else { "\r\n" });
             match *name {
-                // `RedisCluster` of redis-py before version 5 reads this field to see whether `CLUSTER` is supported. Esker
-                // supports it even on a single node.
+                // `RedisCluster` of redis-py before version 5 reads this field to see whether `CLUSTER` is
+                // supported. Esker supports it even on a single node.
                 "Cluster" if sections.is_empty() => text.push_str("cluster_enabled:1\r\n"),
                 _ => write(&caller.server, &mut text),
             }

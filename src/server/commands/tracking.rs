@@ -5,7 +5,8 @@ use crate::events::{Mode, Tracker};
 use esker_redis::{Args, CommandContext, CommandResult, Completion, ErrorReply, Reply, Resume, integer, is};
 use std::collections::BTreeSet;
 
-/// Each change is compared with each prefix, so a client may have only so many, and only so many bytes of them.
+/// Each change is compared with each prefix, so a client may have only so many, and only so many bytes of
+/// them.
 const MAX_PREFIXES: usize = 1024;
 const PREFIX_BYTES: usize = 256 << 10;
 

@@ -1,5 +1,5 @@
-//! `[keyspaces.NAME]`: the format and compression of a keyspace's tables. These options can be set only in the configuration
-//! file.
+//! `[keyspaces.NAME]`: the format and compression of a keyspace's tables. These options can be set only in
+//! the configuration file.
 
 use esker::{ByLevel, Compression, KeyspaceOptions};
 use std::collections::BTreeMap;
@@ -68,7 +68,8 @@ pub(super) fn read(value: &toml::Value, origin: &str) -> Result<ByName, String> 
     Ok(chosen)
 }
 
-/// Returns the choices for the LSM levels. `value` must be a string or a non-empty list of strings; otherwise returns `None`.
+/// Returns the choices for the LSM levels. `value` must be a string or a non-empty list of strings; otherwise
+/// returns `None`.
 fn by_level(value: &toml::Value) -> Option<Vec<&str>> {
     match value {
         toml::Value::String(name) => Some(vec![name]),
@@ -77,7 +78,8 @@ fn by_level(value: &toml::Value) -> Option<Vec<&str>> {
     }
 }
 
-/// Returns an error if `chosen` has options for a keyspace that is not in `databases`. Such a name is probably misspelt.
+/// Returns an error if `chosen` has options for a keyspace that is not in `databases`. Such a name is
+/// probably misspelt.
 pub(super) fn check(chosen: &ByName, databases: &[String]) -> Result<(), String> {
     match chosen.keys().find(|name| !databases.contains(name)) {
         None => Ok(()),

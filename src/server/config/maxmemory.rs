@@ -11,8 +11,8 @@ const POLICIES: [(&str, Eviction); 4] = [
     ("volatile-ttl", Eviction::ByExpiry),
 ];
 
-/// Parses `maxmemory` into a limit in bytes, or 0 for no limit. The units follow Redis: `1m` is a million bytes and `1mb` is 1
-/// MiB. Esker's other options use the two units the other way round.
+/// Parses `maxmemory` into a limit in bytes, or 0 for no limit. The units follow Redis: `1m` is a million
+/// bytes and `1mb` is 1 MiB. Esker's other options use the two units the other way round.
 pub(super) fn size(text: &str) -> Result<u64, InvalidValue> {
     let (number, unit) = split_number(text);
     let unit = match unit.to_ascii_lowercase().as_str() {

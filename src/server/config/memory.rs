@@ -5,8 +5,9 @@ use esker::{Env as _, LocalEnv};
 const MIN_DEFAULT: u64 = 256 << 20;
 const MAX_DEFAULT: u64 = 1 << 30;
 
-/// The default budget of the store: a sixteenth of the memory, between 256 MiB and 1 GiB. If there is less than 1 GiB of memory,
-/// the budget is a quarter, but at least [`esker::MIN_MEMORY_BUDGET`]. If the memory is unknown, the budget is 256 MiB.
+/// The default budget of the store: a sixteenth of the memory, between 256 MiB and 1 GiB. If there is less
+/// than 1 GiB of memory, the budget is a quarter, but at least [`esker::MIN_MEMORY_BUDGET`]. If the memory is
+/// unknown, the budget is 256 MiB.
 pub(super) fn default_budget() -> u64 {
     budget_of(LocalEnv.memory_limit())
 }
@@ -18,8 +19,8 @@ fn budget_of(memory: Option<u64>) -> u64 {
     })
 }
 
-/// The default limit for clients' requests and replies: an eighth of the memory, at least 32 MiB. If the memory is unknown,
-/// 256 MiB.
+/// The default limit for clients' requests and replies: an eighth of the memory, at least 32 MiB. If the
+/// memory is unknown, 256 MiB.
 pub(super) fn default_client_memory() -> u64 {
     client_memory_of(LocalEnv.memory_limit())
 }

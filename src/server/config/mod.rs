@@ -1,8 +1,9 @@
-//! [`Config`]: the configuration of the server, from defaults, a file, the environment and flags. Later sources override earlier
-//! ones.
+//! [`Config`]: the configuration of the server, from defaults, a file, the environment and flags. Later
+//! sources override earlier ones.
 //!
-//! Each option is defined once, in the table in [`options`]. Its default is in [`Config::default`]. The flag, the environment
-//! variable, the key in the file, `CONFIG GET` and `docs/server/configuration.md` are derived from the table.
+//! Each option is defined once, in the table in [`options`]. Its default is in [`Config::default`]. The flag,
+//! the environment variable, the key in the file, `CONFIG GET` and `docs/server/configuration.md` are derived
+//! from the table.
 
 mod keyspaces;
 mod maxmemory;
@@ -61,8 +62,8 @@ pub(crate) struct Config {
     pub(crate) conflicts: ConflictMode,
     pub(crate) siblings: Siblings,
     pub(crate) databases: Vec<String>,
-    /// Whether to serve additional databases, up to the number that Redis clients expect. True unless the option `databases` is
-    /// set.
+    /// Whether to serve additional databases, up to the number that Redis clients expect. True unless the
+    /// option `databases` is set.
     pub(crate) more_databases: bool,
     pub(crate) durability: Durability,
     pub(crate) memory_budget: u64,
@@ -125,7 +126,8 @@ impl fmt::Debug for UserConfig {
     }
 }
 
-/// The default of `max_pair_bytes`. It is large enough for typical cache entries, such as a web page, an image or a query result.
+/// The default of `max_pair_bytes`. It is large enough for typical cache entries, such as a web page, an
+/// image or a query result.
 const DEFAULT_PAIR_BYTES: u64 = 1 << 20;
 
 impl Default for Config {
@@ -186,14 +188,15 @@ impl Default for Config {
     }
 }
 
-/// Returns the default number of threads for connections: the number of processors minus one, but at least one. The spare
-/// processor is for flushes, compactions and syncs, which have their own threads. Fewer threads also make it more likely that the
-/// thread that receives a request answers it too, which is cheaper.
+/// Returns the default number of threads for connections: the number of processors minus one, but at least
+/// one. The spare processor is for flushes, compactions and syncs, which have their own threads. Fewer
+/// threads also make it more likely that the thread that receives a request answers it too, which is cheaper.
 fn default_threads() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().saturating_sub(1).max(1))
 }
 
-/// Returns whether the host of `address` is a wildcard for all interfaces: `0.0.0.0`, `0`, `[::]`, `[0::0]` or `*`.
+/// Returns whether the host of `address` is a wildcard for all interfaces: `0.0.0.0`, `0`, `[::]`, `[0::0]`
+/// or `*`.
 fn is_everywhere(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     // Host names are not resolved here.
@@ -203,7 +206,8 @@ fn is_everywhere(address: &str) -> bool {
 }
 
 impl Config {
-    /// Runs the checks that involve more than one option. An error is a sentence that says what is wrong and what to do.
+    /// Runs the checks that involve more than one option. An error is a sentence that says what is wrong and
+    /// what to do.
     fn check(&mut self) -> Result<(), String> {
         if self.max_pair_bytes == DEFAULT_PAIR_BYTES {
             // The default limit for pairs is reduced if the limit for requests is lower.
@@ -257,7 +261,8 @@ impl Config {
         self.maxmemory > 0
     }
 
-    /// Returns the end of an error message about an atomic write that is too large. It names the options that set the limit.
+    /// Returns the end of an error message about an atomic write that is too large. It names the options that
+    /// set the limit.
     pub(crate) fn batch_limit_source(&self) -> &'static str {
         if self.is_cache() { "maxmemory and memory-budget allow" } else { "memory-budget allows" }
     }

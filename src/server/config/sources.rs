@@ -172,8 +172,8 @@ fn user(table: &toml::Table) -> Result<UserConfig, String> {
     Ok(UserConfig { name, password, keyspaces, read_only, scripts })
 }
 
-/// Whether an unknown variable was probably meant as an option. Kubernetes sets variables of its own for a service called
-/// `esker`, such as `ESKER_SERVICE_HOST` and `ESKER_PORT_6379_TCP`.
+/// Whether an unknown variable was probably meant as an option. Kubernetes sets variables of its own for a
+/// service called `esker`, such as `ESKER_SERVICE_HOST` and `ESKER_PORT_6379_TCP`.
 fn is_meant_for_us(name: &str, text: &str) -> bool {
     name.strip_prefix("ESKER_").is_some_and(|rest| {
         let is_of_service = rest.starts_with("SERVICE_") || rest.starts_with("PORT_");
@@ -199,7 +199,8 @@ fn no_option(name: &str) -> String {
 /// Words in the names of variables that are probably meant to restrict access.
 const SECRETS: [&str; 6] = ["PASS", "PWD", "SECRET", "AUTH", "TOKEN", "USERS"];
 
-/// Returns an error if the server has no password, but an unknown variable such as `ESKER_PASS` was probably meant to set one.
+/// Returns an error if the server has no password, but an unknown variable such as `ESKER_PASS` was probably
+/// meant to set one.
 fn refuse_unknown_secrets(config: &Config, unknown: &[String]) -> Result<(), String> {
     let is_open = config.password.is_none() && config.users.is_empty();
     match unknown.iter().find(|name| SECRETS.iter().any(|word| name.contains(word))) {

@@ -3,8 +3,8 @@
 use super::options::OPTIONS;
 use strsim::levenshtein;
 
-/// Pairs of an alternative name, often from another program, and the Esker option that it suggests. If an unknown name contains
-/// several alternative names, the first pair in this list wins.
+/// Pairs of an alternative name, often from another program, and the Esker option that it suggests. If an
+/// unknown name contains several alternative names, the first pair in this list wins.
 const OTHER_NAMES: [(&str, &str); 19] = [
     ("memory", "memory-budget"),
     ("requirepass", "password"),

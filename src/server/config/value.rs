@@ -117,7 +117,8 @@ pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValu
     within.ok_or_else(|| format!("`{text}` is not between {least} and {most} bytes"))
 }
 
-/// Parses bytes a second, such as `10MB/s` or `4MiB`, which must be at least `least`. Returns 0 for `off` or 0.
+/// Parses bytes a second, such as `10MB/s` or `4MiB`, which must be at least `least`. Returns 0 for `off`
+/// or 0.
 pub(super) fn rate(text: &str, least: u64) -> Result<u64, InvalidValue> {
     const MAX_RATE: u64 = 1 << 40;
     let lower = text.trim().to_ascii_lowercase();
@@ -134,7 +135,8 @@ pub(super) fn rate(text: &str, least: u64) -> Result<u64, InvalidValue> {
     })
 }
 
-/// Parses a duration from 1 ms to a year, such as `500ms`, `0.5s`, `5min` or `1m30s`. A number without a unit means seconds.
+/// Parses a duration from 1 ms to a year, such as `500ms`, `0.5s`, `5min` or `1m30s`. A number without a unit
+/// means seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     let bad = || format!("`{text}` is not a time; write one like 500ms, 5s, 2m or 1m30s");
     let mut rest = text.trim();

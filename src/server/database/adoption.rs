@@ -1,8 +1,8 @@
 //! [`Adoption`]: converts a plain keyspace to a replicated one.
 //!
-//! First the node writes every pair to its replicas. Until all pairs are written, the plain keyspace answers reads and refuses
-//! writes, so that no write is missing in the copy. Then the plain pairs are deleted. The stage is stored durably in a keyspace
-//! named `<name>.adopting`:
+//! First the node writes every pair to its replicas. Until all pairs are written, the plain keyspace answers
+//! reads and refuses writes, so that no write is missing in the copy. Then the plain pairs are deleted. The
+//! stage is stored durably in a keyspace named `<name>.adopting`:
 //!
 //! ```text
 //!   key     value
@@ -10,9 +10,10 @@
 //!   stage   copied     every pair is at its replicas; the plain pairs are not read any more, and are to be deleted
 //! ```
 //!
-//! The stage exists only during an adoption: the last step deletes the pairs and the stage in one batch. The plain pairs do not
-//! change once a stage is stored. So if the cluster knows a key, it has the key's plain value or a newer one. An adoption writes
-//! only keys that the cluster does not know, so it is safe to repeat after an interruption.
+//! The stage exists only during an adoption: the last step deletes the pairs and the stage in one batch. The
+//! plain pairs do not change once a stage is stored. So if the cluster knows a key, it has the key's plain
+//! value or a newer one. An adoption writes only keys that the cluster does not know, so it is safe to repeat
+//! after an interruption.
 
 use super::replicated::ReplicatedKeyspace;
 use crate::tasks;
@@ -55,7 +56,8 @@ pub(crate) struct Accepted {
 /// How many pairs are written concurrently.
 const AT_ONCE: usize = 256;
 
-/// How many times the node tries to write a pair, if too few replicas take it, and the pause after each failure.
+/// How many times the node tries to write a pair, if too few replicas take it, and the pause after each
+/// failure.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -142,8 +144,8 @@ impl Adoption {
         *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
     }
 
-    /// Writes every pair to its replicas. If a check at the beginning fails, nothing has changed. After a later failure, the
-    /// plain keyspace continues to refuse writes.
+    /// Writes every pair to its replicas. If a check at the beginning fails, nothing has changed. After a
+    /// later failure, the plain keyspace continues to refuse writes.
     pub(super) async fn copy(
         &self,
         name: &str,
@@ -203,14 +205,15 @@ async fn blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) 
     tasks::blocking(work).await.map_err(|error| error.to_string())
 }
 
-/// Whether the cluster has no keys in this keyspace. A deleted key counts as a key while this node's store has a record of it.
+/// Whether the cluster has no keys in this keyspace. A deleted key counts as a key while this node's store
+/// has a record of it.
 async fn is_empty(replicated: &ReplicatedKeyspace, id: KeyspaceId) -> Result<bool, String> {
     let page = replicated.node.store().page(id, &[], 1, 1, false).map_err(|e| e.to_string())?;
     if !page.records.is_empty() || !page.is_whole() {
         return Ok(false);
     }
-    // After `FLUSHDB`, the causal context of every key covers the deleted writes. `copy_pair` would then treat every key as
-    // already written, and skip it.
+    // After `FLUSHDB`, the causal context of every key covers the deleted writes. `copy_pair` would then
+    // treat every key as already written, and skip it.
     match replicated.get(id, Slice::default(), Level::Quorum).await {
         Response::Found { context, .. } if context.names_a_write() => return Ok(false),
         Response::Rejected(why) => return Err(why.to_string()),
@@ -223,8 +226,8 @@ async fn is_empty(replicated: &ReplicatedKeyspace, id: KeyspaceId) -> Result<boo
     }
 }
 
-/// Makes the plain keyspace refuse writes, and records the stage `copying`. Fails if the cluster does not accept a pair, or if
-/// the store returns an error. The keyspace then accepts writes again.
+/// Makes the plain keyspace refuse writes, and records the stage `copying`. Fails if the cluster does not
+/// accept a pair, or if the store returns an error. The keyspace then accepts writes again.
 fn close(plain: &PlainKeyspace, name: &str, accepted: Accepted) -> Result<(), String> {
     plain.close(ADOPTING);
     let checked =
@@ -262,7 +265,8 @@ fn check(plain: &PlainKeyspace, accepted: Accepted) -> Result<(), String> {
 
 type Pair = (Slice, Slice, Option<u64>);
 
-/// Returns up to `AT_ONCE` unexpired pairs, starting at `from`. An empty result means the end of the keyspace.
+/// Returns up to `AT_ONCE` unexpired pairs, starting at `from`. An empty result means the end of the
+/// keyspace.
 fn page(plain: &PlainKeyspace, from: Bound<Slice>) -> esker::Result<Vec<Pair>> {
     let mut pairs = Vec::new();
     for pair in plain.data().range((from, Bound::<Slice>::Unbounded)) {
@@ -277,9 +281,9 @@ fn page(plain: &PlainKeyspace, from: Bound<Slice>) -> esker::Result<Vec<Pair>> {
     Ok(pairs)
 }
 
-/// Writes a pair to its replicas, unless the cluster has or had its key. The write passes an empty context, so that a causal
-/// keyspace keeps a concurrent write of a client as a sibling. Without a context it would replace that write. In
-/// `last_write_wins` it is a rewrite, which loses to that write.
+/// Writes a pair to its replicas, unless the cluster has or had its key. The write passes an empty context,
+/// so that a causal keyspace keeps a concurrent write of a client as a sibling. Without a context it would
+/// replace that write. In `last_write_wins` it is a rewrite, which loses to that write.
 async fn copy_pair(
     replicated: &ReplicatedKeyspace,
     id: KeyspaceId,

@@ -1,4 +1,5 @@
-//! [`AtomicUse`]: whether clients of a database send commands that need a single node, or a linearizable keyspace.
+//! [`AtomicUse`]: whether clients of a database send commands that need a single node, or a linearizable
+//! keyspace.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,5 @@
-//! [`Databases`]: the served keyspaces, by the numbers that `SELECT` uses. [`ServedKeyspace`]: one of them, plain or replicated.
+//! [`Databases`]: the served keyspaces, by the numbers that `SELECT` uses. [`ServedKeyspace`]: one of them,
+//! plain or replicated.
 
 use super::adoption::{self, Accepted, Adoption, AdoptionProgress, Stage};
 use super::atomic_use::AtomicUse;
@@ -53,8 +54,8 @@ impl Database {
         self.on_demand && self.replicated.id().is_none()
     }
 
-    /// Whether `SELECT` accepts the database: the configuration names it, its keyspace exists, or this node is alone and can
-    /// create the keyspace.
+    /// Whether `SELECT` accepts the database: the configuration names it, its keyspace exists, or this node
+    /// is alone and can create the keyspace.
     pub(crate) fn is_selectable(&self) -> bool {
         let members = || self.replicated.node.cluster_state().map_or(1, |state| state.members.len());
         !self.is_absent() || members() == 1
@@ -78,8 +79,8 @@ impl Database {
         &self.replicated
     }
 
-    /// Returns the state of the adoption and the number of pairs copied so far. Without a plain keyspace, the adoption counts as
-    /// done.
+    /// Returns the state of the adoption and the number of pairs copied so far. Without a plain keyspace, the
+    /// adoption counts as done.
     pub(crate) fn adoption(&self) -> (AdoptionProgress, u64) {
         match self.plain {
             Some(_) => self.adoption.progress(),
@@ -87,13 +88,15 @@ impl Database {
         }
     }
 
-    /// Starts to convert the plain keyspace to a replicated one, or continues where that stopped. If this returns `true`, call
-    /// [`adopt`](Database::adopt) next. Returns `false` if the adoption is running or done, or there is no plain keyspace.
+    /// Starts to convert the plain keyspace to a replicated one, or continues where that stopped. If this
+    /// returns `true`, call [`adopt`](Database::adopt) next. Returns `false` if the adoption is running or
+    /// done, or there is no plain keyspace.
     pub(crate) fn begin_adoption(&self) -> bool {
         self.plain.is_some() && self.adoption.begin()
     }
 
-    /// Converts the plain keyspace to a replicated one. [`adoption`](Database::adoption) tells whether that worked.
+    /// Converts the plain keyspace to a replicated one. [`adoption`](Database::adoption) tells whether that
+    /// worked.
     pub(crate) async fn adopt(&self, accepted: Accepted) {
         let Some(plain) = &self.plain else { return };
         if plain.db().memory_usage().is_some() {
@@ -102,7 +105,8 @@ impl Database {
         }
         let copied = self.adoption.copy(&self.name, plain, &self.replicated, accepted).await;
         let ended = copied.and_then(|()| {
-            // From here on, commands use the replicated keyspace. It has all pairs, and the stage `copied` is durable.
+            // From here on, commands use the replicated keyspace. It has all pairs, and the stage `copied` is
+            // durable.
             self.adopted.store(true, Ordering::Release);
             tokio::task::block_in_place(|| adoption::remove(plain, &self.name)).map_err(|e| e.to_string())
         });
@@ -117,8 +121,8 @@ const EXPECTED: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Databases {
     list: Vec<Database>,
-    /// The databases numbered after those in `list`. The first write to such a database creates its keyspace. This works only in
-    /// a cluster of one node.
+    /// The databases numbered after those in `list`. The first write to such a database creates its keyspace.
+    /// This works only in a cluster of one node.
     on_demand: Vec<Database>,
 }
 
@@ -151,9 +155,9 @@ impl From<esker::Error> for OpenError {
 }
 
 impl Databases {
-    /// Opens one database for each of `names`. A keyspace is plain if it holds plain pairs, as written by the library or
-    /// `esker load`. Otherwise it is replicated. In a store with a size limit (a cache), all keyspaces are plain. If `more` is
-    /// set, adds databases up to the 16 that Redis clients expect.
+    /// Opens one database for each of `names`. A keyspace is plain if it holds plain pairs, as written by the
+    /// library or `esker load`. Otherwise it is replicated. In a store with a size limit (a cache), all
+    /// keyspaces are plain. If `more` is set, adds databases up to the 16 that Redis clients expect.
     pub(crate) fn open(
         db: &Db,
         node: &NodeHandle,
@@ -218,7 +222,8 @@ impl Databases {
         all.filter(|(_, database)| !database.is_absent())
     }
 
-    /// Lists the replicated keyspaces that are not linearizable, for a message. With `only_in_use`, just those whose clients need that.
+    /// Lists the replicated keyspaces that are not linearizable, for a message. With `only_in_use`, just
+    /// those whose clients need that.
     pub(crate) fn without_consensus(&self, only_in_use: bool) -> String {
         let lacks_it = |database: &Database| {
             let is_in_use = database.atomic_use.is_recent();
@@ -237,8 +242,9 @@ impl Databases {
     }
 }
 
-/// Opens the plain keyspace of this name, if it has pairs. Finishes an adoption whose pairs are all copied. If an adoption
-/// stopped before that, the keyspace refuses writes until the adoption has been requested again and is done.
+/// Opens the plain keyspace of this name, if it has pairs. Finishes an adoption whose pairs are all copied.
+/// If an adoption stopped before that, the keyspace refuses writes until the adoption has been requested
+/// again and is done.
 pub(super) fn open_plain(
     db: &Db,
     name: &str,

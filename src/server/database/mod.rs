@@ -1,5 +1,5 @@
-//! The keyspaces that the server serves. [`Databases`] numbers them for `SELECT`. Each is a [`ServedKeyspace`]: plain or
-//! replicated.
+//! The keyspaces that the server serves. [`Databases`] numbers them for `SELECT`. Each is
+//! a [`ServedKeyspace`]: plain or replicated.
 
 mod adoption;
 mod atomic_use;

@@ -1,20 +1,23 @@
-//! Reads the old format of expiry times in plain keyspaces, and [migrates](migrate) it. The current format stores each time with
-//! its value.
+//! Reads the old format of expiry times in plain keyspaces, and [migrates](migrate) it. The current format
+//! stores each time with its value.
 //!
-//! Esker 0.1.0 kept the expiries of a keyspace in a second keyspace, named `<name>.expiry`. It maps a key to milliseconds
-//! since 1970, as a little-endian `u64`. The server migrates a keyspace before serving it. The old format remains in backups, and
-//! in stores that no newer server has opened. So tools read expiries through [`ExpiryLookup`].
+//! Esker 0.1.0 kept the expiries of a keyspace in a second keyspace, named `<name>.expiry`. It maps a key to
+//! milliseconds since 1970, as a little-endian `u64`. The server migrates a keyspace before serving it. The
+//! old format remains in backups, and in stores that no newer server has opened. So tools read expiries
+//! through [`ExpiryLookup`].
 
 use esker::{Db, Durability, Keyspace, WriteBatch, WriteOptions};
 use esker_redis::value::{millis_of, time_of};
 
-/// Name suffixes of auxiliary keyspaces, which hold data about another keyspace. The server does not serve them.
+/// Name suffixes of auxiliary keyspaces, which hold data about another keyspace. The server does not serve
+/// them.
 pub(crate) const RESERVED_SUFFIXES: &[&str] = &[".expiry", ".adopting"];
 
 /// The size of the batches of a migration, in bytes.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// Opens `<keyspace>.expiry`, which holds expiry times in the old format. Returns `None` if it does not exist.
+/// Opens `<keyspace>.expiry`, which holds expiry times in the old format. Returns `None` if it does not
+/// exist.
 fn old_expiries(db: &Db, keyspace: &str) -> esker::Result<Option<Keyspace>> {
     match db.keyspace(&format!("{keyspace}{}", RESERVED_SUFFIXES[0])) {
         Err(esker::Error::NoSuchKeyspace { .. }) => Ok(None),
@@ -27,12 +30,12 @@ fn decode(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_le_bytes)
 }
 
-/// Rewrites every value of `data` that has an old-format expiry, so that the engine stores the expiry with the value. Then drops
-/// `<name>.expiry`. No other thread may write `data` meanwhile.
+/// Rewrites every value of `data` that has an old-format expiry, so that the engine stores the expiry with
+/// the value. Then drops `<name>.expiry`. No other thread may write `data` meanwhile.
 ///
-/// An old expiry is deleted only after its value is written, and writing a value twice does no harm. So after a crash at any
-/// point, the next call finishes the migration. If `<name>.expiry` has entries that are not valid expiries, those entries and the
-/// keyspace are kept.
+/// An old expiry is deleted only after its value is written, and writing a value twice does no harm. So after
+/// a crash at any point, the next call finishes the migration. If `<name>.expiry` has entries that are not
+/// valid expiries, those entries and the keyspace are kept.
 pub(super) fn migrate(db: &Db, data: &Keyspace) -> esker::Result<()> {
     let Some(old) = old_expiries(db, data.name())? else { return Ok(()) };
     let (mut batch, buffered) = (WriteBatch::new(), WriteOptions::new(Durability::Buffered));
@@ -64,8 +67,8 @@ pub(super) fn migrate(db: &Db, data: &Keyspace) -> esker::Result<()> {
     Ok(())
 }
 
-/// Looks up the expiry times of a plain keyspace, in the old or the current format. Tools use it to read a store without a
-/// server.
+/// Looks up the expiry times of a plain keyspace, in the old or the current format. Tools use it to read a
+/// store without a server.
 #[derive(Debug)]
 pub(crate) struct ExpiryLookup {
     data: Keyspace,
@@ -83,13 +86,14 @@ impl ExpiryLookup {
         self.old.is_some()
     }
 
-    /// Whether `key` has an old-format expiry that has passed at `now`. The engine does not know such expiries, and still returns
-    /// the value.
+    /// Whether `key` has an old-format expiry that has passed at `now`. The engine does not know such
+    /// expiries, and still returns the value.
     pub(crate) fn is_expired(&self, key: &[u8], now: u64) -> esker::Result<bool> {
         Ok(self.old_expiry(key)?.is_some_and(|at| at <= now))
     }
 
-    /// Returns when `key` expires, in milliseconds since 1970. Returns 0 if the key has expired since the caller read it.
+    /// Returns when `key` expires, in milliseconds since 1970. Returns 0 if the key has expired since the
+    /// caller read it.
     pub(crate) fn expires_at(&self, key: &[u8]) -> esker::Result<Option<u64>> {
         let Some((_, own)) = self.data.get_expiring(key)? else { return Ok(Some(0)) };
         Ok(self.old_expiry(key)?.or(own.map(millis_of)))
@@ -101,8 +105,8 @@ impl ExpiryLookup {
         Ok(old.get(key)?.and_then(|bytes| decode(&bytes)))
     }
 
-    /// Whether `name` is an auxiliary keyspace: the name of an existing keyspace plus a reserved suffix. `exists` tells whether a
-    /// keyspace exists.
+    /// Whether `name` is an auxiliary keyspace: the name of an existing keyspace plus a reserved suffix.
+    /// `exists` tells whether a keyspace exists.
     pub(crate) fn is_name(name: &str, exists: impl Fn(&str) -> bool) -> bool {
         RESERVED_SUFFIXES.iter().any(|suffix| name.strip_suffix(suffix).is_some_and(&exists))
     }
@@ -122,7 +126,8 @@ mod tests {
         Db::builder().env(Arc::new(env.clone())).memory_budget(1 << 20).open("/db").unwrap()
     }
 
-    /// Returns the test value and expiry of `key`. A quarter of the keys have no expiry, and a quarter have expired.
+    /// Returns the test value and expiry of `key`. A quarter of the keys have no expiry, and a quarter have
+    /// expired.
     fn stored(key: u8) -> (Vec<u8>, Option<u64>) {
         let expiries = [None, Some(1), Some(i64::MAX as u64), Some((1 << 42) + u64::from(key))];
         (vec![key; if key == 7 { 600_000 } else { 9000 }], expiries[usize::from(key % 4)])

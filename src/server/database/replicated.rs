@@ -1,7 +1,7 @@
 //! [`ReplicatedKeyspace`]: a keyspace that the cluster replicates.
 //!
-//! If the node is alone in its cluster, its store has the only copy. Then commands use the store directly, and read-modify-writes
-//! are atomic. Otherwise requests go to the node, which coordinates them.
+//! If the node is alone in its cluster, its store has the only copy. Then commands use the store directly,
+//! and read-modify-writes are atomic. Otherwise requests go to the node, which coordinates them.
 
 use crate::node::NodeHandle;
 use esker::{Durability, Slice};
@@ -61,14 +61,14 @@ impl ReplicatedKeyspace {
         self.node.single_copy(&self.name)
     }
 
-    /// Returns the id of the keyspace if its requests go through consensus: it is linearizable, and the cluster has other
-    /// members.
+    /// Returns the id of the keyspace if its requests go through consensus: it is linearizable, and the
+    /// cluster has other members.
     pub(crate) fn by_consensus(&self) -> Option<KeyspaceId> {
         self.node.by_consensus(&self.name)
     }
 
-    /// Whether this node's store has every key, apart from writes that have not arrived yet. That is so if each key has a replica
-    /// on every member, and the store is not being rebuilt.
+    /// Whether this node's store has every key, apart from writes that have not arrived yet. That is so if
+    /// each key has a replica on every member, and the store is not being rebuilt.
     pub(crate) async fn has_every_key(&self) -> bool {
         if self.single_copy().is_some() {
             return true;

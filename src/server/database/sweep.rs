@@ -12,11 +12,12 @@ const SWEEP_EVERY: Duration = Duration::from_millis(200);
 /// How many records one step examines.
 const SWEEP_RECORDS: usize = 2000;
 
-/// After a step that has removed this many records, the next follows at once. Scans read dead records until they are removed.
+/// After a step that has removed this many records, the next follows at once. Scans read dead records until
+/// they are removed.
 const SWEEP_ON_FROM: usize = 500;
 
-/// Has the engine remove the expired keys of plain keyspaces. Removes those of replicated keyspaces until the future is dropped,
-/// and tells `count` how many.
+/// Has the engine remove the expired keys of plain keyspaces. Removes those of replicated keyspaces until the
+/// future is dropped, and tells `count` how many.
 pub(crate) async fn sweep(databases: &Databases, count: impl Fn(u64)) {
     databases.iter().filter_map(Database::plain).for_each(|plain| plain.data().purge_expired_keys());
     let mut positions: Vec<Vec<u8>> = vec![Vec::new(); databases.count()];

@@ -75,7 +75,8 @@ fn scan<'a>(db: &Db, prefix: &str, pairs: &[(&'a str, &'a str)]) -> StepResult<V
     Ok(expected)
 }
 
-/// Runs a transaction for each key, which adds 1 to the counter if the key exists. After a conflict, the engine runs it again.
+/// Runs a transaction for each key, which adds 1 to the counter if the key exists. After a conflict, the
+/// engine runs it again.
 fn count(db: &Db, counts: &Keyspace, keys: &[&str]) -> StepResult<()> {
     for key in keys {
         db.transaction(|tx| {

@@ -52,7 +52,8 @@ pub(super) struct LoadClients {
 const PAUSE: Duration = Duration::from_millis(20);
 
 impl LoadClients {
-    /// Starts one client for each port. Each client writes its own new keys, and reads existing ones from `keys`.
+    /// Starts one client for each port. Each client writes its own new keys, and reads existing ones from
+    /// `keys`.
     ///
     /// # Errors
     /// If a thread cannot be created.

@@ -60,7 +60,8 @@ impl Nodes {
             .ok_or_else(|| "the demonstration is over".to_owned())
     }
 
-    /// Runs `work` in the directory of the nodes. [`Nodes::end`] waits for it, so nothing writes there afterwards.
+    /// Runs `work` in the directory of the nodes. [`Nodes::end`] waits for it, so nothing writes there
+    /// afterwards.
     pub(super) fn in_directory<T>(&self, work: impl FnOnce(&Path) -> T) -> Result<T, String> {
         self.unless_over().map(|_running| work(&self.dir))
     }
@@ -77,7 +78,8 @@ impl Nodes {
         fs::create_dir_all(&self.dir).map_err(error_text)?;
         let log = File::options().create(true).append(true).open(self.log_of(node)).map_err(error_text)?;
         let mut command = Command::new(&self.binary);
-        // The user's `ESKER_*` environment variables may be meant for another server. They must not affect these nodes.
+        // The user's `ESKER_*` environment variables may be meant for another server. They must not affect
+        // these nodes.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("ESKER_") {
                 command.env_remove(name);
@@ -131,8 +133,8 @@ impl Nodes {
         self.dir.join(format!("node-{}.log", node + 1))
     }
 
-    /// Fetches `/status` from a node and returns its `node` field. Returns `None` if the node does not answer, or is
-    /// still opening its store.
+    /// Fetches `/status` from a node and returns its `node` field. Returns `None` if the node does not
+    /// answer, or is still opening its store.
     pub(super) fn status(&self, node: usize) -> Option<Value> {
         let address = format!("127.0.0.1:{}", self.ports.get(node)?.http);
         let response = Client { address, ..Client::default() }.request("GET", "/status").ok()?;

@@ -152,8 +152,8 @@ impl Scenario<'_> {
         Ok((read.next().unwrap_or_default(), read.collect()))
     }
 
-    /// Shows siblings: two clients write the same key, and neither has seen the other's write. The cluster keeps both
-    /// values until a client that has read both writes again.
+    /// Shows siblings: two clients write the same key, and neither has seen the other's write. The cluster
+    /// keeps both values until a client that has read both writes again.
     fn siblings(&mut self) -> StepResult<()> {
         self.say.step("Two clients change the same cart at the same time, and neither change is lost")?;
         self.ask(0, &["EK.SET", "cart", "milk"])?;
@@ -274,7 +274,8 @@ impl Scenario<'_> {
         }
     }
 
-    /// Reads the pairs in `written` through `node` at consistency `level`. Returns how many are missing or have another value.
+    /// Reads the pairs in `written` through `node` at consistency `level`. Returns how many are missing or
+    /// have another value.
     fn missing(&self, node: usize, level: &str, written: &[(String, String)]) -> StepResult<usize> {
         let failed = |error: io::Error| format!("node {} does not read: {error}", node + 1);
         let mut client = self.connect(node)?;

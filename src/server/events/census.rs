@@ -1,7 +1,7 @@
 //! [`Census`]: counts the subscribers of all nodes, for `PUBSUB`.
 //!
-//! Clients take a cluster for one server, and some wait for as many answers as `PUBSUB NUMSUB` counts. No node keeps the
-//! subscriptions of another, so it asks each time.
+//! Clients take a cluster for one server, and some wait for as many answers as `PUBSUB NUMSUB` counts. No
+//! node keeps the subscriptions of another, so it asks each time.
 
 use super::channels::{Channels, Counts, Family, Wanted};
 use std::collections::{BTreeSet, HashMap};
@@ -17,7 +17,8 @@ pub(super) enum Step {
     Counted,
 }
 
-/// The counts that clients of this node wait for, by id. Each has the sums so far, and the members that have finished.
+/// The counts that clients of this node wait for, by id. Each has the sums so far, and the members that have
+/// finished.
 #[derive(Debug, Default)]
 pub(super) struct Census {
     pub(super) open: HashMap<u64, (Counts, BTreeSet<u64>)>,
@@ -25,7 +26,8 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// Begins a count with this node's numbers, and returns its id. `run` is random, which keeps the ids of nodes apart.
+    /// Begins a count with this node's numbers, and returns its id. `run` is random, which keeps the ids of
+    /// nodes apart.
     pub(super) fn begin(&mut self, run: u64, own: Counts) -> u64 {
         self.begun += 1;
         let id = run.wrapping_add(self.begun);

@@ -65,7 +65,8 @@ impl Channels {
         self.confirm(post, client, family, "subscribe", Some(name));
     }
 
-    /// Ends these subscriptions, or all of the family if there are no names. A confirmation follows the last message.
+    /// Ends these subscriptions, or all of the family if there are no names. A confirmation follows the last
+    /// message.
     pub(crate) fn unsubscribe(
         &mut self,
         post: &Post,

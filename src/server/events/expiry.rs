@@ -1,4 +1,5 @@
-//! The tasks that find expired keys: one reads the keys whose timers are due, and one scans for keys that have no timer.
+//! The tasks that find expired keys: one reads the keys whose timers are due, and one scans for keys that
+//! have no timer.
 
 use super::hub::Events;
 use super::timers::Key;

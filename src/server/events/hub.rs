@@ -1,7 +1,8 @@
 //! [`Events`]: delivers the events of this node and of the others, and decides which events are needed.
 //!
-//! One lock covers all state, so all clients of a node see events in the same order. Commands record changes only while somebody
-//! wants them. A node with tracking clients says so in each batch, and the others then say that they send theirs.
+//! One lock covers all state, so all clients of a node see events in the same order. Commands record changes
+//! only while somebody wants them. A node with tracking clients says so in each batch, and the others then
+//! say that they send theirs.
 
 use super::batch::{self, Header, Setting, Stance};
 use super::census::{Census, Step};
@@ -25,7 +26,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// How long a command waits until the other nodes agree to what it has asked for, or until the expiries of its keys are read.
+/// How long a command waits until the other nodes agree to what it has asked for, or until the expiries of
+/// its keys are read.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
 /// After a failed read, the key of a timer is read again in this many milliseconds.
@@ -107,7 +109,8 @@ impl Events {
         self.deliver(state, events, Some(writer));
     }
 
-    /// A number that changes when the recording of changes begins. A write that spans a change may have no event.
+    /// A number that changes when the recording of changes begins. A write that spans a change may have no
+    /// event.
     #[inline]
     pub(crate) fn recording(&self) -> u64 {
         self.recordings.load(Ordering::SeqCst)
@@ -265,7 +268,8 @@ impl Events {
         })
     }
 
-    /// Waits until the reachable members have this node's setting and send the changes that it wants, or for a short time.
+    /// Waits until the reachable members have this node's setting and send the changes that it wants, or for
+    /// a short time.
     pub(crate) async fn agreement(&self) {
         self.wait_until(|| self.is_agreed()).await;
     }
@@ -374,8 +378,8 @@ impl Events {
         }
     }
 
-    /// Waits until the expiries are known of the keys that a client is about to read from other nodes. If that takes too long,
-    /// the client must not keep those keys.
+    /// Waits until the expiries are known of the keys that a client is about to read from other nodes. If
+    /// that takes too long, the client must not keep those keys.
     pub(crate) async fn look_ups(&self, id: u64) {
         let Some(mut keys) = self.state().awaited.remove(&id) else { return };
         self.wait_until(|| {
@@ -427,7 +431,8 @@ impl Events {
         self.invalidating(state, |state, all| state.tracking.cleared(&self.post, None, all));
     }
 
-    /// Delivers events to the clients of this node. `writer` is the client that caused them, if it is one of them.
+    /// Delivers events to the clients of this node. `writer` is the client that caused them, if it is one of
+    /// them.
     fn deliver(&self, state: &mut State, events: &[Event], writer: Option<u64>) {
         self.invalidating(state, |state, all| {
             for event in events {

@@ -1,4 +1,5 @@
-//! What clients hear without asking: published messages, keyspace notifications, and invalidations of near caches.
+//! What clients hear without asking: published messages, keyspace notifications, and invalidations of near
+//! caches.
 //!
 //! ```text
 //!   connections ──events──┐            ┌─► channels, tracking ──► post ──► mailboxes of this node's clients
@@ -6,8 +7,8 @@
 //!                         ┘            └─► peers ──batches──► other nodes
 //! ```
 //!
-//! Each node knows only its own subscribers. So the node of a writer sends the event to all others, and each delivers it at most
-//! once. An expiry has no writer: each node finds it for itself.
+//! Each node knows only its own subscribers. So the node of a writer sends the event to all others, and each
+//! delivers it at most once. An expiry has no writer: each node finds it for itself.
 
 mod batch;
 mod census;

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 /// How often a node sends a batch although it has no events. So the loss of its last batch is noticed.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(500);
 
-/// A member from which nothing has come for this long may have events that do not arrive. Its wish for changes ends too.
+/// A member from which nothing has come for this long may have events that do not arrive. Its wish for
+/// changes ends too.
 pub(super) const SILENCE: Duration = Duration::from_secs(3);
 
 /// What may be missing before a batch.
@@ -40,7 +41,8 @@ impl Peers {
         }
     }
 
-    /// Records a batch. Returns `None` if it must be ignored: it is from a stranger, or a newer one has overtaken it.
+    /// Records a batch. Returns `None` if it must be ignored: it is from a stranger, or a newer one has
+    /// overtaken it.
     pub(super) fn hear(&mut self, header: Header, now: Instant) -> Option<Missed> {
         let peer = self.0.get_mut(&header.sender)?;
         let missed = match peer.header.filter(|last| last.run == header.run) {

@@ -32,8 +32,8 @@ pub(super) fn encode(
 }
 
 impl Post {
-    /// Whether a client may hear of a database, or of anything if none is given. An idle client has not noticed that its user
-    /// was changed or removed, so the user is looked up again.
+    /// Whether a client may hear of a database, or of anything if none is given. An idle client has not
+    /// noticed that its user was changed or removed, so the user is looked up again.
     pub(super) fn may_hear(&self, client: &Client, database: Option<usize>) -> bool {
         let Some(user) = self.access.current(client.info().user.as_deref()) else { return false };
         database.is_none_or(|number| self.keyspaces.get(number).is_some_and(|name| user.may_use(name)))

@@ -1,4 +1,5 @@
-//! [`Timers`]: when to look whether a key has expired. The store removes expired keys lazily, and tells nobody.
+//! [`Timers`]: when to look whether a key has expired. The store removes expired keys lazily, and tells
+//! nobody.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

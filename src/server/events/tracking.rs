@@ -45,7 +45,8 @@ pub(crate) struct Tracking {
     trackers: BTreeMap<u64, Tracker>,
     /// The trackers in the mode `Broadcast`.
     broadcast: BTreeSet<u64>,
-    /// Keys, each with a client that has read it. Those of a client that has left stay until they change or are dropped.
+    /// Keys, each with a client that has read it. Those of a client that has left stay until they change or
+    /// are dropped.
     copies: BTreeSet<(Key, u64)>,
     bytes: usize,
     /// The copy that was dropped last. The next is the one after it, so that all keys take turns.
@@ -127,7 +128,8 @@ impl Tracking {
         self.bytes -= key.1.len() + ENTRY_BYTES;
     }
 
-    /// Invalidates the copies of a key that clients have read. `writer` is the client of this node that has changed it.
+    /// Invalidates the copies of a key that clients have read. `writer` is the client of this node that has
+    /// changed it.
     pub(super) fn drop_copies(&mut self, key: &Key, writer: Option<u64>, into: &mut Invalidations) {
         for id in self.readers(key).collect::<Vec<_>>() {
             self.remove(key, id);

@@ -1,7 +1,8 @@
 //! `POST /adopt?keyspace=K`: converts a plain keyspace of this node to a replicated one.
 //!
-//! This starts the adoption, or starts it again if it failed. The adoption continues when the client disconnects. `GET` of the
-//! same path returns the progress. Older clients may add `&alone`, which has no effect.
+//! This starts the adoption, or starts it again if it failed. The adoption continues when the client
+//! disconnects. `GET` of the same path returns the progress. Older clients may add `&alone`, which has no
+//! effect.
 
 use super::call::{Call, Refused, bad_request, conflict, not_found, value};
 use crate::database::{Accepted, AdoptionProgress, Database, ServedKeyspace};

@@ -1,6 +1,6 @@
 //! The routes of `esker cluster backup`:
-//! - `POST /backup` makes a checkpoint, and returns its [`Listing`]. With `?force=true`, it does so even if the node lacks data.
-//!   Status 423 means that no backup of this cluster would have its keys.
+//! - `POST /backup` makes a checkpoint, and returns its [`Listing`]. With `?force=true`, it does so even if
+//!   the node lacks data. Status 423 means that no backup of this cluster would have its keys.
 //! - `GET /backup/bytes?id=ID&file=NAME&offset=N&length=N` returns a piece of one of its files.
 //! - `GET /backup/checksum` with the same parameters returns the checksum of that piece.
 //! - `DELETE /backup?id=ID` removes the checkpoint.
@@ -29,8 +29,8 @@ pub(super) async fn begin(Call { server, checkpoints, query, .. }: Call) -> Resu
         return Err(conflict("it does not have all its data yet"));
     }
     let (id, files) = HTTP_THREADS.run(|| checkpoints.create(&server.db)).await.map_err(conflict)?;
-    // The cluster state determines which keys this node stores. If the state changed during the checkpoint, the listing might not
-    // describe the checkpoint.
+    // The cluster state determines which keys this node stores. If the state changed during the checkpoint,
+    // the listing might not describe the checkpoint.
     let now = server.node.cluster_state();
     if now.is_none_or(|now| now.ring != state.ring || now.keyspaces != state.keyspaces) {
         HTTP_THREADS.run(|| checkpoints.release(&id)).await;

@@ -1,5 +1,5 @@
-//! `POST /checkpoint?name=NAME` copies the node's store into the directory `checkpoints/NAME` of its data directory, while the node
-//! runs. Tables are hard links, so this takes little time and space.
+//! `POST /checkpoint?name=NAME` copies the node's store into the directory `checkpoints/NAME` of its data
+//! directory, while the node runs. Tables are hard links, so this takes little time and space.
 
 use super::call::{Call, Refused, bad_request, conflict};
 use crate::tasks::HTTP_THREADS;
@@ -27,7 +27,8 @@ fn write_checkpoint(db: &esker::Db, data: &Path, name: &str) -> Result<PathBuf, 
     Ok(path)
 }
 
-/// Whether `name` is a simple file name, which cannot point outside its parent directory on any operating system.
+/// Whether `name` is a simple file name, which cannot point outside its parent directory on any operating
+/// system.
 pub(crate) fn is_plain_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     (1..=100).contains(&name.len()) && name.chars().all(is_plain) && !name.starts_with('.')

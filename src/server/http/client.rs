@@ -16,11 +16,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// How long connecting, each write and each read may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// How long the response to a command may take. The node may wait for a majority of the members twice, four seconds each time.
+/// How long the response to a command may take. The node may wait for a majority of the members twice, four
+/// seconds each time.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(12);
 
-/// The read and write timeout of `transfer`. It is long because the node reads or writes megabytes for one request. The node
-/// closes idle connections after the same time.
+/// The read and write timeout of `transfer`. It is long because the node reads or writes megabytes for one
+/// request. The node closes idle connections after the same time.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The most bytes of a response that the client reads.

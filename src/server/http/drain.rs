@@ -1,7 +1,8 @@
-//! `POST /drain` makes this node leave its cluster, after it has given its data to the others. `GET` returns the progress, and
-//! `DELETE` lets the node stay after all.
+//! `POST /drain` makes this node leave its cluster, after it has given its data to the others. `GET` returns
+//! the progress, and `DELETE` lets the node stay after all.
 //!
-//! The node stays if keys would have fewer copies than `replicas`, unless the query has `allow_fewer_copies=true`.
+//! The node stays if keys would have fewer copies than `replicas`, unless the query has
+//! `allow_fewer_copies=true`.
 
 use super::call::{Call, Query, Refused, conflict, not_found};
 use super::node_state::{cluster_state, status, until};
@@ -28,8 +29,8 @@ pub(super) async fn drain(Call { server, is_post, query, .. }: Call) -> Result<V
     {
         return Err(conflict(why));
     }
-    // The cluster can remove a member without data directly. Repeat that request on every call, even a `GET`, until the member is
-    // removed.
+    // The cluster can remove a member without data directly. Repeat that request on every call, even a `GET`,
+    // until the member is removed.
     if is_post || status.draining && state.can_remove(id) {
         server.node.tell(if allows_fewer_copies(&query) { Event::Drain } else { Event::DrainKeepingCopies });
     }
@@ -70,7 +71,8 @@ fn allows_fewer_copies(query: &Query) -> bool {
     query.get("allow_fewer_copies") == "true"
 }
 
-/// The error message if the departure would leave keys with too few copies, and the query does not allow that.
+/// The error message if the departure would leave keys with too few copies, and the query does not allow
+/// that.
 pub(super) fn too_few_copies(state: &ClusterState, id: NodeId, query: &Query) -> Option<String> {
     let keyspace = state.keyspaces.iter().max_by_key(|keyspace| keyspace.replicas)?;
     (state.loses_copies_with(id) && !allows_fewer_copies(query)).then(|| {

@@ -1,5 +1,5 @@
-//! The metrics in the text format of Prometheus. The text is created on request. Its format is small and fixed, so no
-//! metrics library is used.
+//! The metrics in the text format of Prometheus. The text is created on request. Its format is small and
+//! fixed, so no metrics library is used.
 
 use super::call::{Call, Refused};
 use super::machine::{self, FileSystem};

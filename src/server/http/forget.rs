@@ -1,7 +1,8 @@
-//! `POST /forget?node=ID,ID` removes members that have no data yet, or are gone for good. `GET` says what may be lost by that. If
-//! anything may be, the removal needs `&force=true`.
+//! `POST /forget?node=ID,ID` removes members that have no data yet, or are gone for good. `GET` says what may
+//! be lost by that. If anything may be, the removal needs `&force=true`.
 //!
-//! The answer has the status 202 if only some of the members are removed so far. Its text is then the ids of the rest.
+//! The answer has the status 202 if only some of the members are removed so far. Its text is then the ids of
+//! the rest.
 
 use super::call::{Call, Query, Refused, conflict};
 use super::drain::let_stay;

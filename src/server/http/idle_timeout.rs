@@ -1,5 +1,5 @@
-//! [`IdleTimeout`]: ends a connection on which nothing moves. A limit on the whole request would also end a long transfer over a
-//! slow link.
+//! [`IdleTimeout`]: ends a connection on which nothing moves. A limit on the whole request would also end a
+//! long transfer over a slow link.
 
 use std::io;
 use std::pin::Pin;
@@ -47,7 +47,8 @@ impl AsyncWrite for IdleTimeout {
         self.timed(cx, polled)
     }
 
-    /// After a failed handshake, TLS writes only once. Its alert, which tells the node why, is not in the first part.
+    /// After a failed handshake, TLS writes only once. Its alert, which tells the node why, is not in the
+    /// first part.
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -58,8 +58,8 @@ fn replicas(server: &Server, keyspace: &str, key: &[u8]) -> Option<Vec<String>> 
     Some(nodes.take(copies.into()).map(|node| node.to_string()).collect())
 }
 
-/// The values as they are shown. A writer may replace the pages of a collection after its header was read, so an error counts
-/// only if the header is still the same.
+/// The values as they are shown. A writer may replace the pages of a collection after its header was read, so
+/// an error counts only if the header is still the same.
 async fn values(keyspace: &Arc<dyn Keyspace>, key: &[u8]) -> Result<Value, ErrorReply> {
     let mut failed = Vec::new();
     for _ in 0..TRIES {

@@ -1,5 +1,5 @@
-//! `POST /keyspace?name=NAME&replicas=N&conflicts=MODE` changes a replicated keyspace. A parameter that is left out changes
-//! nothing. `GET` returns the progress.
+//! `POST /keyspace?name=NAME&replicas=N&conflicts=MODE` changes a replicated keyspace. A parameter that is
+//! left out changes nothing. `GET` returns the progress.
 
 use super::call::{Call, Query, Refused, bad_request, conflict, not_found};
 use super::node_state::{cluster_state, status, until};

@@ -1,4 +1,5 @@
-//! Machine statistics: the size and free space of a file system, and the CPU count and CPU time of this process.
+//! Machine statistics: the size and free space of a file system, and the CPU count and CPU time of this
+//! process.
 
 use std::path::Path;
 
@@ -39,8 +40,8 @@ pub(super) fn processor_seconds() -> f64 {
     cpu_time::ProcessTime::try_now().map_or(f64::NAN, |used| used.as_duration().as_secs_f64())
 }
 
-/// How many processors the process may use: those of the machine, or fewer under the limit of its control group. A CPU request
-/// of Kubernetes is no limit.
+/// How many processors the process may use: those of the machine, or fewer under the limit of its control
+/// group. A CPU request of Kubernetes is no limit.
 pub(super) fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }

@@ -1,4 +1,5 @@
-//! The HTTP port: health, readiness, metrics, status, the console, and the commands of an operator. [`routes`] lists them all.
+//! The HTTP port: health, readiness, metrics, status, the console, and the commands of an operator.
+//! [`routes`] lists them all.
 
 mod adopt;
 mod backup;

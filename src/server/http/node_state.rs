@@ -27,7 +27,8 @@ pub(super) fn member(server: &Server, id: &str) -> Result<(NodeId, Arc<ClusterSt
     Ok((id, state))
 }
 
-/// Polls the node's status until `is_so` returns `true`. Returns `false` if that takes longer than `DONE_WITHIN`.
+/// Polls the node's status until `is_so` returns `true`. Returns `false` if that takes longer than
+/// `DONE_WITHIN`.
 pub(super) async fn until(server: &Server, is_so: &(dyn Fn(&NodeStatus) -> bool + Sync)) -> bool {
     let looks = async {
         while !server.node.status().await.is_some_and(|status| is_so(&status)) {

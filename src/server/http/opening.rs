@@ -1,6 +1,7 @@
 //! Answers health checks while the store is opening, which may take long after a crash.
 //!
-//! Each response closes its connection, so that a check after the store has opened reaches the regular HTTP routes.
+//! Each response closes its connection, so that a check after the store has opened reaches the regular HTTP
+//! routes.
 
 use super::port::{self, Reply};
 use super::{console, exposition};

@@ -1,6 +1,8 @@
 //! The commands of an operator:
-//! - `POST /move?node=ID` lets a member continue at a new address, where a node runs on a copy of the member's data directory.
-//! - `POST /replace?node=ID` replaces a member that is down with a new node. `&with=HOST:PORT` gives the new node's peer address.
+//! - `POST /move?node=ID` lets a member continue at a new address, where a node runs on a copy of the
+//!   member's data directory.
+//! - `POST /replace?node=ID` replaces a member that is down with a new node. `&with=HOST:PORT` gives the new
+//!   node's peer address.
 //! - `POST /accept-loss` lets a node that waits for lost data continue without it.
 
 use super::call::{Call, Refused, bad_request, conflict};

@@ -9,13 +9,15 @@ use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::uri::Authority;
 use tonic::codegen::http::{HeaderMap, StatusCode, header};
 
-/// Refuses requests that a page of another site has caused. In protected mode without a password, it also refuses other machines.
+/// Refuses requests that a page of another site has caused. In protected mode without a password, it also
+/// refuses other machines.
 fn check_source(access: &Access, from: SocketAddr, headers: &HeaderMap) -> Result<(), Refused> {
     if access.refuses(from.ip()) {
         let why = "this server is in protected mode and has no password: it takes commands only from its own machine";
         return Err((StatusCode::FORBIDDEN, why.to_owned()));
     }
-    // Browsers send this header with requests that any web page may have caused. Other clients do not send it.
+    // Browsers send this header with requests that any web page may have caused. Other clients do not send
+    // it.
     if headers.contains_key(header::ORIGIN) {
         let why = "a web page asks for this, perhaps without your knowledge; ask with `esker cluster`, or with curl";
         return Err((StatusCode::FORBIDDEN, why.to_owned()));
@@ -48,8 +50,8 @@ pub(super) fn check_reader(server: &Server, head: &Parts, keyspace: &str) -> Res
     }
 }
 
-/// Whether no stranger controls the host of `address`. A web page can point its own name at this machine, and the browser then
-/// lets it read the answers (DNS rebinding).
+/// Whether no stranger controls the host of `address`. A web page can point its own name at this machine, and
+/// the browser then lets it read the answers (DNS rebinding).
 fn is_own_host(address: &str, own: &[&str]) -> bool {
     let host_of = |address: &str| Some(address.parse::<Authority>().ok()?.host().to_ascii_lowercase());
     host_of(address).is_some_and(|host| {

@@ -104,7 +104,8 @@ fn obstacle(
             }
             let has_majority = with(Liveness::Alive).count() > status.members.len() / 2;
             let most = || "a majority of the members must be up".to_owned();
-            // A node estimates the sizes of all partitions from its own data, so none of its data may be missing.
+            // A node estimates the sizes of all partitions from its own data, so none of its data may be
+            // missing.
             let lacks_data = || status.takes_requests().err().filter(|_| !status.ready);
             (!has_majority).then(most).or_else(lacks_data)
         }

@@ -21,7 +21,8 @@ use tonic::transport::server::Connected as _;
 /// The most connections at once. 128 of them may be lasting.
 pub(crate) const CONNECTIONS: usize = 144;
 
-/// What every response tells browsers: load only from this port, make no markup or code of a string, and keep nothing.
+/// What every response tells browsers: load only from this port, make no markup or code of a string, and keep
+/// nothing.
 const FOR_BROWSERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
@@ -34,19 +35,20 @@ const FOR_BROWSERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
 ];
 
-/// Serves HTTP until the future is dropped. Each connection then answers the request that it has, and closes. A connection also
-/// closes once it has been idle for `silence`.
+/// Serves HTTP until the future is dropped. Each connection then answers the request that it has, and closes.
+/// A connection also closes once it has been idle for `silence`.
 pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, silence: Duration, handler: Handler) {
     let listener = LimitedListener::new(listener, CONNECTIONS, IdleTimeout::Any(silence), Port::Http, tls);
-    // Not the server of `tonic`: it obeys the header `grpc-timeout`, and answers an expired request with the status 200.
+    // Not the server of `tonic`: it obeys the header `grpc-timeout`, and answers an expired request with the
+    // status 200.
     let (_open, closed) = watch::channel(());
     loop {
         tokio::spawn(converse(listener.next().await, handler.clone(), closed.clone()));
     }
 }
 
-/// Answers the requests of one connection, until it ends or the sender of `closed` is dropped. A connection that is not
-/// lasting ends after its first request.
+/// Answers the requests of one connection, until it ends or the sender of `closed` is dropped. A connection
+/// that is not lasting ends after its first request.
 async fn converse(stream: LimitedStream, Handler(handler): Handler, mut closed: watch::Receiver<()>) {
     let caller = stream.connect_info();
     let (must_end, requested) = (!stream.is_lasting(), Notify::new());

@@ -71,7 +71,8 @@ impl Totals {
     }
 }
 
-/// Estimates a quantile in microseconds, as if the requests of a bucket were spread evenly. `None` without requests.
+/// Estimates a quantile in microseconds, as if the requests of a bucket were spread evenly. `None` without
+/// requests.
 fn quantile(cumulative: &[u64], share: f64) -> Option<u64> {
     let rank = *cumulative.last().filter(|all| **all > 0)? as f64 * share;
     let at = cumulative.partition_point(|upto| (*upto as f64) < rank);

@@ -1,5 +1,6 @@
-//! `POST /repair` compares the data of this node with that of all other replicas now, and exchanges what differs. Anti-entropy
-//! does the same all the time, at a slower pace. `?keyspace=K` limits it to a replicated keyspace. `GET` returns the progress.
+//! `POST /repair` compares the data of this node with that of all other replicas now, and exchanges what
+//! differs. Anti-entropy does the same all the time, at a slower pace. `?keyspace=K` limits it to a
+//! replicated keyspace. `GET` returns the progress.
 //!
 //! A comparison uses stored digests, and so misses damage. `POST /scrub` reads all tables of this node now.
 

@@ -1,8 +1,10 @@
 //! The routes of `esker cluster restore`:
-//! - `POST /restore` takes an [`Announcement`], and returns `true` if it continues an interrupted restore, else `false`.
-//! - `POST /restore/keyspace?name=NAME&conflicts=MODE` sets up a keyspace. The response gives the keyspace's number of copies,
-//!   and whether this node serves it.
-//! - `POST /restore/pairs?keyspace=NAME&repeated=false` writes a [`RestoreBatch`]. After status 503, send it with `repeated=true`.
+//! - `POST /restore` takes an [`Announcement`], and returns `true` if it continues an interrupted restore,
+//!   else `false`.
+//! - `POST /restore/keyspace?name=NAME&conflicts=MODE` sets up a keyspace. The response gives the keyspace's
+//!   number of copies, and whether this node serves it.
+//! - `POST /restore/pairs?keyspace=NAME&repeated=false` writes a [`RestoreBatch`]. After status 503, send it
+//!   with `repeated=true`.
 //! - `DELETE /restore` records that the restore is complete or abandoned.
 //! - `POST /restore/member?node=ID&through=HOST:PORT` gives the [`Announcement`] to another member, and
 //!   `DELETE /restore/member?node=ID` tells it of the end.
@@ -77,8 +79,8 @@ pub(super) async fn keyspace(Call { server, query, .. }: Call) -> Result<Reply, 
 }
 
 pub(super) async fn pairs(Call { server, query, body, .. }: Call) -> Result<Reply, Refused> {
-    // A batch can exceed `BATCH_BYTES` by its last key. That key may have the maximum number of siblings, each of the maximum
-    // size.
+    // A batch can exceed `BATCH_BYTES` by its last key. That key may have the maximum number of siblings,
+    // each of the maximum size.
     let pair_bytes = usize::try_from(server.config.max_pair_bytes).unwrap_or(usize::MAX);
     let limit =
         pair_bytes.saturating_mul(StoreConfig::default().max_siblings).saturating_add(2 * BATCH_BYTES);

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
-/// Builds the `/status` document. Its field `node` is null if the node is stopped, and `recent` unless it is asked for.
+/// Builds the `/status` document. Its field `node` is null if the node is stopped, and `recent` unless it is
+/// asked for.
 pub(super) async fn document(Call { server, query, recent, .. }: Call) -> Result<Value, Refused> {
     let Health { node, problems, readiness, may_stop } = &Health::of(&server).await;
     let (Ok(reason) | Err(reason)) = may_stop;

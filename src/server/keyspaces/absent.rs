@@ -13,7 +13,8 @@ use esker_replicated::responses::NO_KEYSPACE;
 use std::future::ready;
 use std::sync::Arc;
 
-/// An empty keyspace. It is never written, because each write waits for its preparation, and then runs on the new keyspace.
+/// An empty keyspace. It is never written, because each write waits for its preparation, and then runs on the
+/// new keyspace.
 pub(super) struct Absent {
     pub(super) server: Arc<Server>,
     pub(super) database: usize,

@@ -46,7 +46,8 @@ impl Kind {
     }
 }
 
-/// All that decides how a connection uses a database. While it is the same, the connection keeps its keyspace.
+/// All that decides how a connection uses a database. While it is the same, the connection keeps its
+/// keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) database: usize,

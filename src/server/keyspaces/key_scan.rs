@@ -19,8 +19,8 @@ use std::time::Duration;
 /// The number of keys per page when the whole keyspace is read.
 const PAGE: usize = 1000;
 
-/// How many deleted and expired records one call of `SCAN` may skip, in addition to `COUNT`. After that the call returns,
-/// possibly without keys, and the client continues from there.
+/// How many deleted and expired records one call of `SCAN` may skip, in addition to `COUNT`. After that the
+/// call returns, possibly without keys, and the client continues from there.
 const PASSED_OVER: usize = 20_000;
 
 /// How many values `SCAN` with `TYPE` reads at the same time.
@@ -32,8 +32,8 @@ const CLEARING: Duration = Duration::from_secs(60);
 /// The most pages whose keys are deleted at the same time.
 const PAGES_UNDER_WAY: usize = 3;
 
-/// Returns about `limit` keys from `from` on, and where to continue. Both positions are stored keys, which begin with the
-/// token.
+/// Returns about `limit` keys from `from` on, and where to continue. Both positions are stored keys, which
+/// begin with the token.
 async fn next_keys(requester: &Requester, from: Vec<u8>, limit: usize) -> Result<Keys, ErrorReply> {
     if requester.keyspace.single_copy().is_some() {
         let now = requester.keyspace.node.now_ms();
@@ -56,8 +56,8 @@ async fn here<R: Send + 'static>(
     scan_on_thread(move || work(&store, id)).await?.map_err(failed)
 }
 
-/// Returns the matching keys of the `SCAN` page at `position`. A cursor holds only the high bits of a token. So keys that
-/// share those bits stay in one page, and the next cursor has the same meaning on every node.
+/// Returns the matching keys of the `SCAN` page at `position`. A cursor holds only the high bits of a token.
+/// So keys that share those bits stay in one page, and the next cursor has the same meaning on every node.
 pub(super) async fn page(
     requester: &Requester,
     position: ScanPosition,
@@ -180,8 +180,9 @@ pub(super) async fn random_key(requester: &Requester, random: u64) -> Result<Opt
     Ok(None)
 }
 
-/// Deletes all keys with one request. Replicas that are unreachable catch up later. A linearizable keyspace, and a node of
-/// 0.1.0, lack that request. Each key is then deleted separately, and pages are left to the collector.
+/// Deletes all keys with one request. Replicas that are unreachable catch up later. A linearizable keyspace,
+/// and a node of 0.1.0, lack that request. Each key is then deleted separately, and pages are left to the
+/// collector.
 pub(super) async fn clear(requester: &Requester) -> Result<(), ErrorReply> {
     let mut clear = requester.keyspace.request(requester.id()?, Operation::Clear, requester.levels.write);
     clear.timeout = CLEARING;
@@ -225,7 +226,8 @@ fn cursor_bits_of(key: &[u8]) -> u64 {
     cursor_bits(Token::of_key(key).0)
 }
 
-/// Reads the token at the beginning of a stored key. If `stored` is shorter than 8 bytes, it is padded with zeros.
+/// Reads the token at the beginning of a stored key. If `stored` is shorter than 8 bytes, it is padded with
+/// zeros.
 fn token_of(stored: &[u8]) -> u64 {
     let mut bytes = [0; 8];
     let len = stored.len().min(8);
@@ -233,8 +235,8 @@ fn token_of(stored: &[u8]) -> u64 {
     u64::from_be_bytes(bytes)
 }
 
-/// Finds where a page of at least `count` keys can end: the first index from `count` on whose key has different cursor bits than
-/// the key before it.
+/// Finds where a page of at least `count` keys can end: the first index from `count` on whose key has
+/// different cursor bits than the key before it.
 fn end_of_page(keys: &[Slice], count: usize) -> Option<usize> {
     (count.max(1)..keys.len()).find(|&at| cursor_bits_of(&keys[at]) != cursor_bits_of(&keys[at - 1]))
 }

@@ -1,4 +1,5 @@
-//! The kinds of keyspace below the Redis commands. Each implements [`esker_redis::keyspace`], and [`Choice`] picks one.
+//! The kinds of keyspace below the Redis commands. Each implements [`esker_redis::keyspace`], and [`Choice`]
+//! picks one.
 //!
 //! | kind | reads and blind writes | transactions |
 //! |---|---|---|
@@ -8,7 +9,8 @@
 //! | quorum | [`replicas`] | [`quorum`], not atomic |
 //! | linearizable | [`replicas`] | [`esker_replicated::linearizable`], as a compare-and-set |
 //!
-//! [`esker_replicated::pages`] stores the pages of large collections, and [`page_gc`] removes those that are no longer used.
+//! [`esker_replicated::pages`] stores the pages of large collections, and [`page_gc`] removes those that are
+//! no longer used.
 
 mod absent;
 mod choice;

@@ -1,7 +1,8 @@
 //! [`NodeRequests`]: the requests of one pipeline that the node answers, sent together.
 //!
-//! Other nodes take part in these requests, so each of them takes a while. A client that sends a pipeline waits for all replies
-//! anyway. Its requests are therefore sent to the node together, and each reply is inserted later, where its command stood:
+//! Other nodes take part in these requests, so each of them takes a while. A client that sends a pipeline
+//! waits for all replies anyway. Its requests are therefore sent to the node together, and each reply is
+//! inserted later, where its command stood:
 //!
 //! ```text
 //!   output    +OK\r\n  ▲   $1\r\nx\r\n  ▲  ▲
@@ -9,13 +10,13 @@
 //!                      └── slot 0       └───── slot 1
 //! ```
 //! Invariants:
-//! - No two requests have the same key. So a command sees what earlier commands of its connection wrote. Requests for different
-//!   keys may take effect in any order.
-//! - Any other command that reads or writes keys waits until all of these requests are answered. Commands without keys (PING,
-//!   SELECT) run at once, and their replies keep their place.
+//! - No two requests have the same key. So a command sees what earlier commands of its connection wrote.
+//!   Requests for different keys may take effect in any order.
+//! - Any other command that reads or writes keys waits until all of these requests are answered. Commands
+//!   without keys (PING, SELECT) run at once, and their replies keep their place.
 //!
-//! One command may send requests for several keys. A request may have a [`FollowUp`]: `DEL` reads a key first, and then deletes
-//! what it read.
+//! One command may send requests for several keys. A request may have a [`FollowUp`]: `DEL` reads a key
+//! first, and then deletes what it read.
 
 use crate::node::{NodeHandle, ResponseSink};
 use esker_cluster::request::{Operation, Rejection, Request, Response};
@@ -32,8 +33,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// The most requests that one connection sends to the node at once.
 const MAX_PIPELINE_REQUESTS: usize = 512;
 
-/// The most requests that all connections together send to the node at once. A connection waits for permits, because the node
-/// rejects requests when it has too many. This limit is below the node's own, which leaves room for gRPC clients.
+/// The most requests that all connections together send to the node at once. A connection waits for permits,
+/// because the node rejects requests when it has too many. This limit is below the node's own, which leaves
+/// room for gRPC clients.
 pub(crate) const MAX_NODE_REQUESTS: usize = 4096;
 
 /// When the output reaches this size, it is sent, even if there are more requests.
@@ -73,8 +75,8 @@ impl ReplyWriter {
     }
 }
 
-/// A callback that gets the response to a request. It returns `Ok` with another request for the same key, or `Err` with the final
-/// response.
+/// A callback that gets the response to a request. It returns `Ok` with another request for the same key, or
+/// `Err` with the final response.
 pub(super) type FollowUp = Box<dyn FnOnce(Response) -> Result<Request, Response> + Send>;
 
 /// Where a reply is inserted into the output.
@@ -94,7 +96,8 @@ pub(crate) struct NodeRequests {
     requests: Vec<Request>,
     /// The follow-up of each request that has one, by index in `requests`.
     follow_ups: HashMap<usize, FollowUp>,
-    /// Hashes of the keys in `requests`. If two keys have the same hash, the second one waits. That is slower, but not wrong.
+    /// Hashes of the keys in `requests`. If two keys have the same hash, the second one waits. That is
+    /// slower, but not wrong.
     key_hashes: HashSet<u64>,
     slots: VecDeque<ReplySlot>,
     /// The output with the replies inserted, up to the first reply that is missing.
@@ -135,8 +138,8 @@ impl NodeRequests {
         Sent::Together
     }
 
-    /// Like [`add`](NodeRequests::add), for several requests, each for a different key. More than [`MAX_PIPELINE_REQUESTS`] are
-    /// sent on their own.
+    /// Like [`add`](NodeRequests::add), for several requests, each for a different key. More than
+    /// [`MAX_PIPELINE_REQUESTS`] are sent on their own.
     pub(super) fn add_all(
         Outbox { requests: all, offset, resp3 }: Outbox<'_>,
         node: &NodeHandle,
@@ -164,7 +167,8 @@ impl NodeRequests {
         Sent::Together
     }
 
-    /// Reserves the key of a request. Returns `false` if an earlier request has the key, or there are too many requests.
+    /// Reserves the key of a request. Returns `false` if an earlier request has the key, or there are too
+    /// many requests.
     fn reserve(&mut self, request: &Request) -> bool {
         self.requests.len() < MAX_PIPELINE_REQUESTS
             && key_hash(request).is_some_and(|hash| self.key_hashes.insert(hash))
@@ -197,7 +201,8 @@ impl NodeRequests {
         inserted
     }
 
-    /// Inserts an error for each missing reply, because the connection no longer waits for it. Returns how many.
+    /// Inserts an error for each missing reply, because the connection no longer waits for it. Returns how
+    /// many.
     pub(crate) fn fail_missing(&mut self, output: &[u8]) -> u64 {
         let missing = self.slots.len();
         while !self.slots.is_empty() {
@@ -223,8 +228,8 @@ impl NodeRequests {
         }
     }
 
-    /// Returns the output that is ready to send. Call [`clear_merged`](NodeRequests::clear_merged) before more replies are
-    /// inserted.
+    /// Returns the output that is ready to send. Call [`clear_merged`](NodeRequests::clear_merged) before
+    /// more replies are inserted.
     pub(crate) fn merged(&self) -> &[u8] {
         &self.merged
     }
@@ -234,7 +239,8 @@ impl NodeRequests {
         self.merged.clear();
     }
 
-    /// Replaces the content of `output` with what is left to send, with all replies inserted. No reply may be missing.
+    /// Replaces the content of `output` with what is left to send, with all replies inserted. No reply may be
+    /// missing.
     pub(crate) fn finish(&mut self, output: &mut Vec<u8>) {
         self.merged.extend_from_slice(output.get(self.copied..).unwrap_or_default());
         self.copied = 0;
@@ -294,7 +300,8 @@ impl State {
     }
 }
 
-/// The node's responses to the requests of one pipeline. They arrive in any order and are taken in the order of the requests.
+/// The node's responses to the requests of one pipeline. They arrive in any order and are taken in the order
+/// of the requests.
 pub(crate) struct NodeResponses {
     state: Mutex<State>,
     node: Option<NodeHandle>,
@@ -347,7 +354,8 @@ impl NodeResponses {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the next `count` responses have arrived. If not, [`wait_next`](NodeResponses::wait_next) waits for them.
+    /// Whether the next `count` responses have arrived. If not, [`wait_next`](NodeResponses::wait_next) waits
+    /// for them.
     fn has_next(&self, count: usize) -> bool {
         let mut state = self.state();
         state.wanted = count;
@@ -442,7 +450,8 @@ mod tests {
     use esker_cluster::store::KeyspaceId;
     use std::time::Duration;
 
-    /// Creates a reply slot for each `(offset, suppressed)` in `slots`, and an empty `NodeResponses` for them.
+    /// Creates a reply slot for each `(offset, suppressed)` in `slots`, and an empty `NodeResponses` for
+    /// them.
     fn requests(slots: &[(usize, bool)]) -> (NodeRequests, NodeResponses) {
         let mut requests = NodeRequests::default();
         for &(offset, suppressed) in slots {
@@ -495,7 +504,8 @@ mod tests {
         requests.slots.push_front(ReplySlot { offset: 0, resp3: false, suppressed: false, writer });
         let responses = NodeResponses::with_count(3);
         responses.answer(0, written(1));
-        // The follow-up of this request sends nothing. It only replaces the response by another one, which is final.
+        // The follow-up of this request sends nothing. It only replaces the response by another one, which is
+        // final.
         responses.state().follow_ups.insert(1, Box::new(|_| Err(written(5))));
         responses.answer(2, written(3));
         assert_eq!(requests.insert_replies(b"", &responses), 0);

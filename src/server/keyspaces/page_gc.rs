@@ -13,7 +13,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The shortest pause between two passes: over plain keyspaces, whose pages are together, and over replicated ones.
+/// The shortest pause between two passes: over plain keyspaces, whose pages are together, and over replicated
+/// ones.
 const PAUSE: Duration = Duration::from_secs(1);
 const REPLICATED_PAUSE: Duration = Duration::from_secs(15);
 
@@ -43,7 +44,8 @@ pub(crate) async fn collect_pages(server: Arc<Server>) {
     }
 }
 
-/// Chooses the keyspace, if its writers can be fenced. During a restore, pages may arrive before their header.
+/// Chooses the keyspace, if its writers can be fenced. During a restore, pages may arrive before their
+/// header.
 fn choose(server: &Server, database: usize) -> Option<Choice> {
     // Without consensus, any one replica may have a header that the others lack.
     let choice = Choice::of(server, database, Levels { read: Level::All, write: Level::All })?;

@@ -1,7 +1,8 @@
 //! Transactions on a keyspace with several copies and no consensus.
 //!
-//! They are not atomic. Each write carries the causal context of its read. So a concurrent write is kept as a sibling. In the mode
-//! `last_write_wins` it wins over a change of the expiry, which is sent as a [rewrite](Context::for_rewrite).
+//! They are not atomic. Each write carries the causal context of its read. So a concurrent write is kept as a
+//! sibling. In the mode `last_write_wins` it wins over a change of the expiry, which is sent as a
+//! [rewrite](Context::for_rewrite).
 
 use super::requester::Requester;
 use super::siblings::single_value;
@@ -53,7 +54,8 @@ pub(super) async fn begin(
     Ok(Box::new(QuorumAttempt { requester, fetched: Fetched(slots), contexts, rewrites }))
 }
 
-/// Reads the keys from this node's store, for a `WATCH` before the ring is sealed. Whatever writes seals the ring first.
+/// Reads the keys from this node's store, for a `WATCH` before the ring is sealed. Whatever writes seals the
+/// ring first.
 pub(super) fn begin_unsealed(requester: Requester, keys: Vec<Slice>) -> Result<Box<dyn Attempt>, ErrorReply> {
     let slot = |key: Slice| {
         let Some(id) = requester.id else { return Ok(Slot::new(key, None, Version::unwritten())) };

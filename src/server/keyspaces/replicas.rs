@@ -1,7 +1,7 @@
 //! [`Replicas`]: a replicated keyspace whose requests go through the node.
 //!
-//! Reads, blind writes and deletes are one request for each key. They are sent together, along with those of other commands in
-//! the same pipeline.
+//! Reads, blind writes and deletes are one request for each key. They are sent together, along with those of
+//! other commands in the same pipeline.
 
 use super::node_requests::{FollowUp, NodeRequests};
 use super::quorum;
@@ -104,7 +104,8 @@ impl Remote for Replicas {
         )))
     }
 
-    /// Each delete covers only what was read, so a concurrent write is kept, unless the keyspace has the mode `last_write_wins`.
+    /// Each delete covers only what was read, so a concurrent write is kept, unless the keyspace has the mode
+    /// `last_write_wins`.
     fn delete_all(&self, outbox: Outbox<'_>, keys: Args<'_>) -> Result<Sent, ErrorReply> {
         let requester = &self.requester;
         let (id, level) = (requester.id()?, requester.levels.write);
@@ -112,7 +113,8 @@ impl Remote for Replicas {
             let (read, keyspace) = (requester.read(key.clone())?, requester.keyspace.clone());
             let follow_up: FollowUp = Box::new(move |response| match response {
                 Response::Found { versions, context, .. } if !versions.is_empty() => {
-                    // In a linearizable keyspace, a context would make the delete fail after a concurrent write.
+                    // In a linearizable keyspace, a context would make the delete fail after a concurrent
+                    // write.
                     let context = keyspace.by_consensus().is_none().then_some(context);
                     Ok(keyspace.request(id, Operation::Write { key, change: Change::Delete, context }, level))
                 }
@@ -134,7 +136,8 @@ impl Remote for Replicas {
         Ok(NodeRequests::add_all(outbox, &requester.keyspace.node, deletes, Box::new(answer)))
     }
 
-    /// Client libraries send commands with arbitrary keys. If their hash tags differ, each key gets its own request.
+    /// Client libraries send commands with arbitrary keys. If their hash tags differ, each key gets its own
+    /// request.
     fn can_join(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> bool {
         self.copies == Copies::Linearizable && Group::of_all(keys).is_some()
     }
@@ -177,7 +180,8 @@ impl Remote for Replicas {
     }
 }
 
-/// Removes duplicates from `keys`. Returns the distinct keys and, for each original key, its index among them.
+/// Removes duplicates from `keys`. Returns the distinct keys and, for each original key, its index among
+/// them.
 fn distinct<'k>(keys: impl Iterator<Item = &'k [u8]>) -> (Vec<Slice>, Vec<usize>) {
     let (mut known, mut distinct, mut positions) = (HashMap::new(), Vec::new(), Vec::new());
     for key in keys {

@@ -103,7 +103,8 @@ impl Keyspace for Replicated {
         self.single_copy.as_ref().map_or(Reach::Remote(&self.replicas), |copy| Reach::Local(copy))
     }
 
-    /// Seals the ring. That assigns the keys to the current members, and so decides whether this node has the only copy.
+    /// Seals the ring. That assigns the keys to the current members, and so decides whether this node has the
+    /// only copy.
     fn preparation(&self) -> Option<Later<()>> {
         let node = (self.replicas.copies == Copies::Unsealed)
             .then(|| self.replicas.requester.keyspace.node.clone())?;

@@ -38,7 +38,8 @@ pub(crate) struct Requester {
     pub(super) id: Option<KeyspaceId>,
     pub(crate) levels: Levels,
     pub(super) siblings: Siblings,
-    /// How many replicas acknowledged the last write, for `WAIT`. A write first resets it, so that it is 0 after a failure.
+    /// How many replicas acknowledged the last write, for `WAIT`. A write first resets it, so that it is 0
+    /// after a failure.
     pub(super) acks: Arc<AtomicU32>,
 }
 
@@ -78,7 +79,8 @@ impl Requester {
         Ok(self.keyspace.request(self.id()?, Operation::Write { key, change, context }, self.levels.write))
     }
 
-    /// Sends a request together with those of neighbouring commands. `answer` writes the reply when it is answered.
+    /// Sends a request together with those of neighbouring commands. `answer` writes the reply when it is
+    /// answered.
     pub(crate) fn send(
         &self,
         outbox: Outbox<'_>,

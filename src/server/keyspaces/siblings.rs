@@ -5,8 +5,8 @@ use esker_cluster::request::Version;
 use esker_redis::ErrorReply;
 use esker_redis::value::StoredValue;
 
-/// Reduces a key's siblings (concurrent values) to the one value that a Redis command needs. If there are several, `siblings`
-/// decides between returning the newest and an error.
+/// Reduces a key's siblings (concurrent values) to the one value that a Redis command needs. If there are
+/// several, `siblings` decides between returning the newest and an error.
 pub(super) fn single_value(
     versions: Vec<Version>,
     siblings: Siblings,

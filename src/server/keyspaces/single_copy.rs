@@ -1,4 +1,5 @@
-//! [`SingleCopy`]: a replicated keyspace of which this node has the only copy. Commands use the store directly, under its locks.
+//! [`SingleCopy`]: a replicated keyspace of which this node has the only copy. Commands use the store
+//! directly, under its locks.
 
 use crate::database::ReplicatedKeyspace;
 use esker::{Commit, Slice, WriteOptions};
@@ -29,7 +30,8 @@ fn update_of(slot: Slot<&[u8]>) -> Update {
     }
 }
 
-/// Runs `work` on `slots`, and returns whether their changes are to be written. These must be within `limits`, if there are any.
+/// Runs `work` on `slots`, and returns whether their changes are to be written. These must be within
+/// `limits`, if there are any.
 fn run(slots: &mut [Slot<&[u8]>], work: Work<'_>, limits: Option<&Options>) -> Result<bool, ErrorReply> {
     let commits = work(&mut Fetched(&mut *slots));
     limits.map_or(Ok(()), |limits| slots.iter().try_for_each(|slot| slot.check(limits))).map(|()| commits)
@@ -71,7 +73,8 @@ impl SingleCopy {
         })
     }
 
-    /// The connection begins the commit once the others have run their requests. So they share a write of the log, and a sync.
+    /// The connection begins the commit once the others have run their requests. So they share a write of the
+    /// log, and a sync.
     fn deferred(&self) -> WriteOptions {
         WriteOptions::new(self.keyspace.durability).deferred(true)
     }

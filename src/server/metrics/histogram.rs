@@ -32,8 +32,8 @@ impl Histogram {
         self.micros.add(micros.saturating_mul(times));
     }
 
-    /// Returns each bucket's upper bound in microseconds, with the number of durations up to that bound. The last item has no
-    /// bound, and counts all durations.
+    /// Returns each bucket's upper bound in microseconds, with the number of durations up to that bound. The
+    /// last item has no bound, and counts all durations.
     pub(crate) fn cumulative(&self) -> impl Iterator<Item = (Option<u64>, u64)> {
         let mut sum = 0;
         let bounds = BOUNDS.iter().copied().map(Some).chain([None]);

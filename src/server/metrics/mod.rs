@@ -39,8 +39,8 @@ pub(crate) struct CommandCounters {
 }
 
 impl CommandCounters {
-    /// Adds to the counters of the command with this index in the table. The index after the last command is for unknown
-    /// commands.
+    /// Adds to the counters of the command with this index in the table. The index after the last command is
+    /// for unknown commands.
     pub(crate) fn count(&self, index: usize, calls: u64, errors: u64) {
         if let Some(counter) = self.by_index.get(index) {
             counter.calls.add(calls);

@@ -1,17 +1,18 @@
-//! The driver: a task that owns the [`Node`]. It passes events to the node and carries out the effects that the node returns.
+//! The driver: a task that owns the [`Node`]. It passes events to the node and carries out the effects that
+//! the node returns.
 //!
-//! The driver is a tokio task like those of the connections. A thread of its own would be slower: every request would change
-//! threads twice on each of its replicas, which takes longer than the work itself.
+//! The driver is a tokio task like those of the connections. A thread of its own would be slower: every
+//! request would change threads twice on each of its replicas, which takes longer than the work itself.
 //!
-//! Most store operations run within this task, and their results go back to the node at once. [`StoreQueue`] has the exceptions.
-//! When a write becomes durable, the engine reports it through the inbox, once for all writes of a batch. Messages to other nodes
-//! and responses to callers are sent after each batch of events.
+//! Most store operations run within this task, and their results go back to the node at once. [`StoreQueue`]
+//! has the exceptions. When a write becomes durable, the engine reports it through the inbox, once for all
+//! writes of a batch. Messages to other nodes and responses to callers are sent after each batch of events.
 //!
-//! New requests wait in a queue of their own, and all other items overtake them. Otherwise a crowd of clients would hold up the
-//! answers of replicas, and gossip, until this node took the others for dead.
+//! New requests wait in a queue of their own, and all other items overtake them. Otherwise a crowd of clients
+//! would hold up the answers of replicas, and gossip, until this node took the others for dead.
 //!
-//! A store operation may take long if it syncs, reads much data, or waits in a write stall. Before such an operation, the driver
-//! moves its thread's other tasks to another thread.
+//! A store operation may take long if it syncs, reads much data, or waits in a write stall. Before such an
+//! operation, the driver moves its thread's other tasks to another thread.
 
 use super::clock::Clock;
 use super::handle::{NodeHandle, Shared};
@@ -46,15 +47,15 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 
-/// The most items of each queue in a batch. Responses are sent at the end of the batch, so a longer batch would delay its first
-/// responses.
+/// The most items of each queue in a batch. Responses are sent at the end of the batch, so a longer batch
+/// would delay its first responses.
 const BATCH: usize = 64;
 
 /// A batch begins no further requests once they have taken this long.
 const REQUEST_TIME: Duration = Duration::from_millis(10);
 
-/// The driver checks for a write stall once in this many writes. So a few writes may escape the throttle of a few milliseconds
-/// when a stall begins, which does little harm.
+/// The driver checks for a write stall once in this many writes. So a few writes may escape the throttle of a
+/// few milliseconds when a stall begins, which does little harm.
 const STALL_CHECK_INTERVAL: u64 = 16;
 
 /// About how many bytes a record takes in addition to its value.
@@ -63,7 +64,8 @@ const RECORD_BYTES: usize = 64;
 /// How long a stopping node waits for pending requests.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long a node continues to receive messages after it has announced that it leaves. By then the other nodes know.
+/// How long a node continues to receive messages after it has announced that it leaves. By then the other
+/// nodes know.
 const LEAVE_DELAY: Duration = Duration::from_millis(250);
 
 /// A running node.
@@ -71,7 +73,8 @@ const LEAVE_DELAY: Duration = Duration::from_millis(250);
 pub struct Started {
     /// The node.
     pub handle: NodeHandle,
-    /// Receives the reason if the node ends by itself. Then the process should exit. Receives an error if the node was stopped.
+    /// Receives the reason if the node ends by itself. Then the process should exit. Receives an error if the
+    /// node was stopped.
     pub fatal: oneshot::Receiver<String>,
 }
 
@@ -151,7 +154,8 @@ pub(crate) fn start_with(
     Ok(Started { handle: NodeHandle { shared, view }, fatal })
 }
 
-/// Waits for the driver to end, and rejects what is left in the inbox. If the driver ended by itself, sends the reason.
+/// Waits for the driver to end, and rejects what is left in the inbox. If the driver ended by itself, sends
+/// the reason.
 async fn supervise(driver: JoinHandle<Option<String>>, shared: Arc<Shared>, fatal: oneshot::Sender<String>) {
     let why = match driver.await {
         Ok(why) => why,
@@ -174,8 +178,8 @@ struct Stopping {
     last_work: Vec<tasks::Boxed<()>>,
 }
 
-/// Identifies a view, so that the driver can tell when to publish a new one. Holds the node's id, the cluster's id and epoch, and
-/// the number of keyspaces that cannot be used yet.
+/// Identifies a view, so that the driver can tell when to publish a new one. Holds the node's id, the
+/// cluster's id and epoch, and the number of keyspaces that cannot be used yet.
 type Edition = (NodeId, Option<(u128, u64)>, usize);
 
 struct Driver {
@@ -204,8 +208,8 @@ struct Driver {
     answers: Vec<(Responder, Response)>,
     /// When the next timer of the node expires.
     wake: Duration,
-    /// The number of events in the current batch that came from `InboxItem::Messages` and `InboxItem::Requests`. Each such item
-    /// holds many events.
+    /// The number of events in the current batch that came from `InboxItem::Messages` and
+    /// `InboxItem::Requests`. Each such item holds many events.
     events: usize,
     fatal: Option<String>,
     /// When this node announced that it leaves.
@@ -275,7 +279,8 @@ impl Driver {
         }
     }
 
-    /// Sends the messages and responses of the batch. A connection that waits for several responses gets all of them at once.
+    /// Sends the messages and responses of the batch. A connection that waits for several responses gets all
+    /// of them at once.
     fn end_batch(&mut self) {
         self.events = 0;
         let now = self.update_clock();
@@ -293,7 +298,8 @@ impl Driver {
         }
     }
 
-    /// Lets the store ingest what the node has copied. Nothing else slows ingests down when compactions are behind.
+    /// Lets the store ingest what the node has copied. Nothing else slows ingests down when compactions are
+    /// behind.
     fn begin_ingest(&mut self) {
         let is_due = self.node.has_copied()
             && self.stopping.is_none()
@@ -305,8 +311,8 @@ impl Driver {
         }
     }
 
-    /// Reads the clock. The driver calls this for each batch, and after each operation that may have blocked. All events between
-    /// two calls get the same timestamp.
+    /// Reads the clock. The driver calls this for each batch, and after each operation that may have blocked.
+    /// All events between two calls get the same timestamp.
     fn update_clock(&mut self) -> Moment {
         self.now = self.shared.clock.read();
         self.now
@@ -320,16 +326,16 @@ impl Driver {
         wait.min(if leave_delay_left.is_zero() { left } else { leave_delay_left })
     }
 
-    /// Returns how much of `LEAVE_DELAY` remains since this node announced that it is stopping. Returns zero if it has not, or
-    /// has no peers.
+    /// Returns how much of `LEAVE_DELAY` remains since this node announced that it is stopping. Returns zero
+    /// if it has not, or has no peers.
     fn leave_delay_left(&self) -> Duration {
         let others = self.views.borrow().state.as_ref().is_some_and(|state| state.members.len() > 1);
         let announced = self.left.filter(|_| others);
         announced.map_or(Duration::ZERO, |at| LEAVE_DELAY.saturating_sub(at.elapsed()))
     }
 
-    /// Whether the driver can end. A stopping node first answers all pending requests, including writes that other nodes
-    /// forwarded.
+    /// Whether the driver can end. A stopping node first answers all pending requests, including writes that
+    /// other nodes forwarded.
     fn is_finished(&self) -> bool {
         let is_done = || {
             self.pending_requests.is_empty()
@@ -439,7 +445,8 @@ impl Driver {
 
     fn step(&mut self, event: Event) {
         self.node.step(self.now, event, &mut self.effects);
-        // The view is published before any response is sent, so that a caller that has its response also sees the new view.
+        // The view is published before any response is sent, so that a caller that has its response also sees
+        // the new view.
         self.publish();
         self.to_do.extend(self.effects.drain(..));
     }
@@ -447,7 +454,8 @@ impl Driver {
     fn apply(&mut self, effect: Effect) {
         match effect {
             Effect::Send { to, envelope } => self.transport.send(&to, &envelope),
-            // Digests are in memory. A copy needs them to ask for its next page during an ingest. A settlement changes them.
+            // Digests are in memory. A copy needs them to ask for its next page during an ingest. A
+            // settlement changes them.
             Effect::Store { ticket, operation: operation @ StoreOperation::Digests { .. } }
                 if !self.store_queue.is_settling =>
             {
@@ -513,10 +521,12 @@ impl Driver {
         }
     }
 
-    /// Tells the node that all writes up to `last` are durable or have failed. `result` is the result of the last one.
+    /// Tells the node that all writes up to `last` are durable or have failed. `result` is the result of the
+    /// last one.
     fn durable(&mut self, last: LastWrite, result: esker::Result<()>) {
         while let Some((ticket, commit)) = self.pending_commits.next(last) {
-            // The log becomes durable in order, so an earlier write has a result by now, unless the log has failed.
+            // The log becomes durable in order, so an earlier write has a result by now, unless the log has
+            // failed.
             let own = commit.poll().unwrap_or_else(|| result.clone());
             self.event(durable(ticket, own));
         }
@@ -576,7 +586,8 @@ impl Driver {
 /// Waits until the inbox has an item, or the time is over.
 async fn arrival(inbox: &Inbox, wait: Duration, mut timer: Pin<&mut Sleep>) {
     let until = tokio::time::Instant::now() + wait;
-    // Keep a timer that fires too early: one spurious wake-up is cheaper than resetting the timer for every batch.
+    // Keep a timer that fires too early: one spurious wake-up is cheaper than resetting the timer for every
+    // batch.
     if timer.is_elapsed() || timer.deadline() > until {
         timer.as_mut().reset(until);
     }
@@ -612,7 +623,8 @@ fn durable(ticket: Ticket, result: esker::Result<()>) -> Event {
     Event::Durable { ticket, result }
 }
 
-/// Runs work that may block. On a runtime with several threads, the other tasks of this thread move to another thread first.
+/// Runs work that may block. On a runtime with several threads, the other tasks of this thread move to
+/// another thread first.
 fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),

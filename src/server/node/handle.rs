@@ -75,7 +75,8 @@ impl NodeHandle {
         self.shared.tls.as_ref()
     }
 
-    /// The time by which all expiries of replicated keyspaces are set, judged and shown, in milliseconds since
+    /// The time by which all expiries of replicated keyspaces are set, judged and shown, in milliseconds
+    /// since
     /// 1970. Many commands call it, so it must be quick.
     pub(crate) fn now_ms(&self) -> u64 {
         self.shared.clock.time_of_day()
@@ -103,8 +104,8 @@ impl NodeHandle {
         answered.await.unwrap_or_else(|_| interrupted(true))
     }
 
-    /// Sends a request, and calls `answer` once with the response. `answer` runs in the driver's task, so it must not block. If
-    /// the node is stopped, `answer` runs before this method returns.
+    /// Sends a request, and calls `answer` once with the response. `answer` runs in the driver's task, so it
+    /// must not block. If the node is stopped, `answer` runs before this method returns.
     pub fn request_with(&self, request: Request, answer: impl FnOnce(Response) + Send + 'static) {
         let answer: ResponseCallback = Box::new(answer);
         self.push(InboxItem::Request(request, answer));
@@ -140,7 +141,8 @@ impl NodeHandle {
         answered.await.ok()
     }
 
-    /// Seals the ring as the first write would: assigns the keys to the members. Returns once this node knows the sealed ring.
+    /// Seals the ring as the first write would: assigns the keys to the members. Returns once this node knows
+    /// the sealed ring.
     ///
     /// # Errors
     /// If the node is stopped.
@@ -156,8 +158,8 @@ impl NodeHandle {
         self.shared.inbox.tell(event);
     }
 
-    /// Defines a replicated keyspace. It exists once [`keyspace`](NodeHandle::keyspace) returns it, which needs a majority of the
-    /// members.
+    /// Defines a replicated keyspace. It exists once [`keyspace`](NodeHandle::keyspace) returns it, which
+    /// needs a majority of the members.
     ///
     /// # Errors
     /// If the node has not joined a cluster yet, or is stopped.
@@ -218,15 +220,15 @@ impl NodeHandle {
         self.view.borrow().keyspace(name).map(|keyspace| keyspace.id)
     }
 
-    /// The id of the replicated keyspace of this name, if this node's store has the only copy. Its keys may then be
-    /// changed directly in the store, under the store's locks.
+    /// The id of the replicated keyspace of this name, if this node's store has the only copy. Its keys may
+    /// then be changed directly in the store, under the store's locks.
     pub fn single_copy(&self, name: &str) -> Option<KeyspaceId> {
         let view = self.view.borrow();
         view.keyspace(name).filter(|_| view.is_alone()).map(|keyspace| keyspace.id)
     }
 
-    /// Returns the id of the keyspace `name` if its requests go through consensus: it is linearizable, and the cluster has other
-    /// members.
+    /// Returns the id of the keyspace `name` if its requests go through consensus: it is linearizable, and
+    /// the cluster has other members.
     pub(crate) fn by_consensus(&self, name: &str) -> Option<KeyspaceId> {
         let view = self.view.borrow();
         let has_others = || view.state.as_ref().is_some_and(|state| state.members.len() > 1);
@@ -235,8 +237,8 @@ impl NodeHandle {
             .map(|keyspace| keyspace.id)
     }
 
-    /// Adjusts `request` to give the session guarantees of `token`. Leaves a request to a linearizable keyspace unchanged,
-    /// because it has those guarantees anyway.
+    /// Adjusts `request` to give the session guarantees of `token`. Leaves a request to a linearizable
+    /// keyspace unchanged, because it has those guarantees anyway.
     pub(crate) fn in_session(&self, token: SessionToken, request: &mut Request) -> PendingToken {
         let is_it = |keyspace: &KeyspaceDefinition| {
             keyspace.id == request.keyspace && keyspace.mode == ConflictMode::Linearizable
@@ -314,14 +316,14 @@ impl NodeHandle {
         Ok(())
     }
 
-    /// Tells the other nodes that this one is about to stop, so that they send it no new work. The node continues the work that
-    /// it already has.
+    /// Tells the other nodes that this one is about to stop, so that they send it no new work. The node
+    /// continues the work that it already has.
     pub fn leave(&self) {
         self.shared.inbox.tell(Event::Leave);
     }
 
-    /// Stops the node. It tells the other nodes, waits a moment for pending requests, sends its last messages, and closes the
-    /// store. Other handles stay valid, but every request is rejected.
+    /// Stops the node. It tells the other nodes, waits a moment for pending requests, sends its last
+    /// messages, and closes the store. Other handles stay valid, but every request is rejected.
     ///
     /// # Errors
     /// If the store could not be closed cleanly. It is closed nevertheless.

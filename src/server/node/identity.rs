@@ -1,12 +1,14 @@
-//! [`open`]: opens the store of a data directory, with fingerprints of the directory and of the machine's boot. They tell the
-//! store whether the directory is a copy, and whether the machine was restarted since the store was last open.
+//! [`open`]: opens the store of a data directory, with fingerprints of the directory and of the machine's
+//! boot. They tell the store whether the directory is a copy, and whether the machine was restarted since the
+//! store was last open.
 //!
-//! The fingerprint distinguishes the directory from a copy or a restored backup. It is a hash of the inode number. It omits the
-//! device number, which changes when disks are detected in another order, and with every mount of a network or overlay file
-//! system. With the device number, all nodes of a cluster could mistake their directories for copies at once. The inode alone is
-//! not enough either: inodes are reused, and the root of a new volume always has the same inode. So the store also compares the
-//! directory's creation time, if the file system records one. Some copies still look the same, such as a snapshot of the whole
-//! volume. The other nodes detect those copies.
+//! The fingerprint distinguishes the directory from a copy or a restored backup. It is a hash of the inode
+//! number. It omits the device number, which changes when disks are detected in another order, and with every
+//! mount of a network or overlay file system. With the device number, all nodes of a cluster could mistake
+//! their directories for copies at once. The inode alone is not enough either: inodes are reused, and the
+//! root of a new volume always has the same inode. So the store also compares the directory's creation time,
+//! if the file system records one. Some copies still look the same, such as a snapshot of the whole volume.
+//! The other nodes detect those copies.
 
 use esker::encryption::MasterKey;
 use esker::{Builder, Db};
@@ -63,8 +65,8 @@ fn boot() -> u64 {
     fs::read("/proc/sys/kernel/random/boot_id").map_or_else(|_| entropy(), |id| xxh3_64(&id))
 }
 
-/// When the directory was created, in nanoseconds since 1970, or 0 if that is unknown. Programs cannot set this time, so a copy
-/// has another one.
+/// When the directory was created, in nanoseconds since 1970, or 0 if that is unknown. Programs cannot set
+/// this time, so a copy has another one.
 fn born(directory: &Path) -> u64 {
     let made = fs::metadata(directory).and_then(|metadata| metadata.created());
     let since = made.ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok());

@@ -1,7 +1,7 @@
 //! [`Inbox`]: the queue of the driver.
 //!
-//! Other tasks append items and wake the driver if it sleeps. The driver takes all items at once. The bytes of messages from
-//! other nodes are limited: while the limit is reached, their streams are not read.
+//! Other tasks append items and wake the driver if it sleeps. The driver takes all items at once. The bytes
+//! of messages from other nodes are limited: while the limit is reached, their streams are not read.
 
 use super::responders::{BatchResponder, ResponseCallback, STOPPED};
 use crate::tasks::Boxed;
@@ -21,7 +21,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 pub(super) struct LastWrite {
     pub(super) durability: Durability,
     pub(super) ticket: Ticket,
-    /// The number of the batch. Tickets do not tell the order in the log, because writes overtake those of cold keys.
+    /// The number of the batch. Tickets do not tell the order in the log, because writes overtake those of
+    /// cold keys.
     pub(super) batch: u64,
 }
 
@@ -50,7 +51,8 @@ pub(super) enum InboxItem {
 }
 
 impl InboxItem {
-    /// Whether the item is a request, or must not overtake one: a node that stops first takes the requests that came earlier.
+    /// Whether the item is a request, or must not overtake one: a node that stops first takes the requests
+    /// that came earlier.
     pub(super) fn waits_with_requests(&self) -> bool {
         matches!(
             self,

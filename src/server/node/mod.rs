@@ -7,9 +7,10 @@
 //!   Transport ──lost/found─┘
 //! ```
 //!
-//! Only the driver uses the [`Node`](esker_cluster::Node). The driver never waits for another node. It waits for the device only
-//! in upkeep, for single hints, for the old separate values that a write needs, in the rare synced writes of
-//! [`Store::execute`](esker_cluster::store::Store::execute), and before writes while the store stalls.
+//! Only the driver uses the [`Node`](esker_cluster::Node). The driver never waits for another node. It waits
+//! for the device only in upkeep, for single hints, for the old separate values that a write needs, in the
+//! rare synced writes of [`Store::execute`](esker_cluster::store::Store::execute), and before writes while
+//! the store stalls.
 
 mod beside;
 mod clock;

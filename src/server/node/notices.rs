@@ -4,7 +4,8 @@ use esker_cluster::Notice;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// How long repeats of a warning are suppressed. A misconfigured node can cause a warning with each of its messages.
+/// How long repeats of a warning are suppressed. A misconfigured node can cause a warning with each of its
+/// messages.
 const QUIET: Duration = Duration::from_secs(10);
 
 /// How many recent warnings are remembered.

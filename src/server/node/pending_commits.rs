@@ -1,7 +1,7 @@
 //! [`PendingCommits`]: writes that are not durable yet.
 //!
-//! Writes become durable in the order of the log. So the engine notifies the driver only about the last write of each batch. All
-//! earlier ones are durable by then.
+//! Writes become durable in the order of the log. So the engine notifies the driver only about the last write
+//! of each batch. All earlier ones are durable by then.
 
 use super::handle::Shared;
 use super::inbox::{InboxItem, LastWrite};
@@ -22,7 +22,8 @@ pub(super) struct PendingCommits {
 /// The pending writes with the same durability.
 #[derive(Debug, Default)]
 struct CommitQueue {
-    /// All pending writes except the last of each batch, in log order and with their batches. The engine sends no notification for them.
+    /// All pending writes except the last of each batch, in log order and with their batches. The engine
+    /// sends no notification for them.
     earlier: VecDeque<(u64, (Ticket, Commit))>,
     /// The last write of the current batch.
     last: Option<(Ticket, Commit)>,

@@ -47,7 +47,8 @@ pub(super) struct StoreQueue {
     /// The slots that wait for upkeep, and those whose wait has just ended.
     parked: Vec<u16>,
     resumed: Vec<u16>,
-    /// Questions for the highest promise. Each waits for the earlier operations in `slots`, and holds up nothing.
+    /// Questions for the highest promise. Each waits for the earlier operations in `slots`, and holds up
+    /// nothing.
     looks: VecDeque<Ticket>,
     /// The number of unfinished reads of ranges.
     ranges: usize,
@@ -90,7 +91,8 @@ impl StoreQueue {
         self.waiting.push_back((ticket, Job::Operation(operation)));
     }
 
-    /// An ingest must not wait behind a cluster state. That may leave this node alone, and then connections write to the store.
+    /// An ingest must not wait behind a cluster state. That may leave this node alone, and then connections
+    /// write to the store.
     pub(super) fn takes_ingest(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -142,7 +144,8 @@ impl StoreQueue {
         }
     }
 
-    /// A settlement comes often, and counts only once it is stored. So it waits for upkeep where it holds up no requests.
+    /// A settlement comes often, and counts only once it is stored. So it waits for upkeep where it holds up
+    /// no requests.
     fn is_put_off(&self, job: &Job) -> bool {
         matches!(job, Job::Operation(StoreOperation::Settle { .. })) && self.upkeep.running.is_some()
     }
@@ -198,7 +201,8 @@ impl StoreQueue {
         Some((look, Next::Execute(StoreOperation::PromiseAll(Ballot::default()))))
     }
 
-    /// The node admits votes of the old epoch while a cluster state waits. They must be stored before that epoch ends, cold or not.
+    /// The node admits votes of the old epoch while a cluster state waits. They must be stored before that
+    /// epoch ends, cold or not.
     fn take_vote(&mut self) -> Option<(Ticket, Next)> {
         let at = self
             .waiting
@@ -285,8 +289,8 @@ impl StoreQueue {
         }
     }
 
-    /// Takes the result of work beside the driver. The driver must act on the answer, and then on all that comes
-    /// [next](Self::next).
+    /// Takes the result of work beside the driver. The driver must act on the answer, and then on all that
+    /// comes [next](Self::next).
     pub(super) fn on_returned(&mut self, ticket: Ticket, outcome: Option<StoreOutcome>) -> Option<Next> {
         let Some(operation) = self.cold.remove(&ticket) else {
             if self.upkeep.running == Some(ticket) {
@@ -332,7 +336,8 @@ mod tests {
         Continuity, KeyspaceDefinition, KeyspaceId, Settlement, Store, StoreConfig, Vote,
     };
 
-    /// A store in which the key `{a}cold` cannot be answered from memory, whatever the page cache has: its record is damaged.
+    /// A store in which the key `{a}cold` cannot be answered from memory, whatever the page cache has: its
+    /// record is damaged.
     fn shared(dir: &std::path::Path) -> Arc<Shared> {
         let store =
             Store::open(dir, StoreConfig::default(), Continuity { fingerprint: 1, boot: 1 }, 1, 1).unwrap();

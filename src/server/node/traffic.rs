@@ -34,7 +34,8 @@ counters! {
     frames_in,
     /// Bytes of the messages that were received and decoded.
     bytes_in,
-    /// Messages that were dropped: the queue was full, the connection was refused or broke, or the message was too long.
+    /// Messages that were dropped: the queue was full, the connection was refused or broke, or the message
+    /// was too long.
     frames_dropped,
     /// Connections that were made.
     connects,

@@ -1,9 +1,9 @@
 //! [`Transport`]: the outgoing connections to other nodes, with one task per address.
 //!
-//! The node never waits for another node. It appends messages to the queue of their address, and the task of that address writes
-//! them to a stream. Each queue has a limit in bytes. Messages that do not fit are dropped and counted, as if the network had
-//! lost them. Batches of events wait in the same queue, under a limit of their own, and are not counted: their receiver notices
-//! a loss.
+//! The node never waits for another node. It appends messages to the queue of their address, and the task of
+//! that address writes them to a stream. Each queue has a limit in bytes. Messages that do not fit are
+//! dropped and counted, as if the network had lost them. Batches of events wait in the same queue, under a
+//! limit of their own, and are not counted: their receiver notices a loss.
 //!
 //! ```text
 //!   idle ──something to send──► connecting ──► connected: PeerFound
@@ -42,13 +42,14 @@ const QUEUE_BYTES: usize = 64 << 20;
 const EVENT_BYTES: usize = 32 << 20;
 /// About how many bytes are written to a stream at once.
 const COALESCE_BYTES: usize = 256 << 10;
-/// The size limit of a message between nodes. At practical value sizes, one message can hold all siblings (concurrent values) of
-/// a key.
+/// The size limit of a message between nodes. At practical value sizes, one message can hold all siblings
+/// (concurrent values) of a key.
 pub(crate) const FRAME_MAX: usize = 96 << 20;
 
 const BACK_OFF_FIRST: Duration = Duration::from_millis(50);
 const BACK_OFF_LAST: Duration = Duration::from_secs(2);
-/// How long a task with nothing to send waits before it connects to a lost node again. This comes on top of the back-off.
+/// How long a task with nothing to send waits before it connects to a lost node again. This comes on top of
+/// the back-off.
 const RETRY: Duration = Duration::from_secs(1);
 /// How often a closed port is tried meanwhile.
 const KNOCK_EVERY: Duration = Duration::from_millis(50);
@@ -59,8 +60,8 @@ const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// If a connection breaks earlier than this, it counts as refused, so the back-off continues to grow.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 const CONNECT: Duration = Duration::from_secs(1);
-/// How often an idle connection is pinged, and how long the other node has to answer. The timeout is long because the machine may
-/// be busy, and losing a connection is worse than noticing late.
+/// How often an idle connection is pinged, and how long the other node has to answer. The timeout is long
+/// because the machine may be busy, and losing a connection is worse than noticing late.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a stopping node waits for its last messages to be sent.
@@ -74,11 +75,13 @@ pub(super) struct Transport {
     shared: Arc<Shared>,
 }
 
-/// The driver's side of the connection to one peer address: the current batch, the send queue, and the task that sends.
+/// The driver's side of the connection to one peer address: the current batch, the send queue, and the task
+/// that sends.
 struct PeerConnection {
     queue: Arc<Queue>,
     task: JoinHandle<()>,
-    /// `bytes` holds the encoded messages of the current batch, back to back. `ends` holds the end offset of each message.
+    /// `bytes` holds the encoded messages of the current batch, back to back. `ends` holds the end offset of
+    /// each message.
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
@@ -121,8 +124,8 @@ impl Transport {
         }
     }
 
-    /// Notes that a message arrived from the node at this address, so the node is reachable. This ends the back-off of the
-    /// address's task.
+    /// Notes that a message arrived from the node at this address, so the node is reachable. This ends the
+    /// back-off of the address's task.
     pub(super) fn heard(&self, from: &Address) {
         if let Some(peer) = self.peers.get(from) {
             peer.queue.heard.notify_waiters();
@@ -329,7 +332,8 @@ impl Peer {
         }
         let back_off = async {
             let doubled = BACK_OFF_FIRST * (1 << (failures - 1).min(10));
-            // A message from the other node ends this wait early. After a restart, that node sends first and waits for a reply.
+            // A message from the other node ends this wait early. After a restart, that node sends first and
+            // waits for a reply.
             let _ = timeout(doubled.min(BACK_OFF_LAST), self.queue.heard.notified()).await;
             timeout(RETRY, self.queue.ready()).await.is_ok()
         };
@@ -373,7 +377,8 @@ impl Peer {
             Err(status) if status.code() == tonic::Code::InvalidArgument => {
                 tracing::warn!("peer {address} refuses the messages of this node: {}", status.message());
             }
-            // A node that takes only TLS sends the HTTP/2 error INADEQUATE_SECURITY, which the library turns into this status.
+            // A node that takes only TLS sends the HTTP/2 error INADEQUATE_SECURITY, which the library turns
+            // into this status.
             Err(status) if status.code() == tonic::Code::PermissionDenied => warn_once(format!(
                 "the node at {address} cannot be reached: it takes only TLS; set `tls-cert`, `tls-key` and `tls-ca` for this one too"
             )),

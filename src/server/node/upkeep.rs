@@ -1,5 +1,5 @@
-//! [`Upkeep`]: runs ingests and the operations that visit many records, one at a time and beside the driver. It tells which operations
-//! on keys must wait meanwhile.
+//! [`Upkeep`]: runs ingests and the operations that visit many records, one at a time and beside the driver.
+//! It tells which operations on keys must wait meanwhile.
 
 use super::beside::Beside;
 use super::handle::Shared;

@@ -6,14 +6,16 @@ use esker_cluster::store::{KeyspaceDefinition, KeyspaceId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a node knew about its cluster at some moment. It is immutable: the driver publishes a new one after each change.
+/// What a node knew about its cluster at some moment. It is immutable: the driver publishes a new one after
+/// each change.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The id of the node.
     pub id: NodeId,
     /// The state that the members agree on. `None` until the node is a member.
     pub state: Option<Arc<ClusterState>>,
-    /// Keyspaces of this state that cannot be used yet, because a majority may not have stored their definitions.
+    /// Keyspaces of this state that cannot be used yet, because a majority may not have stored their
+    /// definitions.
     pub(super) undecided: BTreeSet<KeyspaceId>,
 }
 
@@ -24,8 +26,8 @@ impl View {
         keyspace.filter(|keyspace| !self.undecided.contains(&keyspace.id))
     }
 
-    /// Whether this node's store has the only copy of all replicated keyspaces. That is so if the node is the only member of its
-    /// cluster, and the ring is sealed: the keys are assigned to it.
+    /// Whether this node's store has the only copy of all replicated keyspaces. That is so if the node is the
+    /// only member of its cluster, and the ring is sealed: the keys are assigned to it.
     pub fn is_alone(&self) -> bool {
         self.state.as_ref().is_some_and(|state| {
             let alone = matches!(state.members.as_slice(), [member] if member.id == self.id);

@@ -1,22 +1,23 @@
 //! A connection: receives requests, runs them, and sends the replies.
 //!
-//! - *Pipelines*: the server runs the requests that it has received until none is left, the replies fill a chunk, or a command
-//!   has to wait. Then it waits once for durability, and sends the replies together.
-//! - *Back pressure*: the server receives nothing while replies wait to be sent. So a client that does not read holds at most one
-//!   chunk of replies, the reply that overflowed the chunk, and the node's responses to one pipeline. The server closes the
-//!   connection and logs the reason if the output exceeds one chunk plus `client-output-limit`, or if the client reads nothing
-//!   for `client-write-timeout`.
+//! - *Pipelines*: the server runs the requests that it has received until none is left, the replies fill a
+//!   chunk, or a command has to wait. Then it waits once for durability, and sends the replies together.
+//! - *Back pressure*: the server receives nothing while replies wait to be sent. So a client that does not
+//!   read holds at most one chunk of replies, the reply that overflowed the chunk, and the node's responses
+//!   to one pipeline. The server closes the connection and logs the reason if the output exceeds one chunk
+//!   plus `client-output-limit`, or if the client reads nothing for `client-write-timeout`.
 //! - *Memory*: there is a limit for all clients together; see [`ClientMemory`](crate::clients::ClientMemory).
-//! - *Idle connections* have a task and a socket, but no buffers. Bytes are received into a buffer of the thread. A
-//!   [`Pipeline`] is taken from the pool only when bytes have arrived.
+//! - *Idle connections* have a task and a socket, but no buffers. Bytes are received into a buffer of the
+//!   thread. A [`Pipeline`] is taken from the pool only when bytes have arrived.
 //! - *Events*: those of a pipeline are announced once its writes are durable, before the replies are sent.
-//! - *Mail* is sent before and after a pipeline, and while the connection is idle or blocked. It is never sent in the middle of
-//!   a command: an invalidation must not overtake the reply that it makes stale.
+//! - *Mail* is sent before and after a pipeline, and while the connection is idle or blocked. It is never
+//!   sent in the middle of a command: an invalidation must not overtake the reply that it makes stale.
 //! - *Stopping*: the requests that were received are answered. The runtime limits how long that may take.
 //! - *Durability*: replies are sent once the last of their writes is durable. No thread blocks until then.
-//! - *Stalls*: while the store makes a writer wait, only a few more writers get a thread. The others wait without one.
-//! - *Many connections*: connections that are ready at the same time all run their requests before any of them waits for
-//!   durability or sends.
+//! - *Stalls*: while the store makes a writer wait, only a few more writers get a thread. The others wait
+//!   without one.
+//! - *Many connections*: connections that are ready at the same time all run their requests before any of
+//!   them waits for durability or sends.
 
 use super::parse::ProtocolError;
 use super::pipeline::{Pause, Pipeline, PipelinePool};
@@ -39,8 +40,8 @@ use tokio::sync::Semaphore;
 /// Bytes that one read receives at most.
 const RECEIVE_BYTES: usize = 64 << 10;
 
-/// How long a connection waits for all of the node's responses to a pipeline, so that it can send the replies together. After
-/// that it sends those that are ready.
+/// How long a connection waits for all of the node's responses to a pipeline, so that it can send the replies
+/// together. After that it sends those that are ready.
 const BATCH_WAIT: Duration = Duration::from_millis(5);
 
 /// Replies of at least this length count against the memory limit for all clients even before they are sent.
@@ -71,8 +72,9 @@ enum Received {
 /// What the connections of a listener share.
 pub(super) struct Shared {
     pipelines: PipelinePool,
-    /// Limits how many requests all pipelines together send to the node at once. A pipeline takes one permit per request. It
-    /// releases the permits when all its requests are answered, or after a few milliseconds, whichever comes first.
+    /// Limits how many requests all pipelines together send to the node at once. A pipeline takes one permit
+    /// per request. It releases the permits when all its requests are answered, or after a few milliseconds,
+    /// whichever comes first.
     node_request_permits: Semaphore,
 }
 
@@ -197,7 +199,8 @@ impl Connection {
         Received::Bytes
     }
 
-    /// Runs the requests that were received, and sends the replies. Returns why the connection ends, if it does.
+    /// Runs the requests that were received, and sends the replies. Returns why the connection ends, if it
+    /// does.
     async fn serve_pipeline(&mut self) -> Option<End> {
         let mut pipeline = self.pipeline.take()?;
         let (mut began, mut recording) = (Instant::now(), self.server.events.recording());
@@ -217,8 +220,8 @@ impl Connection {
             };
             is_stalled = matches!(pause, Pause::Stalled);
             if !pipeline.output.is_empty() {
-                // Lets the other connections run their requests first. Then the log is written once for all of them, and a client
-                // with many connections wakes up once.
+                // Lets the other connections run their requests first. Then the log is written once for all
+                // of them, and a client with many connections wakes up once.
                 tokio::task::yield_now().await;
             }
             pipeline.writes.confirm(&mut pipeline.output).await;
@@ -284,8 +287,8 @@ impl Connection {
                 Pause::InputEmpty => break,
                 Pause::Close => return Some(End::Closed),
                 Pause::ProtocolError(error) => {
-                    // Ends the stream after the error. Without this, a client that sends nothing more could see a reset instead
-                    // of the error.
+                    // Ends the stream after the error. Without this, a client that sends nothing more could
+                    // see a reset instead of the error.
                     let _ = self.stream.shutdown().await;
                     return Some(End::ProtocolError(error));
                 }
@@ -352,8 +355,8 @@ impl Connection {
         self.is_disconnected().then_some(End::Closed)
     }
 
-    /// Waits until it is time to retry a blocked `BLPOP` or `BRPOP`. Keeps reading from the socket to notice a disconnect, so
-    /// that no element is popped for a client that has left.
+    /// Waits until it is time to retry a blocked `BLPOP` or `BRPOP`. Keeps reading from the socket to notice
+    /// a disconnect, so that no element is popped for a client that has left.
     async fn wait_while_blocked(&mut self, pipeline: &mut Pipeline) -> Option<End> {
         let (client, limit) = (self.client.clone(), self.server.redis.options.max_request_bytes);
         let why = loop {
@@ -393,9 +396,9 @@ impl Connection {
         None
     }
 
-    /// Whether the client has closed its connection during `BLPOP` or `BRPOP`. In a cluster, each attempt to pop waits
-    /// for other nodes, and any attempt may wait for a script's reservation. So the attempt may find an element that
-    /// was pushed after the client left.
+    /// Whether the client has closed its connection during `BLPOP` or `BRPOP`. In a cluster, each attempt to
+    /// pop waits for other nodes, and any attempt may wait for a script's reservation. So the attempt may
+    /// find an element that was pushed after the client left.
     fn has_left_blocked(&mut self, pipeline: &mut Pipeline) -> bool {
         if !self.executor.session.has_blocked() {
             return false;
@@ -410,8 +413,8 @@ impl Connection {
         })
     }
 
-    /// Whether the server has decided to disconnect the client. If so, also sends the reason as an error reply, so call this only
-    /// between replies.
+    /// Whether the server has decided to disconnect the client. If so, also sends the reason as an error
+    /// reply, so call this only between replies.
     fn is_disconnected(&mut self) -> bool {
         let why = self.client.disconnect_reason();
         if let Some(why) = why {
@@ -429,8 +432,8 @@ impl Connection {
         }
     }
 
-    /// Sends the pipeline's requests to the node, and inserts the replies into the output. If some take long, the replies before
-    /// them are sent in the meantime.
+    /// Sends the pipeline's requests to the node, and inserts the replies into the output. If some take long,
+    /// the replies before them are sent in the meantime.
     async fn wait_for_node(
         &mut self,
         pipeline: &mut Pipeline,
@@ -446,8 +449,8 @@ impl Connection {
             _ = tokio::time::timeout(BATCH_WAIT, responses.wait_all()) => false,
             () = wait_until_killed(&self.client) => true,
         };
-        // Release the permits now. A slow request, or a client that does not read, must not keep other connections from sending
-        // requests.
+        // Release the permits now. A slow request, or a client that does not read, must not keep other
+        // connections from sending requests.
         drop(permits);
         if responses.value_bytes() >= LONG_REPLY {
             self.record_held_bytes(pipeline.held_bytes() + responses.value_bytes());
@@ -482,8 +485,8 @@ impl Connection {
             return None;
         }
         let limit = self.server.config.client_output_limit;
-        // The output was shorter than `OUTPUT_CHUNK` before its last reply was added. So if it exceeds `limit + OUTPUT_CHUNK`,
-        // that reply alone is over the limit.
+        // The output was shorter than `OUTPUT_CHUNK` before its last reply was added. So if it exceeds
+        // `limit + OUTPUT_CHUNK`, that reply alone is over the limit.
         if output.len() as u64 > limit + OUTPUT_CHUNK as u64 {
             return Some(End::SlowReader(format!(
                 "a reply of {} bytes is over the limit of {limit} bytes that client-output-limit sets",
@@ -522,8 +525,8 @@ impl Connection {
         flushed.err().map(|_| End::Closed)
     }
 
-    /// Runs `send`, which waits until the client has read enough. Gives up after `client-write-timeout`, or if the client is
-    /// killed. `left` is the number of unsent bytes, for the error message.
+    /// Runs `send`, which waits until the client has read enough. Gives up after `client-write-timeout`, or
+    /// if the client is killed. `left` is the number of unsent bytes, for the error message.
     async fn wait_for_reader<T>(
         &mut self,
         left: usize,
@@ -542,7 +545,8 @@ impl Connection {
     }
 }
 
-/// Appends bytes that have arrived to `input`, and returns their number. It is 0 if the client has closed the connection.
+/// Appends bytes that have arrived to `input`, and returns their number. It is 0 if the client has closed the
+/// connection.
 fn poll_append(stream: &mut Stream, cx: &mut Context<'_>, input: &mut Vec<u8>) -> Poll<io::Result<usize>> {
     RECEIVED.with_borrow_mut(|received| {
         let mut buffer = ReadBuf::new(received);

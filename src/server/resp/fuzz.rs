@@ -4,8 +4,8 @@ use super::parse::{Limits, Parser, ProtocolError};
 
 const LIMITS: Limits = Limits { arguments: 64, bulk: 512, request: 4096 };
 
-/// Parses `bytes` as if they arrived in pieces of `piece` bytes. Returns the requests, the offset after the last one, and the
-/// error, if any.
+/// Parses `bytes` as if they arrived in pieces of `piece` bytes. Returns the requests, the offset after the
+/// last one, and the error, if any.
 fn requests(bytes: &[u8], piece: usize) -> (Vec<Vec<Vec<u8>>>, usize, Option<ProtocolError>) {
     let mut parser = Parser::default();
     let (mut found, mut start, mut end) = (Vec::new(), 0, 0);

@@ -54,8 +54,9 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
     }
 }
 
-/// Enables TCP keepalive, so that the operating system closes the connection within ten minutes if the client's machine vanishes,
-/// as in Redis. Otherwise a dead client in `BLPOP` would stay first in its queue forever, and the next element would be lost.
+/// Enables TCP keepalive, so that the operating system closes the connection within ten minutes if the
+/// client's machine vanishes, as in Redis. Otherwise a dead client in `BLPOP` would stay first in its queue
+/// forever, and the next element would be lost.
 fn probe_when_silent(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, Duration::from_secs(300))?;
@@ -63,8 +64,8 @@ fn probe_when_silent(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_tcp_keepcnt(stream, 3)
 }
 
-/// Limits how many refused connections are being sent their error at once. They do not count as clients, but each takes a file
-/// descriptor.
+/// Limits how many refused connections are being sent their error at once. They do not count as clients, but
+/// each takes a file descriptor.
 static REFUSALS: Semaphore = Semaphore::const_new(64);
 
 /// How long a refused client may take to complete the TLS handshake and read the error.

@@ -7,13 +7,14 @@
 //!   word "quoted \x00 word" 'another'\n
 //! ```
 //!
-//! The parser remembers its position, so that each byte is parsed once, however the request is split. It copies no arguments and
-//! allocates nothing per request: arguments are ranges of the input. Announced lengths are checked against [`Limits`] at once,
-//! and no memory is reserved for bytes that have not arrived. Arrays cannot be nested; a nested array ends the connection.
+//! The parser remembers its position, so that each byte is parsed once, however the request is split. It
+//! copies no arguments and allocates nothing per request: arguments are ranges of the input. Announced
+//! lengths are checked against [`Limits`] at once, and no memory is reserved for bytes that have not arrived.
+//! Arrays cannot be nested; a nested array ends the connection.
 //!
-//! A general decoder such as `redis-protocol` would not do. It starts again with each piece that arrives, recurses into nested
-//! arrays until the stack overflows, and takes several times as long, because it builds a tree. The tests use that library as an
-//! encoder.
+//! A general decoder such as `redis-protocol` would not do. It starts again with each piece that arrives,
+//! recurses into nested arrays until the stack overflows, and takes several times as long, because it builds
+//! a tree. The tests use that library as an encoder.
 
 use esker_redis::Args;
 use std::fmt;
@@ -43,7 +44,8 @@ impl Limits {
     }
 }
 
-/// The error for bytes that are not a request. The connection must end, because the start of the next request is unknown.
+/// The error for bytes that are not a request. The connection must end, because the start of the next request
+/// is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProtocolError(String);
 
@@ -76,8 +78,9 @@ pub(crate) struct Parser {
 const KEEP_SPANS: usize = 1024;
 
 impl Parser {
-    /// Finds the end of the request that `input` begins with. Returns its length, or `None` if it is incomplete. After `None`,
-    /// call again with the same bytes followed by the new ones. A request without arguments has no reply.
+    /// Finds the end of the request that `input` begins with. Returns its length, or `None` if it is
+    /// incomplete. After `None`, call again with the same bytes followed by the new ones. A request without
+    /// arguments has no reply.
     pub(crate) fn next(&mut self, input: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
         if self.at == 0 {
             self.begin();
@@ -176,8 +179,8 @@ impl Parser {
     }
 }
 
-/// Parses the number on the line that begins at `at`. Returns it with the offset of the next line, or `None` if the line is
-/// incomplete.
+/// Parses the number on the line that begins at `at`. Returns it with the offset of the next line, or `None`
+/// if the line is incomplete.
 fn line_number(input: &[u8], at: usize, invalid: &str) -> Result<Option<(i64, usize)>, ProtocolError> {
     let rest = input.get(at..).unwrap_or_default();
     let mut number = 0i64;
@@ -202,7 +205,8 @@ fn line_number(input: &[u8], at: usize, invalid: &str) -> Result<Option<(i64, us
     Ok(None)
 }
 
-/// Splits a line into words as a shell does: `"..."` with the escapes `\n \r \t \b \a \xHH`, and `'...'` with `\'`.
+/// Splits a line into words as a shell does: `"..."` with the escapes `\n \r \t \b \a \xHH`, and `'...'` with
+/// `\'`.
 fn split_words(line: &[u8], words: &mut Vec<u8>, spans: &mut Vec<Range<usize>>) -> Result<(), ProtocolError> {
     const UNBALANCED: &str = "unbalanced quotes in request";
     let mut rest = line.iter().copied().peekable();

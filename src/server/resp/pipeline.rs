@@ -1,7 +1,7 @@
 //! [`Pipeline`]: runs the requests that a connection has received, and collects their replies.
 //!
-//! A connection takes a pipeline from the pool when bytes arrive. It returns the pipeline when everything is answered and no part
-//! of a request is left. So idle connections have no buffers.
+//! A connection takes a pipeline from the pool when bytes arrive. It returns the pipeline when everything is
+//! answered and no part of a request is left. So idle connections have no buffers.
 
 use super::parse::{Limits, Parser, ProtocolError};
 use crate::commands::{Caller, Replies};
@@ -20,7 +20,8 @@ const KEEP_PIPELINES: usize = 64;
 pub(crate) enum Pause {
     /// All complete requests have run.
     InputEmpty,
-    /// The replies so far must be sent first: they fill a chunk, or the last command must run again after them.
+    /// The replies so far must be sent first: they fill a chunk, or the last command must run again after
+    /// them.
     Send,
     /// The last command waits for this future, and may then run again.
     Pending(Later<Resume>),
@@ -56,7 +57,8 @@ pub(crate) struct Pipeline {
     pub(crate) writes: PipelineWrites,
     /// `None` until a command needs it.
     pub(crate) node_requests: Option<Box<NodeRequests>>,
-    /// Requests before `start` that have not run yet, and where they begin. There are none between two calls of `run`.
+    /// Requests before `start` that have not run yet, and where they begin. There are none between two calls
+    /// of `run`.
     batch: Batch,
     batch_start: usize,
     /// So many of the next requests run one by one, because their batch could not run.
@@ -86,8 +88,8 @@ impl Pipeline {
         self.input.capacity() + self.output.capacity()
     }
 
-    /// Frees memory of buffers that are much larger than their content. Between two reads the content is often only a part of a
-    /// request.
+    /// Frees memory of buffers that are much larger than their content. Between two reads the content is
+    /// often only a part of a request.
     pub(crate) fn shrink(&mut self) {
         self.input.drain(..self.start);
         self.start = 0;
@@ -155,7 +157,8 @@ impl Pipeline {
         pause
     }
 
-    /// Finds the command of the parsed request. Unless a batch has begun, also takes up changes of the user and the keyspace.
+    /// Finds the command of the parsed request. Unless a batch has begun, also takes up changes of the user
+    /// and the keyspace.
     fn prepare(&self, executor: &mut Executor<Caller>) -> Option<Found> {
         if self.batch.is_empty() {
             executor.host.update_user();
@@ -231,7 +234,8 @@ impl Pipeline {
         completion
     }
 
-    /// Receives the result that the suspended command has waited for. An error becomes the reply to that command.
+    /// Receives the result that the suspended command has waited for. An error becomes the reply to that
+    /// command.
     pub(crate) fn resume(&mut self, result: Result<Resume, ErrorReply>, executor: &mut Executor<Caller>) {
         let before = self.output.len();
         if let Some(failed) = executor.resume(result, &mut self.writes, &mut self.output) {
@@ -273,8 +277,8 @@ impl Pipeline {
         }
     }
 
-    /// Adds the new replies to the metrics, with the time since `began`. This happens before they are sent, so that a client
-    /// which has read a reply finds it counted.
+    /// Adds the new replies to the metrics, with the time since `began`. This happens before they are sent,
+    /// so that a client which has read a reply finds it counted.
     pub(crate) fn record_metrics(&mut self, Caller { server, client, .. }: &Caller, began: Instant) {
         let answered = std::mem::take(&mut self.answered);
         server.metrics.latency.observe(began.elapsed(), answered);
@@ -290,8 +294,8 @@ impl Pipeline {
     }
 }
 
-/// Whether the client speaks HTTP. Any web page can make a browser send such a request to this port. The body of the request must
-/// not be run as commands.
+/// Whether the client speaks HTTP. Any web page can make a browser send such a request to this port. The body
+/// of the request must not be run as commands.
 fn is_http(args: Args<'_>) -> bool {
     let first = args.get(0);
     first.eq_ignore_ascii_case(b"POST")

@@ -1,7 +1,7 @@
 //! [`Clients`]: the gRPC service for clients.
 //!
-//! The result of a request is in its reply. A gRPC status other than OK means that the request was refused before anything was
-//! done, or that the call was interrupted.
+//! The result of a request is in its reply. A gRPC status other than OK means that the request was refused
+//! before anything was done, or that the call was interrupted.
 
 use super::convert;
 use super::limits::Memory;
@@ -197,8 +197,8 @@ impl Esker for Clients {
     }
 }
 
-/// Reads the pages of a scan and sends them to `sender`. Stops after `limit` keys (0 means no limit), at the end of the keyspace,
-/// after a rejection, or when the client disconnects.
+/// Reads the pages of a scan and sends them to `sender`. Stops after `limit` keys (0 means no limit), at the
+/// end of the keyspace, after a rejection, or when the client disconnects.
 async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sender<Piece>) {
     let Operation::Scan { mut from, values, .. } = template.operation.clone() else { return };
     let mut left = if limit == 0 { u64::MAX } else { limit };

@@ -1,5 +1,5 @@
-//! [`call`]: wraps each gRPC call of a client. It limits the memory of all calls together, and corrects the status of
-//! requests that cannot be decoded, as `proto/esker.proto` specifies.
+//! [`call`]: wraps each gRPC call of a client. It limits the memory of all calls together, and corrects the
+//! status of requests that cannot be decoded, as `proto/esker.proto` specifies.
 
 use crate::serving::Answering;
 use bytes::Bytes;
@@ -20,8 +20,8 @@ pub trait Memory: Send + Sync {
     fn give_back(&self, bytes: usize);
 }
 
-/// Parts of a body up to this length are not counted, and pass even if the limit is reached. Otherwise a client might not learn
-/// the result of its write.
+/// Parts of a body up to this length are not counted, and pass even if the limit is reached. Otherwise a
+/// client might not learn the result of its write.
 const SHORT: usize = 4 << 10;
 
 /// The memory that the request or the reply of one call has taken.
@@ -62,7 +62,8 @@ impl Drop for CallMemory {
 struct CountedBody {
     body: Body,
     held: Arc<CallMemory>,
-    /// Whether this is a reply. Only one part of a reply is in memory at a time, but a request is in memory as a whole.
+    /// Whether this is a reply. Only one part of a reply is in memory at a time, but a request is in memory
+    /// as a whole.
     is_reply: bool,
 }
 
@@ -115,8 +116,8 @@ pub(super) fn call(
     })
 }
 
-/// Replaces the status INTERNAL by INVALID_ARGUMENT. `tonic` gives INTERNAL to a request that it cannot decode, and the service
-/// itself never returns INTERNAL.
+/// Replaces the status INTERNAL by INVALID_ARGUMENT. `tonic` gives INTERNAL to a request that it cannot
+/// decode, and the service itself never returns INTERNAL.
 fn correct_status(headers: &mut http::HeaderMap) {
     if let Some(status) = headers.get_mut("grpc-status").filter(|status| *status == "13") {
         *status = http::HeaderValue::from_static("3");

@@ -1,4 +1,5 @@
-//! gRPC: the services for other nodes and for clients, on one listener. `proto/esker.proto` is the specification.
+//! gRPC: the services for other nodes and for clients, on one listener. `proto/esker.proto` is the
+//! specification.
 //!
 //! | file | content |
 //! |---|---|
@@ -45,15 +46,16 @@ const CLIENT_MESSAGE_MAX: usize = (64 << 20) + (1 << 20);
 /// The most connections of nodes and clients together. 1024 of them may be lasting.
 pub(crate) const CONNECTIONS: usize = 1152;
 
-/// A connection that is not lasting takes new calls for this long, and closes once they have ended. Its client then connects
-/// again. The messages of a node are one endless call, so that connection stays.
+/// A connection that is not lasting takes new calls for this long, and closes once they have ended. Its
+/// client then connects again. The messages of a node are one endless call, so that connection stays.
 const BRIEF_AGE: Duration = Duration::from_secs(1);
 
-/// A connection that has not completed its handshake after this time is closed. Later, pings detect a dead client.
+/// A connection that has not completed its handshake after this time is closed. Later, pings detect a dead
+/// client.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Every HTTP/2 client begins with a fixed preface of 24 bytes and a SETTINGS frame of at least 9 bytes ([RFC 9113, section
-/// 3.4](https://www.rfc-editor.org/rfc/rfc9113#section-3.4)).
+/// Every HTTP/2 client begins with a fixed preface of 24 bytes and a SETTINGS frame of at least 9 bytes ([RFC
+/// 9113, section 3.4](https://www.rfc-editor.org/rfc/rfc9113#section-3.4)).
 const HANDSHAKE_BYTES: usize = 24 + 9;
 
 /// Serves other nodes and clients, until `stop` completes or the node stops.
@@ -73,7 +75,8 @@ pub async fn serve(
     }
 }
 
-/// Answers calls until the future is dropped. It is boxed, so that callers of [`serve`] do not compile the server again.
+/// Answers calls until the future is dropped. It is boxed, so that callers of [`serve`] do not compile the
+/// server again.
 fn answer(
     listener: TcpListener,
     node: NodeHandle,
@@ -95,7 +98,8 @@ fn answer(
     Box::pin(accept(listener, handler))
 }
 
-/// Serves the connections of `listener`. `tonic` has one age limit for each server, so brief connections get a server of their own.
+/// Serves the connections of `listener`. `tonic` has one age limit for each server, so brief connections get
+/// a server of their own.
 async fn accept(listener: LimitedListener, handler: Handler) -> Result<(), tonic::transport::Error> {
     let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)

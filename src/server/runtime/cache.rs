@@ -1,7 +1,8 @@
-//! A server with `maxmemory` is a cache: it serves a store in memory, and its data directory holds only the node's identity.
+//! A server with `maxmemory` is a cache: it serves a store in memory, and its data directory holds only the
+//! node's identity.
 //!
-//! So nothing durable is ever evicted. The server refuses a directory that has pairs: its clients would not see these pairs, and
-//! would wrongly assume that new writes are durable.
+//! So nothing durable is ever evicted. The server refuses a directory that has pairs: its clients would not
+//! see these pairs, and would wrongly assume that new writes are durable.
 
 use super::ServeError;
 use crate::config::Config;

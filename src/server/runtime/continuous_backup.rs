@@ -9,7 +9,8 @@ use esker::{Backups, Builder, Db, Error};
 use jiff::SignedDuration;
 use std::time::{Duration, Instant};
 
-/// Checks the settings, before the store is opened. A place that is away does not keep the node from starting.
+/// Checks the settings, before the store is opened. A place that is away does not keep the node from
+/// starting.
 pub(super) fn place_of(config: &Config) -> Result<Option<BackupPlace>, String> {
     if !config.has_backup() {
         return Ok(None);

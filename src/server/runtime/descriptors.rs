@@ -1,18 +1,19 @@
 //! File descriptors: each connection needs one, and so do the files of the store.
 //!
-//! A store that cannot open its next file refuses writes. So the number of connections is limited to what the system allows, less
-//! a reserve for the store.
+//! A store that cannot open its next file refuses writes. So the number of connections is limited to what the
+//! system allows, less a reserve for the store.
 
 use crate::{http, rpc};
 use esker::{Env as _, LocalEnv};
 
-/// The number of file descriptors reserved for the store and for HTTP and gRPC connections, under this limit. The first summand is
-/// for tables that are read with `pread`.
+/// The number of file descriptors reserved for the store and for HTTP and gRPC connections, under this limit.
+/// The first summand is for tables that are read with `pread`.
 fn reserve(limit: u64) -> u64 {
     (limit / 32).max(1024) + 512 + (http::CONNECTIONS + rpc::CONNECTIONS) as u64
 }
 
-/// Raises the process's limit as far as needed and possible. Returns how many connections are possible, at most `wanted`.
+/// Raises the process's limit as far as needed and possible. Returns how many connections are possible, at
+/// most `wanted`.
 pub(super) fn available_connections(wanted: usize) -> usize {
     #[cfg(unix)]
     raise_limit(wanted as u64 + reserve(2 * wanted as u64));
@@ -43,8 +44,9 @@ pub(super) fn warn_if_fewer(possible: usize, wanted: usize) {
     }
 }
 
-/// Returns how many of `wanted` connections are possible if the process may open `descriptors` files. Connections get what
-/// [`reserve`] leaves. Under a low limit that would be nothing, so they always get at least half.
+/// Returns how many of `wanted` connections are possible if the process may open `descriptors` files.
+/// Connections get what [`reserve`] leaves. Under a low limit that would be nothing, so they always get at
+/// least half.
 fn connections_within(descriptors: u64, wanted: usize) -> usize {
     let possible = descriptors - reserve(descriptors).min(descriptors / 2);
     usize::try_from(possible).unwrap_or(usize::MAX).min(wanted)

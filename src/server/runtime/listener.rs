@@ -1,6 +1,8 @@
-//! [`ReservedAddress`]: an address that is bound at the start. The socket starts to listen only when the server can answer.
+//! [`ReservedAddress`]: an address that is bound at the start. The socket starts to listen only when the
+//! server can answer.
 //!
-//! Until then clients are refused at once and can try another node. They do not wait for a store that is still opening.
+//! Until then clients are refused at once and can try another node. They do not wait for a store that is
+//! still opening.
 
 use std::io;
 use std::net::SocketAddr;
@@ -58,8 +60,8 @@ fn cannot_listen(option: &str, address: &str, source: io::Error) -> String {
 
 fn bound(address: SocketAddr) -> io::Result<(TcpSocket, SocketAddr)> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    // Allows binding the port after a restart, while old connections are still closing. Windows allows that anyway, and there
-    // the option would let this server bind a port on which another one listens.
+    // Allows binding the port after a restart, while old connections are still closing. Windows allows that
+    // anyway, and there the option would let this server bind a port on which another one listens.
     socket.set_reuseaddr(cfg!(unix))?;
     socket.bind(address)?;
     let at = socket.local_addr()?;

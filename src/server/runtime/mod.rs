@@ -1,11 +1,12 @@
 //! The life cycle of the server: it opens the store, listens, serves, and stops.
 //!
-//! - *Start*: the server binds all addresses and answers health checks. Then it opens the store, which may take long after a
-//!   crash. After that it accepts clients and other nodes. If it cannot start, it prints one sentence and leaves nothing running.
-//! - *Stop*, at SIGTERM or SIGINT: the server accepts no more connections. Each connection answers what it has received and
-//!   closes. The node ends, and the backup sends the last writes.
-//!   Then the store is closed, which makes everything durable. A second signal ends the process at once, without losing
-//!   acknowledged writes. While the store is opening, one signal is enough.
+//! - *Start*: the server binds all addresses and answers health checks. Then it opens the store, which may
+//!   take long after a crash. After that it accepts clients and other nodes. If it cannot start, it prints
+//!   one sentence and leaves nothing running.
+//! - *Stop*, at SIGTERM or SIGINT: the server accepts no more connections. Each connection answers what it
+//!   has received and closes. The node ends, and the backup sends the last writes. Then the store is closed,
+//!   which makes everything durable. A second signal ends the process at once, without losing acknowledged
+//!   writes. While the store is opening, one signal is enough.
 
 mod cache;
 mod continuous_backup;
@@ -48,11 +49,12 @@ use tonic::Status;
 const STATUS_FORCED: u8 = 130;
 
 /// The most threads for work that blocks, besides one for each worker that meets a stalled store. The
-/// [quotas](esker_redis::keyspace::ThreadQuota) of clients add up to 208, and the driver takes 36. So a worker always finds a thread
-/// to move to.
+/// [quotas](esker_redis::keyspace::ThreadQuota) of clients add up to 208, and the driver takes 36. So a
+/// worker always finds a thread to move to.
 const BLOCKING_THREADS: usize = 292;
 
-/// A node that copies data gathers 1/`COPY_BUFFER_SHARE` of its memory budget, up to this many bytes. It stores as much meanwhile.
+/// A node that copies data gathers 1/`COPY_BUFFER_SHARE` of its memory budget, up to this many bytes. It
+/// stores as much meanwhile.
 const COPY_BUFFER_SHARE: u64 = 16;
 const MAX_COPY_BUFFER: u64 = 64 << 20;
 
@@ -78,7 +80,8 @@ fn no_system(source: io::Error) -> String {
     format!("the system does not let the server run: {source}")
 }
 
-/// Runs the server until it is told to stop. `announce` gets a line for each listener, once the server is ready.
+/// Runs the server until it is told to stop. `announce` gets a line for each listener, once the server is
+/// ready.
 pub(crate) fn run(
     mut config: Config,
     sources: Sources,
@@ -89,8 +92,8 @@ pub(crate) fn run(
     config.max_clients = descriptors::available_connections(wanted_clients);
     let runtime = runtime(config.threads).map_err(no_system)?;
     let ended = runtime.block_on(serve(config, sources, wanted_clients, announce));
-    // Do not wait for the remaining tasks. They may be serving clients that do not read their replies, or still opening the
-    // store.
+    // Do not wait for the remaining tasks. They may be serving clients that do not read their replies, or
+    // still opening the store.
     runtime.shutdown_background();
     ended
 }
@@ -107,8 +110,8 @@ fn runtime(threads: usize) -> io::Result<Runtime> {
             .thread_stack_size(8 << 20)
             .enable_all()
             .build()?;
-        // Start the first blocking thread now: a later blocking call would panic if there were no such thread and none could be
-        // spawned. Once one exists, such a call waits for it instead.
+        // Start the first blocking thread now: a later blocking call would panic if there were no such thread
+        // and none could be spawned. Once one exists, such a call waits for it instead.
         let entered = runtime.enter();
         drop((tasks::blocking(|| ()), entered));
         Ok(runtime)
@@ -196,8 +199,8 @@ async fn serve(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Duplicates `listener`, so that one task can accept while the store opens, and another task afterwards. Both share one backlog,
-/// so no connection is lost at the handover.
+/// Duplicates `listener`, so that one task can accept while the store opens, and another task afterwards.
+/// Both share one backlog, so no connection is lost at the handover.
 fn split_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
     let listener = listener.into_std()?;
     let other = listener.try_clone()?;
@@ -236,8 +239,8 @@ fn load_tls(config: &Config, bound: Addresses) -> Result<Option<Arc<Tls>>, Serve
     Ok(Some(tls))
 }
 
-/// The result of `open`: the shared state, the peer listener (a cache has none), a channel that receives the reason if the
-/// node fails, and the continuous backup.
+/// The result of `open`: the shared state, the peer listener (a cache has none), a channel that receives the
+/// reason if the node fails, and the continuous backup.
 type OpenServer = (Arc<Server>, Option<TcpListener>, oneshot::Receiver<String>, Option<ContinuousBackup>);
 
 /// Opens the store, starts the node and creates the shared state. After a crash this replays the log first.
@@ -361,8 +364,9 @@ async fn serve_peers(server: Arc<Server>, listener: Option<TcpListener>, end: on
     }
 }
 
-/// Waits until the cluster has the keyspaces of all databases, but at most two seconds. That is enough for a node that needs no
-/// other nodes. A node that needs others starts without these keyspaces, and reports what is missing.
+/// Waits until the cluster has the keyspaces of all databases, but at most two seconds. That is enough for a
+/// node that needs no other nodes. A node that needs others starts without these keyspaces, and reports what
+/// is missing.
 async fn wait_until_formed(server: &Server) {
     let mut views = server.node.views();
     let has_all = |view: &Arc<node::View>| {
@@ -371,8 +375,8 @@ async fn wait_until_formed(server: &Server) {
     let _ = tokio::time::timeout(Duration::from_secs(2), views.wait_for(has_all)).await;
 }
 
-/// Defines the keyspaces of the databases in the cluster. The leader does so at once. Any other member waits first, because the
-/// leader may be about to define them, with its own settings.
+/// Defines the keyspaces of the databases in the cluster. The leader does so at once. Any other member waits
+/// first, because the leader may be about to define them, with its own settings.
 async fn define_databases(server: Arc<Server>) {
     const WAIT: Duration = Duration::from_secs(3);
     let mut views = server.node.views();
@@ -406,7 +410,8 @@ async fn define_databases(server: Arc<Server>) {
     }
 }
 
-/// Accepts no more connections. Lets open connections answer what they have received and close, for at most `shutdown_timeout`.
+/// Accepts no more connections. Lets open connections answer what they have received and close, for at most
+/// `shutdown_timeout`.
 async fn stop_clients(server: &Arc<Server>, accepting: JoinHandle<()>, sweeping: JoinHandle<()>) {
     server.set_ready(false);
     server.node.leave();

@@ -1,4 +1,5 @@
-//! [`Signals`]: the signals that stop the server and the demonstration. On Windows, these are the events of the console.
+//! [`Signals`]: the signals that stop the server and the demonstration. On Windows, these are the events of
+//! the console.
 
 use std::io;
 #[cfg(unix)]
@@ -60,7 +61,8 @@ impl Signals {
         ))
     }
 
-    /// Waits for any event. A closed console is no mere hangup, because Windows ends the process a few seconds later.
+    /// Waits for any event. A closed console is no mere hangup, because Windows ends the process a few
+    /// seconds later.
     pub(crate) async fn next(&mut self) -> Signal {
         tokio::select! {
             _ = self.0.recv() => {}
@@ -73,8 +75,8 @@ impl Signals {
 }
 
 impl Signals {
-    /// Waits for a signal to stop. SIGHUP is ignored: it comes from a closed terminal, and from tools that expect a program to
-    /// reload its configuration or log file.
+    /// Waits for a signal to stop. SIGHUP is ignored: it comes from a closed terminal, and from tools that
+    /// expect a program to reload its configuration or log file.
     pub(super) async fn stop(&mut self) {
         while self.next().await == Signal::Hangup {
             tracing::info!(

@@ -1,5 +1,5 @@
-//! Watches the store while the server runs. Starts its scrubbing. Logs damaged tables, problems of the backup,
-//! and when the store begins to refuse writes or accepts them again.
+//! Watches the store while the server runs. Starts its scrubbing. Logs damaged tables, problems of the
+//! backup, and when the store begins to refuse writes or accepts them again.
 
 use crate::health::backup_problems;
 use crate::server::{Server, why_no_writes};
@@ -12,8 +12,9 @@ const EVERY: Duration = Duration::from_secs(1);
 /// How often a pass of scrubbing begins.
 const SCRUB_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Writes a log message when a table is damaged or replaced, and when the store stops or resumes accepting writes. When the store
-/// accepts writes again, tells the node to accept them too. Runs until the future is dropped.
+/// Writes a log message when a table is damaged or replaced, and when the store stops or resumes accepting
+/// writes. When the store accepts writes again, tells the node to accept them too. Runs until the future is
+/// dropped.
 pub(super) async fn watch_store(server: &Server) {
     let rate = Some(server.config.scrub_rate).filter(|&rate| rate > 0 && !server.config.is_cache());
     if let Err(error) = server.db.set_scrubbing(rate, SCRUB_EVERY) {
@@ -40,9 +41,9 @@ pub(super) async fn watch_store(server: &Server) {
             }
             refused.clone_from(&reason);
         }
-        // Check the node even if the store's state looks unchanged. The node stays read-only after one refused write, and the
-        // store may have failed and recovered between two checks.
-        // On a full disk, it must still take deletes.
+        // Check the node even if the store's state looks unchanged. The node stays read-only after one
+        // refused write, and the store may have failed and recovered between two checks. On a full disk, it
+        // must still take deletes.
         let node = if stats.read_only.is_none() { server.node.status().await } else { None };
         if node.is_some_and(|node| node.read_only.is_some())
             && server.node.recover().await.is_ok()
@@ -53,8 +54,8 @@ pub(super) async fn watch_store(server: &Server) {
     }
 }
 
-/// Logs the tables that were damaged or replaced since the last call. `known` has the numbers of the damaged tables that were
-/// logged.
+/// Logs the tables that were damaged or replaced since the last call. `known` has the numbers of the damaged
+/// tables that were logged.
 fn log_damaged_tables(server: &Server, known: &mut Vec<u64>) {
     let keyspaces = server.db.keyspaces().into_iter().filter_map(|name| server.db.keyspace(&name).ok());
     let tables: Vec<_> = keyspaces.flat_map(|keyspace| keyspace.unreadable_tables()).collect();

@@ -1,4 +1,5 @@
-//! Reloads the users from the configuration file while the server runs. Other options are read only at the start.
+//! Reloads the users from the configuration file while the server runs. Other options are read only at the
+//! start.
 
 use crate::config::Sources;
 use crate::server::Server;
@@ -9,8 +10,8 @@ use std::time::Duration;
 /// How often the file is read.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Reads the configuration file once a second, and replaces the server's users if they have changed. Runs until the future is
-/// dropped.
+/// Reads the configuration file once a second, and replaces the server's users if they have changed. Runs
+/// until the future is dropped.
 pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
     // Watch only a regular file: a pipe can be read only once.
     if !sources.file.as_ref().is_some_and(|file| file.is_file()) {
@@ -35,7 +36,8 @@ pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
             }
             handled = users;
         } else {
-            // An editor may have written only part of the file. So apply a change only after two consecutive reads agree.
+            // An editor may have written only part of the file. So apply a change only after two consecutive
+            // reads agree.
             seen = users;
         }
         tokio::time::sleep(EVERY).await;

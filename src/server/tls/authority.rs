@@ -1,7 +1,7 @@
 //! [`Authority`]: a cluster's private certificate authority (CA), which signs the certificates of the nodes.
 //!
-//! The authority is stored in a directory that holds `ca.pem`, `ca-key.pem` and a folder for each node. A node's folder holds
-//! `cert.pem`, `key.pem` and a copy of `ca.pem`.
+//! The authority is stored in a directory that holds `ca.pem`, `ca-key.pem` and a folder for each node. A
+//! node's folder holds `cert.pem`, `key.pem` and a copy of `ca.pem`.
 
 use super::connect::host_of;
 use super::credentials::Credentials;
@@ -19,7 +19,8 @@ use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const AUTHORITY_LIFE: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
-/// Apple's systems refuse a certificate that is valid for more than 825 days, counted from its start and including its last second.
+/// Apple's systems refuse a certificate that is valid for more than 825 days, counted from its start and
+/// including its last second.
 const NODE_LIFE: Duration = Duration::from_secs(823 * 24 * 3600);
 
 /// Each certificate is also valid for these names, so that commands can reach a node from its own machine.
@@ -104,8 +105,8 @@ impl Authority {
             key: key.serialize_pem().into(),
             authority: self.certificate.clone().into(),
         };
-        // Check the certificate as a node would. This fails if `ca.pem` was replaced by another authority's certificate, or if a
-        // wildcard name is too broad.
+        // Check the certificate as a node would. This fails if `ca.pem` was replaced by another authority's
+        // certificate, or if a wildcard name is too broad.
         Credentials::new(&files, &contents, &first.replace('*', "any"))?;
         fs::create_dir_all(&folder).map_err(|e| cannot("create", &folder, &e))?;
         write(&files.key, &key.serialize_pem(), SECRET)?;
@@ -128,8 +129,8 @@ fn name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Returns the parameters of the authority's certificate. The authority's name is derived from `key`, so the key alone is enough
-/// to sign more certificates later.
+/// Returns the parameters of the authority's certificate. The authority's name is derived from `key`, so the
+/// key alone is enough to sign more certificates later.
 fn authority_params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
     let id: String = params.key_identifier(key).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
@@ -146,8 +147,8 @@ fn named(name: &str) -> rcgen::DistinguishedName {
     distinguished
 }
 
-/// Makes a certificate valid until `life` from now. Its validity starts a day in the past, because the clocks of other machines
-/// may be behind.
+/// Makes a certificate valid until `life` from now. Its validity starts a day in the past, because the clocks
+/// of other machines may be behind.
 fn set_life(params: &mut CertificateParams, life: Duration) {
     let now = SystemTime::now();
     params.not_before = (now - DAY).into();
@@ -158,8 +159,8 @@ fn signed(certificate: Result<Certificate, rcgen::Error>) -> Result<Certificate,
     certificate.map_err(|e| format!("cannot sign the certificate: {e}"))
 }
 
-/// Replaces a file atomically, so that a node never reads a partly written file. Windows has no modes: there the file inherits
-/// the permissions of its directory.
+/// Replaces a file atomically, so that a node never reads a partly written file. Windows has no modes: there
+/// the file inherits the permissions of its directory.
 #[cfg_attr(windows, expect(unused_variables))]
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let unfinished = path.with_extension("tmp");

@@ -65,8 +65,8 @@ impl NodeConnector {
     }
 }
 
-/// Returns whether `error` from a handshake may mean that the other node does not use TLS. Any I/O error counts, because some
-/// releases of Esker answer a TLS handshake by closing the connection.
+/// Returns whether `error` from a handshake may mean that the other node does not use TLS. Any I/O error
+/// counts, because some releases of Esker answer a TLS handshake by closing the connection.
 fn has_no_tls(error: &io::Error) -> bool {
     match tls_error(error) {
         Some(fault) => matches!(fault, rustls::Error::InvalidMessage(_)),

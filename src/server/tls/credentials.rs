@@ -1,4 +1,5 @@
-//! [`Credentials`]: a node's validated certificate, key and certificate authority, and the TLS settings built from them.
+//! [`Credentials`]: a node's validated certificate, key and certificate authority, and the TLS settings built
+//! from them.
 
 use super::explain::certificate_fault;
 use super::files::{self, Contents, TlsFiles};
@@ -20,11 +21,12 @@ const HTTP2: &[u8] = b"h2";
 /// The end of the year 9999, in seconds since 1970. No certificate lasts longer.
 const END_OF_TIME: u64 = 253_402_300_799;
 
-/// The TLS settings for a node's connections. They are immutable: when the files change, new `Credentials` replace them.
+/// The TLS settings for a node's connections. They are immutable: when the files change, new `Credentials`
+/// replace them.
 #[derive(Debug)]
 pub(super) struct Credentials {
-    /// The settings for the peer port, which serves other nodes and gRPC clients. A client certificate is optional, but is
-    /// verified if the client presents one.
+    /// The settings for the peer port, which serves other nodes and gRPC clients. A client certificate is
+    /// optional, but is verified if the client presents one.
     peers: Arc<ServerConfig>,
     /// For Redis and HTTP clients.
     clients: Arc<ServerConfig>,
@@ -34,8 +36,8 @@ pub(super) struct Credentials {
     pub(super) expires_at: u64,
 }
 
-/// Returns the cryptography provider for TLS: `ring`. The alternative, `aws-lc`, adds post-quantum key exchange, but takes
-/// minutes to build.
+/// Returns the cryptography provider for TLS: `ring`. The alternative, `aws-lc`, adds post-quantum key
+/// exchange, but takes minutes to build.
 #[allow(deprecated, reason = "deprecated only because it has no post-quantum key exchange")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
@@ -52,7 +54,8 @@ pub(super) fn authorities(path: &Path, text: &[u8]) -> Result<Arc<RootCertStore>
 }
 
 impl Credentials {
-    /// Validates the contents of the TLS files and builds the settings. `host` is the name at which other nodes reach this node.
+    /// Validates the contents of the TLS files and builds the settings. `host` is the name at which other
+    /// nodes reach this node.
     pub(super) fn new(files: &TlsFiles, contents: &Contents, host: &str) -> Result<Credentials, String> {
         let roots = authorities(&files.authority, &contents.authority)?;
         let chain = files::certificates(&files.certificate, &contents.certificate)?;
@@ -121,7 +124,8 @@ fn end_of((first, others): Chain<'_>, verifier: &dyn ClientCertVerifier) -> u64 
     end.as_secs()
 }
 
-/// Checks the certificate as the other nodes will, so that this node reports a mistake before it connects to them.
+/// Checks the certificate as the other nodes will, so that this node reports a mistake before it connects to
+/// them.
 fn check(
     files: &TlsFiles,
     (first, others): Chain<'_>,

@@ -32,7 +32,8 @@ fn plain_name(name: &str) -> &str {
     inside.trim_matches('"')
 }
 
-/// Explains a TLS alert with which the other side ended the connection. Returns `None` if the alert is not about a certificate.
+/// Explains a TLS alert with which the other side ended the connection. Returns `None` if the alert is not
+/// about a certificate.
 fn alert(alert: AlertDescription) -> Option<&'static str> {
     use AlertDescription as A;
     Some(match alert {

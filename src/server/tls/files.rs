@@ -40,8 +40,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     })
 }
 
-/// Parses the certificates in `text`, and fails if there are none. A node's file begins with the node's own certificate, followed
-/// by the intermediate certificates up to the authority.
+/// Parses the certificates in `text`, and fails if there are none. A node's file begins with the node's own
+/// certificate, followed by the intermediate certificates up to the authority.
 pub(super) fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, Error> = CertificateDer::pem_slice_iter(without_mark(text)).collect();
     match found {

@@ -1,5 +1,5 @@
-//! The *greeting* of an accepted connection, on a node that has a certificate. The node looks at the first byte to see whether
-//! the client uses TLS, and if so performs the handshake.
+//! The *greeting* of an accepted connection, on a node that has a certificate. The node looks at the first
+//! byte to see whether the client uses TLS, and if so performs the handshake.
 
 use super::Tls;
 use super::explain::explained;
@@ -24,8 +24,9 @@ const FAREWELL: Duration = Duration::from_secs(1);
 /// The first byte of a TLS handshake. Requests in the other protocols of a node never begin with it.
 pub(super) const TLS_BEGINS: u8 = 0x16;
 
-/// A shared flag that says whether the other side of a connection may send node-to-node messages. If the port requires TLS, the
-/// flag is set only after the other side presents a certificate signed by the cluster's authority.
+/// A shared flag that says whether the other side of a connection may send node-to-node messages. If the port
+/// requires TLS, the flag is set only after the other side presents a certificate signed by the cluster's
+/// authority.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proof(Arc<AtomicBool>);
 
@@ -60,8 +61,9 @@ impl Arrival {
             let greeted = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)).await;
             return greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         }
-        // A Redis client without TLS may stay silent indefinitely, but the peer port needs a timeout here. Its HTTP/2 server starts
-        // with a write, which waits for this function, and `LimitedStream` applies its timeout only to reads.
+        // A Redis client without TLS may stay silent indefinitely, but the peer port needs a timeout here.
+        // Its HTTP/2 server starts with a write, which waits for this function, and `LimitedStream` applies
+        // its timeout only to reads.
         let patience = if self.port == Port::Peer { HANDSHAKE_TIMEOUT } else { Duration::MAX };
         let first = timeout(patience, first_byte(&stream)).await??;
         self.proof.give();
@@ -84,7 +86,8 @@ impl Arrival {
     async fn secure(&self, stream: TcpStream) -> io::Result<Greeted> {
         let accepted = TlsAcceptor::from(self.tls.credentials().server(self.port)).accept(stream).await;
         let stream = accepted.map_err(explained).inspect_err(|error| {
-            // Only TLS errors have the kind `InvalidData`. Do not warn about a client that just disconnects during the handshake.
+            // Only TLS errors have the kind `InvalidData`. Do not warn about a client that just disconnects
+            // during the handshake.
             if error.kind() == io::ErrorKind::InvalidData {
                 warn_of(self.from, self.port, &format!("failed: {error}"));
             }
@@ -111,8 +114,8 @@ async fn first_byte(stream: &TcpStream) -> io::Result<u8> {
     }
 }
 
-/// Tells a client why it is refused. Then reads what the client still sends, because closing a socket with unread bytes would
-/// discard the response.
+/// Tells a client why it is refused. Then reads what the client still sends, because closing a socket with
+/// unread bytes would discard the response.
 async fn farewell(mut stream: TcpStream, port: Port) {
     let said = async {
         stream.write_all(&port.needs_tls()).await?;

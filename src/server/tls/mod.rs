@@ -1,8 +1,8 @@
 //! TLS: nodes authenticate each other with certificates, and client connections are encrypted.
 //!
-//! Each node has a certificate signed by the cluster's certificate authority (CA). The peer port accepts node-to-node messages
-//! only from a sender with such a certificate, unless `tls-optional` lists that port. Clients need no certificate on any port,
-//! because they authenticate with passwords.
+//! Each node has a certificate signed by the cluster's certificate authority (CA). The peer port accepts
+//! node-to-node messages only from a sender with such a certificate, unless `tls-optional` lists that port.
+//! Clients need no certificate on any port, because they authenticate with passwords.
 //!
 //! | file | content |
 //! |---|---|
@@ -59,8 +59,8 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Loads the TLS files. `advertised` is the peer address that this node gives to other nodes. The caller must run the
-    /// returned [`FileWatch`], which reloads the files when they change.
+    /// Loads the TLS files. `advertised` is the peer address that this node gives to other nodes. The caller
+    /// must run the returned [`FileWatch`], which reloads the files when they change.
     ///
     /// # Errors
     /// A sentence that names the file, and says what is wrong with it.
@@ -94,7 +94,8 @@ impl Tls {
         self.credentials().expires_at
     }
 
-    /// Says whether the certificate expires soon or has expired, and whether the node could start with the files as they are.
+    /// Says whether the certificate expires soon or has expired, and whether the node could start with the
+    /// files as they are.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         self.problems_at(UnixTime::now().as_secs())
     }

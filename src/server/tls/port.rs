@@ -30,7 +30,8 @@ impl Port {
         }
     }
 
-    /// The response to a client that does not use TLS although the port requires it, in the protocol of the port.
+    /// The response to a client that does not use TLS although the port requires it, in the protocol of the
+    /// port.
     pub(super) fn needs_tls(self) -> Vec<u8> {
         match self {
             Port::Resp => {
@@ -58,8 +59,8 @@ impl Port {
         }
     }
 
-    /// Returns the response for a client that starts a TLS handshake on a port without TLS. The client cannot decode the
-    /// response, and so reports that the server does not speak TLS.
+    /// Returns the response for a client that starts a TLS handshake on a port without TLS. The client cannot
+    /// decode the response, and so reports that the server does not speak TLS.
     pub(super) fn has_no_tls(self) -> &'static [u8] {
         match self {
             Port::Resp => b"-ERR this port does not use TLS\r\n",

@@ -1,4 +1,5 @@
-//! [`FileWatch`]: reloads the TLS files when they change. Established connections keep using the old certificate.
+//! [`FileWatch`]: reloads the TLS files when they change. Established connections keep using the old
+//! certificate.
 
 use super::Tls;
 use super::credentials::Credentials;
@@ -7,7 +8,8 @@ use crate::tasks;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often the files are read. They are compared by content, because a link or a copy may keep the old modification time.
+/// How often the files are read. They are compared by content, because a link or a copy may keep the old
+/// modification time.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// The time after which rejected files are tried again. A certificate may have become valid in the meantime.
@@ -58,14 +60,15 @@ impl FileWatch {
             self.refused = (!self.take(&found)).then(Instant::now);
             self.handled = found;
         } else {
-            // The three files are not replaced atomically. So use new contents only after two consecutive reads agree.
+            // The three files are not replaced atomically. So use new contents only after two consecutive
+            // reads agree.
             self.seen = Some(found);
         }
         self.remind();
     }
 
-    /// Switches new connections to the files in `found`. Returns `false`, and keeps the old credentials, if the files are not
-    /// valid.
+    /// Switches new connections to the files in `found`. Returns `false`, and keeps the old credentials, if
+    /// the files are not valid.
     fn take(&self, found: &Result<Contents, String>) -> bool {
         let Tls { files, host, .. } = &*self.tls;
         let made = found.as_ref().map_err(String::clone).and_then(|new| Credentials::new(files, new, host));

@@ -15,8 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// A connection, with or without TLS. The first read or write performs the handshake, so a slow handshake does not delay the
-/// accept loop.
+/// A connection, with or without TLS. The first read or write performs the handshake, so a slow handshake
+/// does not delay the accept loop.
 pub(crate) struct Stream {
     state: State,
     proof: Proof,
@@ -29,8 +29,8 @@ pub(crate) struct Stream {
 type Greeting = Pin<Box<dyn Future<Output = io::Result<Greeted>> + Send + Sync>>;
 
 enum State {
-    /// A connection without TLS. On a node without a certificate, `unread` holds the client's address and the port until the
-    /// first read, which refuses the client if it starts a TLS handshake.
+    /// A connection without TLS. On a node without a certificate, `unread` holds the client's address and the
+    /// port until the first read, which refuses the client if it starts a TLS handshake.
     Plain {
         stream: TcpStream,
         unread: Option<(SocketAddr, Port)>,
@@ -75,8 +75,8 @@ impl Stream {
         Stream { state, proof: Proof::default(), node: Some(address), fault: None }
     }
 
-    /// Returns the flag that says whether the other side may send node-to-node messages. The flag is final once the stream has
-    /// received data.
+    /// Returns the flag that says whether the other side may send node-to-node messages. The flag is final
+    /// once the stream has received data.
     pub(crate) fn proof(&self) -> Proof {
         self.proof.clone()
     }
@@ -90,8 +90,8 @@ impl Stream {
         at_once(|cx| Pin::new(&mut *self).poll_read(cx, &mut buffer)).map(|()| buffer.filled().len())
     }
 
-    /// Writes as much of `bytes` as possible without waiting. With TLS, some data may stay buffered in the stream;
-    /// [`try_flush`](Stream::try_flush) sends it.
+    /// Writes as much of `bytes` as possible without waiting. With TLS, some data may stay buffered in the
+    /// stream; [`try_flush`](Stream::try_flush) sends it.
     pub(crate) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &self.state {
             State::Plain { stream, .. } => stream.try_write(bytes),
@@ -108,8 +108,8 @@ impl Stream {
     }
 }
 
-/// Polls a pending greeting (TLS detection and handshake). Returns `state` once no greeting is pending, or the error if the
-/// greeting fails.
+/// Polls a pending greeting (TLS detection and handshake). Returns `state` once no greeting is pending, or
+/// the error if the greeting fails.
 fn greeted<'a>(state: &'a mut State, cx: &mut Context<'_>) -> Poll<io::Result<&'a mut State>> {
     if let State::Greeting(greeting) = state {
         let greeted = ready!(greeting.as_mut().poll(cx));
@@ -130,8 +130,8 @@ fn at_once<T>(operation: impl FnOnce(&mut Context<'_>) -> Poll<io::Result<T>>) -
     }
 }
 
-/// Refuses the client if `received` starts a TLS handshake on a port without TLS. Otherwise the client would keep waiting for the
-/// handshake to continue.
+/// Refuses the client if `received` starts a TLS handshake on a port without TLS. Otherwise the client would
+/// keep waiting for the handshake to continue.
 fn refuse_tls(stream: &TcpStream, (from, port): (SocketAddr, Port), received: &[u8]) -> io::Result<()> {
     if received.first() != Some(&TLS_BEGINS) {
         return Ok(());
@@ -141,8 +141,8 @@ fn refuse_tls(stream: &TcpStream, (from, port): (SocketAddr, Port), received: &[
     Err(io::ErrorKind::InvalidData.into())
 }
 
-/// Reads all TLS records that have arrived, until `buffer` is full. A single read returns only one record, but requests that
-/// arrive together should run together.
+/// Reads all TLS records that have arrived, until `buffer` is full. A single read returns only one record,
+/// but requests that arrive together should run together.
 fn read_records(
     stream: &mut TlsStream<TcpStream>,
     fault: &mut Option<io::Error>,
@@ -168,9 +168,9 @@ fn read_records(
     }
 }
 
-/// Replaces a TLS error with a readable message. On an outgoing connection, `node` is the other node's address, and the error is
-/// also logged. The other node checks this node's certificate in the last step of the handshake, so its refusal may arrive only
-/// with a later read.
+/// Replaces a TLS error with a readable message. On an outgoing connection, `node` is the other node's
+/// address, and the error is also logged. The other node checks this node's certificate in the last step of
+/// the handshake, so its refusal may arrive only with a later read.
 pub(super) fn refused_by(node: Option<&str>, error: io::Error) -> io::Error {
     let is_of_tls = tls_error(&error).is_some();
     let error = explained(error);
@@ -249,7 +249,8 @@ impl AsyncWrite for Stream {
 }
 
 impl Drop for Stream {
-    /// Sends the TLS alert `close_notify`. Without it, a client could take the end of the stream for a broken connection.
+    /// Sends the TLS alert `close_notify`. Without it, a client could take the end of the stream for a broken
+    /// connection.
     fn drop(&mut self) {
         if let State::Secured(stream) = &mut self.state {
             let _ = at_once(|cx| Pin::new(stream).poll_shutdown(cx));

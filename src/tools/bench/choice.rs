@@ -1,7 +1,7 @@
 //! Random generators that choose which record an operation uses. All are deterministic for a given seed.
 
-/// A small and fast generator (xorshift64*). Each thread has its own. It is not the engine's generator, because a seed must
-/// give the same workload in every release.
+/// A small and fast generator (xorshift64*). Each thread has its own. It is not the engine's generator,
+/// because a seed must give the same workload in every release.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -37,8 +37,8 @@ impl Random {
     }
 }
 
-/// A pseudo-random permutation of `0..len`. It runs a Feistel network over the next power of four, and reapplies the
-/// network until the result is below `len` (cycle walking).
+/// A pseudo-random permutation of `0..len`. It runs a Feistel network over the next power of four, and
+/// reapplies the network until the result is below `len` (cycle walking).
 #[derive(Clone, Debug)]
 pub struct Permutation {
     len: u64,
@@ -70,8 +70,8 @@ impl Permutation {
     }
 }
 
-/// Zipfian numbers as in YCSB (after Gray et al., "Quickly generating billion-record synthetic databases"). 0 is the most
-/// frequent number. The frequency of `i` is proportional to 1 / (i + 1)^0.99.
+/// Zipfian numbers as in YCSB (after Gray et al., "Quickly generating billion-record synthetic databases"). 0
+/// is the most frequent number. The frequency of `i` is proportional to 1 / (i + 1)^0.99.
 #[derive(Clone, Debug)]
 pub struct Zipfian {
     len: u64,
@@ -82,7 +82,8 @@ pub struct Zipfian {
 }
 
 const THETA: f64 = 0.99;
-/// The number of terms of the zeta sum that are added exactly. An integral approximates the rest, which is precise enough.
+/// The number of terms of the zeta sum that are added exactly. An integral approximates the rest, which is
+/// precise enough.
 const EXACT_TERMS: u64 = 1 << 16;
 
 fn zeta(len: u64) -> f64 {
@@ -126,7 +127,8 @@ impl Zipfian {
         mix(self.next(random)) % self.len
     }
 
-    /// Draws a number below `len`, favouring the highest numbers. `len` may be larger than the length passed to [`Zipfian::new`].
+    /// Draws a number below `len`, favouring the highest numbers. `len` may be larger than the length passed
+    /// to [`Zipfian::new`].
     pub fn latest(&self, random: &mut Random, len: u64) -> u64 {
         len.saturating_sub(1).saturating_sub(self.next(random))
     }

@@ -25,13 +25,14 @@ pub(super) fn wrong<T>(what: impl Into<String>) -> Result<T> {
     Err(Box::new(Wrong(what.into())))
 }
 
-/// The key of the marker entry. Its value is a count: all records with a lower number have been written. This key
-/// sorts after the keys of all records.
+/// The key of the marker entry. Its value is a count: all records with a lower number have been written. This
+/// key sorts after the keys of all records.
 pub(super) const MARKER: &[u8] = b"records";
 
 /// The records of a benchmark. All its threads share them.
 pub struct Dataset {
-    /// The workloads choose among the records below this number. Only `ycsb-d` also chooses records that were inserted later.
+    /// The workloads choose among the records below this number. Only `ycsb-d` also chooses records that were
+    /// inserted later.
     pub(super) records: u64,
     /// What the records look like.
     pub shape: Box<dyn Shape>,
@@ -53,7 +54,8 @@ pub(super) struct Tracked {
 }
 
 impl Dataset {
-    /// Records that all exist when they are read. The checks then need no memory, but only one thread may insert.
+    /// Records that all exist when they are read. The checks then need no memory, but only one thread may
+    /// insert.
     pub fn new(records: u64, value_size: usize, seed: u64) -> Dataset {
         Dataset::shaped(records, Box::new(DbBench { value_size }), seed)
     }
@@ -99,7 +101,8 @@ impl Dataset {
         wrong(format!("record {number} has a value of {} bytes that was never written to it", value.len()))
     }
 
-    /// Checks an entry that a scan has found, probably record `expected`. Returns its number, or `None` for the marker entry.
+    /// Checks an entry that a scan has found, probably record `expected`. Returns its number, or `None` for
+    /// the marker entry.
     pub(super) fn check_entry(&self, key: &[u8], value: &[u8], expected: u64) -> Result<Option<u64>> {
         if self.shape.is_record(expected, key, value) {
             return Ok(Some(expected));

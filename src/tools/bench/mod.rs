@@ -1,7 +1,8 @@
 //! Workloads that measure a store, and check everything that they read.
 //!
-//! A [`Worker`] has the operations, on any [`Store`]. [`Plan::run`] runs them in threads and measures them. A program only says which
-//! operation each of its workloads repeats: [`Session`] does that for `esker bench`, and `benches/peers` for other stores.
+//! A [`Worker`] has the operations, on any [`Store`]. [`Plan::run`] runs them in threads and measures them. A
+//! program only says which operation each of its workloads repeats: [`Session`] does that for `esker bench`,
+//! and `benches/peers` for other stores.
 
 pub mod choice;
 mod dataset;

@@ -1,5 +1,5 @@
-//! [`Presence`]: tracks which records must exist. The benchmarks use it to detect lost records, and deleted records
-//! that reappear.
+//! [`Presence`]: tracks which records must exist. The benchmarks use it to detect lost records, and deleted
+//! records that reappear.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

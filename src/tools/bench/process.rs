@@ -50,11 +50,13 @@ pub struct MemoryWatch {
 
 /// The shortest time between two samples.
 const PERIOD: Duration = Duration::from_millis(5);
-/// The sampling interval is at least the elapsed time divided by this number, which keeps sampling cheap in long runs.
+/// The sampling interval is at least the elapsed time divided by this number, which keeps sampling cheap in
+/// long runs.
 const PART: u32 = 1000;
 
 impl MemoryWatch {
-    /// Starts measuring. If the sampling thread cannot be created, memory is sampled only at the start and at the end.
+    /// Starts measuring. If the sampling thread cannot be created, memory is sampled only at the start and at
+    /// the end.
     pub fn start() -> MemoryWatch {
         let (at_start, (stop, stopped)) = (raised(Memory::default()), channel());
         let sample = move || {

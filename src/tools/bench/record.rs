@@ -1,5 +1,5 @@
-//! Keys and values of the workloads. A reader can validate a value from its key alone, without knowing who wrote it
-//! or when. Each value starts with a *stamp*, a number that differs for each write:
+//! Keys and values of the workloads. A reader can validate a value from its key alone, without knowing who
+//! wrote it or when. Each value starts with a *stamp*, a number that differs for each write:
 //!
 //! ```text
 //!   key    16 decimal digits of the record's number; a missing key has a letter after them
@@ -44,7 +44,8 @@ fn eight_digits(digits: [u8; 8]) -> Option<u64> {
     const ZEROS: u64 = 0x3030_3030_3030_3030;
     let digits = u64::from_le_bytes(digits);
     let values = digits.wrapping_sub(ZEROS);
-    // A byte below `0` wraps around, which sets its high bit. A byte above `9` gets the high bit when 0x76 is added.
+    // A byte below `0` wraps around, which sets its high bit. A byte above `9` gets the high bit when 0x76 is
+    // added.
     let outside = (values | values.wrapping_add(0x7676_7676_7676_7676)) & 0x8080_8080_8080_8080;
     if outside != 0 {
         return None;
@@ -82,8 +83,8 @@ pub fn is_value_of(number: u64, value: &[u8]) -> bool {
     rest.is_empty() || rest == &words.next(at).to_le_bytes()[..rest.len()]
 }
 
-/// Generates a value in words of eight bytes. It has its own generator because the bytes must never change: a reader also
-/// validates the values that an earlier release has stored.
+/// Generates a value in words of eight bytes. It has its own generator because the bytes must never change: a
+/// reader also validates the values that an earlier release has stored.
 struct Words {
     state: u64,
     word: u64,

@@ -34,7 +34,8 @@ pub struct Plan<'a> {
     pub operations: u64,
     /// The workload ends early after this time.
     pub time: Option<Duration>,
-    /// The numbers, for [`Worker::new`], of an additional thread that overwrites records until the others have finished.
+    /// The numbers, for [`Worker::new`], of an additional thread that overwrites records until the others
+    /// have finished.
     pub writer: Option<(u64, u64)>,
     /// Is told of the operations from time to time.
     pub progress: Progress<'a>,
@@ -65,8 +66,8 @@ impl Plan<'_> {
     /// Runs `work` in each thread. The first error ends them all.
     pub fn run(&self, store: &dyn Store, data: &Dataset, work: Work<'_>) -> Result<Done> {
         let stop = AtomicBool::new(false);
-        // A start barrier. The workers wait for this lock, which is released once all of them exist, or when one
-        // cannot be created.
+        // A start barrier. The workers wait for this lock, which is released once all of them exist, or when
+        // one cannot be created.
         let gate = RwLock::new(());
         let (ready, those_ready) = channel();
         let run = |plan: &Plan<'_>, (workload, thread), share, work: Work<'_>| {

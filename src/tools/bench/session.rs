@@ -71,7 +71,8 @@ impl<'a> Session<'a> {
         Ok(self.db.flush()?)
     }
 
-    /// Runs a workload and measures it. `progress` is told from time to time how many further operations are done.
+    /// Runs a workload and measures it. `progress` is told from time to time how many further operations are
+    /// done.
     pub fn run(&mut self, workload: Workload, progress: Progress<'_>) -> Result<Report> {
         if workload == Workload::DeleteRandom {
             self.mark(0)?;

@@ -7,7 +7,8 @@ pub trait Shape: Send + Sync {
     /// Replaces the content of `out` with the key of record `number`.
     fn key(&self, number: u64, out: &mut Vec<u8>);
 
-    /// Replaces the content of `out` with a value for record `number`, which has this key. `stamp` differs for each write.
+    /// Replaces the content of `out` with a value for record `number`, which has this key. `stamp` differs
+    /// for each write.
     fn value(&self, number: u64, key: &[u8], stamp: u64, out: &mut Vec<u8>);
 
     /// Whether record `number` has this key, and can have this value.

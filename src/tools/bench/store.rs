@@ -28,7 +28,8 @@ pub trait Store: Sync {
     /// Passes the value of a key to `found`. Returns whether the key exists.
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool>;
 
-    /// Passes the pairs from this key on to `visit`: forwards those at or after it, backwards those at or before it.
+    /// Passes the pairs from this key on to `visit`: forwards those at or after it, backwards those at or
+    /// before it.
     fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()>;
 }
 

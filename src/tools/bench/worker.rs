@@ -1,4 +1,5 @@
-//! [`Worker`]: the operations of the workloads, as one thread runs them. Every operation checks what it reads.
+//! [`Worker`]: the operations of the workloads, as one thread runs them. Every operation checks what it
+//! reads.
 
 use super::choice::{Random, mix};
 use super::dataset::{Dataset, wrong};
@@ -33,7 +34,8 @@ pub struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    /// Creates thread number `thread` of workload number `workload`. The two numbers and the seed decide its choices.
+    /// Creates thread number `thread` of workload number `workload`. The two numbers and the seed decide its
+    /// choices.
     pub fn new(store: &'a dyn Store, data: &'a Dataset, workload: u64, thread: u64) -> Worker<'a> {
         let seed = mix(data.seed ^ mix(workload * 1000 + thread));
         let (key, value) = (Vec::new(), Vec::new());
@@ -92,8 +94,8 @@ impl<'a> Worker<'a> {
             .get(&self.key, &mut |value| checked = self.data.check_value(number, &self.key, value))?;
         checked?;
         match found {
-            // A writer clears the `absent` bit before it writes, and no workload deletes while gets run. So if
-            // the bit is set, a deleted value has reappeared.
+            // A writer clears the `absent` bit before it writes, and no workload deletes while gets run. So
+            // if the bit is set, a deleted value has reappeared.
             true if tracked.is_some_and(|tracked| tracked.absent.has(number)) => {
                 wrong(format!("record {number} was deleted, and came back"))
             }
@@ -112,7 +114,8 @@ impl<'a> Worker<'a> {
         wrong(format!("a key between record {number} and the next was never written, but it exists"))
     }
 
-    /// Seeks to record `number`, and checks that the cursor lands on that record or on the next one that exists.
+    /// Seeks to record `number`, and checks that the cursor lands on that record or on the next one that
+    /// exists.
     pub(super) fn seek(&mut self, cursor: &mut Cursor, number: u64) -> Result<()> {
         let expected = self.data.tracked.as_ref().and_then(|tracked| tracked.present.first_from(number));
         self.data.shape.key(number, &mut self.key);

@@ -1,4 +1,5 @@
-//! The names of columns. The reader looks for them, and the writer must not write a pair that looks like them.
+//! The names of columns. The reader looks for them, and the writer must not write a pair that looks like
+//! them.
 
 /// The names that make a row a header, in any case and order.
 pub(super) const KEY_AND_VALUE: [&str; 2] = ["key", "value"];

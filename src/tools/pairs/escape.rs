@@ -4,8 +4,9 @@
 //!   \t tab   \n newline   \r carriage return   \\ backslash   \xNN the byte with this hexadecimal number
 //! ```
 //!
-//! Writing escapes backslashes, control characters (C0, DEL and C1) and bytes that are not valid UTF-8. It leaves all other text
-//! unchanged. Reading accepts any bytes, but only the escapes above. Database dumps use more escapes; see `Dialect::Dump`.
+//! Writing escapes backslashes, control characters (C0, DEL and C1) and bytes that are not valid UTF-8. It
+//! leaves all other text unchanged. Reading accepts any bytes, but only the escapes above. Database dumps use
+//! more escapes; see `Dialect::Dump`.
 
 use super::Malformed;
 use std::borrow::Cow;
@@ -25,13 +26,14 @@ pub(super) fn push_hex(byte: u8, out: &mut Vec<u8>) {
 pub(crate) enum Dialect {
     /// Only the escapes that this module writes.
     Own,
-    /// Also the escapes of PostgreSQL's `COPY` and of `mysqldump --tab`: `\b \f \v \0 \Z`. A backslash followed by
-    /// any ASCII character other than a letter or digit stands for that character.
+    /// Also the escapes of PostgreSQL's `COPY` and of `mysqldump --tab`: `\b \f \v \0 \Z`. A backslash
+    /// followed by any ASCII character other than a letter or digit stands for that character.
     Dump,
 }
 
-/// Appends `bytes`, using `\xNN` for every control character, backslash, double quote, byte-order mark and invalid UTF-8 byte.
-/// Unlike the output of [`escape_into`], the result cannot be mistaken for a Windows path, JSON or a quoted cell.
+/// Appends `bytes`, using `\xNN` for every control character, backslash, double quote, byte-order mark and
+/// invalid UTF-8 byte. Unlike the output of [`escape_into`], the result cannot be mistaken for a Windows
+/// path, JSON or a quoted cell.
 pub(crate) fn escape_as_hex_into(bytes: &[u8], out: &mut Vec<u8>) {
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {

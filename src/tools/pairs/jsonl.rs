@@ -1,10 +1,11 @@
-//! Writes `jsonl`: one JSON object per line, with the strings `key` and `value`, or `key_b64` and `value_b64` (base64 with
-//! padding) for bytes that are not UTF-8.
+//! Writes `jsonl`: one JSON object per line, with the strings `key` and `value`, or `key_b64` and `value_b64`
+//! (base64 with padding) for bytes that are not UTF-8.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// Returns the JSON name and value for a field. If `bytes` is not UTF-8, the name gets the suffix `_b64` and the value is base64.
+/// Returns the JSON name and value for a field. If `bytes` is not UTF-8, the name gets the suffix `_b64` and
+/// the value is base64.
 pub fn member(name: &str, bytes: &[u8]) -> (String, serde_json::Value) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (name.to_owned(), text.into()),

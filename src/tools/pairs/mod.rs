@@ -1,7 +1,7 @@
 //! Key-value pairs as text: the input of `load`, the output of `scan`, and command-line arguments.
 //!
-//! `tsv` separates key and value by the first tab and escapes with backslashes. `jsonl` has one object per line. `resp` has
-//! commands for a server. [`read`] accepts many more formats.
+//! `tsv` separates key and value by the first tab and escapes with backslashes. `jsonl` has one object per
+//! line. `resp` has commands for a server. [`read`] accepts many more formats.
 
 mod column_names;
 pub mod escape;
@@ -122,7 +122,8 @@ mod tests {
                 write(k, v, &mut line);
                 assert_eq!(line.iter().filter(|b| **b == b'\n').count(), 1, "{format} {k:?} {v:?}");
                 assert!(std::str::from_utf8(&line).is_ok(), "{format} {k:?} {v:?}");
-                // Read each line alone, which gives format detection the fewest hints. Afterwards, read all lines together.
+                // Read each line alone, which gives format detection the fewest hints. Afterwards, read all
+                // lines together.
                 let pair = (k.clone(), v.clone());
                 assert_eq!(read(&line, i % 2 == 0), std::slice::from_ref(&pair), "{}", line.escape_ascii());
                 all.0.extend_from_slice(&line);

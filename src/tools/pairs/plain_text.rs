@@ -1,13 +1,13 @@
-//! Detects fields that do not use the escapes that `scan` writes: text with literal backslashes, and cells quoted by
-//! a spreadsheet.
+//! Detects fields that do not use the escapes that `scan` writes: text with literal backslashes, and cells
+//! quoted by a spreadsheet.
 //!
-//! `load` uses these checks to decide how to read a file. `scan` uses them too: if `load` would misread an escaped
-//! field, `scan` escapes that field in hexadecimal instead.
+//! `load` uses these checks to decide how to read a file. `scan` uses them too: if `load` would misread an
+//! escaped field, `scan` escapes that field in hexadecimal instead.
 
 use super::escape::unescape;
 
-/// Returns whether the backslashes in `field` are literal. They are if `field` is a Windows path, or JSON that
-/// unescaping would break.
+/// Returns whether the backslashes in `field` are literal. They are if `field` is a Windows path, or JSON
+/// that unescaping would break.
 pub(crate) fn is_plain(field: &[u8]) -> bool {
     memchr::memchr(b'\\', field).is_some() && (is_windows_path(field) || is_plain_json(field))
 }
@@ -45,12 +45,14 @@ fn is_windows_path(field: &[u8]) -> bool {
         && !rest.windows(2).any(|pair| pair == b"\\\\")
 }
 
-/// Returns whether `field` looks quoted by a spreadsheet: it is enclosed in quotes, and contains doubled quotes.
+/// Returns whether `field` looks quoted by a spreadsheet: it is enclosed in quotes, and contains doubled
+/// quotes.
 pub(crate) fn is_quoted(field: &[u8]) -> bool {
     inside_quotes(field).is_some_and(|inside| memchr::memchr(b'"', inside).is_some())
 }
 
-/// Strips the enclosing quotes from `field`. Returns `None` if there are none, or if an inner quote is not doubled.
+/// Strips the enclosing quotes from `field`. Returns `None` if there are none, or if an inner quote is not
+/// doubled.
 pub(crate) fn inside_quotes(field: &[u8]) -> Option<&[u8]> {
     let inside = field.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
     let mut rest = inside;

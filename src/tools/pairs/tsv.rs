@@ -1,5 +1,5 @@
-//! Writes `tsv`: a key, a tab and a value. The first tab is the separator. Key and value may be empty, and are escaped; see
-//! [`super::escape`].
+//! Writes `tsv`: a key, a tab and a value. The first tab is the separator. Key and value may be empty, and
+//! are escaped; see [`super::escape`].
 
 use super::column_names::{KEY_AND_VALUE, is_called, is_known_name};
 use super::escape::{escape_as_hex_into, escape_into, push_hex};
@@ -7,11 +7,13 @@ use super::plain_text::{inside_quotes, is_plain, is_quoted};
 
 /// Appends a pair in the canonical form.
 pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-    // Escape the quotes around a key. If all fields were quoted, `load` would mistake them for spreadsheet cells.
+    // Escape the quotes around a key. If all fields were quoted, `load` would mistake them for spreadsheet
+    // cells.
     if inside_quotes(key.trim_ascii()).is_some() {
         escape_as_hex_into(key, out)
     } else if value.is_empty() && key.eq_ignore_ascii_case(b"sep=") {
-        // Escape the `=`. Otherwise `load` could mistake this line for Excel's `sep=` line, which names the separator.
+        // Escape the `=`. Otherwise `load` could mistake this line for Excel's `sep=` line, which names the
+        // separator.
         out.extend_from_slice(&key[..3]);
         out.extend_from_slice(b"\\x3d");
     } else if KEY_AND_VALUE.iter().all(|name| is_called(key, name) || is_called(value, name)) {
@@ -22,7 +24,8 @@ pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     write_value(value, out);
 }
 
-/// Like [`write()`], for the first pair of a file whose keys do not ascend. `load` would ask whether a key like `id` is a header there.
+/// Like [`write()`], for the first pair of a file whose keys do not ascend. `load` would ask whether a key
+/// like `id` is a header there.
 pub fn write_first_unsorted(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     if is_known_name(key) {
         write_name(key, out);
@@ -45,7 +48,8 @@ fn write_value(value: &[u8], out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
-/// Appends a field in a form that `load` cannot mistake for a literal path, literal JSON, a quoted cell or a byte-order mark.
+/// Appends a field in a form that `load` cannot mistake for a literal path, literal JSON, a quoted cell or a
+/// byte-order mark.
 fn write_field(field: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     escape_into(field, out);

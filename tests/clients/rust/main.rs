@@ -1,5 +1,5 @@
-//! Tests the `redis` crate against a node. Run `stock-client PORT one|three single|cluster`: the number of nodes, and whether to
-//! use the crate's cluster client. Panics if an answer is wrong.
+//! Tests the `redis` crate against a node. Run `stock-client PORT one|three single|cluster`: the number of
+//! nodes, and whether to use the crate's cluster client. Panics if an answer is wrong.
 
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
 use redis::{Client, Commands, Connection, ConnectionLike, RedisResult, pipe};

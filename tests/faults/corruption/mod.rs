@@ -1,8 +1,8 @@
-//! Damage: any byte of any file flipped, any file cut anywhere, any file gone. A store gives right answers or an error
-//! that names the file. It never panics and never gives a wrong answer.
+//! Damage: any byte of any file flipped, any file cut anywhere, any file gone. A store gives right answers or
+//! an error that names the file. It never panics and never gives a wrong answer.
 //!
-//! `ESKER_CORRUPTION_FULL=1` tries every byte of every file. Without it, the tests try every byte of short files and some bytes
-//! of longer ones.
+//! `ESKER_CORRUPTION_FULL=1` tries every byte of every file. Without it, the tests try every byte of short
+//! files and some bytes of longer ones.
 
 mod deletes;
 mod live;
@@ -46,8 +46,8 @@ fn open(env: &SimEnv, table_io: TableIo) -> Result<Db, Error> {
         .open(STORE)
 }
 
-/// A store and its content. The store has two keyspaces, tables on two levels, deletes of both kinds, and records in two segments
-/// of the log.
+/// A store and its content. The store has two keyspaces, tables on two levels, deletes of both kinds, and
+/// records in two segments of the log.
 fn store() -> (SimEnv, Content) {
     let env = SimEnv::new();
     let db = Db::builder().env(Arc::new(env.clone())).open(STORE).unwrap();
@@ -88,7 +88,8 @@ fn store() -> (SimEnv, Content) {
     (env, content)
 }
 
-/// A store that was opened three times and never flushed, so that all its data is in the log. Also returns its content.
+/// A store that was opened three times and never flushed, so that all its data is in the log. Also returns
+/// its content.
 fn unflushed() -> (SimEnv, Content) {
     let env = SimEnv::new();
     let mut content = Content::new();
@@ -163,8 +164,8 @@ fn names(error: &Error, file: &str, at: u64) -> bool {
     }
 }
 
-/// Opens and reads a damaged store. The content must be right, or the damage reported. This also holds for the newest segment of
-/// the log, because its length is known after a clean close.
+/// Opens and reads a damaged store. The content must be right, or the damage reported. This also holds for
+/// the newest segment of the log, because its length is known after a clean close.
 fn judge(
     env: &SimEnv,
     table_io: TableIo,

@@ -1,5 +1,5 @@
-//! Changes to the directory of an open store: it is moved, the link to it is switched, or its LOCK is removed. The store stays in
-//! its directory, and lets no other store write there.
+//! Changes to the directory of an open store: it is moved, the link to it is switched, or its LOCK is
+//! removed. The store stays in its directory, and lets no other store write there.
 
 use esker::{Db, Error, Event, MIN_MEMORY_BUDGET};
 use std::fs::{self, File};

@@ -1,5 +1,5 @@
-//! Tests of a keyspace whose data has copies elsewhere. A damaged table does not stop writes, and its unreadable part can be
-//! given up.
+//! Tests of a keyspace whose data has copies elsewhere. A damaged table does not stop writes, and its
+//! unreadable part can be given up.
 
 use super::STORE;
 use esker::testing::SimEnv;

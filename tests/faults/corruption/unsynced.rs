@@ -1,7 +1,8 @@
 //! Damage to a store whose process was killed while a part of its log was not synced.
 //!
-//! Synced writes must not be lost without an error. Unsynced writes at the end of the log may be lost. The store then
-//! reports this when it opens, and with absolute recovery it refuses to open. An opening that fails changes no table.
+//! Synced writes must not be lost without an error. Unsynced writes at the end of the log may be lost. The
+//! store then reports this when it opens, and with absolute recovery it refuses to open. An opening that
+//! fails changes no table.
 
 use super::STORE;
 use esker::testing::SimEnv;
@@ -258,8 +259,8 @@ fn judge(store: &Store, damage: &Damage, recovery: Recovery) -> Result<Outcome, 
             Ok(Outcome::Told)
         };
     };
-    // The log was not closed, so nothing records its length: a cut of the newest segment anywhere after the header
-    // cannot be noticed.
+    // The log was not closed, so nothing records its length: a cut of the newest segment anywhere after the
+    // header cannot be noticed.
     let cut = match damage {
         Damage::Cut { path, len } if *path == store.newest_wal && *len < 64 => {
             return Err("a segment that the MANIFEST knows is lost without a word".to_owned());

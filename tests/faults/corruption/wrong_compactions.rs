@@ -23,7 +23,8 @@ impl Collector for Entries {
 struct Doubts {
     /// How many more results `check` rejects.
     left: AtomicU32,
-    /// For each check, the numbers of entries that the compaction read and wrote, and whether it was a repetition.
+    /// For each check, the numbers of entries that the compaction read and wrote, and whether it was a
+    /// repetition.
     seen: Mutex<Vec<(u64, u64, bool)>>,
 }
 

@@ -1,5 +1,5 @@
-//! Closing and opening again: what a close guarantees, what it guarantees when it fails, and what many closes leave
-//! behind.
+//! Closing and opening again: what a close guarantees, what it guarantees when it fails, and what many closes
+//! leave behind.
 
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Db, Durability, Error, KeyspaceOptions, MIN_MEMORY_BUDGET, WriteBatch, WriteOptions};
@@ -113,7 +113,8 @@ fn what_the_manifest_names_is_on_disk_whatever_was_flushed() {
     assert_eq!(db.get("large").unwrap().unwrap().len(), MIN_MEMORY_BUDGET / 5);
 }
 
-/// Sets a feature bit in the header of the newest segment. A program that does not know the feature may only read the log.
+/// Sets a feature bit in the header of the newest segment. A program that does not know the feature may only
+/// read the log.
 #[test]
 fn a_log_that_this_version_cannot_write_beside_is_read_and_not_written() {
     let env = SimEnv::new();

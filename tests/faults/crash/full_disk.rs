@@ -1,5 +1,5 @@
-//! A disk that is full for a while. Acknowledged writes stay, failed operations leave no files behind, and writing resumes once
-//! there is space.
+//! A disk that is full for a while. Acknowledged writes stay, failed operations leave no files behind, and
+//! writing resumes once there is space.
 
 use esker::testing::{CrashMode, Fault, Op, SimEnv};
 use esker::{Db, Durability, Error, Event, MIN_MEMORY_BUDGET, WriteBatch};
@@ -155,7 +155,8 @@ fn opening_needs_no_room_for_the_log_and_takes_none_if_it_fails() {
         let Err(error) = reopen(&env) else { continue };
         refused += 1;
         assert!(error.is_out_of_space(), "call {at}: {error}");
-        // CURRENT and the MANIFEST may have become a few bytes longer. The log has not, because opening only cuts it.
+        // CURRENT and the MANIFEST may have become a few bytes longer. The log has not, because opening only
+        // cuts it.
         assert!(bytes(&env) <= before + 256, "call {at}: {:?}", env.files());
         env.clear_faults();
         assert_eq!(reopen(&env).unwrap().range(..).count(), 2000, "call {at}");
@@ -187,7 +188,8 @@ fn a_store_on_a_full_disk_says_when_it_takes_writes_again() {
     assert_eq!(db.stats().read_only, None);
     db.put("after", "1").unwrap();
     assert_eq!(*events.lock().unwrap(), ["read-only", "writable"]);
-    // The first write returned an error, but it became visible, so it must be there. The second one was refused.
+    // The first write returned an error, but it became visible, so it must be there. The second one was
+    // refused.
     for db in [db, open(&env.kill()).unwrap()] {
         let there = ["before", "first", "second", "after"].map(|key| db.contains_key(key).unwrap());
         assert_eq!(there, [true, true, false, true]);

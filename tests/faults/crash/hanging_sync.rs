@@ -1,5 +1,5 @@
-//! A device whose syncs hang: only callers that asked for a sync wait, and readers do not. Also tests the callbacks of submitted
-//! writes, deferred writes, and closing on several threads.
+//! A device whose syncs hang: only callers that asked for a sync wait, and readers do not. Also tests the
+//! callbacks of submitted writes, deferred writes, and closing on several threads.
 
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Background, Db, Durability, WriteBatch, WriteOptions};
@@ -149,7 +149,8 @@ fn the_last_handle_may_go_in_a_callback() {
         let commit = db.submit(&batch, WriteOptions::new(Durability::Synced)).unwrap();
         let ((alone, go), (done, wait)) = (channel(), channel());
         let last = db.clone();
-        // If the write is already done, `on_done` runs the callback itself. Here that would block this thread.
+        // If the write is already done, `on_done` runs the callback itself. Here that would block this
+        // thread.
         std::thread::spawn(move || {
             commit.on_done(move |result| {
                 go.recv().unwrap();

@@ -1,4 +1,5 @@
-//! Crashes and failures at moments that need a special arrangement. The suite `stress` has the random ones, and those at every call.
+//! Crashes and failures at moments that need a special arrangement. The suite `stress` has the random ones,
+//! and those at every call.
 
 mod closing;
 mod flushing;

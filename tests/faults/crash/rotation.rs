@@ -1,5 +1,5 @@
-//! The log continues in another segment, which background work prepares. Whichever call fails, or is the last one before a
-//! crash, no write is lost that was promised to survive.
+//! The log continues in another segment, which background work prepares. Whichever call fails, or is the last
+//! one before a crash, no write is lost that was promised to survive.
 
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Db, Durability, Error, MIN_MEMORY_BUDGET, WriteBatch};
@@ -26,7 +26,8 @@ struct Acknowledged {
     tended: usize,
 }
 
-/// The number of writes from one synced write to the next: several are synced in each segment, or one in several segments.
+/// The number of writes from one synced write to the next: several are synced in each segment, or one in
+/// several segments.
 const SELDOM: [u32; 2] = [16, 110];
 
 /// Writes through several segments, with a step of background work after each write.
@@ -57,8 +58,8 @@ fn write_and_count(db: &Db, seldom: u32, segments: impl Fn() -> usize) -> Acknow
     done
 }
 
-/// Opens the store again, reads it and writes more. At least `least` writes must be there, and they must be the first
-/// ones.
+/// Opens the store again, reads it and writes more. At least `least` writes must be there, and they must be
+/// the first ones.
 fn check(env: &SimEnv, least: u32, what: &str) {
     for read_only in [true, false] {
         let db =

@@ -1,5 +1,5 @@
-//! A power loss may leave a torn tail of writes that were never synced. The store cuts off the tail and reports it, or refuses to
-//! open, as the user chose.
+//! A power loss may leave a torn tail of writes that were never synced. The store cuts off the tail and
+//! reports it, or refuses to open, as the user chose.
 
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Db, Durability, Error, Recovery, WriteBatch};

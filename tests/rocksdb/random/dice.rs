@@ -2,7 +2,8 @@
 
 use crate::store::{FAMILIES, LIST, SUM};
 
-/// SplitMix64, like the engine's `Random`. This program is also built for the real RocksDB, and so cannot depend on Esker.
+/// SplitMix64, like the engine's `Random`. This program is also built for the real RocksDB, and so cannot
+/// depend on Esker.
 pub struct Dice(pub u64);
 
 pub enum Write {

@@ -1,7 +1,8 @@
 //! A seeded random program for the crate `rocksdb`: `program DIR SEED OPERATIONS`.
 //!
-//! It prints a line for each operation, and nothing that depends on when flushes and compactions happen, so every
-//! engine must give the same output. The last phase is closed in order, which takes a few operations more.
+//! It prints a line for each operation, and nothing that depends on when flushes and compactions happen, so
+//! every engine must give the same output. The last phase is closed in order, which takes a few operations
+//! more.
 
 mod dice;
 mod reading;

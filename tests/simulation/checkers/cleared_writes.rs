@@ -1,8 +1,9 @@
-//! Cleared writes do not return. If a quorum acknowledged a write before a clear began, no replica has the write at the end. No
-//! read that began after the clear ended shows the write, if the replicas of the read must overlap with those of the clear.
+//! Cleared writes do not return. If a quorum acknowledged a write before a clear began, no replica has the
+//! write at the end. No read that began after the clear ended shows the write, if the replicas of the read
+//! must overlap with those of the clear.
 //!
-//! Exceptions: any write, if a replica of the key lost its directory or had bits flipped; and a buffered write, if a replica lost
-//! power. Then possibly no replica knew of the write when the keyspace was cleared.
+//! Exceptions: any write, if a replica of the key lost its directory or had bits flipped; and a buffered
+//! write, if a replica lost power. Then possibly no replica knew of the write when the keyspace was cleared.
 
 use super::fresh_reads::read_quota;
 use super::lost_writes::name;

@@ -1,8 +1,8 @@
-//! A put never leaves a sibling that its context covers, neither at the replica that took it nor at any store that
-//! knows of it.
+//! A put never leaves a sibling that its context covers, neither at the replica that took it nor at any store
+//! that knows of it.
 //!
-//! A store or an answer knows of a write if its clock has an entry for the write's actor that covers the write's dot. The clock's
-//! watermark does not count, because it also covers lost writes, which nobody knows.
+//! A store or an answer knows of a write if its clock has an entry for the write's actor that covers the
+//! write's dot. The clock's watermark does not count, because it also covers lost writes, which nobody knows.
 
 use crate::history::{History, KeyIndex};
 use esker_cluster::causality::{Dot, VectorClock};

@@ -1,7 +1,9 @@
-//! Each change of the cluster's shape ends in exactly one way: it is done, or it is aborted and everything is as before.
+//! Each change of the cluster's shape ends in exactly one way: it is done, or it is aborted and everything is
+//! as before.
 //!
-//! The checker follows the states that a majority has stored. A change ends before the next one begins, and the last one ends too.
-//! A replacement is one step, in which only the address of a member changes. It may happen during another change.
+//! The checker follows the states that a majority has stored. A change ends before the next one begins, and
+//! the last one ends too. A replacement is one step, in which only the address of a member changes. It may
+//! happen during another change.
 
 use crate::history::History;
 use esker_cluster::ring::Partition;
@@ -119,7 +121,8 @@ pub(crate) fn endings(history: &History) -> Result<Vec<String>, String> {
     running.map_or(Ok(endings), |change| Err(format!("{change:?} does not end")))
 }
 
-/// How each replacement ended. It is aborted if the old node returns before the new one runs, and gets its place back.
+/// How each replacement ended. It is aborted if the old node returns before the new one runs, and gets its
+/// place back.
 fn replacements(history: &History) -> Vec<String> {
     let (mut addresses, mut endings) = (BTreeMap::new(), Vec::new());
     for member in history.decided.values().flat_map(|state| &state.members) {

@@ -1,5 +1,5 @@
-//! After healing and reading, the replicas of a key have the same siblings with the same values. Their clocks may
-//! differ, because clocks are truncated. Tombstones may be missing where a watermark covers them.
+//! After healing and reading, the replicas of a key have the same siblings with the same values. Their clocks
+//! may differ, because clocks are truncated. Tombstones may be missing where a watermark covers them.
 
 use crate::history::{FinalCopy, KeyFacts, Known};
 use esker_cluster::causality::{Dot, VectorClock};
@@ -35,7 +35,8 @@ pub(crate) fn check(keys: &[KeyFacts], copies: &[FinalCopy]) -> Vec<String> {
     found
 }
 
-/// The siblings, except tombstones that the other copy need not have any more because its watermark covers them.
+/// The siblings, except tombstones that the other copy need not have any more because its watermark covers
+/// them.
 fn lasting(known: &Known, other: &Known) -> Vec<(Dot, Option<u64>)> {
     let has_ended = |dot: Dot, value: Option<u64>| {
         value.is_none() && !other.holds(dot) && dot.counter <= other.clock.watermark()

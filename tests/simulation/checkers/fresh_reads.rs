@@ -1,16 +1,16 @@
-//! Quorum reads see acknowledged writes. If the replicas of a read must overlap with those that acknowledged a write,
-//! and the read began after the acknowledgement, it has seen the write.
+//! Quorum reads see acknowledged writes. If the replicas of a read must overlap with those that acknowledged
+//! a write, and the read began after the acknowledgement, it has seen the write.
 //!
-//! Exceptions: a buffered write, if a replica of the key lost power or its directory since; any write, if bits of a replica were
-//! flipped; and a write with one acknowledgement, if a replica lost its directory.
+//! Exceptions: a buffered write, if a replica of the key lost power or its directory since; any write, if
+//! bits of a replica were flipped; and a write with one acknowledgement, if a replica lost its directory.
 
 use super::lost_writes::name;
 use crate::history::{History, Loss};
 use esker_cluster::request::Level;
 use std::time::Duration;
 
-/// The number of replicas, of `n`, that have answered a successful read at this level. `None` for ANY and ONE, which promise
-/// nothing here, and for levels that count by data centre.
+/// The number of replicas, of `n`, that have answered a successful read at this level. `None` for ANY and
+/// ONE, which promise nothing here, and for levels that count by data centre.
 pub(super) fn read_quota(level: Level, n: usize) -> Option<usize> {
     match level {
         Level::Two => Some(2),

@@ -20,8 +20,8 @@ pub(super) fn clock(entries: &[(u64, u64)]) -> VectorClock {
     entries.iter().map(|(actor, counter)| dot(*actor, *counter)).collect()
 }
 
-/// A history under construction. Times are in seconds, and an operation takes one second. The hash of a write's value is the
-/// number of the write.
+/// A history under construction. Times are in seconds, and an operation takes one second. The hash of a
+/// write's value is the number of the write.
 pub(super) struct HistoryBuilder {
     pub(super) history: History,
 }

@@ -1,25 +1,27 @@
 //! No acknowledged write is lost.
 //!
-//! An acknowledged write exists at the end on some replica, or was replaced by a write that had seen it. A write has seen another
-//! one if its context covers the other's dot, or if it has no context and its store had the other. The replacing write must
-//! satisfy three conditions:
+//! An acknowledged write exists at the end on some replica, or was replaced by a write that had seen it. A
+//! write has seen another one if its context covers the other's dot, or if it has no context and its store
+//! had the other. The replacing write must satisfy three conditions:
 //!
 //! - It exists or was replaced in turn, so the replicas' clocks cover its dot.
 //! - It was not rejected.
-//! - It did not end before the replaced write began, because the late repetition of an old write must not undo a new one.
+//! - It did not end before the replaced write began, because the late repetition of an old write must not
+//!   undo a new one.
 //!
 //! The same holds for reads: a read that knows of the write shows it, or what replaced it.
 //!
-//! In last-write-wins mode, write B may also replace write A if B has the later dot and the store of A did not have B. B may even
-//! have ended before A began. Clocks differ, and the mode allows this.
+//! In last-write-wins mode, write B may also replace write A if B has the later dot and the store of A did
+//! not have B. B may even have ended before A began. Clocks differ, and the mode allows this.
 //!
-//! A clear may remove any write that began before the clear ended. A tombstone or an expired value may be gone if nothing
-//! that it replaced is left. A value has expired only if two clocks have shown its time.
+//! A clear may remove any write that began before the clear ended. A tombstone or an expired value may be
+//! gone if nothing that it replaced is left. A value has expired only if two clocks have shown its time.
 //!
 //! Exceptions: what happened after a write was sent may excuse its loss.
 //! - A replica of the key was destroyed, and the write had fewer than two acknowledgements.
 //! - Any machine had a loss, and only fallbacks acknowledged the write.
-//! - The write was buffered, and the replicas that lost power or were destroyed are at least as many as its acknowledgements.
+//! - The write was buffered, and the replicas that lost power or were destroyed are at least as many as its
+//!   acknowledgements.
 //!
 //! Reads do not show expired values.
 

@@ -1,9 +1,10 @@
-//! Quorum reads are monotonic. If the replicas of two reads of a key must overlap, and the second one began after the
-//! first one returned, the second has seen everything that the first had.
+//! Quorum reads are monotonic. If the replicas of two reads of a key must overlap, and the second one began
+//! after the first one returned, the second has seen everything that the first had.
 //!
 //! The second read may still miss these writes:
-//! - A write that too few replicas had made durable when the first read returned, if a replica of the key lost its process or its
-//!   power before the second read returned. After a power loss, only synced writes count as durable.
+//! - A write that too few replicas had made durable when the first read returned, if a replica of the key
+//!   lost its process or its power before the second read returned. After a power loss, only synced writes
+//!   count as durable.
 //! - A write that a single replica had, if a replica was destroyed.
 //! - Any write, if bits of a replica were flipped.
 
@@ -46,7 +47,8 @@ pub(super) fn check(history: &History) -> Vec<String> {
     found
 }
 
-/// Whether faults explain that `second` missed this write. `spare` is the number of replicas that `second` did not need.
+/// Whether faults explain that `second` missed this write. `spare` is the number of replicas that `second`
+/// did not need.
 fn excused(history: &History, first: &Read, second: &Read, dot: Dot, spare: usize) -> bool {
     let until = second.ret.unwrap_or(Duration::MAX);
     if history.lost_between(first.key, Duration::ZERO, until, |loss| loss == Loss::Bits) > 0 {

@@ -1,8 +1,8 @@
 //! The context that a put returns covers what its client has seen and its own write, and nothing else.
 //!
 //! What the client has seen is what its context covers. The returned context may also cover writes that the
-//! coordinating store knew to be replaced, because that removes nothing. A put without a context replaces everything
-//! that its store has, so that counts as seen.
+//! coordinating store knew to be replaced, because that removes nothing. A put without a context replaces
+//! everything that its store has, so that counts as seen.
 
 use crate::history::{CreatedVersion, History, Write};
 use esker_cluster::causality::Context;

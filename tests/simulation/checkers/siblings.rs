@@ -1,15 +1,15 @@
 //! A key never has more siblings than concurrent writers.
 //!
-//! Two siblings in a store, in an answer or at the end were written without knowledge of each other. One of these
-//! conditions must hold:
-//! - their writes overlapped in time, and neither writer had seen the other write (a write with an unknown outcome never
-//!   ends), or
+//! Two siblings in a store, in an answer or at the end were written without knowledge of each other. One of
+//! these conditions must hold:
+//! - their writes overlapped in time, and neither writer had seen the other write (a write with an unknown
+//!   outcome never ends), or
 //! - the later write had a context that does not cover the earlier one, or
 //! - the later write had no context, and its store did not have the earlier one yet.
 //!
-//! Only the last case is not caused by the clients. A store replaces every value that it has when a write without a
-//! context arrives. So such a write leaves one sibling in its store. In last-write-wins mode a key never has more than
-//! one sibling.
+//! Only the last case is not caused by the clients. A store replaces every value that it has when a write
+//! without a context arrives. So such a write leaves one sibling in its store. In last-write-wins mode a key
+//! never has more than one sibling.
 
 use crate::history::{CreatedVersion, History, KeyIndex, Write};
 use esker_cluster::causality::{ConflictMode, Dot};

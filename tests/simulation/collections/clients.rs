@@ -49,7 +49,8 @@ pub(crate) struct CollectionClients {
 }
 
 impl World {
-    /// The seeds go through all pairs of types, and through all focuses with each. A key without a tag is mostly a list.
+    /// The seeds go through all pairs of types, and through all focuses with each. A key without a tag is
+    /// mostly a list.
     fn collection_keys(&self) -> Keys {
         let (turn, has_tag) = ((self.plan.seed + self.plan.seed / 20) as usize, !self.plan.is_untagged);
         let first = if has_tag || turn.is_multiple_of(3) { turn % 5 } else { 0 };
@@ -76,7 +77,8 @@ impl World {
         }
     }
 
-    /// Sets the clocks of one, most or all servers wrong, by a second to 34 years. Other faults do so to nodes.
+    /// Sets the clocks of one, most or all servers wrong, by a second to 34 years. Other faults do so to
+    /// nodes.
     fn jump_clocks_of_servers(&mut self) {
         let (all, sign) = (self.plan.machines.len(), if self.random.chance(500) { 1 } else { -1 });
         let (first, count) = (self.random.index(all), [1, all / 2 + 1, all][self.random.index(3)]);
@@ -138,7 +140,8 @@ impl World {
                 rounds: Default::default(),
                 receipts,
             }));
-            // Small pairs make small headers and pages. The smaller batches leave room for hardly a page in the cache.
+            // Small pairs make small headers and pages. The smaller batches leave room for hardly a page in
+            // the cache.
             let options = Options {
                 max_pair_bytes: 1024 << (self.plan.seed % 3 / 2),
                 max_key_bytes: 1024,
@@ -261,7 +264,8 @@ impl World {
         })
     }
 
-    /// Reads the count and the members of both keys through every machine, with an empty cache. The model judges the replies.
+    /// Reads the count and the members of both keys through every machine, with an empty cache. The model
+    /// judges the replies.
     pub(crate) fn read_collections(&mut self) {
         self.collections.leads.clear();
         (0..self.machines.len()).for_each(|machine| self.end_server(machine));

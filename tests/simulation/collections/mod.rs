@@ -1,4 +1,5 @@
-//! Tests of lists, hashes, sets, sorted sets and streams in a linearizable keyspace, with all faults and changes of the ring.
+//! Tests of lists, hashes, sets, sorted sets and streams in a linearizable keyspace, with all faults and
+//! changes of the ring.
 //!
 //! | file | purpose |
 //! |---|---|

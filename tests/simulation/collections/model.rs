@@ -14,7 +14,8 @@ const WRONG_GROUP: i64 = -2;
 
 /// The commands of each type. The first two read the count and all members.
 ///
-/// `K` is the key and `O` the other one. The command's three numbers are `a b c` as such, `A B C` as members, and `X Y Z` as ids.
+/// `K` is the key and `O` the other one. The command's three numbers are `a b c` as such, `A B C` as members,
+/// and `X Y Z` as ids.
 #[rustfmt::skip]
 const TYPES: [&[&str]; 5] = [
     &["LLEN K", "LRANGE K 0 -1", "LINDEX K a", "RPUSH K A B C", "RPUSH K A B C", "LPUSH K A B C", "LPOP K 2", "RPOP K", "LREM K 0 A",

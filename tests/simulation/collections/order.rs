@@ -1,8 +1,10 @@
-//! [`Transcript`]: the commands of a schedule and their replies, and the search for an order in which the model gives those replies.
+//! [`Transcript`]: the commands of a schedule and their replies, and the search for an order in which the
+//! model gives those replies.
 //!
-//! It is the search of [`esker_linearizability`], on the states of the model instead of single values. Each call with
-//! an unknown outcome would double its states. So an order must also fit the [`Headers`] that the calls have run on. That rules
-//! out orders, and admits none: the model and the times alone justify the one that is found.
+//! It is the search of [`esker_linearizability`], on the states of the model instead of single values. Each
+//! call with an unknown outcome would double its states. So an order must also fit the [`Headers`] that the
+//! calls have run on. That rules out orders, and admits none: the model and the times alone justify the one
+//! that is found.
 
 use super::model::{Command, Numbers, Value, numbers_in};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -12,11 +14,12 @@ use std::time::Duration;
 /// A search gives up after this many states, and the schedule fails.
 const MAX_STATES: usize = 100_000;
 
-/// How the errors begin that promise that nothing was done. `ERR a page of the collection is missing` is not among them: no client
-/// may ever get it.
+/// How the errors begin that promise that nothing was done. `ERR a page of the collection is missing` is not
+/// among them: no client may ever get it.
 const REFUSALS: [&str; 4] = ["CLUSTERDOWN", "TIMEOUT", "OVERLOADED", "TRYAGAIN"];
 
-/// Hashes of the stored values that the last attempt of a call has read and written, by key. 0 stands for no value.
+/// Hashes of the stored values that the last attempt of a call has read and written, by key. 0 stands for no
+/// value.
 #[derive(Debug, Default)]
 pub(super) struct Headers {
     pub(super) read: [Option<u64>; 2],
@@ -73,7 +76,8 @@ struct Point {
 }
 
 impl Transcript {
-    /// Records a call with its encoded reply, or none if the connection broke. Returns whether it has succeeded.
+    /// Records a call with its encoded reply, or none if the connection broke. Returns whether it has
+    /// succeeded.
     pub(super) fn add(&mut self, mut call: Call, reply: Option<&str>) -> bool {
         let reply = reply.map_or(Err("UNKNOWN"), numbers_in);
         let cause = reply
@@ -143,7 +147,8 @@ fn search(calls: &[Call]) -> Result<(), String> {
 }
 
 impl Point {
-    /// Opens the calls that can come next, and takes the reads that fit. Returns the open call with a reply that ended first.
+    /// Opens the calls that can come next, and takes the reads that fit. Returns the open call with a reply
+    /// that ended first.
     fn advance(&mut self, calls: &[Call]) -> Option<usize> {
         self.open.retain(|&call| !calls[call].only_reads() || calls[call].on(&self.state).is_none());
         loop {

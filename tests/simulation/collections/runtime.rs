@@ -1,7 +1,7 @@
 //! [`Runtime`]: runs the tasks of one simulated server. Their timers follow the simulated time.
 //!
-//! Commands block while they wait for pages, so each runs on a thread. That thread runs only while the simulation waits for it, so
-//! the seed still determines everything.
+//! Commands block while they wait for pages, so each runs on a thread. That thread runs only while the
+//! simulation waits for it, so the seed still determines everything.
 
 use esker_redis::value::{SIMULATED, Simulated};
 use std::cell::RefCell;

@@ -1,6 +1,7 @@
 //! [`Requester`]: a linearizable keyspace on a simulated node.
 //!
-//! Attempts, rounds, receipts and pages are those of the server, from `esker-replicated`. This file supplies their I/O.
+//! Attempts, rounds, receipts and pages are those of the server, from `esker-replicated`. This file supplies
+//! their I/O.
 
 use super::order::Headers;
 use super::runtime::{blocking, now, sleep_until, spawn};
@@ -215,7 +216,8 @@ impl Pages for Requester {
     }
 }
 
-/// An attempt whose time is simulated, since the commands measure it by the real clock. It records its [`Headers`].
+/// An attempt whose time is simulated, since the commands measure it by the real clock. It records its
+/// [`Headers`].
 struct Timed {
     attempt: Box<dyn Attempt>,
     requester: Requester,

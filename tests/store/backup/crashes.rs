@@ -1,4 +1,5 @@
-//! The power fails, the process is killed, or the device fails, at every call of a backup, a removal and a restore.
+//! The power fails, the process is killed, or the device fails, at every call of a backup, a removal and a
+//! restore.
 
 use super::{Contents, backups, builder, contents, files, restored, write_day};
 use esker::operator::Append;
@@ -9,8 +10,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// Runs `work` once for each of its calls and each fault, and lets `check` look at each disk that a crash can then leave. `check`
-/// also learns whether the work has succeeded.
+/// Runs `work` once for each of its calls and each fault, and lets `check` look at each disk that a crash can
+/// then leave. `check` also learns whether the work has succeeded.
 pub(super) fn fail_everywhere<T>(
     prepare: impl Fn(&SimEnv) -> T,
     work: impl Fn(&T) -> Result<()>,
@@ -45,8 +46,9 @@ pub(super) fn fail_everywhere<T>(
     }
 }
 
-/// Like `write_day`, with two transactions that write operands and entries that expire. One reaches the tables, and one stays
-/// in the log. The contents show an operand that is lost or applied twice, and an expired entry that comes back.
+/// Like `write_day`, with two transactions that write operands and entries that expire. One reaches the
+/// tables, and one stays in the log. The contents show an operand that is lost or applied twice, and an
+/// expired entry that comes back.
 fn write_mixed_day(db: &Db, day: u8) {
     let merged =
         db.keyspace_or_create("merged", KeyspaceOptions::new().merge_operator(Arc::new(Append))).unwrap();
@@ -108,7 +110,8 @@ fn an_interrupted_backup_leaves_the_last_complete_generation() {
             assert_eq!(files(env, "/backups/files/", "").len() as u64, generation.files);
         };
         fail_everywhere(prepare, |db| db.backup("backups").map(drop), check);
-        // The store loses its identity only if one of the few calls that read or first write it returns an error.
+        // The store loses its identity only if one of the few calls that read or first write it returns an
+        // error.
         assert!(strangers.get() <= 12, "{strangers:?}");
     }
 }
@@ -149,7 +152,8 @@ fn an_interrupted_restore_is_never_opened_and_can_be_repeated() {
     fail_everywhere(prepare, |backups| backups.restore(None, "restored").map(drop), check);
 }
 
-/// Such a store gets new data. If it later lost its file CURRENT, the next restore would take that data for its own leftovers.
+/// Such a store gets new data. If it later lost its file CURRENT, the next restore would take that data for
+/// its own leftovers.
 #[test]
 fn a_restored_store_never_keeps_the_mark_of_an_unfinished_restore() {
     let prepare = |env: &SimEnv| {

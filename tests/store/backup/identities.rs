@@ -75,7 +75,8 @@ fn each_store_in_memory_has_its_own_identity() {
     assert_eq!(removed, [vec![], vec![], vec![2], vec![1]]);
 }
 
-/// In a clone of a volume, every file has its old inode and times. Putting the old `STORE-ID` back looks the same.
+/// In a clone of a volume, every file has its old inode and times. Putting the old `STORE-ID` back looks the
+/// same.
 #[test]
 fn a_clone_of_the_volume_is_found_once_its_twin_has_made_a_backup() {
     for open in [Place::open, Place::read] {

@@ -1,7 +1,9 @@
-//! A reader outside of the store keeps a mirror of it, and the machine fails at every call that changes the disk.
+//! A reader outside of the store keeps a mirror of it, and the machine fails at every call that changes the
+//! disk.
 //!
-//! The reader loses nothing in a crash. So after the recovery, its mirror must become equal to the store from the changes after
-//! its position alone. That fails if the feed skips a write, gives one that is lost, or if a sequence number is used twice.
+//! The reader loses nothing in a crash. So after the recovery, its mirror must become equal to the store from
+//! the changes after its position alone. That fails if the feed skips a write, gives one that is lost, or if
+//! a sequence number is used twice.
 
 use super::builder;
 use esker::operator::Append;
@@ -73,7 +75,8 @@ impl Reader {
         self.seen.push(change);
     }
 
-    /// Opens the store, writes to it, and compares the mirror with it. The store is returned before it is closed.
+    /// Opens the store, writes to it, and compares the mirror with it. The store is returned before it is
+    /// closed.
     fn check(&mut self, env: &SimEnv) -> Db {
         let resting = self.position.map(|_| read_at_rest(env));
         let db = builder(env).open("store").unwrap();
@@ -116,7 +119,8 @@ fn logged(db: &Db, name: &str) -> Result<Keyspace> {
     )
 }
 
-/// Commits a transaction with a read, and with operands or entries that expire. One of those entries hides a value.
+/// Commits a transaction with a read, and with operands or entries that expire. One of those entries hides a
+/// value.
 fn transact(db: &Db, keyspace: &Keyspace, key: u8, value: &[u8]) -> Result<()> {
     let at = |millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis);
     db.transaction(|tx| {

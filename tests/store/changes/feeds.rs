@@ -163,7 +163,8 @@ fn feeds_follow_several_writers_over_flushes_and_ingests() {
     });
 }
 
-/// A write has its number before it is visible. A reader that begins in between must still get it from one of the two sides.
+/// A write has its number before it is visible. A reader that begins in between must still get it from one of
+/// the two sides.
 #[test]
 fn a_snapshot_has_every_write_before_the_start_of_a_watch_or_a_subscription() {
     let starts: [fn(&Db) -> u64; 2] =

@@ -1,4 +1,5 @@
-//! Feeds with a filter give what the log has, at no cost while their keys do not change. Feeds begin where they are asked to.
+//! Feeds with a filter give what the log has, at no cost while their keys do not change. Feeds begin where
+//! they are asked to.
 
 use super::{builder, fill, kept, lines, open};
 use esker::random::Random;

@@ -1,7 +1,8 @@
 //! Every reader sees the store at one instant, and nothing but writes and the clock changes what it sees.
 //!
-//! Random puts, operands, deletes and changes of the time to live are compared with a model that never flushes, compacts or
-//! restarts. Readers are the present, snapshots and cursors of any age, and copies of the store. `ESKER_SEED=n` runs one seed.
+//! Random puts, operands, deletes and changes of the time to live are compared with a model that never
+//! flushes, compacts or restarts. Readers are the present, snapshots and cursors of any age, and copies of
+//! the store. `ESKER_SEED=n` runs one seed.
 
 use esker::operator::{Append, MergeOperator};
 use esker::random::Random;
@@ -189,7 +190,8 @@ impl World {
         self.cursors.iter_mut().for_each(|(cursor, then)| assert_eq!(&walk(cursor, forward), then));
     }
 
-    /// Ends the program or kills it. Some time later, one program reads the store, and then another opens it for writing.
+    /// Ends the program or kills it. Some time later, one program reads the store, and then another opens it
+    /// for writing.
     fn restart(&mut self) {
         if self.random.index(2) == 0 {
             self.db.clone().close().unwrap();

@@ -333,7 +333,8 @@ fn ages_begin_anew_when_a_time_to_live_returns_that_an_opening_has_ended() {
     }
 }
 
-/// Earlier releases would take a commit with its time for damage. A feature bit makes them refuse its segment instead.
+/// Earlier releases would take a commit with its time for damage. A feature bit makes them refuse its segment
+/// instead.
 #[test]
 fn the_log_says_that_it_has_times_only_while_it_has_some() {
     let env = SimEnv::new();

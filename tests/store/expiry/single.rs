@@ -1,4 +1,5 @@
-//! Entries with an expiry of their own: their space comes back, and hooks see their values. The suite `model` checks the answers.
+//! Entries with an expiry of their own: their space comes back, and hooks see their values. The suite `model`
+//! checks the answers.
 
 use esker::random::Random;
 use esker::testing::SimEnv;

@@ -1,4 +1,5 @@
-//! What it costs a reader to catch up, in bytes read and entries inserted, and what must hold although it keeps its memtables.
+//! What it costs a reader to catch up, in bytes read and entries inserted, and what must hold although it
+//! keeps its memtables.
 
 use crate::{key, ordered_key};
 use esker::env::Background;

@@ -1,4 +1,5 @@
-//! Readers beside a writer, as real processes and one step at a time. `ESKER_READERS_SECONDS=600` runs the processes for longer.
+//! Readers beside a writer, as real processes and one step at a time. `ESKER_READERS_SECONDS=600` runs the
+//! processes for longer.
 
 mod catching_up;
 #[cfg(target_os = "linux")]
@@ -41,7 +42,8 @@ fn writes_in(db: &impl Readable) -> u64 {
     db.get("writes").unwrap().map_or(0, |count| u64::from_be_bytes(count[..].try_into().unwrap()))
 }
 
-/// Makes the writes with these numbers in one batch. Write `n` sets the key `n % KEYS`, and the count in another keyspace.
+/// Makes the writes with these numbers in one batch. Write `n` sets the key `n % KEYS`, and the count in
+/// another keyspace.
 fn write((db, values): &(Db, Keyspace), numbers: std::ops::Range<u64>, durability: Durability) {
     let mut batch = WriteBatch::new();
     batch.put("writes", key(numbers.end));
@@ -97,7 +99,8 @@ fn write_forever(dir: &Path) -> ! {
     }
 }
 
-/// Reads until the file `stop` appears. Holds an old snapshot all the time, and sometimes opens the store anew.
+/// Reads until the file `stop` appears. Holds an old snapshot all the time, and sometimes opens the store
+/// anew.
 fn read_until_stopped(dir: &Path, stop: &Path, io: TableIo) {
     let (mut seen, mut states, mut torn) = (0, 0u64, 0);
     loop {

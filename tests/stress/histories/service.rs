@@ -64,7 +64,8 @@ pub(super) struct Service {
     /// The moments from this index on are of the machine's store.
     pub(super) first_own: usize,
     pub(super) story: String,
-    /// The log without a generation of which the restore of a store has warned. Later restores may repeat that.
+    /// The log without a generation of which the restore of a store has warned. Later restores may repeat
+    /// that.
     pub(super) known_orphans: Vec<RestoreWarning>,
     saved_disk: Option<SimEnv>,
     next_key: u64,

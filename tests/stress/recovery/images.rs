@@ -1,4 +1,5 @@
-//! The same on a real file system, which `.ci/deep disks` mounts at `ESKER_DISK`. A child process runs the steps until it is killed.
+//! The same on a real file system, which `.ci/deep disks` mounts at `ESKER_DISK`. A child process runs the
+//! steps until it is killed.
 
 use super::disk::Disk;
 use super::schedule::Schedule;

@@ -1,5 +1,6 @@
-//! Several stores on one small disk get into trouble: they fill it, readers and checkpoints keep their tables, another program
-//! takes what is left, and their process dies. Then their own calls must lead out, and compactions must have cost what they gained.
+//! Several stores on one small disk get into trouble: they fill it, readers and checkpoints keep their
+//! tables, another program takes what is left, and their process dies. Then their own calls must lead out,
+//! and compactions must have cost what they gained.
 
 mod disk;
 #[cfg(target_os = "linux")]

@@ -108,7 +108,8 @@ impl Schedule {
                 || !one.readers.is_empty()
                 || self.disk.env().read_dir(&one.checkpoint_dir()).is_ok()
         };
-        // The dead space of a neighbour is not the store's to free, and a real disk may report a removal late.
+        // The dead space of a neighbour is not the store's to free, and a real disk may report a removal
+        // late.
         let tenant = &self.tenants[who];
         let is_alone = self.tenants.len() == 1 && !self.was_filled && self.disk.simulated.is_some();
         ensure!(
@@ -180,7 +181,8 @@ impl Schedule {
         Ok(())
     }
 
-    /// Deletes a few rows and tries a put, again and again. That may tip the store into one compaction, but not into many.
+    /// Deletes a few rows and tries a put, again and again. That may tip the store into one compaction, but
+    /// not into many.
     fn nibble(&mut self, who: usize) -> Check {
         self.settle(who, 60)?;
         let (before, tables) = (self.tenants[who].compacted(), self.table_bytes(who));
@@ -288,7 +290,8 @@ impl Schedule {
         Ok(())
     }
 
-    /// Ends the process or the power, often within a compaction. On a real disk, another process does the killing.
+    /// Ends the process or the power, often within a compaction. On a real disk, another process does the
+    /// killing.
     pub(super) fn kill(&mut self, who: usize) -> Check {
         let Some(env) = self.disk.simulated.clone() else { return Ok(()) };
         count("kills", 1);
@@ -300,7 +303,8 @@ impl Schedule {
         let _ = self.compact(who);
         let crash = CrashMode::Subset(self.random.next_u64());
         let after = if loses_power { env.power_loss(crash) } else { env.kill() };
-        // Removed files may be back, although their space was used again. No real disk holds more than its size.
+        // Removed files may be back, although their space was used again. No real disk holds more than its
+        // size.
         if loses_power && after.free_space(&self.disk.root) == Some(0) {
             after.set_capacity(Some(after.used_space()));
         }

@@ -1,4 +1,5 @@
-//! What must hold once the trouble has ended. Readers and checkpoints are gone, but the files of other programs stay.
+//! What must hold once the trouble has ended. Readers and checkpoints are gone, but the files of other
+//! programs stay.
 
 use super::schedule::Schedule;
 use super::{Check, ensure};

@@ -1,9 +1,10 @@
-//! Interleaves transactions, swaps, operands and entries that expire with flushes, compactions, crashes and repairs, and compares
-//! every answer with a model. `ESKER_SEED=n` runs one seed.
+//! Interleaves transactions, swaps, operands and entries that expire with flushes, compactions, crashes and
+//! repairs, and compares every answer with a model. `ESKER_SEED=n` runs one seed.
 //!
-//! A commit must fail if a read of the transaction would now give another answer, and must succeed if nobody wrote to what it read.
-//! With snapshot isolation, the same holds for the keys that it writes. Some transactions are too large for memory.
-//! An expiry counts as a write of the first transaction that sees it and commits.
+//! A commit must fail if a read of the transaction would now give another answer, and must succeed if nobody
+//! wrote to what it read. With snapshot isolation, the same holds for the keys that it writes. Some
+//! transactions are too large for memory. An expiry counts as a write of the first transaction that sees it
+//! and commits.
 
 mod model;
 mod reader;
@@ -101,7 +102,8 @@ fn open_store(
 ) -> (Db, [Keyspace; 2]) {
     let builder = Db::builder().env(Arc::new(env.clone())).memory_budget(1 << 20).segment_bytes(8192);
     let db = builder.keyspace_defaults(options.clone()).open("store").unwrap();
-    // A repair without the MANIFEST would not know a keyspace that has no table. So the default keyspace has the operands.
+    // A repair without the MANIFEST would not know a keyspace that has no table. So the default keyspace has
+    // the operands.
     db.set_options(KeyspaceOptions::new().merge_operator(operator.clone())).unwrap();
     let expiring = db.keyspace_or_create("expiring", options.clone()).unwrap();
     (db.clone(), [expiring, db.keyspace("default").unwrap()])
@@ -276,7 +278,8 @@ impl World {
         self.open.push(open);
     }
 
-    /// Makes a transaction that has written something too large for memory, by writes that the model does not know.
+    /// Makes a transaction that has written something too large for memory, by writes that the model does not
+    /// know.
     fn spill(&mut self, open: &mut Open) {
         if !open.writes.is_empty() {
             self.stamp += 1;
@@ -372,7 +375,8 @@ impl World {
         }
     }
 
-    /// Kills the process or cuts the power, and opens the store again. Sometimes it is repaired without its MANIFEST first.
+    /// Kills the process or cuts the power, and opens the store again. Sometimes it is repaired without its
+    /// MANIFEST first.
     fn crash(&mut self, tally: &mut Tally) {
         tally.compactions += self.db.stats().compactions;
         let (is_kill, mode) = (self.random.index(2) == 0, CrashMode::Subset(self.random.next_u64()));

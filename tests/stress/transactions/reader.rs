@@ -1,4 +1,5 @@
-//! A reader beside the store: it must show the model's state whenever it has caught up, and its snapshots must keep theirs.
+//! A reader beside the store: it must show the model's state whenever it has caught up, and its snapshots
+//! must keep theirs.
 
 use super::World;
 use super::model::{Footprint, State};

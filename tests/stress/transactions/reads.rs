@@ -73,7 +73,8 @@ impl World {
         open.base.get_or_insert_with(|| (self.state().clone(), self.log.len())).0.with(&open.writes)
     }
 
-    /// Records a read. Keys that the transaction has overwritten or deleted do not count, because their stored values are not seen.
+    /// Records a read. Keys that the transaction has overwritten or deleted do not count, because their
+    /// stored values are not seen.
     fn note(&self, open: &mut Open, read: Footprint) {
         let replaces = |write: &Write, key: &Footprint| {
             !matches!(write, Write::Merge(..)) && write.footprint().meets(key)

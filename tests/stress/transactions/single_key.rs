@@ -5,7 +5,8 @@ use super::{Committed, Tally, World};
 use esker::Env;
 
 impl World {
-    /// Tries to change a key. The change must succeed exactly if the key has the expected value, and must keep the expiry.
+    /// Tries to change a key. The change must succeed exactly if the key has the expected value, and must
+    /// keep the expiry.
     pub(super) fn swap(&mut self, keyspace: usize, tally: &mut Tally) {
         let key = key(self.random.index(KEYS));
         let found = self.state().scan(&Footprint::of_key(keyspace, &key), self.env.now_millis()).pop();

@@ -1,4 +1,5 @@
-//! The fuzz targets for the files of backups. Each replaces one file of a small continuous backup, and gives it the right checksum.
+//! The fuzz targets for the files of backups. Each replaces one file of a small continuous backup, and gives
+//! it the right checksum.
 
 use super::{DIR, damage, pieces};
 use crate::bytes::Bytes;
@@ -131,7 +132,8 @@ fn disk(catalog: &[u8], Chunk { first, last, file }: &Chunk) -> SimEnv {
     env
 }
 
-/// The bytes may also describe a cluster, an encrypted store, a later moment, or an operand without an operator.
+/// The bytes may also describe a cluster, an encrypted store, a later moment, or an operand without an
+/// operator.
 fn refusal(error: &Error) {
     if !matches!(error, Error::Invalid { .. } | Error::WrongKey { .. }) {
         damage(error);
@@ -162,7 +164,8 @@ fn read_restored(env: &SimEnv) -> Option<u64> {
     Some(db.seqno())
 }
 
-/// Lists, verifies, restores and removes a generation. The bytes are its catalog, without the line of the checksum.
+/// Lists, verifies, restores and removes a generation. The bytes are its catalog, without the line of the
+/// checksum.
 pub fn backup_catalog(data: &[u8]) {
     let env = disk(data, &Chunk::of(&SAMPLE.commits));
     let backups = backups(&env);

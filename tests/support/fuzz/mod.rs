@@ -1,5 +1,5 @@
-//! The fuzz targets as plain functions of arbitrary bytes. They panic if they find an error. `fuzz/fuzz_targets` calls them, and
-//! so does a test with the seed corpus in `fuzz/seeds`.
+//! The fuzz targets as plain functions of arbitrary bytes. They panic if they find an error.
+//! `fuzz/fuzz_targets` calls them, and so does a test with the seed corpus in `fuzz/seeds`.
 
 mod backups;
 mod segments;
@@ -56,8 +56,9 @@ fn typed(error: &TableError) {
     );
 }
 
-/// Opens a table and reads all of it. The first byte selects the format and the meaning of the rest: a file, or entries that are
-/// written as a table and then damaged. The second form reaches code behind the checksums, which arbitrary bytes do not pass.
+/// Opens a table and reads all of it. The first byte selects the format and the meaning of the rest: a file,
+/// or entries that are written as a table and then damaged. The second form reaches code behind the
+/// checksums, which arbitrary bytes do not pass.
 pub fn table_open(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
     let format: &dyn TableFormat = match mode & 6 {
@@ -83,7 +84,8 @@ pub fn table_open(data: &[u8]) {
     ask_table(format, &file, None);
 }
 
-/// Reads a table of LevelDB. If the first byte is odd, the rest is one data block, which gets a table with right checksums around it.
+/// Reads a table of LevelDB. If the first byte is odd, the rest is one data block, which gets a table with
+/// right checksums around it.
 pub fn leveldb_table(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
     if mode.is_multiple_of(2) {
@@ -113,7 +115,8 @@ pub fn leveldb_table(data: &[u8]) {
     );
 }
 
-/// Reads a table of RocksDB. If the first byte is odd, the footer is changed to say that there are no checksums.
+/// Reads a table of RocksDB. If the first byte is odd, the footer is changed to say that there are no
+/// checksums.
 pub fn rocksdb_table(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
     let mut file = rest.to_vec();
@@ -125,7 +128,8 @@ pub fn rocksdb_table(data: &[u8]) {
     ask_table(&RocksDbFormat::new(), &file, None);
 }
 
-/// Reads a log of LevelDB or RocksDB. If the first byte is odd, the rest is one record, which gets an intact frame.
+/// Reads a log of LevelDB or RocksDB. If the first byte is odd, the rest is one record, which gets an intact
+/// frame.
 pub fn foreign_log(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
     let _ = esker_migrate::fuzz::log(rest, mode % 2 == 1).inspect_err(typed);
@@ -137,8 +141,8 @@ pub fn foreign_manifest(data: &[u8]) {
     let _ = esker_migrate::fuzz::manifest(rest, mode % 2 == 1).inspect_err(typed);
 }
 
-/// Every salvaged entry must have been written. Entries of index blocks are an exception in `block` and `dict`: an index block
-/// looks like a data block if all its separators lie between versions of one key.
+/// Every salvaged entry must have been written. Entries of index blocks are an exception in `block` and
+/// `dict`: an index block looks like a data block if all its separators lie between versions of one key.
 fn salvage_table(format: &dyn TableFormat, file: &[u8], entries: &[Entry]) {
     let source = BlockSource::from_memory(file.to_vec());
     let salvaged = format.salvage(source, &mut |key, trailer, value| {
@@ -219,7 +223,8 @@ impl ByteSource for Positioned {
     }
 }
 
-/// Reads a whole table from memory and by position. Compares it with its entries if they are known and the table is not damaged.
+/// Reads a whole table from memory and by position. Compares it with its entries if they are known and the
+/// table is not damaged.
 fn ask_table(format: &dyn TableFormat, file: &[u8], entries: Option<&[Entry]>) {
     ask_source(format, BlockSource::from_memory(file.to_vec()), entries);
     ask_source(format, BlockSource::new(Arc::new(Positioned(file.to_vec()))), entries);
@@ -359,8 +364,9 @@ pub fn join(pieces: &[Vec<u8>]) -> Vec<u8> {
     out
 }
 
-/// Replays a log of up to three segments. If the first byte is even, the others are the segments. Otherwise they are payloads,
-/// which are framed and then damaged. The result must be a prefix of what was written, or an error.
+/// Replays a log of up to three segments. If the first byte is even, the others are the segments. Otherwise
+/// they are payloads, which are framed and then damaged. The result must be a prefix of what was written, or
+/// an error.
 pub fn wal_replay(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let mode = bytes.u8();
@@ -431,7 +437,8 @@ fn damage(error: &esker::Error) {
     );
 }
 
-/// Loads a MANIFEST. If the first byte is even, the others are the file. Otherwise they are edits, which are framed.
+/// Loads a MANIFEST. If the first byte is even, the others are the file. Otherwise they are edits, which are
+/// framed.
 pub fn manifest_replay(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
     let env = disk();
@@ -470,7 +477,8 @@ pub fn manifest_replay(data: &[u8]) {
     }
 }
 
-/// Changes the files of an encrypted store as the bytes say, and corrects their checksums. No answer may be wrong, also after a repair.
+/// Changes the files of an encrypted store as the bytes say, and corrects their checksums. No answer may be
+/// wrong, also after a repair.
 pub fn encrypted_store(data: &[u8]) {
     let (mut bytes, mut files) = (Bytes::new(data), tampering::sample());
     for _ in 0..1 + bytes.below(3) {

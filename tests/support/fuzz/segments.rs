@@ -42,8 +42,8 @@ fn entries_of(file: &[u8]) -> Option<Vec<Entry>> {
     walk_table(&reader, &ReadOptions::default()).ok().map(|(forward, _)| forward)
 }
 
-/// Reads and salvages a table of the format `segment`. The first byte says what the others are: damage, damage below right checksums
-/// of the log's records, the handles of a new index, or the body of the footer.
+/// Reads and salvages a table of the format `segment`. The first byte says what the others are: damage,
+/// damage below right checksums of the log's records, the handles of a new index, or the body of the footer.
 pub fn segment_table(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let mode = bytes.below(4);

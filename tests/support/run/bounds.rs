@@ -178,8 +178,9 @@ impl World {
         self.check_files()
     }
 
-    /// Compactions write a bounded multiple of the user's bytes. A case flushes and compacts at will, with tiny tables, and each flush
-    /// may bring a compaction of everything. The suite `recovery` has the tight bounds.
+    /// Compactions write a bounded multiple of the user's bytes. A case flushes and compacts at will, with
+    /// tiny tables, and each flush may bring a compaction of everything. The suite `recovery` has the tight
+    /// bounds.
     pub(super) fn check_cost(&self) -> Check {
         let [flushes, written] =
             [&self.watch.flushes, &self.watch.compacted_bytes].map(|count| count.load(Relaxed));

@@ -41,7 +41,8 @@ impl World {
         self.shut(Reopen::Close)
     }
 
-    /// Whatever has happened to it, the store deletes its keys, takes a write, and comes to rest at the size of that.
+    /// Whatever has happened to it, the store deletes its keys, takes a write, and comes to rest at the size
+    /// of that.
     fn start_afresh(&mut self) -> Check {
         for number in 0..self.open.len() {
             let Some(tree) = &self.state.trees[number] else { continue };
@@ -126,7 +127,8 @@ impl World {
         Ok(())
     }
 
-    /// Every entry must be in exactly one table or unflushed. The newest entry of each live key must be that of the model.
+    /// Every entry must be in exactly one table or unflushed. The newest entry of each live key must be that
+    /// of the model.
     pub(super) fn view(&self, keyspace: usize) -> Check {
         let (Some(open), Some(tree)) = (&self.open[keyspace], &self.state.trees[keyspace]) else {
             return Ok(());
@@ -199,8 +201,8 @@ fn newest(noted: &[Noted], map: &Map) -> Check {
     Ok(())
 }
 
-/// Checks that every value since its key's last delete is counted once, as an entry or carried by a newer one. If tables are
-/// dropped, the oldest values may be missing. `noted` must be sorted.
+/// Checks that every value since its key's last delete is counted once, as an entry or carried by a newer
+/// one. If tables are dropped, the oldest values may be missing. `noted` must be sorted.
 fn sums(noted: &[Noted], map: &Map, drops: bool) -> Check {
     let mut wanted = map.iter().peekable();
     for entries in noted.chunk_by(|a, b| a.key == b.key) {

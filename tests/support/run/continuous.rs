@@ -1,4 +1,5 @@
-//! A continuous backup to a bucket. Each moment that was waited for must come back as it was, whatever the store has done since.
+//! A continuous backup to a bucket. Each moment that was waited for must come back as it was, whatever the
+//! store has done since.
 
 use super::World;
 use super::copies::Original;

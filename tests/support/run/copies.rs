@@ -1,4 +1,5 @@
-//! Checkpoints and backups. Each must have the state of its moment, also after later crashes. An unfinished one is whole or absent.
+//! Checkpoints and backups. Each must have the state of its moment, also after later crashes. An unfinished
+//! one is whole or absent.
 
 use super::check::verify;
 use super::halt::{Check, ensure, ok, refused};
@@ -125,7 +126,8 @@ impl World {
         Ok(())
     }
 
-    /// A copy that `is_replayed` has all writes since its generation, also those that compactions have taken from the store.
+    /// A copy that `is_replayed` has all writes since its generation, also those that compactions have taken
+    /// from the store.
     pub(super) fn compare(&self, env: &SimEnv, dir: &str, original: &Original, is_replayed: bool) -> Check {
         let copy = self.store.builder(env).read_only(true).open(dir)?;
         ensure!(

@@ -29,7 +29,8 @@ impl World {
         Ok(())
     }
 
-    /// Whether a call to the file system has failed since the store was opened. It may then refuse writes, and leave files behind.
+    /// Whether a call to the file system has failed since the store was opened. It may then refuse writes,
+    /// and leave files behind.
     pub(super) fn has_failed(&self) -> bool {
         self.env.faults_fired() > 0 || self.lacked_room
     }

@@ -1,7 +1,8 @@
 //! Feeds, watches and the subscription.
 //!
-//! One rule covers them all. The changes that a feed delivers for a commit must lead from the state before it to the state after it.
-//! Only for a commit that is not in the log may the feed report instead that it cannot deliver it.
+//! One rule covers them all. The changes that a feed delivers for a commit must lead from the state before it
+//! to the state after it. Only for a commit that is not in the log may the feed report instead that it cannot
+//! deliver it.
 
 use super::halt::{Check, ensure, ok, wrong};
 use super::routes::typed;
@@ -170,7 +171,8 @@ impl World {
                 changes.iter().all(|change| change.seqno >= feed.next || change.kind.key().is_none()),
                 "a feed repeats a change"
             );
-            // A commit that has failed has no record. A subscription or a reader may meet it after the next opening.
+            // A commit that has failed has no record. A subscription or a reader may meet it after the next
+            // opening.
             if !feed.is_synced && !feed.is_on_reader && !self.has_failed() {
                 let is_known =
                     |change: &&Change| self.journal.records.iter().any(|record| record.covers(change));

@@ -7,7 +7,8 @@ use std::fmt;
 #[derive(Debug)]
 pub(super) struct Halt {
     pub(super) what: String,
-    /// Whether the engine reported a failure of the disk. That is right if the case has caused one. Anything else is a finding.
+    /// Whether the engine reported a failure of the disk. That is right if the case has caused one. Anything
+    /// else is a finding.
     pub(super) blames_disk: bool,
 }
 

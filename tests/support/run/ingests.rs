@@ -39,8 +39,8 @@ impl World {
         writes
     }
 
-    /// Ingests files into all keyspaces at once. Where files may overlap, three do: two with half of the writes each, and an earlier one
-    /// that deletes their keys.
+    /// Ingests files into all keyspaces at once. Where files may overlap, three do: two with half of the
+    /// writes each, and an earlier one that deletes their keys.
     pub(super) fn ingest_together(&mut self, writes: &[Write]) -> Check {
         let (mut all, mut parts) = (Vec::new(), Vec::new());
         for keyspace in 0..self.open.len() {
@@ -146,7 +146,8 @@ impl World {
         Ok(())
     }
 
-    /// Offers tables that only their own store understands: those of a long value, and of a keyspace with a time to live.
+    /// Offers tables that only their own store understands: those of a long value, and of a keyspace with a
+    /// time to live.
     pub(super) fn refuse_tables(&self, handle: &Keyspace, key: &str) -> Check {
         let env = SimEnv::new();
         let other = Db::builder().env(Arc::new(env.clone())).open("other")?;

@@ -27,9 +27,11 @@ pub(super) struct Open {
     pub(super) liberties: Liberties,
     /// The smallest FIFO limit since then. 0 if tables may also have shrunk for another reason.
     pub(super) least_limit: Option<u64>,
-    /// Whether entries may leave its tables for another reason than a limit: an expiry, a range delete or `drop_tables`.
+    /// Whether entries may leave its tables for another reason than a limit: an expiry, a range delete or
+    /// `drop_tables`.
     pub(super) shrinks: bool,
-    /// Whether its format, blocks or compression have ever changed. Then a table may shrink when it is written anew.
+    /// Whether its format, blocks or compression have ever changed. Then a table may shrink when it is
+    /// written anew.
     pub(super) is_recoded: bool,
     /// Whether it ever had an entry with an expiry of its own.
     pub(super) had_expiries: bool,

@@ -54,7 +54,8 @@ pub(super) fn entries(range: Range) -> Check<Entries> {
 }
 
 impl Open {
-    /// How the store of `handle` may have changed the entries. A FIFO limit explains a loss only if three quarters of it are still in use.
+    /// How the store of `handle` may have changed the entries. A FIFO limit explains a loss only if three
+    /// quarters of it are still in use.
     pub(super) fn liberties_in(&self, handle: &Keyspace) -> Check<Liberties> {
         let Some(limit) = self.least_limit else { return Ok(self.liberties) };
         // An entry that is too large to go is written anew, after older ones have gone.
@@ -65,7 +66,8 @@ impl Open {
 }
 
 impl World {
-    /// If background work or the clock may have changed entries since the last call, reads the affected keyspaces and updates the model.
+    /// If background work or the clock may have changed entries since the last call, reads the affected
+    /// keyspaces and updates the model.
     pub(super) fn look(&mut self) -> Check {
         let (jobs, _) = self.watch.counts();
         if Some(jobs) == self.seen || self.db.is_none() {

@@ -42,8 +42,8 @@ impl World {
         } else {
             set!(Builder, self.store.builder(env), keyspace_options(DEFAULT_KEYSPACE_NAME, options))
         };
-        // Each is used at most once, at the opening. A keyspace that is created later gets nothing from the builder, even if a crash
-        // has taken an earlier one of its name.
+        // Each is used at most once, at the opening. A keyspace that is created later gets nothing from the
+        // builder, even if a crash has taken an earlier one of its name.
         let (by_name, has_created) = (Mutex::new(by_name), self.has_created.clone());
         has_created.store(false, Ordering::Relaxed);
         let choose = move |name: &str| {
@@ -74,7 +74,8 @@ impl World {
             StoreChoice { encryption: if is_plain { Encryption::Never } else { Encryption::Now }, ..store };
         if let Some(choice) = keyspace {
             for open in self.open.iter_mut().flatten() {
-                // After a crash, a longer time to live may save entries that had expired. The model has forgotten them.
+                // After a crash, a longer time to live may save entries that had expired. The model has
+                // forgotten them.
                 let ttl = if self.left == Left::Closed { choice.ttl } else { open.choice.ttl };
                 open.choice = open.prepare_for(KeyspaceChoice { ttl, ..choice });
                 open.note_time(self.state.now);

@@ -95,13 +95,15 @@ struct World {
     copies: copies::Copies,
     /// What goes wrong in the current operation.
     trouble: Option<Trouble>,
-    /// Whether an operation has failed on a disk with little room. The store may refuse it before any call fails.
+    /// Whether an operation has failed on a disk with little room. The store may refuse it before any call
+    /// fails.
     lacked_room: bool,
     /// Whether a keyspace was created since the last builder was made.
     has_created: Arc<AtomicBool>,
     /// What is known of the files while the store is not open.
     left: life::Left,
-    /// The bytes that the opening has replayed into memtables, until the store rests. The last budget bounds them, not this one.
+    /// The bytes that the opening has replayed into memtables, until the store rests. The last budget bounds
+    /// them, not this one.
     replayed_bytes: u64,
     /// The last number that a commit, a keyspace or a fresh value got. Always odd.
     number: u32,

@@ -21,7 +21,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 impl World {
-    /// Finds the state that `db` shows among those that keep the promise. Also returns the order of its last commit.
+    /// Finds the state that `db` shows among those that keep the promise. Also returns the order of its last
+    /// commit.
     pub(super) fn recognize(&self, db: &Db, promise: Promise) -> Check<(State, u64)> {
         let (mut contents, mut names) = (BTreeMap::new(), BTreeMap::new());
         for (number, open, tree) in self.keyspaces() {
@@ -79,7 +80,8 @@ impl World {
         let is_settled =
             self.history.is_safe() && !self.has_failed() && self.store.workers == Workers::Stepped;
         self.shut(how)?;
-        // A repair takes a failed read for a bad sector, and gives up what it held. The suite `faults` tests that.
+        // A repair takes a failed read for a bad sector, and gives up what it held. The suite `faults` tests
+        // that.
         if matches!(self.trouble, Some(Trouble::At(_, Fault::Io) | Trouble::From(_, Fault::Io))) {
             return self.open_again();
         }
@@ -124,7 +126,8 @@ impl World {
         ok("repair", call!(tools::repair(DIR, options)))
     }
 
-    /// Repairs a store without a MANIFEST. A keyspace without tables loses its definition, and a renamed one its new name.
+    /// Repairs a store without a MANIFEST. A keyspace without tables loses its definition, and a renamed one
+    /// its new name.
     pub(super) fn rebuild(&mut self) -> Check {
         self.run_repair()?;
         let db = ok("open the repaired store", self.store.builder(&self.env).read_only(true).open(DIR))?;
@@ -162,7 +165,8 @@ impl World {
 }
 
 impl Open {
-    /// Only the MANIFEST knows the keyspace of a bare table, the ages of entries, and which parts of a value a limit has taken.
+    /// Only the MANIFEST knows the keyspace of a bare table, the ages of entries, and which parts of a value
+    /// a limit has taken.
     fn needs_manifest(&self, now: u64) -> bool {
         self.was_bare
             || self.least_ttl <= now

@@ -29,7 +29,8 @@ impl World {
         else {
             return Ok(());
         };
-        // These write bytes that are not unique. The model could not follow them through hooks, a failure, or a crash without a log.
+        // These write bytes that are not unique. The model could not follow them through hooks, a failure, or
+        // a crash without a log.
         if matches!(update, Update::Increment | Update::Expire(_))
             && (choice.hook != Hook::None || !choice.log || self.may_fail())
         {
@@ -49,7 +50,8 @@ impl World {
                 }
                 Update::Increment => {
                     let end = self.end_of_life(&handle, held, ttl)?;
-                    // A shorter time to live ends old entries after one more millisecond, and the model counts only seconds.
+                    // A shorter time to live ends old entries after one more millisecond, and the model
+                    // counts only seconds.
                     if end == self.state.now {
                         return Ok(());
                     }

@@ -60,12 +60,14 @@ impl World {
 
     fn write_together(&mut self, mut writes: Vec<Write>, how: How) -> Check {
         let mut waits = how.waits.unwrap_or(Waits { synced: self.store.synced, ..Waits::default() });
-        // A commit is logged if any of its keyspaces is. An empty range adds nothing to it, so a range must not decide that.
+        // A commit is logged if any of its keyspaces is. An empty range adds nothing to it, so a range must
+        // not decide that.
         if writes.iter().any(|write| !self.has_log(write)) {
             writes.retain(|write| write.1.key().is_some() || !self.has_log(write));
         }
         let is_logged = !waits.unlogged && writes.iter().any(|write| self.has_log(write));
-        // Nothing shows a lost write below a later one, until a fold counts it. So a fold gets only writes of one sort.
+        // Nothing shows a lost write below a later one, until a fold counts it. So a fold gets only writes of
+        // one sort.
         writes.retain(|write| {
             self.choice(write.0).is_some_and(|choice| choice.hook != Hook::Fold || choice.log == is_logged)
         });

@@ -59,7 +59,8 @@ pub(super) fn index(client: &mut Client, rows: u64) -> Result<Step> {
     /// One in so many lists is also checked for missing entries, which takes longer than the step.
     const CHECKED_FULLY: u64 = 256;
     let prefixes = (rows / 1000).min(1000);
-    // The stamp of a row is the prefix of its entry. The hot rows sort first there, so lists meet their deletes.
+    // The stamp of a row is the prefix of its entry. The hot rows sort first there, so lists meet their
+    // deletes.
     client.load(rows, |row| put(row_key(row), row % prefixes))?;
     client.load(rows, |row| Change::Mark(key(INDEX, row % prefixes, row)))?;
     let mut prefix_of = Vec::from_iter((0..rows).map(|row| (row % prefixes) as u16));
@@ -114,7 +115,8 @@ pub(super) fn batches(client: &mut Client, count: u64) -> Result<Step> {
     }))
 }
 
-/// The shares and the number of ranges are those of Cao and others (FAST 2020). The distributions are simpler.
+/// The shares and the number of ranges are those of Cao and others (FAST 2020). The distributions are
+/// simpler.
 pub(super) fn mixgraph(client: &mut Client, count: u64) -> Result<Step> {
     const RANGES: u64 = 30;
     const LONGEST_SCAN: u64 = 100;

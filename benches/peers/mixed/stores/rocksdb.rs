@@ -1,7 +1,7 @@
 //! RocksDB, with LZ4 and the tables of [the other workloads](crate::peer::rocksdb).
 //!
-//! Half of the budget is for memtables. With a memory limit the other half is for blocks. Without one, the cache
-//! holds all blocks, as the system's cache does for the stores that map their files.
+//! Half of the budget is for memtables. With a memory limit the other half is for blocks. Without one, the
+//! cache holds all blocks, as the system's cache does for the stores that map their files.
 
 use super::Subject;
 use crate::mixed::Mixed;

@@ -106,8 +106,8 @@ fn joins_commute_associate_and_are_idempotent() {
     }
 }
 
-/// Without truncation, a value is removed only by a write whose writer has seen it. So the join of all replicas has
-/// exactly the dots that no write replaced.
+/// Without truncation, a value is removed only by a write whose writer has seen it. So the join of all
+/// replicas has exactly the dots that no write replaced.
 #[test]
 fn no_value_is_lost_and_none_returns() {
     for seed in 0..200 {
@@ -135,8 +135,8 @@ fn no_value_is_lost_and_none_returns() {
     }
 }
 
-/// If clients read before they write, and replicas learn of every write, a key never has more siblings than concurrent
-/// writers.
+/// If clients read before they write, and replicas learn of every write, a key never has more siblings than
+/// concurrent writers.
 #[test]
 fn a_key_has_no_more_siblings_than_concurrent_writers() {
     for seed in 0..100 {

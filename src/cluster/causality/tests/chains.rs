@@ -1,5 +1,5 @@
-//! Tests clients that pass the context returned by each put to their next put. Compares the results with a model that keeps
-//! complete histories.
+//! Tests clients that pass the context returned by each put to their next put. Compares the results with a
+//! model that keeps complete histories.
 
 use super::super::*;
 use crate::Random;
@@ -90,8 +90,8 @@ impl World {
     }
 }
 
-/// A value is removed only by a write whose writer has seen it. Everything that a writer has seen is removed from each
-/// replica that learns of the write.
+/// A value is removed only by a write whose writer has seen it. Everything that a writer has seen is removed
+/// from each replica that learns of the write.
 #[test]
 fn a_chain_of_puts_replaces_exactly_what_its_client_has_seen() {
     let mut behind = 0;

@@ -55,8 +55,8 @@ fn some(random: &mut Random, entries: u64, beside: u64) -> Context {
     Context::new(clock, (0..beside).map(exception).collect())
 }
 
-/// All keys of a store share one counter. So if a context were accepted for another key, it would cover writes that the client
-/// has not seen.
+/// All keys of a store share one counter. So if a context were accepted for another key, it would cover
+/// writes that the client has not seen.
 #[test]
 fn the_context_of_another_key_is_refused() {
     for entries in [0, 1, 3] {

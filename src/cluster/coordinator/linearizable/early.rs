@@ -1,18 +1,20 @@
-//! Early promises: a replica that forwards a write sends its promise along, so the proposer needs no round trip to prepare.
+//! Early promises: a replica that forwards a write sends its promise along, so the proposer needs no round
+//! trip to prepare.
 //!
 //! ```text
 //!   client ──► replica: promises B ── early promise, request ──► proposer: promises B ── accept B ──► all replicas
 //! ```
-//! This works if the two nodes together form a majority. In Paxos terms, an early promise is the answer to a prepare. The promise
-//! goes to only one proposer, and that proposer's own store promises the ballot only once.
+//! This works if the two nodes together form a majority. In Paxos terms, an early promise is the answer to a
+//! prepare. The promise goes to only one proposer, and that proposer's own store promises the ballot only
+//! once.
 //!
-//! The promise may be older than the request that uses it. So the proposer uses it only to write: the accept round shows whether
-//! the promise still holds. It never answers a read from the promise.
+//! The promise may be older than the request that uses it. So the proposer uses it only to write: the accept
+//! round shows whether the promise still holds. It never answers a read from the promise.
 //!
-//! A store that lost its promises recovers them from the other replicas. But the proposer cannot report a promise that is still
-//! in transit, so it must not use that promise later. To detect this case, an early promise quotes the id of a vote request that
-//! its sender received from the proposer. The proposer ignores the promise if it sent that request before its last start, or
-//! before it last helped to rebuild a store.
+//! A store that lost its promises recovers them from the other replicas. But the proposer cannot report a
+//! promise that is still in transit, so it must not use that promise later. To detect this case, an early
+//! promise quotes the id of a vote request that its sender received from the proposer. The proposer ignores
+//! the promise if it sent that request before its last start, or before it last helped to rebuild a store.
 
 use super::round::{GRACE, Round};
 use crate::consensus::Ballot;
@@ -38,7 +40,8 @@ pub(super) struct EarlyPromiseTask {
 }
 
 impl EarlyPromiseTask {
-    /// Asks this node's store for a promise. Returns `None` if the proposer, the first of `candidates`, could not use a promise.
+    /// Asks this node's store for a promise. Returns `None` if the proposer, the first of `candidates`, could
+    /// not use a promise.
     pub(super) fn begin(
         intent: &Intent,
         candidates: &[NodeId],

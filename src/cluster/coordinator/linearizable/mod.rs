@@ -1,10 +1,12 @@
 //! Requests for linearizable keyspaces: the proposer of [`crate::consensus`].
 //!
-//! A read first counts the votes of the replicas (`read`). Writes, and reads that find no majority, go to the first available
-//! replica of their group. That replica runs one proposal per group at a time (`../proposer`). Any replica could propose safely, but
-//! two concurrent proposers would interrupt each other. A replica that forwards a write sends its promise along (`early`).
+//! A read first counts the votes of the replicas (`read`). Writes, and reads that find no majority, go to the
+//! first available replica of their group. That replica runs one proposal per group at a time
+//! (`../proposer`). Any replica could propose safely, but two concurrent proposers would interrupt each
+//! other. A replica that forwards a write sends its promise along (`early`).
 //!
-//! A proposal (`proposal`) is a series of rounds (`round`). It derives each round from what it knows of the keys, its *lead*.
+//! A proposal (`proposal`) is a series of rounds (`round`). It derives each round from what it knows of the
+//! keys, its *lead*.
 
 mod early;
 mod proposal;

@@ -6,8 +6,9 @@
 //!                            │            └── more to write ─┤
 //!                            └── pause ◄────── no majority ──┘
 //! ```
-//! Once this node's store has the changes, they may take effect, so the task never proposes them again. If a later prepare finds
-//! that they are the newest write, the task confirms them. If the prepare finds a newer write, the outcome is unknown.
+//! Once this node's store has the changes, they may take effect, so the task never proposes them again. If a
+//! later prepare finds that they are the newest write, the task confirms them. If the prepare finds a newer
+//! write, the outcome is unknown.
 
 use super::cannot_propose;
 use super::round::{GRACE, Round};
@@ -35,15 +36,16 @@ pub(super) struct ProposalTask {
     phase: Phase,
     wake_at: Duration,
     changes: Changes,
-    /// The dot of the value that this request wrote, if the value expired before it was confirmed. The task then confirms the
-    /// write by proposing a delete.
+    /// The dot of the value that this request wrote, if the value expired before it was confirmed. The task
+    /// then confirms the write by proposing a delete.
     expired: Option<Dot>,
     /// The next prepare needs a ballot above this one.
     highest: Ballot,
     failures: u32,
     /// Why the last round failed.
     rejection: Rejection,
-    /// The number of replicas that granted the last round. 0 until a round has shown that the lead is current.
+    /// The number of replicas that granted the last round. 0 until a round has shown that the lead is
+    /// current.
     acks: u32,
 }
 
@@ -53,7 +55,8 @@ enum Phase {
     Idle,
     Preparing(Box<Round>, Ballot),
     Accepting(Box<Acceptance>),
-    /// The request is answered. The task holds back other proposals of its group, so that the client can retry first.
+    /// The request is answered. The task holds back other proposals of its group, so that the client can
+    /// retry first.
     KeepingTurn,
 }
 
@@ -69,7 +72,8 @@ struct Acceptance {
     is_stored: bool,
 }
 
-/// The progress of the request's changes. The dot identifies the write to the key or, for several keys, the write to the journal.
+/// The progress of the request's changes. The dot identifies the write to the key or, for several keys, the
+/// write to the journal.
 #[derive(Debug)]
 enum Changes {
     Unproposed,
@@ -107,7 +111,8 @@ impl ProposalTask {
     }
 
     fn wait_for_round(&mut self, env: &TaskEnv<'_, '_>) -> Progress {
-        // The only voter has nobody else to ask. A new round would wait for the same disk, and might find a delete swept away.
+        // The only voter has nobody else to ask. A new round would wait for the same disk, and might find a
+        // delete swept away.
         let is_alone =
             matches!(&self.phase, Phase::Accepting(acceptance) if acceptance.round.voters == [env.me()]);
         self.wake_at =
@@ -193,7 +198,8 @@ impl ProposalTask {
                 self.accept(lead, writes, has_changes, env)
             }
             Ok(NextRound::Complete(writes)) => self.accept(lead, writes, false, env),
-            // The lead may predate this request, and another replica may have written since. So prepare again before answering.
+            // The lead may predate this request, and another replica may have written since. So prepare again
+            // before answering.
             Ok(NextRound::None) if self.acks == 0 => self.prepare(self.intent.keys_to_read(), env),
             Ok(NextRound::None) => self.finish(lead, env),
         }
@@ -267,8 +273,9 @@ impl ProposalTask {
         }
     }
 
-    /// Builds the response for changes that were chosen under `dot`. If the value expired and was deleted, the context names the
-    /// value, not the delete. Otherwise a compare-and-set with that context would succeed, as if the key still held the value.
+    /// Builds the response for changes that were chosen under `dot`. If the value expired and was deleted,
+    /// the context names the value, not the delete. Otherwise a compare-and-set with that context would
+    /// succeed, as if the key still held the value.
     fn written(&self, dot: Dot) -> Response {
         self.intent.written(self.expired.unwrap_or(dot), self.acks)
     }
@@ -277,8 +284,8 @@ impl ProposalTask {
     fn give_up(&mut self, rejection: Rejection, env: &mut TaskEnv<'_, '_>) -> Progress {
         let response = match self.changes {
             Changes::Unproposed => Response::Rejected(rejection),
-            // Changes of several keys may still be only in the journal. Scans and backups do not read journals, so only a
-            // single-key change is acknowledged here.
+            // Changes of several keys may still be only in the journal. Scans and backups do not read
+            // journals, so only a single-key change is acknowledged here.
             Changes::Chosen(dot) if self.intent.keys.len() == 1 => self.written(dot),
             Changes::Proposed(..) | Changes::Chosen(_) => {
                 Response::Unknown { acks: 1, why: "no majority voted for it in time".to_owned() }
@@ -312,7 +319,8 @@ impl Task for ProposalTask {
         };
         round.on_reply(node, reply, env);
         let is_granted = round.has_majority() && round.granted.contains(&env.me());
-        // Only a prepare needs to learn whether earlier values are chosen, and not even a prepare does for a single-key write.
+        // Only a prepare needs to learn whether earlier values are chosen, and not even a prepare does for a
+        // single-key write.
         let needs_votes = !(round.keys.is_empty() || self.intent.is_write() && self.intent.keys.len() == 1);
         if !round.may_succeed(env.me())
             || !round.is_waiting()
@@ -320,7 +328,8 @@ impl Task for ProposalTask {
         {
             return self.end_round(env);
         }
-        // If a replica refused the ballot, wait only briefly for the others. A retry with a higher ballot is probably faster.
+        // If a replica refused the ballot, wait only briefly for the others. A retry with a higher ballot is
+        // probably faster.
         if is_granted || round.outvoted > Ballot::default() {
             self.wake_at = self.wake_at.min(env.now() + GRACE * (1 + self.failures));
         }
@@ -357,7 +366,8 @@ impl Task for ProposalTask {
     }
 }
 
-/// Sends a ballot's writes to `node`, which stores the keys but cannot vote. Stores hints instead if `node` is unreachable.
+/// Sends a ballot's writes to `node`, which stores the keys but cannot vote. Stores hints instead if `node`
+/// is unreachable.
 fn copy_to(node: NodeId, intent: &Intent, ballot: Ballot, writes: &Writes, env: &mut TaskEnv<'_, '_>) {
     let (view, keyspace) = (env.view, intent.keyspace());
     let Some(address) = view.address(node) else { return };

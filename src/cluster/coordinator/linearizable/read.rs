@@ -1,7 +1,8 @@
 //! [`VoteReadTask`]: a linearizable read in one round trip.
 //!
-//! If a majority has voted for the same values, those values are chosen. No later value was chosen before the read began, because
-//! one of these replicas would have it. Without such a majority, the read becomes a proposal.
+//! If a majority has voted for the same values, those values are chosen. No later value was chosen before the
+//! read began, because one of these replicas would have it. Without such a majority, the read becomes a
+//! proposal.
 //!
 //! It asks the nearest majority first. It asks the other voters if one of those is late, fails or disagrees.
 
@@ -15,8 +16,8 @@ use crate::coordinator::task::{Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use std::time::Duration;
 
-/// A proposer that has not answered the read for this long is passed over. Two proposers interrupt each other, so this is far more than
-/// a round trip.
+/// A proposer that has not answered the read for this long is passed over. Two proposers interrupt each
+/// other, so this is far more than a round trip.
 const SILENCE: Duration = Duration::from_millis(500);
 
 /// A read that waits for the votes of the replicas.

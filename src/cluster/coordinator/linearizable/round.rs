@@ -12,8 +12,8 @@ use crate::store::{KeyspaceId, StoreFailure, Vote};
 use esker::Slice;
 use std::time::Duration;
 
-/// How long to wait for more replicas when a majority has answered but disagrees. More answers may show a majority for one value,
-/// which saves writing the value again.
+/// How long to wait for more replicas when a majority has answered but disagrees. More answers may show a
+/// majority for one value, which saves writing the value again.
 pub(super) const GRACE: Duration = Duration::from_millis(20);
 
 /// One prepare, accept or read that is sent to the replicas of a group, and the answers so far.
@@ -87,8 +87,8 @@ impl Round {
         self.waiting.iter().map(|(node, _)| *node)
     }
 
-    /// Prepares with an early promise: counts it as the answer of `from`, and asks only this node's store. Returns `None` if the
-    /// two nodes do not form a majority.
+    /// Prepares with an early promise: counts it as the answer of `from`, and asks only this node's store.
+    /// Returns `None` if the two nodes do not form a majority.
     pub(super) fn prepare_early(
         mut self,
         from: NodeId,

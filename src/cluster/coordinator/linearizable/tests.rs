@@ -217,7 +217,8 @@ fn an_early_promise_does_not_decide_that_a_condition_fails() {
     assert!(matches!(asked(&effects)[..], [(_, Vote::Prepare { .. }), _]), "{effects:?}");
 }
 
-/// If the context named the delete, a compare-and-set with it would succeed, as if the key still held the value.
+/// If the context named the delete, a compare-and-set with it would succeed, as if the key still held the
+/// value.
 #[test]
 fn the_context_of_a_write_that_expires_before_it_is_confirmed_names_the_value() {
     let (mut bench, key) = proposing();

@@ -1,4 +1,5 @@
-//! [`EarlyPromises`]: the promises that came with forwarded writes, and what tells whether they are still valid.
+//! [`EarlyPromises`]: the promises that came with forwarded writes, and what tells whether they are still
+//! valid.
 //!
 //! `linearizable/early.rs` explains the protocol.
 
@@ -18,7 +19,8 @@ pub(crate) struct EarlyPromises {
     questions: BTreeMap<NodeId, QuestionId>,
     /// When this node last forwarded a write of each group.
     forwarded: BTreeMap<(KeyspaceId, Group), Duration>,
-    /// The id of this node's oldest vote request that an early promise may quote. Promises that quote older ids are ignored.
+    /// The id of this node's oldest vote request that an early promise may quote. Promises that quote older
+    /// ids are ignored.
     oldest_question: Option<QuestionId>,
     /// The early promises received, each with its sender and its expiry time.
     received: BTreeMap<(KeyspaceId, Group), (NodeId, EarlyPromise, Duration)>,
@@ -41,8 +43,8 @@ impl EarlyPromises {
         self.oldest_question.get_or_insert(question);
     }
 
-    /// Invalidates all early promises sent to this node so far. A store is being rebuilt, and may have forgotten that it made
-    /// them.
+    /// Invalidates all early promises sent to this node so far. A store is being rebuilt, and may have
+    /// forgotten that it made them.
     pub(crate) fn on_rebuild(&mut self) {
         self.oldest_question = None;
         self.received.clear();
@@ -59,7 +61,8 @@ impl EarlyPromises {
         self.received.insert((promise.keyspace, group), (from, promise, now + LIFETIME));
     }
 
-    /// Drops expired promises that no request has used. The replicas have probably promised a higher ballot by now.
+    /// Drops expired promises that no request has used. The replicas have probably promised a higher ballot
+    /// by now.
     pub(in crate::coordinator) fn forget_old(&mut self, now: Duration) {
         self.received.retain(|_, (.., keep_until)| now < *keep_until);
     }
@@ -70,8 +73,9 @@ impl EarlyPromises {
         promise.records.iter().map(|record| &record.key).eq(&intent.keys_to_read()).then_some((from, promise))
     }
 
-    /// Records that this node forwards a write. Returns whether the proposer may still hold the lead (a prepared ballot) from the
-    /// group's previous write. If so, an early promise would save nothing, and could interrupt other writes.
+    /// Records that this node forwards a write. Returns whether the proposer may still hold the lead (a
+    /// prepared ballot) from the group's previous write. If so, an early promise would save nothing, and
+    /// could interrupt other writes.
     pub(in crate::coordinator) fn on_forward(&mut self, intent: &Intent, now: Duration) -> bool {
         if self.forwarded.len() >= KEPT_LEADS {
             self.forwarded.clear();

@@ -1,5 +1,5 @@
-//! [`Intent`]: a get, a write or an atomic request in one common form: a list of keys, each with a condition and an optional
-//! change.
+//! [`Intent`]: a get, a write or an atomic request in one common form: a list of keys, each with a condition
+//! and an optional change.
 
 use crate::causality::{Context, Dot, Sibling, VectorClock};
 use crate::consensus::{Group, MAX_KEYS, is_journal};
@@ -67,8 +67,8 @@ impl Intent {
         self.keys.iter().map(|key| &key.key).chain(self.group.journal()).cloned().collect()
     }
 
-    /// Builds the response for a request that writes nothing. `held` yields the chosen write of each key, none of which has
-    /// expired.
+    /// Builds the response for a request that writes nothing. `held` yields the chosen write of each key,
+    /// none of which has expired.
     pub(in crate::coordinator) fn unchanged<'s>(
         &self,
         mut held: impl Iterator<Item = Option<&'s Sibling>>,

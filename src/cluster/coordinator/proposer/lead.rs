@@ -1,4 +1,5 @@
-//! [`Lead`]: a ballot that a majority has promised, with the known contents of the keys. It determines a proposal's next step.
+//! [`Lead`]: a ballot that a majority has promised, with the known contents of the keys. It determines a
+//! proposal's next step.
 
 use super::intent::{Intent, pair_len, too_large};
 use crate::causality::{Dot, Sibling};
@@ -9,8 +10,8 @@ use esker::Slice;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long later proposals may reuse a lead. The time is limited because the lead's ballots fall behind the wall clock, and a
-/// restarted replica would refuse them.
+/// How long later proposals may reuse a lead. The time is limited because the lead's ballots fall behind the
+/// wall clock, and a restarted replica would refuse them.
 pub(in crate::coordinator) const LIFETIME: Duration = Duration::from_secs(1);
 
 /// Limits on the cache of leads: the number of entries, and the bytes of keys and values in each entry.
@@ -60,7 +61,8 @@ impl Register {
 pub(in crate::coordinator) enum NextRound {
     /// Read these keys under a new ballot.
     Prepare(Vec<Slice>),
-    /// Write the values of earlier ballots again, so that they become chosen. Delete values that have expired.
+    /// Write the values of earlier ballots again, so that they become chosen. Delete values that have
+    /// expired.
     Confirm(Writes),
     /// Apply the journal's changes to their keys or, once that is done, delete the journal.
     Complete(Writes),
@@ -103,8 +105,8 @@ impl Lead {
         self.ballot = self.ballot.next();
     }
 
-    /// Returns the next round that `intent` needs. `may_propose` is false once the request's changes have been proposed, because
-    /// they must not be applied twice.
+    /// Returns the next round that `intent` needs. `may_propose` is false once the request's changes have
+    /// been proposed, because they must not be applied twice.
     pub(in crate::coordinator) fn next_round(
         &self,
         intent: &Intent,
@@ -129,7 +131,8 @@ impl Lead {
         let proposes = may_propose && intent.is_write() && intent.keys.iter().all(holds);
         let changes = intent.keys.iter().filter_map(|key| Some((key.key.clone(), key.change.clone()?)));
         let no_journal = intent.group.journal().map(|key| (key.clone(), Change::Delete));
-        // A single-key write replaces the only value that it depends on, so that value need not be chosen first.
+        // A single-key write replaces the only value that it depends on, so that value need not be chosen
+        // first.
         if proposes && intent.keys.len() == 1 {
             return Ok(NextRound::Propose(changes.chain(no_journal).collect()));
         }
@@ -154,7 +157,8 @@ impl Lead {
         Ok(NextRound::Propose(vec![(intent.group.key().clone(), Change::Put { value, expires_at: None })]))
     }
 
-    /// Returns the next round needed to complete the changes in the group's journal. `None` if there is no journal to complete.
+    /// Returns the next round needed to complete the changes in the group's journal. `None` if there is no
+    /// journal to complete.
     fn complete_journal(&self, intent: &Intent) -> Result<Option<NextRound>, Rejection> {
         let key = intent.group.key();
         let held = intent.group.journal().and_then(|key| self.held(key));
@@ -181,7 +185,8 @@ impl Lead {
             let is_done = *is_written && held.as_ref().is_some_and(|held| held.dot.counter > dot.counter);
             !is_done && journal::replaces(dot, held.as_ref())
         });
-        // Delete the journal in a separate ballot. Otherwise anti-entropy could spread the delete without the changes.
+        // Delete the journal in a separate ballot. Otherwise anti-entropy could spread the delete without the
+        // changes.
         if changes.is_empty() {
             changes.push((key.clone(), Change::Delete));
         }

@@ -1,4 +1,5 @@
-//! [`Proposer`]: runs the proposals of each group one at a time, and passes the lead (a prepared ballot) from one to the next.
+//! [`Proposer`]: runs the proposals of each group one at a time, and passes the lead (a prepared ballot) from
+//! one to the next.
 
 use super::early_promises::EarlyPromises;
 use super::intent::Intent;
@@ -25,7 +26,8 @@ pub(in crate::coordinator) struct Proposer {
 struct Turn {
     /// The queued tasks. Only the first one runs.
     tasks: VecDeque<TaskId>,
-    /// Set if the first task has already answered, and only reserves the front of the queue for the next write from this origin.
+    /// Set if the first task has already answered, and only reserves the front of the queue for the next
+    /// write from this origin.
     kept_for: Option<Origin>,
 }
 

@@ -119,8 +119,8 @@ fn old_messages_of_this_node_are_no_conflict_and_unknown_ones_are() {
         changes.iter().any(|change| matches!(change, Change::Conflict(_)))
     };
     let other_incarnation = |generation| MemberInfo { incarnation: 9, ..info(1, generation, "a") };
-    // None of these three is a conflict: an old message of this generation, a message of the previous generation, and a message
-    // of the previous generation with a different incarnation.
+    // None of these three is a conflict: an old message of this generation, a message of the previous
+    // generation, and a message of the previous generation with a different incarnation.
     for (said, heartbeat) in [(info(1, 5, "a"), 1), (info(1, 4, "a"), 99), (other_incarnation(4), 99)] {
         assert!(!presented(&mut begin(), said, heartbeat));
     }

@@ -1,5 +1,5 @@
-//! Every node learns of every other one, even if the network loses, delays and repeats messages. The same seed gives the same
-//! trace.
+//! Every node learns of every other one, even if the network loses, delays and repeats messages. The same
+//! seed gives the same trace.
 
 use super::simulator::{World, ms, secs};
 use crate::membership::{Change, MEMBERS_MAX};

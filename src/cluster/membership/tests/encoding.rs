@@ -1,4 +1,5 @@
-//! The encoding: round trips, damage, and limits. Decoding never panics and allocates no more than the input justifies.
+//! The encoding: round trips, damage, and limits. Decoding never panics and allocates no more than the input
+//! justifies.
 
 use super::simulator::{World, address, info, ms, secs};
 use crate::membership::encoding::{decode, encode};

@@ -1,5 +1,5 @@
-//! All other nodes soon declare a dead node down. Lost messages, wrong wall clocks, and a suspension of the observers do not make
-//! them declare a running node down. A suspended node counts as down until it resumes.
+//! All other nodes soon declare a dead node down. Lost messages, wrong wall clocks, and a suspension of the
+//! observers do not make them declare a running node down. A suspended node counts as down until it resumes.
 
 use super::simulator::{World, ms, secs};
 use crate::membership::{Change, Liveness};

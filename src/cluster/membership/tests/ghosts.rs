@@ -38,7 +38,8 @@ fn late_and_suspended_nodes_do_not_keep_a_dead_member() {
         world.kill(4);
         world.kill(3);
         world.run_for(secs(QUARTER - 60));
-        // One node is suspended until long after all others have removed the member. Another one starts just before the removal.
+        // One node is suspended until long after all others have removed the member. Another one starts just
+        // before the removal.
         world.pause(2, secs(3 * QUARTER));
         world.start(3);
         world.run_for(secs(10));
@@ -68,8 +69,8 @@ fn new_nodes_do_not_pass_on_a_dead_member() {
         world.run_for(secs(10));
         let ghost = world.id(2);
         world.kill(2);
-        // Each node starts 50 seconds after the previous one. If each node counted `forget_after` from when it first heard of the
-        // dead member, it would pass that member on to the next node.
+        // Each node starts 50 seconds after the previous one. If each node counted `forget_after` from when
+        // it first heard of the dead member, it would pass that member on to the next node.
         for process in 3..10 {
             world.run_for(secs(50));
             world.start(process);
@@ -91,7 +92,8 @@ fn members_of_the_ring_are_never_removed() {
         world.kill(2);
         world.run_for(secs(4 * QUARTER));
         assert!(world.down_at_all(2), "seed {seed}");
-        // A node that is started after this learns of the dead member as soon as it knows the permanent members.
+        // A node that is started after this learns of the dead member as soon as it knows the permanent
+        // members.
         world.kill(1);
         world.start(1);
         world.processes[1].node.as_mut().unwrap().set_permanent(&ring, secs(0));

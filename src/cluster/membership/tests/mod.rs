@@ -1,4 +1,5 @@
-//! Simulates the gossip of whole clusters in virtual time, on an unreliable network whose faults a seed determines.
+//! Simulates the gossip of whole clusters in virtual time, on an unreliable network whose faults a seed
+//! determines.
 
 mod conflicts;
 mod convergence;

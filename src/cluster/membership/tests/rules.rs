@@ -86,8 +86,8 @@ fn the_longest_known_age_of_a_dead_member_counts() {
     node.set_permanent(&[NodeId(5)], Duration::ZERO);
     hear(&mut node, ms(1), &gossip(entry(2, 1, 1), vec![aged(7, config.forget_after)], vec![]));
     assert!(node.member(NodeId(5)).is_some());
-    // A member that has been silent for almost `forget_after` is added, and keeps its age. If another node reports a longer
-    // silence for a known member, the longer silence applies.
+    // A member that has been silent for almost `forget_after` is added, and keeps its age. If another node
+    // reports a longer silence for a known member, the longer silence applies.
     for heard in [aged(7, config.forget_after - secs(2)), aged(7, ms(1))] {
         let mut node = membership(config.clone());
         hear(&mut node, ms(1), &gossip(entry(2, 1, 1), vec![heard], vec![]));

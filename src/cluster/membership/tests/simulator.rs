@@ -1,8 +1,8 @@
-//! [`World`]: memberships, their clocks, and a network that loses, delays, repeats, reorders and blocks messages.
-//! Everything follows from one seed.
+//! [`World`]: memberships, their clocks, and a network that loses, delays, repeats, reorders and blocks
+//! messages. Everything follows from one seed.
 //!
-//! Each process has an address. It can be running, stopped or suspended, and it can use the id of another process.
-//! Messages go to the address that their sender knows, as in a real network.
+//! Each process has an address. It can be running, stopped or suspended, and it can use the id of another
+//! process. Messages go to the address that their sender knows, as in a real network.
 
 use super::super::encoding::{decode, encode};
 use super::super::{Change, Gossip, GossipConfig, Liveness, MemberInfo, Membership, Status, Target};
@@ -87,7 +87,8 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Creates a world of `processes` stopped processes. Each has the address of the first process as its seed.
+    /// Creates a world of `processes` stopped processes. Each has the address of the first process as its
+    /// seed.
     pub(super) fn new(seed: u64, processes: usize) -> World {
         let process = |process: usize| Process {
             id: NodeId(1000 + process as u64),
@@ -216,7 +217,8 @@ impl World {
             .count()
     }
 
-    /// Runs until `done` is true, which is checked every 50 ms. Returns how long that took, or `None` after `limit`.
+    /// Runs until `done` is true, which is checked every 50 ms. Returns how long that took, or `None` after
+    /// `limit`.
     pub(super) fn until(&mut self, limit: Duration, done: impl Fn(&World) -> bool) -> Option<Duration> {
         let begin = self.now;
         while !done(self) {

@@ -1,8 +1,8 @@
-//! The encoding of each kind of message: the part of a frame between the address and the checksum. `WIRE.md` describes
-//! all of them.
+//! The encoding of each kind of message: the part of a frame between the address and the checksum. `WIRE.md`
+//! describes all of them.
 //!
-//! A number is never reused for another kind. If a message changes, it gets a new number, or the protocol a new
-//! version.
+//! A number is never reused for another kind. If a message changes, it gets a new number, or the protocol a
+//! new version.
 
 use super::causal::{DOT_LEN, MIN_SET_BYTES, clock, put_clock, put_set, set};
 use super::cluster::{

@@ -16,8 +16,8 @@
 //!                         1 byte, bits:    if bit 7     values   values   values that
 //!                         see below        is set       only     only     are sent
 //! ```
-//! The low bits of `what`: 0 a tombstone, 1 a value without its bytes, 2 a value. The hash is sent with the value and
-//! checked against its bytes, so that a damaged value does not spread.
+//! The low bits of `what`: 0 a tombstone, 1 a value without its bytes, 2 a value. The hash is sent with the
+//! value and checked against its bytes, so that a damaged value does not spread.
 
 use super::fields::{dot, put_dot};
 use super::limits::{CLOCK_MAX, SIBLINGS_MAX, VALUE_MAX};

@@ -1,7 +1,9 @@
-//! The encoding of the cluster state, of changes to it, of the answer to a join request, and of a node's info.
+//! The encoding of the cluster state, of changes to it, of the answer to a join request, and of a node's
+//! info.
 //!
 //! The store keeps the cluster state in the same encoding, with a version and a checksum around it.
-//! [`keep`](crate::formation::keep) prefixes that with flags, the node's promise and the number of undecided keyspaces.
+//! [`keep`](crate::formation::keep) prefixes that with flags, the node's promise and the number of undecided
+//! keyspaces.
 //!
 //! ```text
 //!   ┌─────────┬───────────────────────────┬──────────┐
@@ -113,7 +115,8 @@ pub(super) fn state(r: &mut Reader<'_>) -> Option<ClusterState> {
         other_ring: None,
         resize: None,
     };
-    // Esker 0.1.0 supports at most one ring and no resize. Anything more is sent only to nodes that support it.
+    // Esker 0.1.0 supports at most one ring and no resize. Anything more is sent only to nodes that support
+    // it.
     let parts = r.u8()?;
     match if parts & RESIZE == 0 { parts } else { parts & !(RESIZE | NEXT_MODE) } {
         0 => {}
@@ -245,7 +248,8 @@ pub(super) fn put_member_info(w: &mut Writer<'_>, info: &MemberInfo) {
     w.varint(info.wall_ms);
 }
 
-/// Decodes a node's description. Applies gossip's length limit to the strings, because gossip would truncate longer ones.
+/// Decodes a node's description. Applies gossip's length limit to the strings, because gossip would truncate
+/// longer ones.
 pub(super) fn member_info(r: &mut Reader<'_>) -> Option<MemberInfo> {
     let text = |r: &mut Reader<'_>| r.text(INFO_TEXT_MAX).map(str::to_owned);
     Some(MemberInfo {

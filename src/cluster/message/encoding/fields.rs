@@ -27,7 +27,8 @@ pub(super) fn put_dot(w: &mut Writer<'_>, dot: Dot) {
     w.u64(dot.counter);
 }
 
-/// Decodes a dot. Rejects the counter 0: counters begin at 1, and a clock uses 0 to mean that it covers no write of an actor.
+/// Decodes a dot. Rejects the counter 0: counters begin at 1, and a clock uses 0 to mean that it covers no
+/// write of an actor.
 pub(super) fn dot(r: &mut Reader<'_>) -> Option<Dot> {
     let dot = Dot { actor: Actor(r.u64()?), counter: r.u64()? };
     if dot.counter == 0 { r.wrong("a counter is 0") } else { Some(dot) }

@@ -25,7 +25,8 @@ const SHORT: usize = 256;
 
 /// Appends the encoding of a message with its sender.
 ///
-/// The caller must respect the limits in [`super::limits`]. Error texts that exceed their limit are truncated.
+/// The caller must respect the limits in [`super::limits`]. Error texts that exceed their limit are
+/// truncated.
 pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) {
     out.reserve(SHORT + body::size_hint(&envelope.message));
     let start = out.len();
@@ -48,8 +49,8 @@ pub fn decode(bytes: &[u8]) -> Result<Envelope, MalformedMessage> {
     envelope(Reader::new(bytes), bytes)
 }
 
-/// Decodes a message without copying. Its keys and values share `bytes`, and each of them keeps all of `bytes` in
-/// memory.
+/// Decodes a message without copying. Its keys and values share `bytes`, and each of them keeps all of
+/// `bytes` in memory.
 ///
 /// # Errors
 /// Fails if the bytes are not what [`encode`] writes.

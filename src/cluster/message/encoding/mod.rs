@@ -1,8 +1,9 @@
 //! The encoding of messages between nodes: [`encode`] and [`decode`]. `WIRE.md` specifies it.
 //!
-//! A peer may run another program or version, or its bytes may be damaged. So a decoder trusts nothing: it checks the
-//! checksum, compares every length with [`limits`] and with the size of the input before it allocates memory, and
-//! checks the invariants of every type. Each message except gossip has exactly one encoding.
+//! A peer may run another program or version, or its bytes may be damaged. So a decoder trusts nothing: it
+//! checks the checksum, compares every length with [`limits`] and with the size of the input before it
+//! allocates memory, and checks the invariants of every type. Each message except gossip has exactly one
+//! encoding.
 //!
 //! | file | holds |
 //! |---|---|

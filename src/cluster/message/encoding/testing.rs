@@ -1,5 +1,5 @@
-//! Random messages from a seed, and the body of the fuzz target `peer_message`. Used by the tests of this module, by
-//! the fuzzer's seeds, and by tests of transports.
+//! Random messages from a seed, and the body of the fuzz target `peer_message`. Used by the tests of this
+//! module, by the fuzzer's seeds, and by tests of transports.
 
 use super::{MalformedMessage, decode, decode_shared, encode};
 use crate::Random;
@@ -25,8 +25,8 @@ use std::time::Duration;
 /// The number of kinds of messages.
 pub const KINDS: u64 = 31;
 
-/// The body of the fuzz target. Calls [`hold`] with the input as it is, and again with a correct checksum, which a fuzzer
-/// would not find.
+/// The body of the fuzz target. Calls [`hold`] with the input as it is, and again with a correct checksum,
+/// which a fuzzer would not find.
 ///
 /// # Panics
 /// If [`hold`] does.
@@ -39,8 +39,9 @@ pub fn fuzz_message(bytes: &[u8]) {
     }
 }
 
-/// Checks that [`decode`] and [`decode_shared`] agree on `bytes`, and that encoding the result gives `bytes` again. Gossip may
-/// encode differently, because its decoder also accepts numbers that are longer than necessary.
+/// Checks that [`decode`] and [`decode_shared`] agree on `bytes`, and that encoding the result gives `bytes`
+/// again. Gossip may encode differently, because its decoder also accepts numbers that are longer than
+/// necessary.
 ///
 /// # Errors
 /// If the bytes are not a message.

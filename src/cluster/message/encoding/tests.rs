@@ -322,7 +322,8 @@ fn long_sentences_are_cut() {
 fn specified() -> Vec<u8> {
     let page = include_str!("../../WIRE.md");
     let example = page.split("## An example").nth(1).unwrap().split("```").nth(1).unwrap();
-    // The first line names the language of the code block. In every other line, the hex bytes end at the first double space.
+    // The first line names the language of the code block. In every other line, the hex bytes end at the
+    // first double space.
     let lines = example.lines().skip(1).filter_map(|line| line.trim().split("  ").next());
     lines.flat_map(str::split_whitespace).map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect()
 }

@@ -6,9 +6,9 @@ use crate::membership::Liveness;
 impl NodeStatus {
     /// Whether requests can be sent to this node.
     ///
-    /// A node that has all its data ignores problems that depend on other nodes, until it has reached a majority once. A
-    /// supervisor may start each node only after the previous one is ready. Without this rule, it would wait for ever on the
-    /// first node.
+    /// A node that has all its data ignores problems that depend on other nodes, until it has reached a
+    /// majority once. A supervisor may start each node only after the previous one is ready. Without this
+    /// rule, it would wait for ever on the first node.
     ///
     /// # Errors
     /// Returns the reason.
@@ -36,9 +36,9 @@ impl NodeStatus {
         of_others.filter(|_| self.had_majority).map_or(Ok(()), |why| Err(why.clone()))
     }
 
-    /// Checks whether any single node may be taken down now without losing acknowledged writes. This covers a restart and, if
-    /// each key has several copies, a disk replacement. Both `Ok` and `Err` carry an explanation. The answer is the view of one
-    /// node, and may be a few seconds old.
+    /// Checks whether any single node may be taken down now without losing acknowledged writes. This covers a
+    /// restart and, if each key has several copies, a disk replacement. Both `Ok` and `Err` carry an
+    /// explanation. The answer is the view of one node, and may be a few seconds old.
     ///
     /// # Errors
     /// Returns the reason, and what to wait for.
@@ -191,7 +191,8 @@ mod tests {
     fn a_node_in_a_minority_is_not_ready_once_it_has_seen_a_majority() {
         let cut_off = NodeStatus { minority: Some("1 of 3".to_owned()), ..status(3) };
         assert_eq!(cut_off.takes_requests(), Err("1 of 3".to_owned()));
-        // A supervisor that starts a stopped cluster may wait until the first node is ready before it starts the others.
+        // A supervisor that starts a stopped cluster may wait until the first node is ready before it starts
+        // the others.
         assert_eq!(NodeStatus { had_majority: false, ..cut_off.clone() }.takes_requests(), Ok(()));
         let new = NodeStatus { open: false, ..status(3) };
         assert!(new.takes_requests().is_err());

@@ -1,4 +1,5 @@
-//! Reports for operators: the status of a node and its problems. They are functions of a [`NodeView`], and change nothing.
+//! Reports for operators: the status of a node and its problems. They are functions of a [`NodeView`], and
+//! change nothing.
 
 mod change;
 mod health;

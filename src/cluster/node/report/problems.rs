@@ -41,7 +41,8 @@ pub enum Remedy {
         /// Whether it takes `force` to forget them all.
         force: bool,
     },
-    /// Start the members that are down. If none can be started, send [`AcceptLoss`](crate::Event::AcceptLoss) to this member.
+    /// Start the members that are down. If none can be started, send [`AcceptLoss`](crate::Event::AcceptLoss)
+    /// to this member.
     AcceptLoss(NodeId),
     /// Start a new node that joins.
     AddNode,
@@ -90,7 +91,8 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
         problems.extend(failing_requests(seen, level));
         problems.extend(unheard(seen));
         problems.extend(wrong_clocks(seen.cluster));
-        // A joining node may only wait for its answer, which takes a majority. So it is not advised to forget it with the others.
+        // A joining node may only wait for its answer, which takes a majority. So it is not advised to forget
+        // it with the others.
         problems.extend(down_members(seen, state, state.voters()));
         problems.extend(down_members(seen, state, state.joining().into_iter()));
         problems.extend(slow_members(seen));
@@ -158,8 +160,8 @@ fn level_in(seen: &NodeView<'_>, keyspace: &KeyspaceDefinition, level: Level) ->
     if seen.view.is_linearizable(keyspace.id) { Level::Quorum } else { level }
 }
 
-/// Reports each keyspace whose requests fail. One with fewer copies than others does not take this node out of service. Nor
-/// does a level above a quorum, which fails on all nodes as soon as one is down.
+/// Reports each keyspace whose requests fail. One with fewer copies than others does not take this node out
+/// of service. Nor does a level above a quorum, which fails on all nodes as soon as one is down.
 fn failing_requests(seen: &NodeView<'_>, level: Level) -> impl Iterator<Item = Problem> {
     let most = widest_keyspace(seen).map_or(0, |keyspace| keyspace.replicas);
     seen.view.keyspaces.iter().filter_map(move |keyspace| {
@@ -175,8 +177,8 @@ fn failing_requests(seen: &NodeView<'_>, level: Level) -> impl Iterator<Item = P
     })
 }
 
-/// Reports a member that takes this node's connection, but has sent nothing since this node started. It may not be able to
-/// reach this node yet, for example because its name has a new address.
+/// Reports a member that takes this node's connection, but has sent nothing since this node started. It may
+/// not be able to reach this node yet, for example because its name has a new address.
 fn unheard(seen: &NodeView<'_>) -> Option<Problem> {
     let is_early = seen.now < seen.verify_until + HEARING_PATIENCE;
     let is_awaited =

@@ -83,14 +83,16 @@ pub struct NodeStatus {
     pub obstacle: Option<String>,
     /// Why the node belongs to no cluster yet, if it belongs to none.
     pub waits: Option<String>,
-    /// Why the node takes no part in changes of the cluster: it may have forgotten [promises](crate::formation::Promise), and
-    /// waits for a member that is down.
+    /// Why the node takes no part in changes of the cluster: it may have forgotten
+    /// [promises](crate::formation::Promise), and waits for a member that is down.
     pub forgotten: Option<String>,
-    /// Advice for the operator if the cluster has recorded another address for the node. Such a node stores and answers nothing.
+    /// Advice for the operator if the cluster has recorded another address for the node. Such a node stores
+    /// and answers nothing.
     pub away: Option<String>,
     /// What is wrong with the node's clock, compared with other members.
     pub clock: Option<String>,
-    /// A warning if too few nodes are available to read all keys at QUORUM. It states the fraction of the keys affected.
+    /// A warning if too few nodes are available to read all keys at QUORUM. It states the fraction of the
+    /// keys affected.
     pub minority: Option<String>,
     /// Like `minority`, for LOCAL_QUORUM in this node's data centre.
     pub local_minority: Option<String>,
@@ -116,14 +118,14 @@ pub struct NodeStatus {
     pub copied: CopiedCounters,
     /// The node's counters of anti-entropy, which finds and exchanges keys that differ between replicas.
     pub anti_entropy: AntiEntropyCounters,
-    /// The number of ranges of keys that differed in the last comparison and were not examined. A range counts once for
-    /// each replica and keyspace. Writes in progress count too.
+    /// The number of ranges of keys that differed in the last comparison and were not examined. A range
+    /// counts once for each replica and keyspace. Writes in progress count too.
     pub differing_leaves: usize,
-    /// The time of the oldest tombstone or expired value that a replica may lack: when it was written, or when it expired. In
-    /// milliseconds since 1970.
+    /// The time of the oldest tombstone or expired value that a replica may lack: when it was written, or
+    /// when it expired. In milliseconds since 1970.
     pub oldest_delete: Option<u64>,
-    /// The member that delays the removal of tombstones, because it has made the least progress towards settled periods.
-    /// `None` if no member is behind this node.
+    /// The member that delays the removal of tombstones, because it has made the least progress towards
+    /// settled periods. `None` if no member is behind this node.
     pub deletes_wait_for: Option<NodeId>,
     /// The last repair that an operator requested.
     pub repair: Option<RepairStatus>,

@@ -54,7 +54,8 @@ impl Cluster {
         cluster
     }
 
-    /// Returns a realistic cluster: its zones have equal sizes and at least three nodes each, and every weight is 2 or 3.
+    /// Returns a realistic cluster: its zones have equal sizes and at least three nodes each, and every
+    /// weight is 2 or 3.
     pub(super) fn even(draw: &mut Draw) -> Cluster {
         let (zones, dcs) = (draw.number(3, 4), draw.number(1, 2));
         let mut cluster = Cluster { replicas: 3, members: Vec::new(), heaviest: 1, zones, dcs };

@@ -1,5 +1,5 @@
-//! A reference for the smallest number of replicas that must move. It is independent of the ring's algorithm: it computes a
-//! minimum-cost flow through all rows.
+//! A reference for the smallest number of replicas that must move. It is independent of the ring's algorithm:
+//! it computes a minimum-cost flow through all rows.
 //!
 //! ```text
 //!   source ─► kind of row ─► its data centre ─► its zone ─► member ─► sink
@@ -7,8 +7,8 @@
 //!               rows × n)      × number)                     └ costs 1 if not in the previous row
 //! ```
 //!
-//! Rows with the same previous replicas are grouped. An edge with a minimum flow is split in two; the part for the
-//! minimum has a large reward.
+//! Rows with the same previous replicas are grouped. An edge with a minimum flow is split in two; the part
+//! for the minimum has a large reward.
 
 use super::reference::{best_shares, even, zones_by_dc};
 use crate::ring::{Partition, Ring, RingMember};
@@ -89,8 +89,8 @@ impl Network {
     }
 }
 
-/// Returns the smallest number of replicas that must move when a ring of `members` replaces `previous`. Each member may miss its
-/// best share by the fraction `slack`, or by one place if that is more.
+/// Returns the smallest number of replicas that must move when a ring of `members` replaces `previous`. Each
+/// member may miss its best share by the fraction `slack`, or by one place if that is more.
 pub(super) fn least_moved(previous: &Ring, members: &[RingMember], replicas: usize, slack: f64) -> i64 {
     let partitions = previous.partitions();
     let n = replicas.min(members.len());

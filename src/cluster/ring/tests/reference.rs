@@ -1,15 +1,17 @@
-//! A reference for the best shares. It is independent of the ring's algorithm: it uses real numbers and Lagrange multipliers.
+//! A reference for the best shares. It is independent of the ring's algorithm: it uses real numbers and
+//! Lagrange multipliers.
 //!
-//! At the minimum of the sum of `places² / weight`, each member has a *level*, `places / weight`. The levels of two members
-//! differ only if a bound limits one of the members, or its zone or data centre. So there is one level for the whole cluster, one
-//! for each data centre and one for each zone. A zone or data centre that is at a bound has its own level. Otherwise it has the
-//! level of the enclosing data centre or cluster.
+//! At the minimum of the sum of `places² / weight`, each member has a *level*, `places / weight`. The levels
+//! of two members differ only if a bound limits one of the members, or its zone or data centre. So there is
+//! one level for the whole cluster, one for each data centre and one for each zone. A zone or data centre
+//! that is at a bound has its own level. Otherwise it has the level of the enclosing data centre or cluster.
 
 use crate::ring::RingMember;
 use std::collections::BTreeMap;
 
-/// Distributes `amount` units evenly over groups with the capacities `sizes`. Each unit goes to a group that has the fewest. Ties
-/// may go either way, so this returns the smallest and the largest possible result for each group.
+/// Distributes `amount` units evenly over groups with the capacities `sizes`. Each unit goes to a group that
+/// has the fewest. Ties may go either way, so this returns the smallest and the largest possible result for
+/// each group.
 pub(super) fn even(sizes: &[usize], amount: usize) -> Vec<(usize, usize)> {
     let pour = |favourite: usize, liked: bool| {
         let mut filled = vec![0; sizes.len()];

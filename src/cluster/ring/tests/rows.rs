@@ -5,7 +5,8 @@ use crate::NodeId;
 use crate::ring::{Partition, Ring, RingMember};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Panics unless `taken` is spread evenly: a group with room left has at most one replica fewer than any other group.
+/// Panics unless `taken` is spread evenly: a group with room left has at most one replica fewer than any
+/// other group.
 fn assert_even(taken: &BTreeMap<&str, usize>, sizes: &BTreeMap<&str, usize>) {
     for (name, size) in sizes {
         let has = taken.get(name).copied().unwrap_or(0);

@@ -1,8 +1,8 @@
 //! *Gaps*: the leaves in which a damaged table may have lost records. The keys of those records are unknown.
 //!
 //! The store reports them, the node asks the other replicas about them, and then lets the store give up the
-//! table. Operations, outcomes and messages are released types. So all these steps use values that mean nothing
-//! else, and this file defines them.
+//! table. Operations, outcomes and messages are released types. So all these steps use values that mean
+//! nothing else, and this file defines them.
 
 use crate::bytes::{Reader, put_varint};
 use crate::id::NodeId;
@@ -31,8 +31,8 @@ pub(crate) struct Gaps {
 impl Gaps {
     /// A list of keys from this token on asks which of its leaves are gaps. Releases before 0.1.4 name none.
     pub(crate) const QUESTION: Token = Token(u64::MAX);
-    /// The node asks for reports by this bit in the time of `RemoveEnded`. Other callers know nothing of gaps, so
-    /// for them the store gives up a verified table by itself.
+    /// The node asks for reports by this bit in the time of `RemoveEnded`. Other callers know nothing of
+    /// gaps, so for them the store gives up a verified table by itself.
     pub(crate) const WANTED: u64 = 1 << 63;
     /// Gaps are reported as an unreadable key of this keyspace, which no cluster has.
     pub(crate) const REPORT: KeyspaceId = KeyspaceId(u32::MAX);

@@ -12,15 +12,16 @@ use crate::store::record;
 use crate::store::replicated::{PreviousRecord, ReplicatedKeyspace};
 use esker::Durability;
 
-/// Heals this store's record of `key` by joining `other` into it. `other` is the merged answer of enough other replicas. Each
-/// damaged value is replaced by its intact copy in `other`, or by a later write. If the record itself is damaged, or `other`
-/// does not know one of its damaged values, `other` replaces the whole record.
+/// Heals this store's record of `key` by joining `other` into it. `other` is the merged answer of enough
+/// other replicas. Each damaged value is replaced by its intact copy in `other`, or by a later write. If the
+/// record itself is damaged, or `other` does not know one of its damaged values, `other` replaces the whole
+/// record.
 ///
 /// Fails with `Unreadable` if a newer version of Esker wrote the record.
 ///
-/// When the store discards a whole record, it may forget some of its own writes. If it kept its actor, the clock of its next
-/// write would cover the forgotten writes, and other replicas would drop them as replaced. So the store takes a new actor
-/// first.
+/// When the store discards a whole record, it may forget some of its own writes. If it kept its actor, the
+/// clock of its next write would cover the forgotten writes, and other replicas would drop them as replaced.
+/// So the store takes a new actor first.
 pub(crate) fn heal(
     records: &Records,
     id: KeyspaceId,
@@ -64,8 +65,8 @@ struct Repair {
 }
 
 impl Repair {
-    /// Joins `other` into a readable record, so that the write stores the record's damaged values again. Returns `None` if `other`
-    /// does not know one of the damaged values.
+    /// Joins `other` into a readable record, so that the write stores the record's damaged values again.
+    /// Returns `None` if `other` does not know one of the damaged values.
     fn join(
         replicated: &ReplicatedKeyspace,
         storage_key: &[u8],
@@ -82,7 +83,8 @@ impl Repair {
         Some(Repair { before: PreviousRecord { prev, separate }, set, changed })
     }
 
-    /// Replaces the whole record with `other`. The write deletes the separate values of the key that `other` does not have.
+    /// Replaces the whole record with `other`. The write deletes the separate values of the key that `other`
+    /// does not have.
     fn replace(replicated: &ReplicatedKeyspace, storage_key: &[u8], other: &SiblingSet) -> Result<Repair> {
         replicated.keep_distrusting_files()?;
         // The dots of the unreadable record are unknown, so the digest of its leaf may be wrong.

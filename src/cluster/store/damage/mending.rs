@@ -1,19 +1,23 @@
-//! Mending: replaces damaged tables of the engine after the data that they lost came back from other replicas.
+//! Mending: replaces damaged tables of the engine after the data that they lost came back from other
+//! replicas.
 //!
-//! Scrubbing or a compaction finds a damaged table, and compactions skip it. Reads of its damaged blocks fail.
-//! Once the lost data is back, the store *gives up* the table, which allows the engine to replace it. The steps
-//! depend on the kind of table:
+//! Scrubbing or a compaction finds a damaged table, and compactions skip it. Reads of its damaged blocks
+//! fail. Once the lost data is back, the store *gives up* the table, which allows the engine to replace it.
+//! The steps depend on the kind of table:
 //!
-//! - **Tables of records.** The store recomputes the digests of the table's key range, without the damaged records. The digests
-//!   then differ from those of other replicas, so anti-entropy finds the keys and heals them. Next, the store verifies a period
-//!   that begins after all writes in the table. That proves that the store has every write of the table that another replica can
-//!   read. The store reports the table's [`Gaps`], and gives it up once the node has found that they hide no loss.
-//! - **Tables of separate values.** The store reads the values of all records in the table's key range. If a value is damaged,
-//!   its record is healed from other replicas. Once all values can be read, the store gives up the table.
-//!   It reads the values once more when the table is gone, because a cache may have hidden the damage.
+//! - **Tables of records.** The store recomputes the digests of the table's key range, without the damaged
+//!   records. The digests then differ from those of other replicas, so anti-entropy finds the keys and heals
+//!   them. Next, the store verifies a period that begins after all writes in the table. That proves that the
+//!   store has every write of the table that another replica can read. The store reports the table's
+//!   [`Gaps`], and gives it up once the node has found that they hide no loss.
+//! - **Tables of separate values.** The store reads the values of all records in the table's key range. If a
+//!   value is damaged, its record is healed from other replicas. Once all values can be read, the store gives
+//!   up the table. It reads the values once more when the table is gone, because a cache may have hidden the
+//!   damage.
 //!
-//! The engine replaces the table with a new one that has only the intact entries. Then the store recomputes the digests of the
-//! range once more. Until that is done, a read that asks only this replica may return an older value of a lost key.
+//! The engine replaces the table with a new one that has only the intact entries. Then the store recomputes
+//! the digests of the range once more. Until that is done, a read that asks only this replica may return an
+//! older value of a lost key.
 
 use super::gaps::{self, GapSearch, Gaps};
 use crate::causality::{Content, Period};
@@ -39,11 +43,12 @@ const READ_BYTES: usize = 4 << 20;
 const HEALED_KEYS: usize = 32;
 /// How far the clocks of other nodes may be ahead, in milliseconds.
 const LEAD_MILLIS: u64 = 60_000;
-/// The pause between two passes over a table's values, if the first pass found damage. The damaged values are healed during the
-/// pause.
+/// The pause between two passes over a table's values, if the first pass found damage. The damaged values are
+/// healed during the pause.
 const PAUSE_MILLIS: u64 = 30_000;
 
-/// The damaged tables of replicated keyspaces, by the name of the engine's keyspace and the number of the table.
+/// The damaged tables of replicated keyspaces, by the name of the engine's keyspace and the number of the
+/// table.
 #[derive(Debug, Default)]
 struct Mending {
     heads: BTreeMap<(String, u64), DamagedHeads>,
@@ -123,8 +128,8 @@ impl Mender {
         mended: &mut Mended,
     ) -> Result<()> {
         let (name, damaged) = (replicated.heads.name(), replicated.heads.unreadable_tables());
-        // Find the latest period from which a table can have writes. Other nodes' clocks may be ahead, and this node's clock may
-        // have been set back.
+        // Find the latest period from which a table can have writes. Other nodes' clocks may be ahead, and
+        // this node's clock may have been set back.
         let latest = self.records.engine.config.periods.at(wall_millis.saturating_add(LEAD_MILLIS));
         let latest = latest.max(self.progress.settlement().promised);
         let mut mending = locked(&self.mending);
@@ -132,8 +137,8 @@ impl Mender {
         mending.heads.retain(|(keyspace, number), table| {
             let stays = keyspace != name || damaged.iter().any(|damaged| damaged.number == *number);
             if !stays {
-                // The engine has replaced the table. Older records are visible again where the table's records were lost, so
-                // recompute the digests.
+                // The engine has replaced the table. Older records are visible again where the table's
+                // records were lost, so recompute the digests.
                 replicated.digests.count_range_again(&table.leaves);
                 self.progress.lost_since.fetch_max(latest.0, Ordering::AcqRel);
                 replaced_since = replaced_since.max(Some(table.since));
@@ -143,8 +148,9 @@ impl Mender {
             stays
         });
         if !mending.heads.values().any(|table| table.is_given_up) {
-            // A replaced table has no writes after `since`, so the lead need not pass twice. A node verifies only periods that it
-            // has promised, so the verification of a later one begins after the replacement.
+            // A replaced table has no writes after `since`, so the lead need not pass twice. A node verifies
+            // only periods that it has promised, so the verification of a later one begins after the
+            // replacement.
             let promised = self.progress.settlement().promised;
             let in_doubt = mending.heads.values().map(|table| table.since).fold(promised, Period::max);
             let until = replaced_since.map_or(latest, |since| since.min(latest).max(in_doubt));
@@ -187,7 +193,8 @@ impl Mender {
             let Some(known) = mending.heads.get_mut(&(replicated.heads.name().to_owned(), number)) else {
                 continue;
             };
-            // More data may be lost when the engine replaces the table. So ignore all verifications until it has done so.
+            // More data may be lost when the engine replaces the table. So ignore all verifications until it
+            // has done so.
             self.progress.lost_since.store(u32::MAX, Ordering::Release);
             self.progress.verify_again()?;
             self.records.author.change_actor()?;
@@ -249,8 +256,8 @@ impl Mender {
         Ok(())
     }
 
-    /// Reads the separate values of the next records in the key range of `table`, and adds the keys with damaged values to
-    /// `mended`. Gives up the table after a full pass that finds no damage.
+    /// Reads the separate values of the next records in the key range of `table`, and adds the keys with
+    /// damaged values to `mended`. Gives up the table after a full pass that finds no damage.
     fn read_bodies(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -313,7 +320,8 @@ fn lacks_values(
     head: &Slice,
     bytes: &mut usize,
 ) -> bool {
-    // This drops the values that were cleared or that expired before the watermark. Damage to them does not matter.
+    // This drops the values that were cleared or that expired before the watermark. Damage to them does not
+    // matter.
     let Ok(set) = replicated.decode(storage_key, head) else { return false };
     set.siblings().iter().any(|sibling| {
         if let Content::Value { len, .. } = &sibling.content {

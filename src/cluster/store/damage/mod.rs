@@ -1,4 +1,5 @@
-//! Brings back what a damaged disk has lost. [`heal`] replaces one unreadable record, and [`Mender`] a damaged table.
+//! Brings back what a damaged disk has lost. [`heal`] replaces one unreadable record, and [`Mender`] a
+//! damaged table.
 
 mod gaps;
 mod healing;

@@ -13,19 +13,19 @@
 //!            └─────────────────────────────┴───────────────┴──────────────────────────┘
 //! ```
 //!
-//! An item has the sum for one leaf and one period: the hashes of the dots that the records hold, minus those of the dots in
-//! their `prev` (the siblings that a record replaced). A dot *ends* when its value expires, or at once if it is a tombstone. The
-//! period is the first one after the dots have ended, or 0 if they do not end. Items are in ascending order, and there are none
-//! for sums of 0.
+//! An item has the sum for one leaf and one period: the hashes of the dots that the records hold, minus those
+//! of the dots in their `prev` (the siblings that a record replaced). A dot *ends* when its value expires, or
+//! at once if it is a tombstone. The period is the first one after the dots have ended, or 0 if they do not
+//! end. Items are in ascending order, and there are none for sums of 0.
 //!
-//! An `end` field has a period, and the number of records that compaction can drop from then on, because all their siblings have
-//! ended and the watermark covers their clocks.
+//! An `end` field has a period, and the number of records that compaction can drop from then on, because all
+//! their siblings have ended and the watermark covers their clocks.
 //!
-//! The period length is stored as the binary logarithm of its milliseconds. Flag 1 says that some entries are not included,
-//! because they could not be read or are deletes of the engine.
+//! The period length is stored as the binary logarithm of its milliseconds. Flag 1 says that some entries are
+//! not included, because they could not be read or are deletes of the engine.
 //!
-//! Flag 2 says that the store has had a shift, which moves the ends. Eight bytes then follow the period length:
-//! the [tag](Ends::tag) of its eras.
+//! Flag 2 says that the store has had a shift, which moves the ends. Eight bytes then follow the period
+//! length: the [tag](Ends::tag) of its eras.
 //!
 //! A store that meets another version, period length or tag recomputes the digests from its records. So the
 //! layout can change without a new name for the collector.
@@ -61,9 +61,9 @@ impl TableDigests {
         TableDigests { heads: heads.to_owned(), watermark }
     }
 
-    /// Returns the leaves whose sums differ between the input tables (`read`) and the output tables (`written`) of a compaction.
-    /// Ignores tombstones and expired values from before the watermark, because compaction may drop them. Returns `None` if a
-    /// table lacks its sums.
+    /// Returns the leaves whose sums differ between the input tables (`read`) and the output tables
+    /// (`written`) of a compaction. Ignores tombstones and expired values from before the watermark, because
+    /// compaction may drop them. Returns `None` if a table lacks its sums.
     fn differing(&self, read: &[&[u8]], written: &[&[u8]]) -> Option<Vec<u16>> {
         let (mut lasting, mut ending) = (vec![0u64; LEAVES as usize], BTreeMap::new());
         let ends = self.watermark.ends();
@@ -108,8 +108,8 @@ impl CollectorFactory for TableDigests {
         }))
     }
 
-    /// Returns whether a table's sums are missing or unusable. Tables of 0.1.0 have none. Sums in another format
-    /// version, for another period length or for earlier eras are unusable.
+    /// Returns whether a table's sums are missing or unusable. Tables of 0.1.0 have none. Sums in another
+    /// format version, for another period length or for earlier eras are unusable.
     fn is_outdated(&self, collected: Option<&[u8]>) -> bool {
         let header = collected.and_then(|property| header(property, self.watermark.periods()));
         // A store that is being opened does not know its eras yet.
@@ -117,9 +117,10 @@ impl CollectorFactory for TableDigests {
         header.is_none_or(|header| tag.is_some() && header.tag != tag)
     }
 
-    /// Checks that a compaction did not change the sums. A first mismatch is an error, so that the compaction is repeated. If the
-    /// sums differ again (`is_repeated`), the sums of an input table were wrong. The store then recomputes the digests of the
-    /// differing leaves, and anti-entropy brings back missing records.
+    /// Checks that a compaction did not change the sums. A first mismatch is an error, so that the compaction
+    /// is repeated. If the sums differ again (`is_repeated`), the sums of an input table were wrong. The
+    /// store then recomputes the digests of the differing leaves, and anti-entropy brings back missing
+    /// records.
     fn check(&self, read: &[&[u8]], written: &[&[u8]], is_repeated: bool) -> Result<(), String> {
         if !self.watermark.keeps_prev || !self.watermark.table_digests.trusts(&self.heads) {
             return Ok(());
@@ -233,13 +234,15 @@ fn header(property: &[u8], periods: Periods) -> Option<Header<'_>> {
     Some(Header { flags: flags & !TAGGED, tag, ends, items })
 }
 
-/// Calls `visit` with the sums of a table. Returns `false` if the property does not include all entries, or cannot be read.
+/// Calls `visit` with the sums of a table. Returns `false` if the property does not include all entries, or
+/// cannot be read.
 pub(crate) fn each_sum(property: &[u8], ends: &Ends, visit: impl FnMut(u16, Option<Period>, u64)) -> bool {
     let header = header(property, ends.periods).filter(|header| header.tag == ends.tag());
     header.is_some_and(|header| each_item(header.items, visit) && header.flags == 0)
 }
 
-/// The leaves in which a table adds or replaces writes, in ascending order. `None` if the property cannot be read.
+/// The leaves in which a table adds or replaces writes, in ascending order. `None` if the property cannot be
+/// read.
 pub(crate) fn leaves_with_sums(property: &[u8]) -> Option<Vec<u16>> {
     let &[_, _, log2_millis, ..] = property else { return None };
     let mut leaves = Vec::new();
@@ -307,8 +310,8 @@ mod tests {
             (b"\xff\xffcccc", head(vec![Sibling::value(third, "v".into(), Some(1 << 40))], &[])),
         ]);
         let lasting = hash_of(first).wrapping_sub(hash_of(third));
-        // The tombstone was written in period 0, so it ends in period 1. The last value expires after 2^40 ms. Its end is
-        // the next multiple of 2^37 ms (lifetime / 8): 9 × 2^37 ms.
+        // The tombstone was written in period 0, so it ends in period 1. The last value expires after 2^40
+        // ms. Its end is the next multiple of 2^37 ms (lifetime / 8): 9 × 2^37 ms.
         let expected = [
             ((5, None), lasting),
             ((5, Some(Period(1))), hash_of(second)),

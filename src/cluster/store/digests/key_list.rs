@@ -1,4 +1,5 @@
-//! [`KeyList`]: the keys of some leaves, each with a digest. Two replicas compare the lists of the leaves that differ.
+//! [`KeyList`]: the keys of some leaves, each with a digest. Two replicas compare the lists of the leaves
+//! that differ.
 
 use super::tree::{hash_of, tokens_of};
 use crate::ring::Token;
@@ -6,8 +7,8 @@ use crate::store::layout;
 use crate::store::record::{RecordDot, ReplacedDot, each_record, newest};
 use esker::{Keyspace, Snapshot};
 
-/// The largest number of keys in a list that another node gets. Such a list has about 256 KiB, which does not delay other
-/// messages for long.
+/// The largest number of keys in a list that another node gets. Such a list has about 256 KiB, which does not
+/// delay other messages for long.
 pub const LISTED_KEYS: usize = 8192;
 
 /// A short summary of a store's record of one key, for comparing replicas.
@@ -33,8 +34,8 @@ pub struct KeyList {
 }
 
 impl KeyList {
-    /// Lists the keys in `leaves`, starting at the token `from`. The list has at most `limit` entries, one for each token. It
-    /// omits unreadable keys, and siblings for which `counts` returns false.
+    /// Lists the keys in `leaves`, starting at the token `from`. The list has at most `limit` entries, one
+    /// for each token. It omits unreadable keys, and siblings for which `counts` returns false.
     pub(crate) fn read(
         heads: &Keyspace,
         snapshot: &Snapshot,
@@ -75,8 +76,8 @@ impl KeyList {
 }
 
 impl KeyDigest {
-    /// Summarises the siblings in the record `head` for which `counts` returns true. Returns `None` if there are none, or if the
-    /// record is unreadable.
+    /// Summarises the siblings in the record `head` for which `counts` returns true. Returns `None` if there
+    /// are none, or if the record is unreadable.
     fn of(token: Token, head: &[u8], counts: impl Fn(ReplacedDot) -> bool) -> Option<KeyDigest> {
         let mut key = KeyDigest { token, digest: 0, newest: 0, oldest: u64::MAX };
         let add = |dot| {

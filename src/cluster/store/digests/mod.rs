@@ -1,17 +1,21 @@
-//! [`RangeDigests`]: digests of ranges of keys. Two replicas compare them to find the keys in which they differ.
+//! [`RangeDigests`]: digests of ranges of keys. Two replicas compare them to find the keys in which they
+//! differ.
 //!
-//! The first two bytes of a storage key are its *leaf*. The digest of a leaf is the sum, modulo 2^64, of a hash of each dot
-//! that its records hold. Two leaves with equal digests hold the same writes. The digest of a larger range is the sum
-//! of its leaves. So the ranges are compared like the nodes of a Merkle tree, but only the leaves need storage.
+//! The first two bytes of a storage key are its *leaf*. The digest of a leaf is the sum, modulo 2^64, of a
+//! hash of each dot that its records hold. Two leaves with equal digests hold the same writes. The digest of
+//! a larger range is the sum of its leaves. So the ranges are compared like the nodes of a Merkle tree, but
+//! only the leaves need storage.
 //!
-//! Replicas remove tombstones and expired values at different times, which must not make their digests differ. So the digests
-//! stop counting a delete or an expired value once it is older than a settled period; see [`Settlement`]. To
-//! make that possible, the store keeps separate sums for each period until the period is settled.
+//! Replicas remove tombstones and expired values at different times, which must not make their digests
+//! differ. So the digests stop counting a delete or an expired value once it is older than a settled period;
+//! see [`Settlement`]. To make that possible, the store keeps separate sums for each period until the period
+//! is settled.
 //!
-//! A write adds the dots of its new record to the digest, and subtracts the dots of the record that it replaces. Each record
-//! lists both sets of dots (see `RECORD.md`), so each table can store these sums for its own entries; see `collector`. The sums
-//! of all tables and memtables add up to the store's digests, however the tables were compacted. The store adds them up when it
-//! opens. It reads a table's records only if the table's sums are missing or may be wrong.
+//! A write adds the dots of its new record to the digest, and subtracts the dots of the record that it
+//! replaces. Each record lists both sets of dots (see `RECORD.md`), so each table can store these sums for
+//! its own entries; see `collector`. The sums of all tables and memtables add up to the store's digests,
+//! however the tables were compacted. The store adds them up when it opens. It reads a table's records only
+//! if the table's sums are missing or may be wrong.
 //!
 //! | file | holds |
 //! |---|---|
@@ -53,23 +57,27 @@ use tree::{CHUNK, share_of};
 #[derive(Debug, Default)]
 pub(crate) struct RangeDigests {
     sums: Sums,
-    /// The chunks of leaves whose digests must be recomputed. Lock this last, because a thread that holds a stripe may lock it.
+    /// The chunks of leaves whose digests must be recomputed. Lock this last, because a thread that holds a
+    /// stripe may lock it.
     uncounted: Mutex<Uncounted>,
     /// The recount in progress, if any. Lock this before the stripes.
     count: Mutex<Option<ChunkCount>>,
-    /// True while the store recomputes all digests to check the digests in the tables, and has found no mismatch so far.
+    /// True while the store recomputes all digests to check the digests in the tables, and has found no
+    /// mismatch so far.
     files_agree: AtomicBool,
     /// Whether a recount has left out unreadable records since the store was opened.
     has_omitted: AtomicBool,
 }
 
 impl RangeDigests {
-    /// Builds the digests of `heads` by adding up the sums of its tables and of its unflushed entries. Leaves out tombstones and
-    /// expired values from before the last settled period. If some sums are missing, marks all digests to be recomputed from the
-    /// records. Tables of 0.1.0 have no sums, and neither do engine deletes.
+    /// Builds the digests of `heads` by adding up the sums of its tables and of its unflushed entries. Leaves
+    /// out tombstones and expired values from before the last settled period. If some sums are missing, marks
+    /// all digests to be recomputed from the records. Tables of 0.1.0 have no sums, and neither do engine
+    /// deletes.
     ///
-    /// `doubtful` also marks all digests. It means that records were removed instead of overwritten. The sums in tables may then
-    /// be wrong: compaction may have folded an engine delete into a newer record, while older records of the key remain.
+    /// `doubtful` also marks all digests. It means that records were removed instead of overwritten. The sums
+    /// in tables may then be wrong: compaction may have folded an engine delete into a newer record, while
+    /// older records of the key remain.
     pub(crate) fn of(heads: &Keyspace, doubtful: bool, settlement: Settlement, ends: &Ends) -> RangeDigests {
         let digests = RangeDigests::default();
         digests.sums.settle(settlement.settled);
@@ -101,8 +109,8 @@ impl RangeDigests {
         complete
     }
 
-    /// Tables count the records of removed leaves until compactions have dropped them, and then their range deletes. So the sums of
-    /// such leaves are void. Only those that have records again need a recount.
+    /// Tables count the records of removed leaves until compactions have dropped them, and then their range
+    /// deletes. So the sums of such leaves are void. Only those that have records again need a recount.
     fn void_removed(&self, heads: &Keyspace, view: &View) -> esker::Result<()> {
         for leaves in view.deleted_ranges()?.iter().map(leaves_of).filter(|leaves| !leaves.is_empty()) {
             if heads.range_with(keys_of(&leaves), &uncached()).next().is_none() {
@@ -133,8 +141,8 @@ impl RangeDigests {
         self.are_complete() && !self.has_omitted.load(Ordering::Relaxed)
     }
 
-    /// Notes that the digest of a leaf may be wrong. [`StoreOperation::Recount`](super::StoreOperation::Recount) corrects
-    /// it.
+    /// Notes that the digest of a leaf may be wrong.
+    /// [`StoreOperation::Recount`](super::StoreOperation::Recount) corrects it.
     pub(crate) fn count_again(&self, leaf: u16) {
         locked(&self.uncounted).chunks.insert((usize::from(leaf) / CHUNK) as u8);
     }
@@ -149,12 +157,12 @@ impl RangeDigests {
         locked(&self.uncounted).chunks.extend(0..=u8::MAX);
     }
 
-    /// Runs one step of the recount: reads the next records of the marked leaves, and recomputes their digests. Writes continue
-    /// during a recount, except while the guard of `stop_writes` lives. If all digests are correct now, calls `complete` and
-    /// returns `true`.
+    /// Runs one step of the recount: reads the next records of the marked leaves, and recomputes their
+    /// digests. Writes continue during a recount, except while the guard of `stop_writes` lives. If all
+    /// digests are correct now, calls `complete` and returns `true`.
     ///
-    /// The digest leaves out records that cannot be read. So it differs from that of a replica which can read them, and the
-    /// comparison finds the keys.
+    /// The digest leaves out records that cannot be read. So it differs from that of a replica which can read
+    /// them, and the comparison finds the keys.
     pub(crate) fn recount<Guard>(
         &self,
         engine: &Engine,
@@ -188,8 +196,8 @@ impl RangeDigests {
         self.files_agree.store(false, Ordering::Relaxed);
     }
 
-    /// Returns whether the recount confirmed the digests in the tables, and resets the flag. Call this after all digests were
-    /// recomputed.
+    /// Returns whether the recount confirmed the digests in the tables, and resets the flag. Call this after
+    /// all digests were recomputed.
     pub(crate) fn take_agreement(&self) -> bool {
         self.files_agree.swap(false, Ordering::Relaxed)
     }
@@ -199,8 +207,8 @@ impl RangeDigests {
         *locked(&self.count) = None;
     }
 
-    /// Removes the tombstones and expired values from before the period `settled` from the digests. `present` is the current
-    /// period.
+    /// Removes the tombstones and expired values from before the period `settled` from the digests. `present`
+    /// is the current period.
     pub(crate) fn settle(&self, settled: Period, present: Period) {
         let Uncounted { chunks, counting } = &mut *locked(&self.uncounted);
         if settled > self.sums.settled() {
@@ -223,8 +231,8 @@ impl RangeDigests {
         self.sums.oldest_end()
     }
 
-    /// Adds a change. A writer does this after its write is visible and before it releases the stripe of the key. So a
-    /// recount, which locks all stripes, sees both the write and the change, or neither.
+    /// Adds a change. A writer does this after its write is visible and before it releases the stripe of the
+    /// key. So a recount, which locks all stripes, sees both the write and the change, or neither.
     pub(crate) fn add(&self, change: &DigestChange) {
         self.sums.add(change.leaf, None, change.lasting);
         for (end, by) in &change.ending {
@@ -232,7 +240,8 @@ impl RangeDigests {
         }
     }
 
-    /// Returns the digests of the 16 parts of `range`. Counts only the leaves in `shared`, which must be in ascending order.
+    /// Returns the digests of the 16 parts of `range`. Counts only the leaves in `shared`, which must be in
+    /// ascending order.
     pub(crate) fn parts(&self, range: DigestRange, shared: &[Range<u32>]) -> Parts {
         let leaves = range.leaves();
         let part_len = (leaves.end - leaves.start) / FANOUT as u32;

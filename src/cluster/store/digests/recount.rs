@@ -8,15 +8,16 @@ use crate::store::record::{RecordDot, each_record_noting, newest};
 use esker::{Keyspace, Snapshot};
 use std::collections::BTreeSet;
 
-/// The number of records that one step of recomputing digests reads. A step takes some milliseconds, in which the node does
-/// nothing else.
+/// The number of records that one step of recomputing digests reads. A step takes some milliseconds, in which
+/// the node does nothing else.
 const COUNTED_RECORDS: usize = 5_000;
 
 /// The chunks of [`CHUNK`] leaves whose digests may be wrong.
 #[derive(Debug, Default)]
 pub(super) struct Uncounted {
     pub(super) chunks: BTreeSet<u8>,
-    /// The chunk that is being recomputed. It was removed from `chunks`, and is added again only if it needs another recount.
+    /// The chunk that is being recomputed. It was removed from `chunks`, and is added again only if it needs
+    /// another recount.
     pub(super) counting: Option<u8>,
 }
 

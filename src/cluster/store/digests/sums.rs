@@ -1,8 +1,8 @@
-//! [`Sums`]: for each leaf, one sum over the values that do not expire, and one sum for each period over the tombstones and
-//! expiring values that end in it.
+//! [`Sums`]: for each leaf, one sum over the values that do not expire, and one sum for each period over the
+//! tombstones and expiring values that end in it.
 //!
-//! In this file, a tombstone or an expiring value *ends in* the first period that begins after the delete or the expiry; see
-//! [`Periods::first_after_end`](crate::causality::Periods::first_after_end).
+//! In this file, a tombstone or an expiring value *ends in* the first period that begins after the delete or
+//! the expiry; see [`Periods::first_after_end`](crate::causality::Periods::first_after_end).
 
 use super::tree::CHUNK;
 use crate::causality::Period;
@@ -13,11 +13,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{OnceLock, RwLock};
 
-/// Sums older than this many periods are merged into one. This limits the memory while a replica is absent and no period is
-/// settled, because each period needs up to 512 KiB.
+/// Sums older than this many periods are merged into one. This limits the memory while a replica is absent
+/// and no period is settled, because each period needs up to 512 KiB.
 const SEPARATE_PERIODS: u32 = 32;
-/// So many periods after a settled one are not merged either. While clocks differ, settling follows far behind the
-/// present. Each of its steps would otherwise cut into the merged sum, and cost a recount.
+/// So many periods after a settled one are not merged either. While clocks differ, settling follows far
+/// behind the present. Each of its steps would otherwise cut into the merged sum, and cost a recount.
 const NEXT_PERIODS: u32 = 16;
 
 type Chunk = Box<[AtomicU64]>;
@@ -56,7 +56,8 @@ impl LeafSums {
 /// The sums of one chunk of leaves, by period. The key `None` has the sums over values that never expire.
 pub(super) type ChunkSums = BTreeMap<Option<Period>, [u64; CHUNK]>;
 
-/// The digest sums of all leaves. `lasting` covers values that never expire, and `ending` covers tombstones and expiring values.
+/// The digest sums of all leaves. `lasting` covers values that never expire, and `ending` covers tombstones
+/// and expiring values.
 #[derive(Debug, Default)]
 pub(super) struct Sums {
     lasting: LeafSums,
@@ -98,7 +99,8 @@ impl Ending {
 }
 
 impl Sums {
-    /// Adds `by` to one sum of `leaf`: the sum for the period `end`, or the sum over values that never expire if `end` is `None`.
+    /// Adds `by` to one sum of `leaf`: the sum for the period `end`, or the sum over values that never expire
+    /// if `end` is `None`.
     pub(super) fn add(&self, leaf: u16, end: Option<Period>, by: u64) {
         if by == 0 {
             return;
@@ -150,8 +152,8 @@ impl Sums {
         chunk
     }
 
-    /// Returns the period under which the sums for `end` are kept: `end` itself, or the period into which it was merged. Returns
-    /// `None` if `end` is settled and no longer counted.
+    /// Returns the period under which the sums for `end` are kept: `end` itself, or the period into which it
+    /// was merged. Returns `None` if `end` is settled and no longer counted.
     pub(super) fn counted_in(&self, end: Period) -> Option<Period> {
         let ending = read_locked(&self.ending);
         (end > ending.settled).then_some(ending.place_of(end))
@@ -174,8 +176,8 @@ impl Sums {
         Some(if is_merged { first.min(Period(ending.oldest.load(Ordering::Relaxed))) } else { first })
     }
 
-    /// Drops the sums of the periods up to `settled`. Returns `false` if this leaves the sums wrong. That happens if a merged sum
-    /// covers periods on both sides of `settled`, because it cannot be split.
+    /// Drops the sums of the periods up to `settled`. Returns `false` if this leaves the sums wrong. That
+    /// happens if a merged sum covers periods on both sides of `settled`, because it cannot be split.
     pub(super) fn settle(&self, settled: Period) -> bool {
         let mut ending = write_locked(&self.ending);
         if settled <= ending.settled {

@@ -21,7 +21,8 @@ pub(super) const CHUNK: usize = 256;
 /// A range of leaves: an inner node of the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DigestRange {
-    /// The depth of the range in the tree: 0 for the root, which has all leaves, and [`LAST_DEPTH`] for the smallest ranges.
+    /// The depth of the range in the tree: 0 for the root, which has all leaves, and [`LAST_DEPTH`] for the
+    /// smallest ranges.
     pub depth: u8,
     /// The position of the range among those of its depth.
     pub index: u16,
@@ -57,7 +58,8 @@ pub(super) fn tokens_of(leaf: u16) -> (Token, Token) {
     (Token(first), Token(first | 0xffff_ffff_ffff))
 }
 
-/// Returns the amount that `dot` adds to a digest. The hash does not include the key, because a dot belongs to only one key.
+/// Returns the amount that `dot` adds to a digest. The hash does not include the key, because a dot belongs
+/// to only one key.
 pub(crate) fn hash_of(dot: Dot) -> u64 {
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&dot.actor.0.to_le_bytes());
@@ -65,8 +67,9 @@ pub(crate) fn hash_of(dot: Dot) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Returns which sum `dot` belongs to, and the amount to add to that sum. The sum is identified by the first period after the
-/// sibling's delete or expiry, or by `None` for a value that never expires. The amount is negated for a replaced dot.
+/// Returns which sum `dot` belongs to, and the amount to add to that sum. The sum is identified by the first
+/// period after the sibling's delete or expiry, or by `None` for a value that never expires. The amount is
+/// negated for a replaced dot.
 pub(super) fn share_of(dot: RecordDot, ends: &Ends) -> (Option<Period>, u64) {
     let (replaced, is_held) = match dot {
         RecordDot::Held(held) => (held, true),
@@ -87,7 +90,8 @@ pub(crate) struct DigestChange {
 }
 
 impl DigestChange {
-    /// Computes the change for replacing a record that has the dots `before` with a record that has the siblings of `after`.
+    /// Computes the change for replacing a record that has the dots `before` with a record that has the
+    /// siblings of `after`.
     pub(crate) fn new(
         storage_key: &[u8],
         before: &[ReplacedDot],

@@ -18,11 +18,12 @@ const MARKER: u8 = 1;
 const COPY: u8 = 2;
 const WRITER: u8 = 4;
 
-/// The actor for the writes that a fallback (a node that stands in for an absent replica) creates in a hint's copy of a key.
+/// The actor for the writes that a fallback (a node that stands in for an absent replica) creates in a hint's
+/// copy of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CopyWriter {
-    /// The store's own actor at the time when `actor` was created. If the store's actor has changed since, the store may have
-    /// lost its last writes to the copy. The copy then needs a new actor too.
+    /// The store's own actor at the time when `actor` was created. If the store's actor has changed since,
+    /// the store may have lost its last writes to the copy. The copy then needs a new actor too.
     pub(crate) store: Actor,
     /// The actor for the copy.
     pub(crate) actor: Actor,

@@ -1,16 +1,17 @@
 //! Hints: writes that a store keeps for absent replicas.
 //!
-//! If a replica has a write that another replica missed, it stores only a *marker* with the key. It sends its current
-//! record when the other replica returns.
+//! If a replica has a write that another replica missed, it stores only a *marker* with the key. It sends its
+//! current record when the other replica returns.
 //!
-//! A *fallback* is a store that accepts a write for an absent replica although it is not a replica of the key. It stores a *copy*
-//! of the sibling set, and deletes the copy after delivery. The fallback has then forgotten its own writes of the key. It must
-//! not write the key again under the same actor, because the clocks of the new versions would cover the forgotten writes. So each
-//! copy has its own actor: a hash of the first dot that the store assigned in that copy. If the store itself takes a new actor,
-//! the copy also gets a new one.
+//! A *fallback* is a store that accepts a write for an absent replica although it is not a replica of the
+//! key. It stores a *copy* of the sibling set, and deletes the copy after delivery. The fallback has then
+//! forgotten its own writes of the key. It must not write the key again under the same actor, because the
+//! clocks of the new versions would cover the forgotten writes. So each copy has its own actor: a hash of the
+//! first dot that the store assigned in that copy. If the store itself takes a new actor, the copy also gets
+//! a new one.
 //!
-//! The number of hints for each target is limited. For hints that do not fit, the store records only the part of the ring that
-//! they belong to. Such a part is a *dirty bucket*.
+//! The number of hints for each target is limited. For hints that do not fit, the store records only the part
+//! of the ring that they belong to. Such a part is a *dirty bucket*.
 //!
 //! Damaged hints are dropped. Anti-entropy delivers their writes, if a replica has them.
 
@@ -94,7 +95,8 @@ impl Hints {
         Ok(())
     }
 
-    /// Replaces all hints by those that are intact. Each batch replaces a range of its own, so a crash loses no further hint.
+    /// Replaces all hints by those that are intact. Each batch replaces a range of its own, so a crash loses
+    /// no further hint.
     fn write_anew(&self) -> esker::Result<()> {
         let _stripes = self.records.stripes.lock_all();
         let (before, mut usage) = (self.engine.db.snapshot(), locked(&self.usage));
@@ -110,7 +112,8 @@ impl Hints {
             for (key, hint) in
                 hints.iter().filter_map(|(key, value)| Some((key, HintRecord::decode(value).ok()?)))
             {
-                // A newer state of the copy may be lost. Its actor must not write again, or the clock would cover the lost writes.
+                // A newer state of the copy may be lost. Its actor must not write again, or the clock would
+                // cover the lost writes.
                 let value = Slice::from(HintRecord { writer: None, ..hint }.encode());
                 if usage.add(key, &value).is_some() {
                     self.hints.put_to(&mut batch, key, value);
@@ -193,9 +196,9 @@ impl Hints {
         joined(true, self.write(id, stored, durability, wall_millis)?.ok_or_else(|| no_room(id.target))?)
     }
 
-    /// Lists up to `limit` hints for `target` in key order, starting after `after`. Skips hints that cannot be sent now, and
-    /// keeps them. A list with fewer than `limit` hints need not be the last one. The listing is complete when both lists of the
-    /// outcome are empty.
+    /// Lists up to `limit` hints for `target` in key order, starting after `after`. Skips hints that cannot
+    /// be sent now, and keeps them. A list with fewer than `limit` hints need not be the last one. The
+    /// listing is complete when both lists of the outcome are empty.
     pub(crate) fn list(&self, target: NodeId, after: Option<&HintKey>, limit: usize) -> Result<StoreOutcome> {
         let prefix = target.0.to_be_bytes();
         let from = match after {
@@ -232,7 +235,8 @@ impl Hints {
         Ok(StoreOutcome::Hints { hints: listed, unreadable })
     }
 
-    /// Returns the sibling set to deliver for a hint: its copy, joined with this store's own record if the hint is a marker.
+    /// Returns the sibling set to deliver for a hint: its copy, joined with this store's own record if the
+    /// hint is a marker.
     fn set_to_send(&self, id: &HintKey, mut hint: HintRecord) -> Result<SiblingSet> {
         if hint.marker {
             let mode = self.records.keyspaces.get(id.keyspace)?.definition.mode;
@@ -241,7 +245,8 @@ impl Hints {
         Ok(hint.copy)
     }
 
-    /// Deletes `hint` if its stamp still equals `stamp`, which means that it has not changed since it was listed.
+    /// Deletes `hint` if its stamp still equals `stamp`, which means that it has not changed since it was
+    /// listed.
     pub(crate) fn delete(&self, hint: &HintKey, stamp: u64) -> Result<StoreOutcome> {
         let stripe = self.records.stripes.lock_key(&hint.key);
         let stored = self.read(hint, &stripe.storage_key)?;
@@ -266,7 +271,8 @@ impl Hints {
         Ok(StoredHint { key, bytes, hint: HintRecord::decode(&value).map_err(unreadable)? })
     }
 
-    /// Writes a hint with a new stamp. If there is no room for it, marks its bucket as dirty and returns `None`.
+    /// Writes a hint with a new stamp. If there is no room for it, marks its bucket as dirty and returns
+    /// `None`.
     fn write(
         &self,
         id: &HintKey,
@@ -290,8 +296,8 @@ impl Hints {
         commit.map(Some)
     }
 
-    /// Marks the bucket (the part of the ring) of the hint's key as dirty: the target missed a write there, and no hint records
-    /// it.
+    /// Marks the bucket (the part of the ring) of the hint's key as dirty: the target missed a write there,
+    /// and no hint records it.
     fn mark_dirty(&self, id: &HintKey) -> Result<()> {
         let bucket = (Token::of_key(&id.key).0 >> (u64::BITS - BUCKET_BITS)) as u16;
         if locked(&self.usage).dirty.contains(&(id.target, bucket)) {

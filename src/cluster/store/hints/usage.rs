@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DIRTY_PREFIX: &[u8] = b"dirty/";
 
-/// The number and size of the hints for each target, and the dirty buckets: the parts of the ring whose hints did not fit.
+/// The number and size of the hints for each target, and the dirty buckets: the parts of the ring whose hints
+/// did not fit.
 pub(super) struct HintUsage {
     targets: BTreeMap<NodeId, Usage>,
     pub(super) dirty: BTreeSet<(NodeId, u16)>,
@@ -91,8 +92,8 @@ impl HintUsage {
         self.targets.get(&target).map_or(0, |waiting| waiting.hints)
     }
 
-    /// Updates the usage of `target` when a hint of `new` bytes replaces a hint of `old` bytes. `None` stands for no hint.
-    /// Returns `false` and changes nothing if the new hint would exceed a limit.
+    /// Updates the usage of `target` when a hint of `new` bytes replaces a hint of `old` bytes. `None` stands
+    /// for no hint. Returns `false` and changes nothing if the new hint would exceed a limit.
     pub(super) fn replace(&mut self, target: NodeId, old: Option<u64>, new: Option<u64>) -> bool {
         let waiting = self.targets.get(&target).copied().unwrap_or_default();
         let hints = waiting.hints.saturating_sub(u64::from(old.is_some())) + u64::from(new.is_some());

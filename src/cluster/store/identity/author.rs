@@ -38,15 +38,16 @@ struct IdentityState {
     /// The clock's lease as it is stored: the highest counter that the clock may issue.
     lease: u64,
     ids: Random,
-    /// The clock's last counter when [`Author::change_actor`] took a new actor. While the clock has not moved, the store has
-    /// created no version under its current actor.
+    /// The clock's last counter when [`Author::change_actor`] took a new actor. While the clock has not
+    /// moved, the store has created no version under its current actor.
     actor_since: Option<u64>,
     /// The tokens of all keys that were written under the current actor, if they are known.
     written: Option<BTreeSet<u64>>,
     /// The actors that the store has given up since it was opened. They must not be used again.
     retired_actors: BTreeSet<Actor>,
-    /// A second actor and clock, for writes that must follow a counter far in the future (from a wrong clock). They keep the
-    /// store's main clock close to the wall clock. The actor is never used after a restart, so its clock needs no lease.
+    /// A second actor and clock, for writes that must follow a counter far in the future (from a wrong
+    /// clock). They keep the store's main clock close to the wall clock. The actor is never used after a
+    /// restart, so its clock needs no lease.
     future_clock: Option<(Actor, HybridClock)>,
     /// The lower bound for counters: the store has promised that all new writes have higher counters; see
     /// [`Settlement::promised`].
@@ -54,8 +55,8 @@ struct IdentityState {
 }
 
 impl IdentityState {
-    /// Restarts the clock at the time of day after the wall clock was set back. Counters of an actor must never go back, so the
-    /// store takes a new actor.
+    /// Restarts the clock at the time of day after the wall clock was set back. Counters of an actor must
+    /// never go back, so the store takes a new actor.
     fn restart_clock(&mut self) {
         let renamed = Actor(next_id(&mut self.ids));
         self.retired_actors.insert(std::mem::replace(&mut self.identity.actor, renamed));
@@ -75,8 +76,9 @@ impl IdentityState {
 }
 
 impl Author {
-    /// Determines the identity for this opening, and makes it durable. `seqno` is the last sequence number before the opening
-    /// wrote anything. Also returns the settlement, which a repair of the engine may have lowered.
+    /// Determines the identity for this opening, and makes it durable. `seqno` is the last sequence number
+    /// before the opening wrote anything. Also returns the settlement, which a repair of the engine may have
+    /// lowered.
     pub(crate) fn open(
         engine: &Engine,
         continuity: Continuity,
@@ -147,7 +149,8 @@ impl Author {
         Identity { actor, generation, ready, ..state.identity.clone() }
     }
 
-    /// Replaces the identity, except the fields that only the store changes. The new one is durable when this returns.
+    /// Replaces the identity, except the fields that only the store changes. The new one is durable when this
+    /// returns.
     pub(crate) fn adopt(&self, identity: Identity) -> Result<()> {
         let mut state = locked(&self.state);
         let Identity { fingerprint, boot, clean, mut base, .. } = state.identity;
@@ -163,7 +166,8 @@ impl Author {
         self.keep(&mut state, adopted, directory_info)
     }
 
-    /// Takes a new actor if the store has created a version under its current actor. The change is durable when this returns.
+    /// Takes a new actor if the store has created a version under its current actor. The change is durable
+    /// when this returns.
     pub(crate) fn change_actor(&self) -> Result<()> {
         let mut state = locked(&self.state);
         let (before, last, directory_info) = (state.identity.actor, state.clock.last(), state.directory_info);
@@ -219,7 +223,8 @@ impl Author {
         locked(&self.state).counter_floor = counter_floor;
     }
 
-    /// Assigns a dot to a new write. `set` is the key's sibling set, and `seen` is the clock of the writer's context.
+    /// Assigns a dot to a new write. `set` is the key's sibling set, and `seen` is the clock of the writer's
+    /// context.
     pub(crate) fn dot_after(
         &self,
         set: &SiblingSet,
@@ -237,8 +242,9 @@ impl Author {
         self.next_dot(wall_millis, submit, |actor| set.counter(actor).max(seen.counter(actor)).max(of_all))
     }
 
-    /// Assigns a dot to a new write. Its counter is above all earlier ones of its actor, and above `floor`. If the clock needs
-    /// a new lease, `submit` decides how a stall is met: a write that waits for the engine must also wait for its lease.
+    /// Assigns a dot to a new write. Its counter is above all earlier ones of its actor, and above `floor`.
+    /// If the clock needs a new lease, `submit` decides how a stall is met: a write that waits for the engine
+    /// must also wait for its lease.
     pub(crate) fn next_dot(
         &self,
         wall_millis: u64,
@@ -250,7 +256,8 @@ impl Author {
                 Err(StoreFailure::Busy(_)) => {}
                 dot => return dot,
             }
-            // Nobody may wait under the lock of the state, which the driver takes too. So a write without effect waits out the stall.
+            // Nobody may wait under the lock of the state, which the driver takes too. So a write without
+            // effect waits out the stall.
             let mut batch = WriteBatch::new();
             self.engine.node.delete_to(&mut batch, "");
             submit(&self.engine, &batch, no_stall(Durability::Buffered))?;
@@ -275,8 +282,8 @@ impl Author {
         if let Some(counter) = state.clock.next(wall_millis, floor) {
             return Ok(Dot { actor, counter });
         }
-        // The engine's log keeps the order of writes. If a write survives a crash, so does the lease before it. So the
-        // lease need not be synced.
+        // The engine's log keeps the order of writes. If a write survives a crash, so does the lease before
+        // it. So the lease need not be synced.
         let lease = HybridClock::lease_for(state.clock.peek(wall_millis, floor));
         let mut batch = WriteBatch::new();
         self.engine.node.put_to(&mut batch, IDENTITY_KEY, state.identity.encode(lease));
@@ -287,9 +294,10 @@ impl Author {
         counter.map(|counter| Dot { actor, counter }).ok_or_else(spent)
     }
 
-    /// Fails if `clock` has a counter more than `max_clock_lead_millis` ahead of the wall clock. The limit is generous, so that
-    /// the store accepts counters from a node whose wall clock was wrong. Otherwise that node's writes could be neither replaced
-    /// nor copied after its clock is corrected. [`IdentityState::future_clock`] keeps such counters out of the store's own clock.
+    /// Fails if `clock` has a counter more than `max_clock_lead_millis` ahead of the wall clock. The limit is
+    /// generous, so that the store accepts counters from a node whose wall clock was wrong. Otherwise that
+    /// node's writes could be neither replaced nor copied after its clock is corrected.
+    /// [`IdentityState::future_clock`] keeps such counters out of the store's own clock.
     pub(crate) fn check_clock_lead(&self, clock: &VectorClock, wall_millis: u64) -> Result<()> {
         let lead_millis = millis_of(clock.max_counter()).saturating_sub(wall_millis);
         if lead_millis > self.engine.config.max_clock_lead_millis {

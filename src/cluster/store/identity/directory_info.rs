@@ -1,5 +1,5 @@
-//! [`DirectoryInfo`]: facts about the data directory. The store compares them at the next opening, to detect whether
-//! data was lost.
+//! [`DirectoryInfo`]: facts about the data directory. The store compares them at the next opening, to detect
+//! whether data was lost.
 //!
 //! These facts are not part of the stored identity, because programs of 0.1.0 would reject an identity with
 //! more fields. Those programs ignore this separate entry.
@@ -23,7 +23,8 @@ pub(crate) struct DirectoryInfo {
     pub(crate) born: u64,
     /// The last repair of the engine's store; see [`esker::RecoveryReport::repaired`].
     pub(crate) repaired: u64,
-    /// Whether the node joined with an empty directory and is not rebuilt yet; see [`super::Identity::empty`].
+    /// Whether the node joined with an empty directory and is not rebuilt yet; see
+    /// [`super::Identity::empty`].
     pub(crate) empty: bool,
 }
 
@@ -43,7 +44,8 @@ impl DirectoryInfo {
         Some(DirectoryInfo { born, repaired, empty: reader.u8()? & EMPTY != 0 })
     }
 
-    /// Returns whether this info may describe a directory with the creation time `born`. An unknown time (0) matches any time.
+    /// Returns whether this info may describe a directory with the creation time `born`. An unknown time (0)
+    /// matches any time.
     pub(crate) fn is_of(self, born: u64) -> bool {
         self.born == born || self.born == 0 || born == 0
     }

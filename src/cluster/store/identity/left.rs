@@ -1,5 +1,5 @@
-//! A store whose node has left its cluster. The other members have all its replicated data, so the node can join again as a new
-//! node.
+//! A store whose node has left its cluster. The other members have all its replicated data, so the node can
+//! join again as a new node.
 
 use crate::store::engine::unlimited;
 use crate::store::failure::{self, Result};

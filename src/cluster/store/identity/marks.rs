@@ -1,9 +1,9 @@
-//! The high-water marks of this store and of the other members' stores. They reveal an older copy of a store; see
-//! [`identity`](super).
+//! The high-water marks of this store and of the other members' stores. They reveal an older copy of a store;
+//! see [`identity`](super).
 //!
-//! A mark is the engine's sequence number plus an offset. The marks of the other members are stored, so that they
-//! survive a stop of the whole cluster. Storing them must not raise this store's own mark. Otherwise two idle nodes
-//! would send each other new marks for ever.
+//! A mark is the engine's sequence number plus an offset. The marks of the other members are stored, so that
+//! they survive a stop of the whole cluster. Storing them must not raise this store's own mark. Otherwise two
+//! idle nodes would send each other new marks for ever.
 //!
 //! ```text
 //! ┌───────────┬───────────────────────────────┐
@@ -33,8 +33,8 @@ pub(crate) struct Marks {
 struct KnownMarks {
     /// The marks that were stored last.
     stored: Vec<(NodeId, u64)>,
-    /// The engine's sequence number right after the marks were stored. While the engine is still at this number, nothing else has
-    /// been written, so the store's mark is still `own`.
+    /// The engine's sequence number right after the marks were stored. While the engine is still at this
+    /// number, nothing else has been written, so the store's mark is still `own`.
     seqno_after_storing: u64,
     /// The last mark of this store that [`Marks::keep`] returned.
     own: u64,
@@ -53,8 +53,8 @@ impl Marks {
         locked(&self.known).stored.clone()
     }
 
-    /// Stores `marks`, the marks of the members. Returns this store's own mark and a commit. The node may announce the mark once
-    /// the commit is durable. `base` is [`Identity::base`](super::Identity::base).
+    /// Stores `marks`, the marks of the members. Returns this store's own mark and a commit. The node may
+    /// announce the mark once the commit is durable. `base` is [`Identity::base`](super::Identity::base).
     pub(crate) fn keep(&self, marks: Vec<(NodeId, u64)>, base: u64) -> Result<(u64, Commit)> {
         let mut known = locked(&self.known);
         let seqno = self.engine.db.snapshot().seqno();
@@ -67,7 +67,8 @@ impl Marks {
             self.engine.node.put_with(MARKS_KEY, encode(&marks), options).map_err(failure::of_write)?;
             known.seqno_after_storing = self.engine.db.snapshot().seqno();
             if known.seqno_after_storing != seqno + 1 {
-                // Other writes happened at the same time. Reset the number, so that the next call raises the mark.
+                // Other writes happened at the same time. Reset the number, so that the next call raises the
+                // mark.
                 known.seqno_after_storing = 0;
             }
             known.stored = marks;

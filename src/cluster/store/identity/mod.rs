@@ -1,14 +1,16 @@
 //! [`Identity`]: the identity of a store, and whether it may keep its actor.
 //!
-//! A dot, an actor with a counter, identifies one write for ever. So a store must never use a dot twice. It must also never
-//! write under an actor whose earlier writes it has lost: the clock of the new write would cover the lost ones, and other
-//! replicas would drop them as replaced. The last writes may be lost if a process or a machine ended without closing the store.
-//! More are lost if a copy or a backup replaces the data directory. In all these cases the store continues under a new actor.
+//! A dot, an actor with a counter, identifies one write for ever. So a store must never use a dot twice. It
+//! must also never write under an actor whose earlier writes it has lost: the clock of the new write would
+//! cover the lost ones, and other replicas would drop them as replaced. The last writes may be lost if a
+//! process or a machine ended without closing the store. More are lost if a copy or a backup replaces the
+//! data directory. In all these cases the store continues under a new actor.
 //!
-//! A backup that was restored in place looks like the original directory. The store detects this case by its *mark*, a number
-//! that grows with every write. The node announces the mark to the other members once all writes up to the mark are durable, and
-//! the members remember it. The mark that a store has when it is opened is its *claim*. If other members remember a mark above
-//! the claim, the store is an older copy. A [repair](esker::repair) is detected in another way; see `directory_info.rs`.
+//! A backup that was restored in place looks like the original directory. The store detects this case by its
+//! *mark*, a number that grows with every write. The node announces the mark to the other members once all
+//! writes up to the mark are durable, and the members remember it. The mark that a store has when it is
+//! opened is its *claim*. If other members remember a mark above the claim, the store is an older copy. A
+//! [repair](esker::repair) is detected in another way; see `directory_info.rs`.
 //!
 //! ```text
 //! ┌─────────┬────────┬────────────┬─────────┬──────────────┬─────────┬───────────────┬────────┬─────────┬─────────┬────────┐
@@ -49,34 +51,37 @@ pub struct Identity {
     pub cluster: u128,
     /// The actor of its writes.
     pub actor: Actor,
-    /// A number that grows each time the store is opened. The node may also raise it while it runs, for example when it takes a
-    /// new actor.
+    /// A number that grows each time the store is opened. The node may also raise it while it runs, for
+    /// example when it takes a new actor.
     pub generation: u64,
-    /// Whether the store has all its data. A store that was copied, restored or repaired may lack data, and must be rebuilt
-    /// before it answers reads.
+    /// Whether the store has all its data. A store that was copied, restored or repaired may lack data, and
+    /// must be rebuilt before it answers reads.
     pub ready: bool,
-    /// Whether it is the only member of its cluster. Then no other node can have data that it lacks. Without a cluster: whether
-    /// it never was a member beside others. Only such a node starts a cluster.
+    /// Whether it is the only member of its cluster. Then no other node can have data that it lacks. Without
+    /// a cluster: whether it never was a member beside others. Only such a node starts a cluster.
     pub alone: bool,
-    /// The store's mark (a number that grows with each write) when it was opened. If other members remember a higher mark, the
-    /// directory is an older copy. If [`StoreOperation::Adopt`](super::StoreOperation::Adopt) raises the claim, the store's marks
-    /// continue above the new claim.
+    /// The store's mark (a number that grows with each write) when it was opened. If other members remember a
+    /// higher mark, the directory is an older copy. If
+    /// [`StoreOperation::Adopt`](super::StoreOperation::Adopt) raises the claim, the store's marks continue
+    /// above the new claim.
     pub claim: u64,
-    /// Whether the node has verified this identity since the store was opened. That happens when the other members report the
-    /// marks that they remember, or when the store takes a new actor without waiting for their reports. If the store is reopened
-    /// while this is false, it keeps its old `claim`.
+    /// Whether the node has verified this identity since the store was opened. That happens when the other
+    /// members report the marks that they remember, or when the store takes a new actor without waiting for
+    /// their reports. If the store is reopened while this is false, it keeps its old `claim`.
     pub vouched: bool,
-    /// The fingerprint of its data directory. [`StoreOperation::Adopt`](super::StoreOperation::Adopt) does not change this field,
-    /// `boot` or `clean`.
+    /// The fingerprint of its data directory. [`StoreOperation::Adopt`](super::StoreOperation::Adopt) does
+    /// not change this field, `boot` or `clean`.
     pub fingerprint: u64,
     /// The boot of the machine during which the store was opened.
     pub boot: u64,
     /// Whether it was closed properly. Always false for an open store.
     pub clean: bool,
-    /// The offset that is added to the engine's sequence number to get the store's mark. Only the store changes it.
+    /// The offset that is added to the engine's sequence number to get the store's mark. Only the store
+    /// changes it.
     pub base: u64,
-    /// Whether the node had an empty directory when it joined a cluster that has data, and is not rebuilt yet. The cluster may
-    /// then have lost data that only this node had. Also set for a copy of a directory from before the node gained partitions.
+    /// Whether the node had an empty directory when it joined a cluster that has data, and is not rebuilt
+    /// yet. The cluster may then have lost data that only this node had. Also set for a copy of a directory
+    /// from before the node gained partitions.
     pub empty: bool,
 }
 
@@ -147,18 +152,18 @@ impl Identity {
         }
     }
 
-    /// Returns the identity for a store that is reopened. `seqno` is the sequence number of its last write. `is_whole` is true if
-    /// the directory shows no sign of a copy or a repair.
+    /// Returns the identity for a store that is reopened. `seqno` is the sequence number of its last write.
+    /// `is_whole` is true if the directory shows no sign of a copy or a repair.
     fn reopened(mut self, continuity: Continuity, is_whole: bool, seqno: u64, ids: &mut Random) -> Identity {
         let same_directory = is_whole && self.fingerprint == continuity.fingerprint;
-        // After an unclean stop the store needs a new actor, even if the machine did not restart. Other nodes may receive a write
-        // before this store has passed it to the operating system. If the process died at that point, this store has lost the
-        // write.
+        // After an unclean stop the store needs a new actor, even if the machine did not restart. Other nodes
+        // may receive a write before this store has passed it to the operating system. If the process died at
+        // that point, this store has lost the write.
         if !(same_directory && self.clean) {
             self.actor = Actor(next_id(ids));
         }
-        // A copy or a backup may lack writes that were acknowledged as synced, so the store must be rebuilt unless it is the only
-        // member. A crash loses no synced writes, so it needs no rebuild.
+        // A copy or a backup may lack writes that were acknowledged as synced, so the store must be rebuilt
+        // unless it is the only member. A crash loses no synced writes, so it needs no rebuild.
         self.ready &= same_directory || self.alone;
         if self.vouched {
             self.claim = self.base.saturating_add(seqno);

@@ -1,5 +1,5 @@
-//! [`RecordBatch`]: the one way to replace records. It keeps the separate values, the digests and the count of keys in step with
-//! them.
+//! [`RecordBatch`]: the one way to replace records. It keeps the separate values, the digests and the count
+//! of keys in step with them.
 
 use crate::causality::{Sibling, SiblingSet};
 use crate::store::config::StoreConfig;
@@ -15,12 +15,13 @@ use std::sync::atomic::Ordering;
 /// Buffers up to this size are kept for the next write.
 const KEPT_BYTES: usize = 64 << 10;
 
-/// How the header of a Redis collection begins. Each command rewrites it, so it stays in the record up to this size.
+/// How the header of a Redis collection begins. Each command rewrites it, so it stays in the record up to
+/// this size.
 const COLLECTION: &[u8] = b"\xe8esker-";
 const COLLECTION_BYTES: usize = 2 << 10;
 
-/// New records of one keyspace, which are written together. The caller must hold the stripes of their keys from reading the
-/// previous records until [`submit`](RecordBatch::submit) returns.
+/// New records of one keyspace, which are written together. The caller must hold the stripes of their keys
+/// from reading the previous records until [`submit`](RecordBatch::submit) returns.
 #[derive(Default)]
 pub(crate) struct RecordBatch {
     pub(crate) writes: WriteBatch,
@@ -84,7 +85,8 @@ impl RecordBatch {
         self.count(replicated, storage_key, before, &[]);
     }
 
-    /// Adds the new record, its new separate values, and deletes of the separate values that it no longer refers to.
+    /// Adds the new record, its new separate values, and deletes of the separate values that it no longer
+    /// refers to.
     fn write(
         &mut self,
         replicated: &ReplicatedKeyspace,

@@ -53,7 +53,8 @@ impl Records {
     }
 }
 
-/// The next storage key that may have a record, if any. Most copied keys are new, so one seek spares many lookups.
+/// The next storage key that may have a record, if any. Most copied keys are new, so one seek spares many
+/// lookups.
 struct NextStored(Option<Slice>);
 
 impl NextStored {

@@ -1,4 +1,5 @@
-//! [`Records`]: the operations on records that need the locks of their keys: reading, creating versions, joining, tidying.
+//! [`Records`]: the operations on records that need the locks of their keys: reading, creating versions,
+//! joining, tidying.
 
 mod batch;
 mod ingest;
@@ -22,7 +23,8 @@ use esker::{Commit, Durability, ReadOptions, Slice, WriteOptions};
 use stripes::Stripe;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The records that a store keeps as a replica, with all that a write needs: the engine, a keyspace, a lock and a dot.
+/// The records that a store keeps as a replica, with all that a write needs: the engine, a keyspace, a lock
+/// and a dot.
 pub(crate) struct Records {
     pub(crate) engine: Engine,
     pub(crate) keyspaces: Registry,
@@ -41,8 +43,9 @@ impl Records {
         self.read_at(&*self.keyspaces.get(id)?, &layout::storage_key_of(Token::of_key(key), key), bodies)
     }
 
-    /// Reads a record, and its separate values if `bodies` is set. The first attempt takes no lock, so it fails if another thread
-    /// replaces a value after the record was read. The second attempt holds the key's lock.
+    /// Reads a record, and its separate values if `bodies` is set. The first attempt takes no lock, so it
+    /// fails if another thread replaces a value after the record was read. The second attempt holds the key's
+    /// lock.
     pub(crate) fn read_at(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -111,8 +114,8 @@ impl Records {
         Ok((StoreOutcome::Minted { set, context, truncated }, Some(commit)))
     }
 
-    /// Replaces all siblings of `set` with a new version, and does not write it. Returns the number of entries that were truncated
-    /// from the clock.
+    /// Replaces all siblings of `set` with a new version, and does not write it. Returns the number of
+    /// entries that were truncated from the clock.
     pub(crate) fn replace_all(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -150,8 +153,9 @@ impl Records {
         Ok(dropped)
     }
 
-    /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many siblings. Also fails if
-    /// `seen` has an exception (a write that the client has not seen) that this store does not know.
+    /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many
+    /// siblings. Also fails if `seen` has an exception (a write that the client has not seen) that this store
+    /// does not know.
     pub(crate) fn check_siblings(&self, set: &SiblingSet, seen: &Context, mode: ConflictMode) -> Result<()> {
         if let Some(missing) = set.unknown_to(seen)
             && mode == ConflictMode::Causal
@@ -184,8 +188,8 @@ impl Records {
         joined(true, self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?)
     }
 
-    /// Validates a sibling set from another store. Fails if a counter is too far in the future, or if the bytes of a value are
-    /// missing or do not match their length and hash.
+    /// Validates a sibling set from another store. Fails if a counter is too far in the future, or if the
+    /// bytes of a value are missing or do not match their length and hash.
     pub(crate) fn check_foreign(&self, set: &SiblingSet, wall_millis: u64) -> Result<()> {
         self.author.check_clock_lead(set.clock(), wall_millis)?;
         for sibling in set.siblings() {
@@ -219,8 +223,9 @@ impl Records {
         commit
     }
 
-    /// Removes a record and its separate values. Keyspaces with several replicas keep a tombstone instead, so that all replicas
-    /// learn of the delete. With one replica a tombstone is not necessary, and would slow down scans.
+    /// Removes a record and its separate values. Keyspaces with several replicas keep a tombstone instead, so
+    /// that all replicas learn of the delete. With one replica a tombstone is not necessary, and would slow
+    /// down scans.
     pub(crate) fn remove(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -236,8 +241,8 @@ impl Records {
         Ok(commit)
     }
 
-    /// If `leaf` is given, marks its digest as possibly wrong. Otherwise runs one step of the recount. Returns whether all digests
-    /// are correct.
+    /// If `leaf` is given, marks its digest as possibly wrong. Otherwise runs one step of the recount.
+    /// Returns whether all digests are correct.
     pub(crate) fn recount(&self, id: KeyspaceId, leaf: Option<u16>) -> Result<bool> {
         let replicated = self.keyspaces.get(id)?;
         if let Some(leaf) = leaf {
@@ -249,9 +254,9 @@ impl Records {
         replicated.digests.recount(&self.engine, heads, watermark, || self.stripes.lock_all(), trust_files)
     }
 
-    /// Runs one step of building a clock that covers every write that this store has as a replica. Reads up to `records` records,
-    /// starting at the storage key `from`, which is empty in the first step. Returns the clock of this step, and the storage key
-    /// at which the next step begins.
+    /// Runs one step of building a clock that covers every write that this store has as a replica. Reads up
+    /// to `records` records, starting at the storage key `from`, which is empty in the first step. Returns
+    /// the clock of this step, and the storage key at which the next step begins.
     pub(crate) fn known_clock(&self, id: KeyspaceId, from: &[u8], records: usize) -> Result<StoreOutcome> {
         let replicated = self.keyspaces.get(id)?;
         let last_dot = self.author.last_dot().filter(|_| from.is_empty());
@@ -275,14 +280,16 @@ impl Records {
         replicated.clear(&self.engine, clock)
     }
 
-    /// Removes cleared writes from up to `records` records, from the storage key `from` on. Returns where to continue.
+    /// Removes cleared writes from up to `records` records, from the storage key `from` on. Returns where to
+    /// continue.
     pub(crate) fn tidy(&self, id: KeyspaceId, from: &[u8], records: usize) -> Result<Option<Vec<u8>>> {
         let (replicated, mut stripes) = (self.keyspaces.get(id)?, self.stripes.lock_all());
         let Some(cleared) = replicated.cleared.get() else { return Ok(None) };
         if replicated.bodies.get(UNTIDY).map_err(failure::of_read)?.is_none() {
             return Ok(None);
         }
-        // A pass that began before the last clear goes back. What it has passed would return once that clear is forgotten.
+        // A pass that began before the last clear goes back. What it has passed would return once that clear
+        // is forgotten.
         let mut tidied_to = locked(&replicated.cleared.tidied_to);
         let from = from.min(&tidied_to);
         let (mut batch, mut seen, mut result) = (RecordBatch::new(&self.engine.config), 0, Ok(()));
@@ -308,8 +315,9 @@ impl Records {
         result?;
         // The count of keys has left out the cleared writes since the clear.
         batch.counts.clear();
-        // If the store is alone, no other replica can bring a cleared write back. So the clock is not saved any longer. It stays in
-        // memory, because readers take no stripe, and may still judge records that they have read before this step.
+        // If the store is alone, no other replica can bring a cleared write back. So the clock is not saved
+        // any longer. It stays in memory, because readers take no stripe, and may still judge records that
+        // they have read before this step.
         let forgets = self.author.identity().alone && next.is_none();
         if next.is_none() {
             replicated.bodies.delete_to(&mut batch.writes, UNTIDY);

@@ -1,8 +1,8 @@
 //! [`Stripes`]: the locks of the keys.
 //!
-//! The keys are divided into *stripes*, with one lock each. A write locks the stripe of its key before it reads the record,
-//! and unlocks it once the engine has the new record. So each read-modify-write is atomic. The new record may not be durable
-//! yet when the stripe is unlocked.
+//! The keys are divided into *stripes*, with one lock each. A write locks the stripe of its key before it
+//! reads the record, and unlocks it once the engine has the new record. So each read-modify-write is atomic.
+//! The new record may not be durable yet when the stripe is unlocked.
 
 use super::batch::RecordBatch;
 use crate::ring::Token;
@@ -46,7 +46,8 @@ impl Removals {
     }
 }
 
-/// Locks for keys and their hints, chosen by token. Lock several in ascending order, so that two threads cannot deadlock.
+/// Locks for keys and their hints, chosen by token. Lock several in ascending order, so that two threads
+/// cannot deadlock.
 pub(crate) struct Stripes(Box<[Mutex<Stripe>]>);
 
 impl Stripes {
@@ -60,7 +61,8 @@ impl Stripes {
     }
 
     pub(crate) fn index_of(token: Token) -> usize {
-        // Use lower bits of the token. The top bits are the Redis Cluster slot, which is the same for all keys with one hash tag.
+        // Use lower bits of the token. The top bits are the Redis Cluster slot, which is the same for all
+        // keys with one hash tag.
         (token.0 >> 20) as usize % STRIPES
     }
 

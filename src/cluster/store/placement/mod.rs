@@ -1,4 +1,5 @@
-//! [`Placement`]: which keyspaces and leaves a store holds. The cluster state determines both, so they are stored with it.
+//! [`Placement`]: which keyspaces and leaves a store holds. The cluster state determines both, so they are
+//! stored with it.
 
 mod removal;
 
@@ -53,8 +54,8 @@ impl Placement {
 
     /// Stores the cluster state and creates missing keyspaces. Both are durable when this returns.
     ///
-    /// A keyspace that is missing in `definitions` is no longer served, but its data stays. See [`Placement::gain`] for
-    /// `gained`.
+    /// A keyspace that is missing in `definitions` is no longer served, but its data stays. See
+    /// [`Placement::gain`] for `gained`.
     pub(crate) fn keep_cluster_state(
         &self,
         bytes: Vec<u8>,
@@ -90,7 +91,8 @@ impl Placement {
         Ok(())
     }
 
-    /// Creates a replicated keyspace. Fails if the store still has records of an earlier keyspace with the same name.
+    /// Creates a replicated keyspace. Fails if the store still has records of an earlier keyspace with the
+    /// same name.
     fn create_replicated(&self, definition: KeyspaceDefinition) -> Result<ReplicatedKeyspace> {
         let name = definition.name.clone();
         if layout::is_internal(&name) {
@@ -112,7 +114,8 @@ impl Placement {
         }
     }
 
-    /// Sets engine options by keyspace name, for the keyspaces that exist and for those that are created later.
+    /// Sets engine options by keyspace name, for the keyspaces that exist and for those that are created
+    /// later.
     pub(crate) fn set_keyspace_options(
         &self,
         options: BTreeMap<String, KeyspaceOptions>,
@@ -129,7 +132,8 @@ impl Placement {
         keyspaces.values().try_for_each(|replicated| self.apply_keyspace_options(replicated))
     }
 
-    /// Applies the options that were set for this keyspace's name, if there are any, to its two engine keyspaces.
+    /// Applies the options that were set for this keyspace's name, if there are any, to its two engine
+    /// keyspaces.
     fn apply_keyspace_options(&self, replicated: &ReplicatedKeyspace) -> esker::Result<()> {
         let options = locked(&self.keyspace_options).get(&replicated.definition.name).cloned();
         let Some(options) = options else { return Ok(()) };
@@ -137,9 +141,9 @@ impl Placement {
         replicated.bodies.set_options(options)
     }
 
-    /// Prepares the store to gain the leaves in `gained`, which come from a new cluster state. Empties the leaves that the store
-    /// was not already gaining. Returns the new list of gained leaves. If `gained` is `None`, returns the previous list, marked
-    /// as no longer current.
+    /// Prepares the store to gain the leaves in `gained`, which come from a new cluster state. Empties the
+    /// leaves that the store was not already gaining. Returns the new list of gained leaves. If `gained` is
+    /// `None`, returns the previous list, marked as no longer current.
     fn gain(&self, keyspaces: &Keyspaces, gained: Option<KeyspaceLeaves>) -> Result<Gained> {
         let before = self.progress.watermark.gained();
         let Some(gained) = gained else {
@@ -157,8 +161,9 @@ impl Placement {
         Ok(now)
     }
 
-    /// Runs one step of removing the records in `leaves`, starting at the storage key `from`. Returns where to continue. Skips leaves that the store currently [gains](Gained). Call
-    /// this only when no other node needs these records from this store.
+    /// Runs one step of removing the records in `leaves`, starting at the storage key `from`. Returns where
+    /// to continue. Skips leaves that the store currently [gains](Gained). Call this only when no other node
+    /// needs these records from this store.
     pub(crate) fn remove_leaves(
         &self,
         id: KeyspaceId,

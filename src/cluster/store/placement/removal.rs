@@ -1,5 +1,5 @@
-//! [`Removal`]: removes the keys of partitions that the store gives up, or begins to gain. A partition consists of whole *leaves*,
-//! the smallest ranges of keys that have a digest.
+//! [`Removal`]: removes the keys of partitions that the store gives up, or begins to gain. A partition
+//! consists of whole *leaves*, the smallest ranges of keys that have a digest.
 
 use crate::store::engine::uncached;
 use crate::store::failure::Result;
@@ -43,7 +43,8 @@ impl Removal<'_> {
     }
 }
 
-/// Deletes a range, unless it is known to be empty. Each start removes all leaves that the store has ever given up.
+/// Deletes a range, unless it is known to be empty. Each start removes all leaves that the store has ever
+/// given up.
 fn delete(keyspace: &Keyspace, keys: (Bound<Vec<u8>>, Bound<Vec<u8>>), batch: &mut WriteBatch) {
     if keyspace.range_with(keys.clone(), &uncached()).next().is_some() {
         keyspace.delete_range_to(batch, keys);

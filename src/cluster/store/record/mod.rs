@@ -49,7 +49,8 @@ impl From<&Sibling> for ReplacedDot {
     }
 }
 
-/// The record of a key: its sibling set, and in `prev` the siblings of the record that it replaced in this store.
+/// The record of a key: its sibling set, and in `prev` the siblings of the record that it replaced in this
+/// store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HeadRecord {
     pub(crate) set: SiblingSet,
@@ -88,8 +89,8 @@ impl RecordError {
     }
 }
 
-/// Appends the encoding of a record to `out`. Omits a value's bytes and marks the value as stored separately if `separate`
-/// returns true for it, or if its bytes are not loaded.
+/// Appends the encoding of a record to `out`. Omits a value's bytes and marks the value as stored separately
+/// if `separate` returns true for it, or if its bytes are not loaded.
 pub(crate) fn encode(
     out: &mut Vec<u8>,
     set: &SiblingSet,
@@ -97,8 +98,8 @@ pub(crate) fn encode(
     separate: impl Fn(&Sibling) -> bool,
 ) {
     let clock = set.clock().entries();
-    // Build the table of actors. The clock has the actors of all siblings. `prev` may add actors whose entries were dropped from
-    // the clock.
+    // Build the table of actors. The clock has the actors of all siblings. `prev` may add actors whose
+    // entries were dropped from the clock.
     let mut actors: Cow<'_, [Dot]> = Cow::Borrowed(clock);
     for replaced in prev {
         if let Err(at) = actors.binary_search_by_key(&replaced.dot.actor, |dot| dot.actor) {

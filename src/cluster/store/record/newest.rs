@@ -1,5 +1,5 @@
-//! [`Newest`]: the newest visible value of a record, found without decoding the rest. The other functions read further facts
-//! without a full decode: when the last value expires, the clock, the dots.
+//! [`Newest`]: the newest visible value of a record, found without decoding the rest. The other functions
+//! read further facts without a full decode: when the last value expires, the clock, the dots.
 
 use super::{EXPIRES, RecordError, ReplacedDot, SEPARATE, TOMBSTONE, VERSION, after_version};
 use crate::bytes::Reader;
@@ -33,8 +33,9 @@ struct Found {
 }
 
 impl Newest {
-    /// Reads the clock and the siblings of a record, whose layout is in `RECORD.md`, and checks the hash of the newest value.
-    /// Ignores values for whose dot `counts` returns false. [`HeadRecord::decode`](super::HeadRecord::decode) checks everything.
+    /// Reads the clock and the siblings of a record, whose layout is in `RECORD.md`, and checks the hash of
+    /// the newest value. Ignores values for whose dot `counts` returns false.
+    /// [`HeadRecord::decode`](super::HeadRecord::decode) checks everything.
     pub(crate) fn of(
         record: &Slice,
         wall_millis: u64,
@@ -59,8 +60,9 @@ impl Newest {
     }
 }
 
-/// Returns when the last value of `record` expires, in milliseconds since 1970, even if that time has passed. Returns `u64::MAX`
-/// if a value does not expire, and `None` if there is no value. Ignores values for whose dot `counts` returns false.
+/// Returns when the last value of `record` expires, in milliseconds since 1970, even if that time has passed.
+/// Returns `u64::MAX` if a value does not expire, and `None` if there is no value. Ignores values for whose
+/// dot `counts` returns false.
 pub(crate) fn end(record: &[u8], counts: impl Fn(Dot) -> bool) -> Result<Option<u64>, RecordError> {
     let mut end = None;
     each_value(record, counts, |found| end = end.max(found.sibling.visible_until()))?;
@@ -85,8 +87,8 @@ pub(crate) enum Leftover {
     Nothing,
 }
 
-/// Decides whether a record can be dropped. `has_ended` says whether a sibling is not needed any more, and `is_covered`
-/// whether the watermark covers an entry of the clock.
+/// Decides whether a record can be dropped. `has_ended` says whether a sibling is not needed any more, and
+/// `is_covered` whether the watermark covers an entry of the clock.
 pub(crate) fn leftover(
     record: &[u8],
     has_ended: impl Fn(ReplacedDot) -> bool,

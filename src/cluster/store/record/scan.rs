@@ -9,8 +9,9 @@ use esker::{Keyspace, Slice, Snapshot};
 /// The number of records that a scan reads by point lookups after it hits damage, before it resumes scanning.
 const LOOKED_UP: usize = 256;
 
-/// Calls `visit` with the storage key and the bytes of up to `records` records, from the storage key `from` on. Stops early if
-/// `visit` returns `false`. Returns the storage key at which to continue, or `None` at the end. Fails at the first damaged block.
+/// Calls `visit` with the storage key and the bytes of up to `records` records, from the storage key `from`
+/// on. Stops early if `visit` returns `false`. Returns the storage key at which to continue, or `None` at the
+/// end. Fails at the first damaged block.
 pub(crate) fn each_intact(
     heads: &Keyspace,
     from: &[u8],
@@ -26,10 +27,11 @@ pub(crate) fn each_intact(
     Ok(None)
 }
 
-/// Calls `visit` with the storage key and the bytes of each record, from the storage key `from` on. If `visit` returns `false`,
-/// stops and returns the storage key of this record. Returns `None` at the end.
+/// Calls `visit` with the storage key and the bytes of each record, from the storage key `from` on. If
+/// `visit` returns `false`, stops and returns the storage key of this record. Returns `None` at the end.
 ///
-/// For a damaged record, `visit` gets the storage key and `None`. The scan skips records whose keys are unreadable too.
+/// For a damaged record, `visit` gets the storage key and `None`. The scan skips records whose keys are
+/// unreadable too.
 pub(crate) fn each_record(
     heads: &Keyspace,
     snapshot: &Snapshot,
@@ -93,9 +95,9 @@ fn move_behind(from: &mut Vec<u8>, key: &[u8]) {
     from.push(0);
 }
 
-/// Returns the storage key of the next readable record after `at`, where reading failed. The end of a damaged block is unknown.
-/// So the search probes tokens at doubling distances, and then bisects the last interval. Returns `None` if nothing after `at`
-/// can be read.
+/// Returns the storage key of the next readable record after `at`, where reading failed. The end of a damaged
+/// block is unknown. So the search probes tokens at doubling distances, and then bisects the last interval.
+/// Returns `None` if nothing after `at` can be read.
 fn readable_after(heads: &Keyspace, snapshot: &Snapshot, at: &[u8]) -> Option<Vec<u8>> {
     let first_from = |token: u64| snapshot.range_in(heads, token.to_be_bytes().to_vec()..).next();
     let Token(start) = layout::token(at);

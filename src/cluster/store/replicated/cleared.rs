@@ -1,9 +1,10 @@
 //! Clearing a keyspace without a write for each key.
 //!
-//! A *clear* deletes all writes that a clock (a version vector) covers. The store saves only this clock, so the cost does not
-//! depend on the number of keys. When the store reads a key, it joins this clock into the key's clock, even if the key has no
-//! record. So the covered writes count as replaced, and readers do not see them. If an absent replica, a hint or a repair brings
-//! a covered write back, the store drops it. The store removes the cleared records later, in batches.
+//! A *clear* deletes all writes that a clock (a version vector) covers. The store saves only this clock, so
+//! the cost does not depend on the number of keys. When the store reads a key, it joins this clock into the
+//! key's clock, even if the key has no record. So the covered writes count as replaced, and readers do not
+//! see them. If an absent replica, a hint or a repair brings a covered write back, the store drops it. The
+//! store removes the cleared records later, in batches.
 
 use crate::causality::{Dot, SiblingSet};
 use crate::store::failure::Result;
@@ -14,15 +15,15 @@ use esker::{Db, Error, Keyspace, WriteBatch};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-/// The key under which the store saves the clock of the clears. It is in `NAME.bodies`, the engine keyspace of the separate
-/// values. It cannot collide with the key of a value, because those keys are longer.
+/// The key under which the store saves the clock of the clears. It is in `NAME.bodies`, the engine keyspace
+/// of the separate values. It cannot collide with the key of a value, because those keys are longer.
 pub(crate) const CLEARED: &[u8] = b"cleared";
 
 /// A marker key in `NAME.bodies`. It exists while records may still contain cleared writes.
 pub(crate) const UNTIDY: &[u8] = b"untidy";
 
-/// A marker key in `NAME.bodies`. It exists while the digests stored in tables may be wrong. They become wrong when records are
-/// removed instead of overwritten: by a clear, by healing, or with a damaged table.
+/// A marker key in `NAME.bodies`. It exists while the digests stored in tables may be wrong. They become
+/// wrong when records are removed instead of overwritten: by a clear, by healing, or with a damaged table.
 pub(crate) const DELETED: &[u8] = b"deleted";
 
 /// The keys in `NAME.bodies` that do not belong to a value, in ascending order.
@@ -30,7 +31,8 @@ pub(crate) const MARKS: [&[u8]; 3] = [CLEARED, DELETED, UNTIDY];
 
 const _: () = assert!(CLEARED.len() < TOKEN_LEN && UNTIDY.len() < TOKEN_LEN && DELETED.len() < TOKEN_LEN);
 
-/// What has been cleared in a keyspace, kept as a sibling set with a clock and no siblings. Most keyspaces were never cleared.
+/// What has been cleared in a keyspace, kept as a sibling set with a clock and no siblings. Most keyspaces
+/// were never cleared.
 #[derive(Debug, Default)]
 pub(crate) struct Cleared {
     any: AtomicBool,

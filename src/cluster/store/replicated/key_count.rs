@@ -1,7 +1,7 @@
 //! [`KeyCounter`]: counts the keys of a keyspace that have a value, without reading them each time.
 //!
-//! The first query counts all records. From then on every write updates the count. Values that expire are counted by
-//! their expiry time, so nothing needs to run when that time comes.
+//! The first query counts all records. From then on every write updates the count. Values that expire are
+//! counted by their expiry time, so nothing needs to run when that time comes.
 
 use super::cleared::Cleared;
 use crate::store::engine::uncached;
@@ -13,8 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
-/// The largest number of distinct expiry times that the counter tracks. If there are more, it rounds them down to multiples of 2
-/// milliseconds, then 4, and so on. A key then leaves the count early by at most that interval.
+/// The largest number of distinct expiry times that the counter tracks. If there are more, it rounds them
+/// down to multiples of 2 milliseconds, then 4, and so on. A key then leaves the count early by at most that
+/// interval.
 const MAX_EXPIRY_TIMES: usize = 65_536;
 
 /// When a key loses its last value: `u64::MAX` if a value does not expire, `None` if there is no value.
@@ -26,8 +27,8 @@ pub(crate) struct KeyCounter {
     counts: Mutex<Option<KeyCounts>>,
     /// Held during the full scan that counts all records.
     counting: Mutex<()>,
-    /// When the next sweep is due, in milliseconds since 1970: the earliest expiry that the store knows. 0 before the first sweep,
-    /// and after a delete.
+    /// When the next sweep is due, in milliseconds since 1970: the earliest expiry that the store knows. 0
+    /// before the first sweep, and after a delete.
     pub(crate) sweep_at: AtomicU64,
 }
 
@@ -80,8 +81,8 @@ impl KeyCounts {
         self.all_expiring += by;
     }
 
-    /// Returns the number of keys at the time `wall_millis`, and how many of them have an expiry. Returns `None` if the clock
-    /// went back since an earlier query.
+    /// Returns the number of keys at the time `wall_millis`, and how many of them have an expiry. Returns
+    /// `None` if the clock went back since an earlier query.
     fn count(&mut self, wall_millis: u64) -> Option<(u64, u64)> {
         // A value is gone in the millisecond in which it expires.
         let now = (wall_millis + 1) >> self.interval_bits;
@@ -98,13 +99,14 @@ impl KeyCounts {
 }
 
 impl KeyCounter {
-    /// Returns whether a count is kept, so that writes must report their changes. The result cannot turn from false to true while
-    /// the caller holds a stripe lock.
+    /// Returns whether a count is kept, so that writes must report their changes. The result cannot turn from
+    /// false to true while the caller holds a stripe lock.
     pub(crate) fn is_kept(&self) -> bool {
         locked(&self.counts).is_some()
     }
 
-    /// Records that a write changed the expiry of a key from `before` to `after`. The caller must hold the key's stripe.
+    /// Records that a write changed the expiry of a key from `before` to `after`. The caller must hold the
+    /// key's stripe.
     pub(crate) fn change(&self, before: Expiry, after: Expiry) {
         if let Some(counts) = &mut *locked(&self.counts) {
             counts.change(before, -1);
@@ -136,8 +138,8 @@ impl KeyCounter {
         locked(&self.counts).as_mut().filter(|counts| counts.complete)?.count(wall_millis)
     }
 
-    /// The number of keys in `heads` that have a value, and how many of them expire. If the count is not kept yet, reads all
-    /// records. Writes continue meanwhile, except while the guard of `stop_writes` lives.
+    /// The number of keys in `heads` that have a value, and how many of them expire. If the count is not kept
+    /// yet, reads all records. Writes continue meanwhile, except while the guard of `stop_writes` lives.
     pub(crate) fn count<Guard>(
         &self,
         db: &Db,
@@ -154,8 +156,8 @@ impl KeyCounter {
             return Ok(count);
         }
         let snapshot = {
-            // A write holds its stripe until it is visible. So earlier writes are in the snapshot, and later ones
-            // record their changes.
+            // A write holds its stripe until it is visible. So earlier writes are in the snapshot, and later
+            // ones record their changes.
             let _stripes = stop_writes();
             *locked(&self.counts) = Some(KeyCounts::default());
             db.snapshot()

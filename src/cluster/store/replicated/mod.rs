@@ -56,7 +56,8 @@ pub(crate) struct ReplicatedKeyspace {
 pub(crate) struct PreviousRecord {
     /// The siblings of the previous record.
     pub(crate) prev: Vec<ReplacedDot>,
-    /// The dots of values that are stored separately. The new record stores again those of its values that are missing here.
+    /// The dots of values that are stored separately. The new record stores again those of its values that
+    /// are missing here.
     pub(crate) separate: Vec<Dot>,
 }
 
@@ -94,8 +95,8 @@ impl ReplicatedKeyspace {
         Ok(self.with_store_wide(storage_key, self.read_stored(storage_key)?))
     }
 
-    /// Reads a key's record before it is overwritten. Returns what the write needs to know about the stored record, and the result
-    /// of [`read_head`](Self::read_head).
+    /// Reads a key's record before it is overwritten. Returns what the write needs to know about the stored
+    /// record, and the result of [`read_head`](Self::read_head).
     pub(crate) fn read_previous(&self, storage_key: &[u8]) -> Result<(PreviousRecord, SiblingSet)> {
         let set = self.read_stored(storage_key)?;
         let prev = set.siblings().iter().map(ReplacedDot::from).collect();
@@ -103,7 +104,8 @@ impl ReplicatedKeyspace {
         Ok((PreviousRecord { prev, separate }, self.with_store_wide(storage_key, set)))
     }
 
-    /// Like [`read_previous`](Self::read_previous), but joins `other` into the set. `None` if the record can stay as it is.
+    /// Like [`read_previous`](Self::read_previous), but joins `other` into the set. `None` if the record can
+    /// stay as it is.
     pub(crate) fn read_joined(
         &self,
         storage_key: &[u8],
@@ -111,8 +113,8 @@ impl ReplicatedKeyspace {
     ) -> Result<Option<(PreviousRecord, SiblingSet)>> {
         let other = &*without_vote(other);
         let (mut before, mut set) = self.read_previous(storage_key)?;
-        // A repair of the engine may have lost the bytes of a value, but not the record that refers to it. If `other` has the
-        // bytes, they are written again.
+        // A repair of the engine may have lost the bytes of a value, but not the record that refers to it. If
+        // `other` has the bytes, they are written again.
         let brought = other.siblings().iter().filter(|sibling| sibling.bytes().is_some());
         let is_lost = |dot: &Dot| before.separate.contains(dot) && self.is_damaged(storage_key, &set, *dot);
         let lost: Vec<Dot> = brought.map(|sibling| sibling.dot).filter(is_lost).collect();
@@ -131,7 +133,8 @@ impl ReplicatedKeyspace {
         set.join(&without_vote(other), self.definition.mode).then(|| (PreviousRecord::default(), set))
     }
 
-    /// Reads a record, and its separate values if `bodies` is set. `None` if that would wait for the device, or fails.
+    /// Reads a record, and its separate values if `bodies` is set. `None` if that would wait for the device,
+    /// or fails.
     pub(crate) fn read_from_memory(&self, storage_key: &[u8], bodies: bool) -> Option<SiblingSet> {
         let mut set = match self.heads.fetch(storage_key).if_ready()?.ok()? {
             Some(head) => self.decode(storage_key, &head).ok()?,
@@ -169,8 +172,8 @@ impl ReplicatedKeyspace {
         Ok(self.with_store_wide(storage_key, stored_set(storage_key, head)?))
     }
 
-    /// Adds the clocks that apply to all keys to `set`, the sibling set of one key: the clock of the clears, and the watermark.
-    /// The watermark does not apply to keys in gained leaves; see `watermark/gained.rs`.
+    /// Adds the clocks that apply to all keys to `set`, the sibling set of one key: the clock of the clears,
+    /// and the watermark. The watermark does not apply to keys in gained leaves; see `watermark/gained.rs`.
     fn with_store_wide(&self, storage_key: &[u8], mut set: SiblingSet) -> SiblingSet {
         if let Some(cleared) = self.cleared.get() {
             set.join(&cleared, self.definition.mode);
@@ -179,9 +182,9 @@ impl ReplicatedKeyspace {
         set
     }
 
-    /// Returns the part of `set` that the key's record must store. Omits the siblings and clock entries that a clear covers.
-    /// Replaces the clock entries that the watermark covers with the watermark itself. Returns `None` if there is neither a clear
-    /// nor a watermark: the record then stores the whole set.
+    /// Returns the part of `set` that the key's record must store. Omits the siblings and clock entries that
+    /// a clear covers. Replaces the clock entries that the watermark covers with the watermark itself.
+    /// Returns `None` if there is neither a clear nor a watermark: the record then stores the whole set.
     pub(crate) fn without_store_wide(&self, storage_key: &[u8], set: &SiblingSet) -> Option<SiblingSet> {
         let watermark = self.watermark.counter_of(self.heads.name(), storage_key);
         let cleared = self.cleared.get();
@@ -191,15 +194,15 @@ impl ReplicatedKeyspace {
         let is_own = |dot: &Dot| cleared.as_ref().is_none_or(|cleared| !cleared.clock().covers(*dot));
         let mut clock: VectorClock = set.clock().entries().iter().copied().filter(is_own).collect();
         if clock.drop_up_to(watermark) {
-            // Store the watermark in the record. The store withdraws its own watermark if it loses data, and the record's clock
-            // must then still cover the writes that the record replaced.
+            // Store the watermark in the record. The store withdraws its own watermark if it loses data, and
+            // the record's clock must then still cover the writes that the record replaced.
             clock.raise_watermark(watermark);
         }
         let siblings: Vec<Sibling> =
             set.siblings().iter().filter(|sibling| is_own(&sibling.dot)).cloned().collect();
         if cleared.is_none() && clock.is_empty() && siblings.is_empty() {
-            // Keep the clock non-empty. An empty set would be written as an engine delete, and the digests in tables do not
-            // account for engine deletes.
+            // Keep the clock non-empty. An empty set would be written as an engine delete, and the digests in
+            // tables do not account for engine deletes.
             clock.raise_watermark(watermark);
         }
         Some(SiblingSet::from_parts(clock, siblings))
@@ -255,8 +258,8 @@ impl ReplicatedKeyspace {
         Ok(Some((bytes, expires_at)))
     }
 
-    /// Reads the newest visible value of a key, without decoding all of its record. If the value is stored separately, returns
-    /// what `separate` finds for the record.
+    /// Reads the newest visible value of a key, without decoding all of its record. If the value is stored
+    /// separately, returns what `separate` finds for the record.
     pub(crate) fn get(
         &self,
         storage_key: &[u8],
@@ -274,8 +277,8 @@ impl ReplicatedKeyspace {
         }
     }
 
-    /// Returns the digests of `ranges`, or `None` if they must be recomputed; see [`RangeDigests::parts`]. Fails if they cannot be
-    /// compared with those of a replica whose last settled period is `settled`.
+    /// Returns the digests of `ranges`, or `None` if they must be recomputed; see [`RangeDigests::parts`].
+    /// Fails if they cannot be compared with those of a replica whose last settled period is `settled`.
     pub(crate) fn digests_of(
         &self,
         ranges: &[DigestRange],
@@ -293,7 +296,8 @@ impl ReplicatedKeyspace {
         Ok(self.digests.are_complete().then(parts))
     }
 
-    /// Lists the keys in `leaves`, without the writes that are cleared or that the digests no longer count; see [`KeyList::read`].
+    /// Lists the keys in `leaves`, without the writes that are cleared or that the digests no longer count;
+    /// see [`KeyList::read`].
     pub(crate) fn list_keys(&self, db: &Db, leaves: &[u16], from: Token, limit: usize) -> KeyList {
         let (snapshot, spares) = (db.snapshot(), self.cleared.spares());
         let (settled, ends) = (self.digests.settled(), self.watermark.ends());
@@ -301,8 +305,9 @@ impl ReplicatedKeyspace {
         KeyList::read(&self.heads, &snapshot, leaves, from, limit, counts)
     }
 
-    /// Clears all writes that `clock` covers. The result says whether this covers any write that earlier clears did not. The
-    /// caller must hold all stripes, so that no write is between reading its record and replacing it.
+    /// Clears all writes that `clock` covers. The result says whether this covers any write that earlier
+    /// clears did not. The caller must hold all stripes, so that no write is between reading its record and
+    /// replacing it.
     pub(crate) fn clear(&self, engine: &Engine, clock: &VectorClock) -> Executed {
         let mut cleared = self.cleared.get().unwrap_or_default().clock().clone();
         if cleared.covers_all(clock) && cleared.watermark() >= clock.watermark() {
@@ -340,8 +345,8 @@ impl ReplicatedKeyspace {
         Ok(self.bodies.get(DELETED)?.is_some())
     }
 
-    /// Durably marks the digests in a keyspace's tables as possibly wrong. The store recomputes the digests from the records
-    /// after it is next opened.
+    /// Durably marks the digests in a keyspace's tables as possibly wrong. The store recomputes the digests
+    /// from the records after it is next opened.
     pub(crate) fn distrust_files(&self) -> Result<()> {
         let _one = locked(&self.cleared.marking);
         self.bodies.put_with(DELETED, b"", no_stall(Durability::Synced)).map_err(failure::of_write)?;
@@ -358,7 +363,8 @@ impl ReplicatedKeyspace {
         if self.distrusts_files().unwrap_or(false) { Ok(()) } else { self.distrust_files() }
     }
 
-    /// Deletes the key [`DELETED`] if recomputing all digests showed that the digests in the tables are correct.
+    /// Deletes the key [`DELETED`] if recomputing all digests showed that the digests in the tables are
+    /// correct.
     pub(crate) fn trust_files(&self, engine: &Engine) -> Result<()> {
         let _one = locked(&self.cleared.marking);
         if !self.digests.take_agreement() || !self.distrusts_files().map_err(failure::of_read)? {
@@ -378,8 +384,8 @@ impl ReplicatedKeyspace {
     }
 
     fn set_trust(&self, are_right: bool) {
-        // With one replica, the store removes records with engine deletes. The digests in tables do not account for those
-        // deletes, so they cannot be used to check compactions.
+        // With one replica, the store removes records with engine deletes. The digests in tables do not
+        // account for those deletes, so they cannot be used to check compactions.
         self.watermark.table_digests.set(self.heads.name(), are_right && self.definition.replicas > 1);
     }
 }

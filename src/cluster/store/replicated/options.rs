@@ -1,4 +1,5 @@
-//! The options of the engine's keyspaces that a store uses: their kinds, and the hooks for keyspaces of records.
+//! The options of the engine's keyspaces that a store uses: their kinds, and the hooks for keyspaces of
+//! records.
 
 use crate::store::digests::TableDigests;
 use crate::store::engine::existing;
@@ -7,8 +8,8 @@ use crate::store::watermark::{PrevFold, Watermark};
 use esker::{Db, Keyspace, KeyspaceOptions};
 use std::sync::Arc;
 
-/// The options of the engine's keyspaces with reserved names. Programs that open a node's directory for writing must
-/// pass them to the engine.
+/// The options of the engine's keyspaces with reserved names. Programs that open a node's directory for
+/// writing must pass them to the engine.
 pub fn options_for(name: &str) -> Option<KeyspaceOptions> {
     // Without a watermark, compaction drops no records.
     options_with(name, &Arc::default())

@@ -13,7 +13,8 @@ use esker::{Slice, Snapshot};
 use std::cell::Cell;
 use std::slice;
 
-/// A page for another node ends once it reaches this size, in bytes. So it does not delay other messages for long.
+/// A page for another node ends once it reaches this size, in bytes. So it does not delay other messages for
+/// long.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
 /// The usual number of records in a page when one node copies data from another. It may ask for more, up to
 /// `MAX_COPIED_RECORDS`. The limit in bytes then grows with them.

@@ -10,8 +10,8 @@ use crate::store::record::{HeadRecord, each_record};
 use esker::{Slice, Snapshot};
 use std::ops::{Add, Mul, Range};
 
-/// The number of records to read for an estimate. With this many, the estimated number of records is right within a few per cent.
-/// Rare values that are much larger than the others may be missed.
+/// The number of records to read for an estimate. With this many, the estimated number of records is right
+/// within a few per cent. Rare values that are much larger than the others may be missed.
 const ENOUGH: u64 = 10_000;
 
 /// An amount of data.
@@ -48,7 +48,8 @@ struct Sample {
 }
 
 impl Sample {
-    /// Adds the records in `leaves` to the sample. Once the sample has `ENOUGH` records, stops at the end of the current leaf.
+    /// Adds the records in `leaves` to the sample. Once the sample has `ENOUGH` records, stops at the end of
+    /// the current leaf.
     fn read(&mut self, replicated: &ReplicatedKeyspace, snapshot: &Snapshot, leaves: &Range<u32>) {
         let (mut leaf, mut end) = (leaves.start, leaves.end);
         let from = first_key(leaves.start).to_vec();

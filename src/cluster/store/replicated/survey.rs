@@ -1,7 +1,8 @@
-//! [`Survey`]: tells whether a clear has left a keyspace without values, so that nobody must read its records to learn that.
+//! [`Survey`]: tells whether a clear has left a keyspace without values, so that nobody must read its records
+//! to learn that.
 //!
-//! Before a clear, a pass collects the clocks of all records. If the clear covers them, and no value was written since the pass
-//! began, nothing is left.
+//! Before a clear, a pass collects the clocks of all records. If the clear covers them, and no value was
+//! written since the pass began, nothing is left.
 
 use crate::causality::VectorClock;
 use crate::store::failure::Result;
@@ -44,7 +45,8 @@ impl Survey {
         Ok((clock, next))
     }
 
-    /// Notes that a value was written. Call it when the write is visible, and while you hold the stripe of its key.
+    /// Notes that a value was written. Call it when the write is visible, and while you hold the stripe of
+    /// its key.
     pub(crate) fn note_value(&self) {
         // A pass that begins after this sees the write.
         self.is_current.swap(false, Ordering::AcqRel);

@@ -75,8 +75,8 @@ fn concurrent_writes_stay_and_cleared_ones_do_not_return() {
     assert_eq!(values(&read(&store, "k1")), [long]);
     assert_eq!(values(&read(&store, "k2")), ["beside"], "its sibling was there before");
     assert!(values(&read(&store, "k3")).is_empty());
-    // A replica that missed the clear sends its value, which the store drops. Later the replica receives the key and drops the
-    // value too.
+    // A replica that missed the clear sends its value, which the store drops. Later the replica receives the
+    // key and drops the value too.
     join(&store, "k3", &old);
     assert!(values(&read(&store, "k3")).is_empty());
     assert_eq!(tidied(&store), 3, "nothing is kept of a key of which nothing is to be said");
@@ -178,8 +178,8 @@ fn a_clear_removes_only_what_its_clock_covers() {
     assert_eq!(values(&read(&store, "k1")).is_empty(), covers);
 }
 
-/// A clear must also delete a replaced write for which the store has no clock entry, because only the watermark covers it. An
-/// absent replica may still hold that write.
+/// A clear must also delete a replaced write for which the store has no clock entry, because only the
+/// watermark covers it. An absent replica may still hold that write.
 #[test]
 fn a_clear_covers_writes_that_only_the_watermark_covers() {
     let (store, absent) = (open(&SimEnv::new(), 1), open(&SimEnv::new(), 2));

@@ -1,5 +1,5 @@
-//! Power failures at each call to the disk. Writes that were acknowledged as synced must survive, and no dot may be
-//! used twice.
+//! Power failures at each call to the disk. Writes that were acknowledged as synced must survive, and no dot
+//! may be used twice.
 
 use super::*;
 use crate::causality::Dot;

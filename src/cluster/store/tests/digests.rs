@@ -176,8 +176,8 @@ fn digests_are_right_after_a_clear_once_its_records_are_gone() {
     assert_eq!(digests(&store), Some(empty));
 }
 
-/// Healing holds a stripe when it notes a wrong digest, and recomputing digests locks all stripes. They must not
-/// deadlock.
+/// Healing holds a stripe when it notes a wrong digest, and recomputing digests locks all stripes. They must
+/// not deadlock.
 #[test]
 fn a_writer_notes_wrong_digests_while_others_are_counted() {
     let store = open(&SimEnv::new(), 1);

@@ -1,5 +1,6 @@
-//! Tests that flushes and compactions keep `prev`, the list of replaced siblings, correct. The invariant: the siblings of all
-//! entries of a key, minus the siblings in their `prev`, equal the siblings of the newest entry.
+//! Tests that flushes and compactions keep `prev`, the list of replaced siblings, correct. The invariant: the
+//! siblings of all entries of a key, minus the siblings in their `prev`, equal the siblings of the newest
+//! entry.
 
 use super::super::record::HeadRecord;
 use super::*;

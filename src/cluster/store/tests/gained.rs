@@ -51,8 +51,8 @@ fn a_store_claims_nothing_about_leaves_whose_move_was_taken_back() {
     settle_writes(&store);
     keep_state(&store, leaves_of("k"));
     keep_state(&store, None);
-    // A node that does not know yet that the move was cancelled may still read from this store. The answer must not claim that
-    // the write was replaced.
+    // A node that does not know yet that the move was cancelled may still read from this store. The answer
+    // must not claim that the write was replaced.
     assert!(read(&store, "k").is_empty());
     assert!(join(&store, "k", &old));
     // When the store gains the leaf again, it first removes what it has there.

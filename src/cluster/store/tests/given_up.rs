@@ -29,8 +29,8 @@ fn only_the_keys_of_the_given_leaves_are_removed() {
     for (n, key) in keys.iter().enumerate() {
         create_version(&store, key, put(if n % 10 == 0 { "a value that lies apart" } else { "v" }), None);
     }
-    // `causal.bodies` also holds marker keys that belong to no value. The marker `deleted` sorts into one of the removed ranges,
-    // and must survive.
+    // `causal.bodies` also holds marker keys that belong to no value. The marker `deleted` sorts into one of
+    // the removed ranges, and must survive.
     store.records.keyspaces.get(CAUSAL).unwrap().distrust_files().unwrap();
     let gone = [10..20_000, 25_000..30_000, 40_000..LEAVES];
     let is_gone = |key: &str| gone.iter().any(|span| span.contains(&leaf(key)));

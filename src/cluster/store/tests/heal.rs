@@ -60,7 +60,8 @@ fn a_lost_value_is_restored_by_a_join() {
     let store = open(&SimEnv::new(), 1);
     let set = create_version(&store, "k", put(LONG), None);
     assert!(!join(&store, "k", &set), "it is all known");
-    // If a repair lost a table of values, records refer to missing bytes. Then other replicas send the same values again.
+    // If a repair lost a table of values, records refer to missing bytes. Then other replicas send the same
+    // values again.
     let bodies = store.db().keyspace("causal.bodies").unwrap();
     bodies.delete(layout::body_key(&storage_key("k"), set.siblings()[0].dot)).unwrap();
     assert!(matches!(try_read(&store, CAUSAL, "k", true), StoreOutcome::Failed(StoreFailure::Unreadable(_))));
@@ -91,8 +92,8 @@ fn a_damaged_value_that_no_other_replica_has_is_given_up() {
     assert_eq!(read(&store, "k"), theirs);
 }
 
-/// A write that this store accepted and sent just before healing may reach the other replicas after healing has read them. The
-/// clock of the store's next write must not cover that write.
+/// A write that this store accepted and sent just before healing may reach the other replicas after healing
+/// has read them. The clock of the store's next write must not cover that write.
 #[test]
 fn a_store_that_gave_up_a_record_takes_a_new_actor() {
     let (store, other) = (open(&SimEnv::new(), 1), open(&SimEnv::new(), 2));
@@ -179,8 +180,8 @@ fn a_page_skips_and_reports_unreadable_records() {
 fn a_page_continues_after_a_damaged_block() {
     let env = SimEnv::new();
     let store = open(&env, 1);
-    // With one hash tag the keys are in few leaves. So nearly the whole table consists of blocks, with few digests, and
-    // the damage hits a block.
+    // With one hash tag the keys are in few leaves. So nearly the whole table consists of blocks, with few
+    // digests, and the damage hits a block.
     let keys: Vec<String> = (0..3000).map(|i| format!("{{tag}} key number {i}")).collect();
     for key in &keys {
         create_version(&store, key, put("short"), None);

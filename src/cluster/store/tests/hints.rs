@@ -86,7 +86,8 @@ fn a_copy_for_another_replica_is_separate_from_the_own_record() {
     assert!(listed[0].set.clock().covers_all(first.clock()));
 }
 
-/// A store deletes a copy once it is delivered. The clocks of its later writes must not cover the deleted ones.
+/// A store deletes a copy once it is delivered. The clocks of its later writes must not cover the deleted
+/// ones.
 #[test]
 fn a_delivered_copy_is_not_covered_by_later_writes() {
     let (store, target) = (open(&SimEnv::new(), 1), open(&SimEnv::new(), 2));
@@ -103,7 +104,8 @@ fn a_delivered_copy_is_not_covered_by_later_writes() {
     assert_eq!(values(&read(&target, "k")), ["blind", "delivered", "for another", "own"]);
 }
 
-/// A crash lost the last write to a copy, but the target already has this write. The clocks of later writes must not cover it.
+/// A crash lost the last write to a copy, but the target already has this write. The clocks of later writes
+/// must not cover it.
 #[test]
 fn a_write_that_a_copy_lost_is_not_covered_by_later_ones() {
     let env = SimEnv::new();

@@ -1,5 +1,5 @@
-//! The identity of a store after restarts, crashes, copies and repairs. A store never uses a dot twice. If it may have
-//! lost writes, it takes a new actor.
+//! The identity of a store after restarts, crashes, copies and repairs. A store never uses a dot twice. If it
+//! may have lost writes, it takes a new actor.
 
 use super::*;
 use crate::Random;
@@ -317,7 +317,8 @@ fn an_older_copy_claims_a_lower_mark_than_was_announced() {
     let mark = told(&store, &[]);
     let whole = open(&env.power_loss(CrashMode::LoseAll), 2);
     assert!(whole.identity().claim >= mark, "what was told is durable");
-    // The copy's claim (its mark at opening) must not grow with writes and restarts until other members have verified it.
+    // The copy's claim (its mark at opening) must not grow with writes and restarts until other members have
+    // verified it.
     let mut identity = open(&copy, 3).identity();
     for entropy in 4..20 {
         let store = open(&copy, entropy);

@@ -9,13 +9,13 @@ use crate::store::Gaps;
 const KEYS: usize = 1500;
 
 fn key(number: usize) -> String {
-    // All keys share a hash tag, so they are in few leaves (key ranges with a digest each). The table then has few digests and
-    // consists almost entirely of data blocks. So the damage hits a block.
+    // All keys share a hash tag, so they are in few leaves (key ranges with a digest each). The table then
+    // has few digests and consists almost entirely of data blocks. So the damage hits a block.
     format!("{{tag}} key number {number}")
 }
 
-/// Creates two replicas with the same keys. In the first replica, damages one block of a table in the engine keyspace `damaged`.
-/// Returns both replicas, and the keys that the first one cannot read.
+/// Creates two replicas with the same keys. In the first replica, damages one block of a table in the engine
+/// keyspace `damaged`. Returns both replicas, and the keys that the first one cannot read.
 fn replicas(value: &str, damaged: &str) -> (Store, Store, Vec<String>) {
     let (env, other) = (SimEnv::new(), open(&SimEnv::new(), 2));
     let store = open(&env, 1);

@@ -57,7 +57,8 @@ fn a_node_that_copies_leaves_gets_only_those_that_it_lacks() {
         let with = |(leaves, digest): (&Range<u32>, u64)| CopiedLeaves { leaves: leaves.clone(), digest };
         let leaves: Vec<CopiedLeaves> = parts.iter().zip(digests).map(with).collect();
         let (mut from, mut all) = (Vec::new(), Vec::new());
-        // The requested leaves end before the last leaf, so `page.next` is never `None`. Stop at the end of the requested leaves.
+        // The requested leaves end before the last leaf, so `page.next` is never `None`. Stop at the end of
+        // the requested leaves.
         while from.as_slice() < &50_000u16.to_be_bytes()[..] {
             let page = source.page_of(CAUSAL, &leaves, &from, (records, usize::MAX), true).unwrap();
             assert!(page.is_whole() && page.records.len() <= records);

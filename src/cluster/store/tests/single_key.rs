@@ -192,7 +192,8 @@ fn a_sweep_removes_expired_and_deleted_keys() {
         }
         (removed, pieces > 1)
     };
-    // The first sweep removes five keys: the deleted key, and those that expire 0, 3, 6 and 9 milliseconds after `NOW`.
+    // The first sweep removes five keys: the deleted key, and those that expire 0, 3, 6 and 9 milliseconds
+    // after `NOW`.
     assert_eq!(sweep(NOW + 9), (5, true));
     assert_eq!(sweep(NOW + 11), (0, false), "no sweep is due before the next expiry");
     assert_eq!(sweep(NOW + 12), (1, true));
@@ -206,7 +207,8 @@ fn a_sweep_removes_expired_and_deleted_keys() {
     assert_eq!(sweep(NOW + 1000), (1, true));
 }
 
-/// Nobody steps the background work here, so the engine falls behind. Each update comes after the clock's lease has ended.
+/// Nobody steps the background work here, so the engine falls behind. Each update comes after the clock's
+/// lease has ended.
 #[test]
 fn an_update_that_needs_a_new_lease_waits_for_the_engine_too() {
     let store = open(&SimEnv::new(), 1);

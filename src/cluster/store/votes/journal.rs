@@ -1,13 +1,13 @@
-//! The encoding of a *journal*: a hidden key whose value lists changes to several keys that take effect together. See
-//! [`crate::consensus`].
+//! The encoding of a *journal*: a hidden key whose value lists changes to several keys that take effect
+//! together. See [`crate::consensus`].
 //!
 //! ```text
 //! ┌───────────┬──────────────┬─────┬────────┬────────────┬───────┐
 //! │ version 1 │ count varint │ key │ kind 1 │ expires at │ value │ ... count times
 //! └───────────┴──────────────┴─────┴────────┴────────────┴───────┘
 //! ```
-//! The kind is 0 for a delete, 1 for a value, and 2 for a value that expires. Only kind 2 has the field `expires at`, a varint of
-//! milliseconds since 1970. Keys and values begin with their length, a varint.
+//! The kind is 0 for a delete, 1 for a value, and 2 for a value that expires. Only kind 2 has the field
+//! `expires at`, a varint of milliseconds since 1970. Keys and values begin with their length, a varint.
 
 use crate::bytes::{Reader, Writer};
 use crate::causality::{Dot, Sibling};
@@ -46,9 +46,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(Slice, Change)>> {
     Reader::new(bytes.strip_prefix(&[VERSION])?).whole(changes).ok()
 }
 
-/// Returns whether a change in the journal with the dot `journal` replaces `held`, the current sibling of the changed key.
-/// One-node clusters and the other conflict modes write keys without reading journals. The journal must not replace such a write
-/// if that write is newer.
+/// Returns whether a change in the journal with the dot `journal` replaces `held`, the current sibling of the
+/// changed key. One-node clusters and the other conflict modes write keys without reading journals. The
+/// journal must not replace such a write if that write is newer.
 pub(crate) fn replaces(journal: Dot, held: Option<&Sibling>) -> bool {
     held.is_none_or(|held| is_of_ballot(held.dot) || held.dot.counter < journal.counter)
 }

@@ -1,7 +1,8 @@
-//! [`Acceptor`]: the acceptor of [`crate::consensus`]. It promises ballots, and stores the writes of proposals.
+//! [`Acceptor`]: the acceptor of [`crate::consensus`]. It promises ballots, and stores the writes of
+//! proposals.
 //!
-//! The entry `promises` of `esker.node` stores the *ceiling* of the [`Promises`]: a ballot that is at least as high as every
-//! promise. It has 8 bytes, little-endian.
+//! The entry `promises` of `esker.node` stores the *ceiling* of the [`Promises`]: a ballot that is at least
+//! as high as every promise. It has 8 bytes, little-endian.
 
 pub(crate) mod journal;
 
@@ -22,16 +23,16 @@ use std::sync::{Arc, Mutex};
 
 const PROMISES_KEY: &str = "promises";
 
-/// How far a new stored ceiling is above the ballot that is being promised: one second. So under load, the store syncs a new
-/// ceiling twice a second, before it is needed.
+/// How far a new stored ceiling is above the ballot that is being promised: one second. So under load, the
+/// store syncs a new ceiling twice a second, before it is needed.
 const CEILING_LEAD: u64 = 1000 << MILLIS_SHIFT;
 
-/// The limit for the bytes that a request reads plus the bytes that it writes, if it changes several keys atomically through a
-/// journal.
+/// The limit for the bytes that a request reads plus the bytes that it writes, if it changes several keys
+/// atomically through a journal.
 pub(crate) const MAX_ATOMIC_BYTES: usize = 8 << 20;
 
-/// The limit for the total size of the values in an answer, not counting the first value. It leaves room for the keys of a
-/// request, a journal, and the keys that the journal lists.
+/// The limit for the total size of the values in an answer, not counting the first value. It leaves room for
+/// the keys of a request, a journal, and the keys that the journal lists.
 const MAX_ANSWER_BYTES: usize = 3 * MAX_ATOMIC_BYTES;
 
 /// The Paxos acceptor of a store.
@@ -115,7 +116,8 @@ impl Acceptor {
         Ok(page)
     }
 
-    /// Stores the writes of `ballot` in one batch. Each record also notes that this store voted for its write.
+    /// Stores the writes of `ballot` in one batch. Each record also notes that this store voted for its
+    /// write.
     fn accept(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -124,8 +126,8 @@ impl Acceptor {
         expected: Option<&[Option<Dot>]>,
     ) -> Result<Commit> {
         let _held = self.records.stripes.lock_keys(writes.iter().map(|(key, _)| &key[..]));
-        // `expected` is set only on the proposer's own store. That store counts as the creator of the writes, so it must keep its
-        // promise to create no writes at or below `counter_floor`; see `progress.rs`.
+        // `expected` is set only on the proposer's own store. That store counts as the creator of the writes,
+        // so it must keep its promise to create no writes at or below `counter_floor`; see `progress.rs`.
         let floor = expected.map_or(0, |_| self.records.author.counter_floor());
         let (mut batch, mut storage_key) = (RecordBatch::new(&self.engine.config), Vec::new());
         for (index, (key, sibling)) in writes.into_iter().enumerate() {
@@ -155,8 +157,8 @@ impl Acceptor {
         Ok(promises.highest())
     }
 
-    /// Raises the stored ceiling (the upper bound of all promises) if it is below `ballot`. The new ceiling is durable when this
-    /// returns.
+    /// Raises the stored ceiling (the upper bound of all promises) if it is below `ballot`. The new ceiling
+    /// is durable when this returns.
     fn raise_ceiling(&self, promises: &mut Promises, ballot: Ballot) -> Result<()> {
         let mut next = locked(&self.next_ceiling);
         if let Some((ceiling, commit)) = next.take_if(|(_, commit)| commit.poll().is_some())

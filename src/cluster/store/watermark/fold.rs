@@ -1,5 +1,6 @@
-//! [`PrevFold`]: merges two records of a key when the engine drops the older one, and drops records whose tombstones and expired
-//! values are no longer needed. The merged record keeps the older `prev`: the list of the siblings that were replaced.
+//! [`PrevFold`]: merges two records of a key when the engine drops the older one, and drops records whose
+//! tombstones and expired values are no longer needed. The merged record keeps the older `prev`: the list of
+//! the siblings that were replaced.
 
 use super::Watermark;
 use crate::store::record::{self, HeadRecord, Leftover, newest};
@@ -9,12 +10,12 @@ use std::sync::Arc;
 /// The name of the fold. The engine stores it with every keyspace of records.
 pub const PREV_FOLD_NAME: &str = "esker.prev/1";
 
-/// Gives the newer of two records the `prev` of the older one; see `RECORD.md`. The fold is associative, because it
-/// always keeps the oldest `prev`.
+/// Gives the newer of two records the `prev` of the older one; see `RECORD.md`. The fold is associative,
+/// because it always keeps the oldest `prev`.
 ///
-/// Compaction drops a record if three conditions hold. The key has no older entry. All siblings are tombstones or expired values
-/// from before the watermark. The watermark covers the record's clock. If the record has separate values, the store must delete
-/// them first.
+/// Compaction drops a record if three conditions hold. The key has no older entry. All siblings are
+/// tombstones or expired values from before the watermark. The watermark covers the record's clock. If the
+/// record has separate values, the store must delete them first.
 ///
 /// Records that cannot be decoded are left as they are. Reads report them.
 pub(crate) struct PrevFold {
@@ -41,7 +42,8 @@ impl Fold for PrevFold {
         if !self.watermark.keeps_prev {
             return Folded::Newer;
         }
-        // If the older entry is an engine delete, the key had no record. So the newer record counts as a first insert.
+        // If the older entry is an engine delete, the key had no record. So the newer record counts as a
+        // first insert.
         let Ok(older) = shadow.older.map_or(Ok(HeadRecord::default()), decode) else { return Folded::Newer };
         if newer.prev == older.prev {
             return Folded::Newer;

@@ -1,13 +1,13 @@
-//! Leaves (ranges of keys) that this store gains because another member leaves the cluster, or because a keyspace gets more
-//! copies.
+//! Leaves (ranges of keys) that this store gains because another member leaves the cluster, or because a
+//! keyspace gets more copies.
 //!
-//! The store lacks the earlier writes of these leaves until it has copied them. So the [watermark](super) does not
-//! apply to them: if the store lacks a write, that does not prove that the write was replaced. The cluster state determines the
-//! gained leaves, and the store saves their list together with that state. When the store begins to gain a leaf, it removes any
-//! old records that it still has in that leaf.
+//! The store lacks the earlier writes of these leaves until it has copied them. So the [watermark](super)
+//! does not apply to them: if the store lacks a write, that does not prove that the write was replaced. The
+//! cluster state determines the gained leaves, and the store saves their list together with that state. When
+//! the store begins to gain a leaf, it removes any old records that it still has in that leaf.
 //!
-//! If the cluster change is cancelled, other nodes may still read these leaves from this store for a moment. So the leaves stay
-//! exempt from the watermark until the store is reopened or gains other leaves.
+//! If the cluster change is cancelled, other nodes may still read these leaves from this store for a moment.
+//! So the leaves stay exempt from the watermark until the store is reopened or gains other leaves.
 
 use crate::bytes::{Reader, Writer};
 use crate::ring::Partition;
@@ -25,8 +25,8 @@ const VERSION: u8 = 1;
 /// For each keyspace, a list of ranges of leaves in ascending order.
 pub type KeyspaceLeaves = BTreeMap<KeyspaceId, Vec<Range<u32>>>;
 
-/// Appends the leaves of `partition` to `leaves`, which holds the leaves of lower partitions. `partitions` is the total number of
-/// partitions.
+/// Appends the leaves of `partition` to `leaves`, which holds the leaves of lower partitions. `partitions` is
+/// the total number of partitions.
 pub fn add_leaves(leaves: &mut Vec<Range<u32>>, Partition(partition): Partition, partitions: u32) {
     let width = LEAVES / partitions;
     let start = partition * width;

@@ -1,18 +1,20 @@
 //! [`Watermark`]: up to which time the replicas have all writes, so that tombstones can be removed.
 //!
-//! Time is divided into periods of a few minutes. A period is *settled* when every replica has verified that it has all writes
-//! from before the period, or later writes that replaced them. From then on, a replica lacks such a write only if a later write
-//! replaced it.
+//! Time is divided into periods of a few minutes. A period is *settled* when every replica has verified that
+//! it has all writes from before the period, or later writes that replaced them. From then on, a replica
+//! lacks such a write only if a later write replaced it.
 //!
-//! So the store need not record for each key which of those writes were replaced. Instead it adds a *watermark* to the clock of
-//! each key. The watermark covers all writes from before the last settled period that this store has verified. If an old hint, a
-//! restored backup or a returning replica brings back such a write, the store drops it like any replaced value.
+//! So the store need not record for each key which of those writes were replaced. Instead it adds a
+//! *watermark* to the clock of each key. The watermark covers all writes from before the last settled period
+//! that this store has verified. If an old hint, a restored backup or a returning replica brings back such a
+//! write, the store drops it like any replaced value.
 //!
 //! So tombstones and expired values from before the watermark are no longer needed:
 //!
 //! - Reads do not show them.
 //! - Compaction drops their records once nothing older of the key remains; see [`PrevFold`].
-//! - Values that are stored separately are deleted first, by [`StoreOperation::RemoveEnded`](super::StoreOperation).
+//! - Values that are stored separately are deleted first, by
+//!   [`StoreOperation::RemoveEnded`](super::StoreOperation).
 
 mod fold;
 mod gained;
@@ -37,12 +39,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 use trust::DigestTrust;
 
-/// The approximate memory limit for the storage keys of records that wait to be removed, in bytes. A key that does not fit is
-/// skipped, and a later compaction finds its record again.
+/// The approximate memory limit for the storage keys of records that wait to be removed, in bytes. A key that
+/// does not fit is skipped, and a later compaction finds its record again.
 const ENDED_BYTES: usize = 16 << 20;
 
-/// The watermark of a store: the counter up to which all writes count as known, except in the `gained` leaves. The store shares
-/// this struct with its fold and its collector, which also report their findings here.
+/// The watermark of a store: the counter up to which all writes count as known, except in the `gained`
+/// leaves. The store shares this struct with its fold and its collector, which also report their findings
+/// here.
 #[derive(Debug)]
 pub(crate) struct Watermark {
     /// Whether the watermark is added to clocks. Only tests switch that off.
@@ -59,8 +62,8 @@ pub(crate) struct Watermark {
     period: AtomicU32,
     /// The highest value that `period` had.
     highest: AtomicU32,
-    /// Records that can be removed once their separate values are deleted: the names of their engine keyspaces, and their storage
-    /// keys.
+    /// Records that can be removed once their separate values are deleted: the names of their engine
+    /// keyspaces, and their storage keys.
     pub(crate) ended: Mutex<BTreeSet<(String, Vec<u8>)>>,
     gained: RwLock<Arc<Gained>>,
     has_gained: AtomicBool,
@@ -93,8 +96,8 @@ impl Watermark {
         }
     }
 
-    /// The watermark of a store that is being opened. Until the settlement is set it covers nothing, so compaction drops no
-    /// records.
+    /// The watermark of a store that is being opened. Until the settlement is set it covers nothing, so
+    /// compaction drops no records.
     pub(crate) fn of(config: &StoreConfig) -> Watermark {
         Watermark {
             is_enforced: protected!(config, Watermarks),
@@ -145,8 +148,8 @@ impl Watermark {
         self.periods.watermark(Period(self.period.load(Ordering::Acquire)))
     }
 
-    /// Returns the highest counter that the watermark covers for `storage_key` in the engine keyspace `heads`. Returns 0 if there
-    /// is no watermark, or if the key is in a gained leaf.
+    /// Returns the highest counter that the watermark covers for `storage_key` in the engine keyspace
+    /// `heads`. Returns 0 if there is no watermark, or if the key is in a gained leaf.
     pub(crate) fn counter_of(&self, heads: &str, storage_key: &[u8]) -> u64 {
         let is_gained =
             || self.has_gained.load(Ordering::Acquire) && self.gained().has(heads, leaf_of(storage_key));
@@ -157,8 +160,8 @@ impl Watermark {
         }
     }
 
-    /// Adds the watermark to `set`, the sibling set of one key. Removes the tombstones and expired values from before the
-    /// watermark.
+    /// Adds the watermark to `set`, the sibling set of one key. Removes the tombstones and expired values
+    /// from before the watermark.
     pub(crate) fn apply(&self, heads: &str, storage_key: &[u8], set: &mut SiblingSet) {
         match self.counter_of(heads, storage_key) {
             0 => {}
@@ -185,8 +188,8 @@ impl Watermark {
         dot.counter <= self.counter()
     }
 
-    /// Returns whether `sibling` is no longer needed: it is a tombstone that was written before the watermark, or a value that
-    /// expired before the watermark.
+    /// Returns whether `sibling` is no longer needed: it is a tombstone that was written before the
+    /// watermark, or a value that expired before the watermark.
     fn has_ended(&self, sibling: &ReplacedDot) -> bool {
         // The period comes first: a later one may belong to another shift.
         let passed = Period(self.period.load(Ordering::Acquire));
@@ -198,13 +201,14 @@ impl Watermark {
         period.0 <= self.period.load(Ordering::Acquire)
     }
 
-    /// Like `has_passed`, but uses the highest watermark since the store was opened, even if that watermark was withdrawn later.
+    /// Like `has_passed`, but uses the highest watermark since the store was opened, even if that watermark
+    /// was withdrawn later.
     pub(crate) fn had_passed(&self, period: Period) -> bool {
         period.0 <= self.highest.load(Ordering::Acquire)
     }
 
-    /// Queues a record for removal. All its siblings are obsolete, but compaction cannot drop it until the store has deleted its
-    /// separate values.
+    /// Queues a record for removal. All its siblings are obsolete, but compaction cannot drop it until the
+    /// store has deleted its separate values.
     pub(crate) fn note_ended(&self, heads: &str, storage_key: &[u8]) {
         let mut ended = locked(&self.ended);
         if ended.len() < ENDED_BYTES / (size_of::<(String, Vec<u8>)>() + heads.len() + storage_key.len()) {

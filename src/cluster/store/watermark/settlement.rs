@@ -18,12 +18,14 @@ pub(crate) const SETTLEMENT_KEY: &str = "settlement";
 const VERSION: u8 = 1;
 const VERSION_WITH_ERAS: u8 = 2;
 
-/// The progress of a store towards settled periods. No field ever decreases, except `verified` if the store lost data.
+/// The progress of a store towards settled periods. No field ever decreases, except `verified` if the store
+/// lost data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Settlement {
     /// The store creates no more writes from before this period.
     pub promised: Period,
-    /// The store has every write from before this period that any replica had, or has a later write that replaced it.
+    /// The store has every write from before this period that any replica had, or has a later write that
+    /// replaced it.
     pub verified: Period,
     /// Every replica has verified this period.
     pub settled: Period,

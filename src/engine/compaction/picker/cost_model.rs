@@ -5,8 +5,9 @@
 //!   gain = the credit of the runs that it removes + the dead bytes that it frees × their rent
 //! ```
 //!
-//! Readers credit their losses to the tables that they meet above others. So a range that is only loaded gains
-//! nothing, and waits until it has too many runs. The oldest run of a compaction stays a run, and keeps its credit.
+//! Readers credit their losses to the tables that they meet above others. So a range that is only loaded
+//! gains nothing, and waits until it has too many runs. The oldest run of a compaction stays a run, and keeps
+//! its credit.
 //!
 //! ```text
 //!          bytes  credit   to compact from the top down to here: bytes, credit
@@ -26,7 +27,8 @@ use std::cell::Cell;
 /// A stack is tiny if its compaction rewrites this many times its size.
 const TINY: u64 = 64;
 
-/// The rent of a dead byte begins at this, so a compaction that nobody reads for runs once half of its input is dead.
+/// The rent of a dead byte begins at this, so a compaction that nobody reads for runs once half of its input
+/// is dead.
 const MIN_RENT: u64 = 2;
 
 /// It grows by 1 in this time without a new run, up to the strategy's `ratio`.
@@ -73,7 +75,8 @@ fn rent(leveled: &Leveled<'_>, stack: &Stack) -> u64 {
     (MIN_RENT + age / MILLIS_FOR_MORE_RENT).min(leveled.ratio)
 }
 
-/// Estimates what a compaction of a stack with the `next` level frees. That level has its share of all that the stack hides.
+/// Estimates what a compaction of a stack with the `next` level frees. That level has its share of all that
+/// the stack hides.
 fn dead_bytes(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack, next: Totals) -> u64 {
     let hiding = stack.tables().filter(|table| context.older_than_snapshots(table.max_seqno));
     let (own, below) = (hiding.map(|table| Totals::of(table)).sum::<Totals>(), stack.below(version));
@@ -88,7 +91,8 @@ fn credit_of(leveled: &Leveled<'_>, runs: &[InputRun]) -> u64 {
     runs.iter().flat_map(|run| &run.tables).map(leveled.context.credit).fold(0, u64::saturating_add)
 }
 
-/// The keys of a tiny stack get tables of their own. If they are written again, their next compaction is tiny too.
+/// The keys of a tiny stack get tables of their own. If they are written again, their next compaction is tiny
+/// too.
 fn push_down(leveled: &Leveled<'_>, stack: &Stack) -> Option<Choice> {
     let mut choice = leveled.push_down(stack)?;
     if let Choice::Compact(compaction) = &mut choice

@@ -5,18 +5,20 @@ use super::{PickContext, TableSpan};
 use crate::compaction::Cuts;
 use crate::manifest::Version;
 
-/// Above this many tables in the next level, only some of their borders are used. Each new table then spans many of them anyway.
+/// Above this many tables in the next level, only some of their borders are used. Each new table then spans
+/// many of them anyway.
 const MAX_HINTS: usize = 2048;
 
-/// Neighbouring stacks grow together until they have 1/`SMALL` of the size of a table. Otherwise each would make every later run
-/// leave a tiny table on it. A stack that has only just begun may well have a tenth.
+/// Neighbouring stacks grow together until they have 1/`SMALL` of the size of a table. Otherwise each would
+/// make every later run leave a tiny table on it. A stack that has only just begun may well have a tenth.
 const SMALL: u64 = 16;
 
 /// A border may add a file, however little lies there. So there is at most one for this much free space.
 const ROOM_A_BORDER: u64 = 64 << 10;
 
-/// Returns the cuts for writing `stack` to `level`, in about `pieces` tables or more. The new tables end between the stacks of `level`, so
-/// that they join only small ones. Where possible, they also end between the stacks below.
+/// Returns the cuts for writing `stack` to `level`, in about `pieces` tables or more. The new tables end
+/// between the stacks of `level`, so that they join only small ones. Where possible, they also end between
+/// the stacks below.
 pub(super) fn cuts(
     version: &Version,
     context: &PickContext<'_>,
@@ -30,7 +32,8 @@ pub(super) fn cuts(
         && let Some(under) = Stack::under(version, level, &stack.span)
     {
         staying = under.divide();
-        // These are about to go. To keep their borders would never let the stacks of a busy level change their widths.
+        // These are about to go. To keep their borders would never let the stacks of a busy level change
+        // their widths.
         staying.retain(|other| other.inputs.last().is_some_and(|oldest| context.is_free(oldest)));
     }
     let is_between_stacks = |key: &Vec<u8>| {

@@ -1,10 +1,11 @@
 //! Drops tables that a range tombstone deletes completely, without reading them.
 //!
-//! A table can be dropped if the range tombstones of one table in a newer run delete all of it for every reader. The tombstones
-//! are stored as *fragments*: non-overlapping ranges, each with the sequence numbers of all tombstones that cover it. The
-//! fragments must cover the old table without a gap. Each fragment needs a sequence number `t` above the old table's `max_seqno`,
-//! and no snapshot may lie in `min_seqno..t`. It is safe to drop the old table's own range tombstones with it: the newer
-//! tombstones cover the same keys, and every reader that sees an old tombstone also sees the newer ones.
+//! A table can be dropped if the range tombstones of one table in a newer run delete all of it for every
+//! reader. The tombstones are stored as *fragments*: non-overlapping ranges, each with the sequence numbers
+//! of all tombstones that cover it. The fragments must cover the old table without a gap. Each fragment needs
+//! a sequence number `t` above the old table's `max_seqno`, and no snapshot may lie in `min_seqno..t`. It is
+//! safe to drop the old table's own range tombstones with it: the newer tombstones cover the same keys, and
+//! every reader that sees an old tombstone also sees the newer ones.
 
 use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age, is_older};
 use crate::manifest::{FileMeta, Version};
@@ -51,7 +52,8 @@ fn is_covered(fragments: &Fragments, table: &FileMeta, snapshots: &[SeqNo]) -> b
         if fragment.start.as_slice() > reached {
             return false;
         }
-        // `seqnos` descend. Use the smallest one above the table's newest entry, because the fewest snapshots lie below it.
+        // `seqnos` descend. Use the smallest one above the table's newest entry, because the fewest snapshots
+        // lie below it.
         let newer = fragment.seqnos.partition_point(|&s| s > table.max_seqno);
         let Some(&seqno) = newer.checked_sub(1).and_then(|i| fragment.seqnos.get(i)) else { return false };
         let between = snapshots.partition_point(|&s| s < table.min_seqno);

@@ -4,9 +4,10 @@ use super::{TableSpan, by_age, is_older};
 use crate::manifest::{FileMeta, Version};
 use std::collections::BTreeMap;
 
-/// Returns the levels and numbers of the tables below L0 whose keys are all `inside` of a range, as far as each key then keeps its
-/// value or loses it whole. So a table that stays keeps the newer tables that overlap it, or older versions would come back. If it may
-/// hold operands, it also keeps the older ones, which have the values that the operands apply to.
+/// Returns the levels and numbers of the tables below L0 whose keys are all `inside` of a range, as far as
+/// each key then keeps its value or loses it whole. So a table that stays keeps the newer tables that overlap
+/// it, or older versions would come back. If it may hold operands, it also keeps the older ones, which have
+/// the values that the operands apply to.
 pub(crate) fn tables_within(
     version: &Version,
     has_operands: bool,

@@ -1,7 +1,8 @@
-//! Rewrites tables of which [much has expired](crate::expiry::ExpiryTally::half_expired_at), by the expiry of single entries.
+//! Rewrites tables of which [much has expired](crate::expiry::ExpiryTally::half_expired_at), by the expiry of
+//! single entries.
 //!
-//! Other compactions drop such entries too. But some tables may never be compacted, for example if keys are written in ascending order.
-//! A rewrite leaves deletes where older tables may hold the keys, and other
+//! Other compactions drop such entries too. But some tables may never be compacted, for example if keys are
+//! written in ascending order. A rewrite leaves deletes where older tables may hold the keys, and other
 //! pickers move those deletes to deeper levels.
 
 use super::{Choice, Pick, PickContext, Reason, by_age};

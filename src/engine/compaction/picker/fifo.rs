@@ -1,8 +1,9 @@
-//! FIFO: only [tiny tables](super::small_tables) are compacted, and the oldest are dropped when the total size is too large. Expired entries must not push out
-//! living ones, so tables of which much has expired are [rewritten](entry_expiry) first.
+//! FIFO: only [tiny tables](super::small_tables) are compacted, and the oldest are dropped when the total
+//! size is too large. Expired entries must not push out living ones, so tables of which much has expired are
+//! [rewritten](entry_expiry) first.
 //!
-//! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit needs a
-//! [trim](crate::compaction::Trim), which removes single entries.
+//! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit
+//! needs a [trim](crate::compaction::Trim), which removes single entries.
 
 use super::value_gc::ValueGc;
 use super::{InputRun, Pick, PickContext, Reason, by_age, entry_expiry};
@@ -26,13 +27,15 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     Some(Pick { score: drop.map_or(rewrite.score, |drop| drop.score), ..rewrite })
 }
 
-/// Picks the next step towards the limit, unless that is a trim. What is deleted or expired goes first, then whole tables.
+/// Picks the next step towards the limit, unless that is a trim. What is deleted or expired goes first, then
+/// whole tables.
 pub(crate) fn towards_limit(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     super::pick_for_levels(version, context).or_else(|| inline_values(version, context))
 }
 
-/// Picks a rewrite that takes values out of the value tables of an earlier strategy. Their size may shrink on the way, so the limit
-/// removes nothing before they are all out. A full disk cannot wait for that, so there each table counts with its final size.
+/// Picks a rewrite that takes values out of the value tables of an earlier strategy. Their size may shrink on
+/// the way, so the limit removes nothing before they are all out. A full disk cannot wait for that, so there
+/// each table counts with its final size.
 fn inline_values(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if version.values.is_empty() || context.is_disk_full {
         return None;

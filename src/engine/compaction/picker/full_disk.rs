@@ -1,7 +1,8 @@
 //! [`ForSpace`]: picks the compactions that are expected to free space on a full disk.
 //!
-//! A compaction *pays* if what it frees, less the inputs that somebody keeps on the disk, is a given share of what it rewrites.
-//! So the work for space is bounded by the data that the program has deleted, replaced or let expire.
+//! A compaction *pays* if what it frees, less the inputs that somebody keeps on the disk, is a given share of
+//! what it rewrites. So the work for space is bounded by the data that the program has deleted, replaced or
+//! let expire.
 
 use super::leveled::Leveled;
 use super::stack::Stack;

@@ -1,15 +1,17 @@
 //! Frees space in a keyspace that nobody writes to.
 //!
-//! During writes, the regular compactions remove deleted and overwritten entries. When writes stop, some useless entries
-//! would stay on disk forever:
+//! During writes, the regular compactions remove deleted and overwritten entries. When writes stop, some
+//! useless entries would stay on disk forever:
 //! - Entries hidden by the runs that are left in L0, or by much shorter entries.
 //! - Old versions that a snapshot needed when their table was written.
-//! - *Ended* entries: those that the keyspace's fold would now drop at the bottom (see `Fold::drop_at_bottom`).
+//! - *Ended* entries: those that the keyspace's fold would now drop at the bottom (see
+//!   `Fold::drop_at_bottom`).
 //!
 //! This picker compacts such tables if the compaction may drop a significant fraction of the entries.
 //!
-//! The picker cannot loop on the same table. L0 is empty after its compaction, deletes vanish at the bottom, and a rewritten table has
-//! no overwritten entries. Ended entries that a compaction at the bottom keeps are not counted again.
+//! The picker cannot loop on the same table. L0 is empty after its compaction, deletes vanish at the bottom,
+//! and a rewritten table has no overwritten entries. Ended entries that a compaction at the bottom keeps are
+//! not counted again.
 
 use super::leveled::Leveled;
 use super::stack::Stack;
@@ -19,8 +21,8 @@ use crate::manifest::{FileMeta, Version};
 /// A compaction is worth it if it may drop at least 1/`WORTH` of the entries that it reads.
 const WORTH: u64 = 10;
 
-/// L0 is compacted down if the deeper tables that it overlaps are at most this many times its size. This assumes that L0 overwrites
-/// about as many bytes as it holds.
+/// L0 is compacted down if the deeper tables that it overlaps are at most this many times its size. This
+/// assumes that L0 overwrites about as many bytes as it holds.
 const OVERWRITTEN: u64 = 4;
 
 /// The strategies take an entry to hide about its own size. From this many times that on, they need help.
@@ -104,20 +106,22 @@ fn hidden_bytes(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     }
 }
 
-/// Returns the number of deletes and ended entries in `table`. Both hide older entries, and are dropped with them at the bottom.
+/// Returns the number of deletes and ended entries in `table`. Both hide older entries, and are dropped with
+/// them at the bottom.
 fn deletes(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     table.deletes + table.range_tombstones + ended(context, table)
 }
 
-/// Returns how many entries of `table` the fold would drop at the bottom. Some of them may be puts, and a compaction drops a put only
-/// if no snapshot sees it. So the result is 0 if a snapshot sees any entry of the table.
+/// Returns how many entries of `table` the fold would drop at the bottom. Some of them may be puts, and a
+/// compaction drops a put only if no snapshot sees it. So the result is 0 if a snapshot sees any entry of the
+/// table.
 fn ended(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     let is_unseen = context.snapshots.last().is_none_or(|&newest| newest < table.min_seqno);
     if is_unseen { (context.dead)(table).ended } else { 0 }
 }
 
-/// Returns a lower bound on the number of entries that rewriting `table` on its own would drop. `is_oldest` says that no
-/// table lies below it.
+/// Returns a lower bound on the number of entries that rewriting `table` on its own would drop. `is_oldest`
+/// says that no table lies below it.
 fn droppable(context: &PickContext<'_>, table: &FileMeta, is_oldest: bool) -> u64 {
     if !context.older_than_snapshots(table.max_seqno) {
         return 0;
@@ -133,8 +137,8 @@ fn droppable(context: &PickContext<'_>, table: &FileMeta, is_oldest: bool) -> u6
     deletes.max((context.dead)(table).shadowed)
 }
 
-/// Whether a stack deletes or replaces much of the data below it or in its own tables. Below L0, the strategy's own limits see to all
-/// but deletes and entries that are much shorter than those that they hide.
+/// Whether a stack deletes or replaces much of the data below it or in its own tables. Below L0, the
+/// strategy's own limits see to all but deletes and entries that are much shorter than those that they hide.
 fn hides_much(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack) -> bool {
     let below = stack.below(version);
     if is_part(stack.tables().map(|table| deletes(context, table)).sum(), below.entries)

@@ -13,7 +13,8 @@ pub(crate) fn check(version: &Version, choice: &Choice) -> Result<(), String> {
         return Err("it takes no table, or one twice".to_owned());
     }
     choice.inputs().iter().try_for_each(|input| check_input(version, input))?;
-    // Nothing may stay in this span of the runs from just below `from` down to `to`, nor in the run `to` itself.
+    // Nothing may stay in this span of the runs from just below `from` down to `to`, nor in the run `to`
+    // itself.
     let check_way = |span: &TableSpan, from: Age, to: Age| {
         let passed = by_age(version).filter(|(level, run)| {
             let age = (*level, Reverse(run.id));

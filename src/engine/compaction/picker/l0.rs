@@ -1,11 +1,13 @@
-//! How the leveled strategy handles L0. Its runs usually span all keys, so its oldest runs count as one stack.
+//! How the leveled strategy handles L0. Its runs usually span all keys, so its oldest runs count as one
+//! stack.
 
 use super::leveled::{LAST, Leveled, is_dense};
 use super::stack::Stack;
 use super::{Choice, InputRun, Pick, Reason, TableSpan, same_layout, sizes};
 use crate::manifest::SortedRun;
 
-/// While more runs are expected, L0 collects `PATIENCE` times as many runs as the trigger, or as many bytes as a compaction should have.
+/// While more runs are expected, L0 collects `PATIENCE` times as many runs as the trigger, or as many bytes
+/// as a compaction should have.
 const PATIENCE: usize = 4;
 
 /// One compaction takes at most this many runs. More pile up only while compactions are paused.
@@ -78,7 +80,8 @@ pub(super) fn move_down(leveled: &Leveled<'_>) -> Option<Choice> {
     }
 }
 
-/// Moves the oldest run out of L0 if it is too large for one compaction, as after an ingest. Below L0, each of its tables is a stack.
+/// Moves the oldest run out of L0 if it is too large for one compaction, as after an ingest. Below L0, each
+/// of its tables is a stack.
 fn move_large(leveled: &Leveled<'_>) -> Option<Choice> {
     let most = sizes::largest_compaction(leveled.version, leveled.context);
     let input = InputRun::whole(0, leveled.version.levels[0].runs.last().filter(|run| run.bytes() > most)?);
@@ -88,13 +91,15 @@ fn move_large(leveled: &Leveled<'_>) -> Option<Choice> {
     Some(Choice::Move { inputs: vec![input], to_level, to_runs: vec![leveled.free_run(&span, to_level)] })
 }
 
-/// Returns the number of runs divided by the trigger. A run that consists mostly of deletes counts twice, because compacting it frees space.
+/// Returns the number of runs divided by the trigger. A run that consists mostly of deletes counts twice,
+/// because compacting it frees space.
 pub(super) fn score(leveled: &Leveled<'_>) -> f64 {
     let weight = |run: &SortedRun| 1 + usize::from(run.tables.iter().all(|t| is_dense(t)));
     leveled.version.levels[0].runs.iter().map(weight).sum::<usize>() as f64 / leveled.l0_trigger as f64
 }
 
-/// Returns the first choice of `propose` that may start with this score. It is asked for L0, and then for each stack from the top down.
+/// Returns the first choice of `propose` that may start with this score. It is asked for L0, and then for
+/// each stack from the top down.
 pub(super) fn first_of_stacks(
     leveled: &Leveled<'_>,
     reason: Reason,

@@ -5,7 +5,8 @@ use super::stack::Stack;
 use super::{Choice, MIN_COVERED, Pick, Reason, TableSpan, l0};
 use crate::manifest::Totals;
 
-/// The score of a stack that has `l0_trigger` runs while no more are expected. Readers gain from its compaction, but no writer waits for it.
+/// The score of a stack that has `l0_trigger` runs while no more are expected. Readers gain from its
+/// compaction, but no writer waits for it.
 const FOR_READERS: f64 = 0.9;
 
 /// Dead entries alone make a stack no more urgent than this.
@@ -92,8 +93,8 @@ impl Leveled<'_> {
         })
     }
 
-    /// Takes many deletes down, and range deletes that cover much. In the last level, their table is rewritten once no
-    /// snapshot needs them.
+    /// Takes many deletes down, and range deletes that cover much. In the last level, their table is
+    /// rewritten once no snapshot needs them.
     fn pick_dense(&self) -> Option<Pick> {
         let (context, reason, score) = (self.context, Reason::Tombstones, 0.5);
         let above = l0::first_of_stacks(self, reason, score, |stack| {

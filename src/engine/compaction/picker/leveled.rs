@@ -1,8 +1,10 @@
-//! Leveled: the last level is one sorted run. Each level above it takes runs that are `ratio` times smaller than those of the next.
+//! Leveled: the last level is one sorted run. Each level above it takes runs that are `ratio` times smaller
+//! than those of the next.
 //!
-//! A compaction does not rewrite the level that it goes to. It adds a run there, cut so that the level stays a row of narrow
-//! [stacks](Stack). Later compactions take one stack each. So their size does not depend on the size of the keyspace, and many can run at once.
-//! A stack is compacted with all that lies below it once that is cheap, or frees enough space.
+//! A compaction does not rewrite the level that it goes to. It adds a run there, cut so that the level stays
+//! a row of narrow [stacks](Stack). Later compactions take one stack each. So their size does not depend on
+//! the size of the keyspace, and many can run at once. A stack is compacted with all that lies below it once
+//! that is cheap, or frees enough space.
 //!
 //! ```text
 //!   L0   [─────────────────────────────]   flushes
@@ -14,7 +16,8 @@
 //!   L6   [][][][][][][][][][][][][][][][]
 //! ```
 //!
-//! This is the *lazy leveling* of Dayan and Idreos (Dostoevsky, 2018), with levels that are partitioned as in PebblesDB.
+//! This is the *lazy leveling* of Dayan and Idreos (Dostoevsky, 2018), with levels that are partitioned as in
+//! PebblesDB.
 
 use super::cuts::cuts;
 use super::stack::Stack;
@@ -31,7 +34,8 @@ pub(super) const LAST: usize = MAX_LEVELS - 1;
 /// No `ratio` lets a stack collect more runs than this.
 const MAX_DEPTH: u64 = 16;
 
-/// A stack is always compacted with what lies below it if that is at most this many times as large. A stop on the way would cost as much.
+/// A stack is always compacted with what lies below it if that is at most this many times as large. A stop on
+/// the way would cost as much.
 const CHEAP: f64 = 2.0;
 
 /// A compaction takes along what is in its way, if that is at most 1/`SMALL` of its size.
@@ -74,7 +78,8 @@ impl<'a> Leveled<'a> {
         })
     }
 
-    /// The stacks below L0, from the top down. The last level counts only where another strategy has left several runs in it.
+    /// The stacks below L0, from the top down. The last level counts only where another strategy has left
+    /// several runs in it.
     pub(super) fn stacks(&self) -> &[Stack] {
         self.stacks.get_or_init(|| {
             let mut stacks: Vec<_> = (1..LAST).flat_map(|level| Stack::all_in(self.version, level)).collect();
@@ -86,25 +91,30 @@ impl<'a> Leveled<'a> {
         })
     }
 
-    /// Whether any stack may be urgent enough to get a thread. That is quicker to tell than what the stacks are.
+    /// Whether any stack may be urgent enough to get a thread. That is quicker to tell than what the stacks
+    /// are.
     pub(super) fn may_get_thread(&self) -> bool {
         let most_runs = self.version.levels[1..].iter().map(|level| level.runs.len()).max().unwrap_or(0);
         self.context.has_thread_for(most_runs as f64 / full_depth(self.ratio) as f64)
     }
 
-    /// One byte in this many may be dead. Twice as much may be dead while more runs are expected, which saves writes.
+    /// One byte in this many may be dead. Twice as much may be dead while more runs are expected, which saves
+    /// writes.
     pub(super) fn space_per_dead_byte(&self) -> f64 {
         self.ratio as f64 / if self.context.expects_runs { 2.0 } else { 1.0 }
     }
 
-    /// Compacts a stack into one run, at the level where a run of its size belongs. `None` if that cannot run now.
+    /// Compacts a stack into one run, at the level where a run of its size belongs. `None` if that cannot run
+    /// now.
     ///
-    /// This choice decides the write amplification. A compaction into the last level frees what the stack overwrites, but rewrites
-    /// all that lies below the stack. A new run in a higher level rewrites only the stack, and frees nothing below it. So the stack
-    /// goes to the last level only if little lies below it. Otherwise it waits higher up, until more runs share that cost.
+    /// This choice decides the write amplification. A compaction into the last level frees what the stack
+    /// overwrites, but rewrites all that lies below the stack. A new run in a higher level rewrites only the
+    /// stack, and frees nothing below it. So the stack goes to the last level only if little lies below it.
+    /// Otherwise it waits higher up, until more runs share that cost.
     ///
-    /// For example, `ratio` is 10 and more runs are expected, so one byte in 5 may be dead. L0 has 100 MB, of which 80 % overwrite
-    /// older entries. To free these 80 MB is worth rewriting 400 MB. If no other stack and no size limit is in the way:
+    /// For example, `ratio` is 10 and more runs are expected, so one byte in 5 may be dead. L0 has 100 MB, of
+    /// which 80 % overwrite older entries. To free these 80 MB is worth rewriting 400 MB. If no other stack
+    /// and no size limit is in the way:
     ///
     /// ```text
     ///   below L0   times L0   goes to   reads
@@ -116,13 +126,15 @@ impl<'a> Leveled<'a> {
     pub(super) fn place(&self, stack: &Stack) -> Option<Choice> {
         let bytes_below = stack.below(self.version).bytes;
         let is_l0 = stack.level() == 0;
-        // Newer runs cannot leave L0 during its compaction, so that must be short. A deeper stack that is too large goes in steps.
+        // Newer runs cannot leave L0 during its compaction, so that must be short. A deeper stack that is too
+        // large goes in steps.
         if self.should_rewrite_below(stack, bytes_below) && (!is_l0 || self.fits(stack, bytes_below)) {
             let choice = self.towards_last(stack)?;
             if self.context.can_run(&choice) {
                 return Some(choice);
             }
-            // If only another compaction is in the way, waiting saves a rewrite. L0 cannot wait, because writers would stall.
+            // If only another compaction is in the way, waiting saves a rewrite. L0 cannot wait, because
+            // writers would stall.
             if !is_l0 && self.context.is_possible(&choice) {
                 return None;
             }
@@ -144,7 +156,8 @@ impl<'a> Leveled<'a> {
     fn should_rewrite_below(&self, stack: &Stack, bytes_below: u64) -> bool {
         let overwrite_share = match self.context.overwrites {
             Some(measured) if self.context.expects_runs => measured,
-            // All entries count until the share is measured. They also count at rest, when there is time to compact for readers.
+            // All entries count until the share is measured. They also count at rest, when there is time to
+            // compact for readers.
             _ => 1.0,
         };
         let max_size_ratio = (self.space_per_dead_byte() * overwrite_share).max(CHEAP);
@@ -155,15 +168,17 @@ impl<'a> Leveled<'a> {
         stack.level() == 0 && bytes_below <= self.table_bytes(LAST)
     }
 
-    /// The level for a run of this stack's size: the last but one, and one higher for each factor of [`full_depth`] by which
-    /// `bytes_below` is larger. So the runs of a stack have similar sizes. A stack never moves up, and never stays in L0.
+    /// The level for a run of this stack's size: the last but one, and one higher for each factor of
+    /// [`full_depth`] by which `bytes_below` is larger. So the runs of a stack have similar sizes. A stack
+    /// never moves up, and never stays in L0.
     fn level_for_size(&self, stack: &Stack, bytes_below: u64) -> usize {
         let size_ratio = (bytes_below / stack.totals.bytes.max(1)).max(1);
         let levels_up = size_ratio.ilog(full_depth(self.ratio)) as usize;
         (LAST - 1).saturating_sub(levels_up).max(stack.level()).max(1)
     }
 
-    /// Adds the small stacks that lie below `stack`, down to `level`. They would keep it above that level, or be too wide for its tables.
+    /// Adds the small stacks that lie below `stack`, down to `level`. They would keep it above that level, or
+    /// be too wide for its tables.
     fn with_small_below(&self, mut stack: Stack, level: usize) -> Stack {
         let most = stack.totals.bytes / SMALL;
         while let Some(next) = stack.next_level(self.version)
@@ -188,7 +203,8 @@ impl<'a> Leveled<'a> {
         self.compact_down(stack, stack.next_level(self.version).unwrap_or(LAST))
     }
 
-    /// Compacts a stack with what lies below it, down to the level `to`. If that is too much, it takes a smaller step instead.
+    /// Compacts a stack with what lies below it, down to the level `to`. If that is too much, it takes a
+    /// smaller step instead.
     fn compact_down(&self, stack: &Stack, to: usize) -> Option<Choice> {
         let (version, usual) = (self.version, sizes::usual_compaction(self.version, self.context));
         let bytes_below = |stack: &Stack| {
@@ -216,8 +232,8 @@ impl<'a> Leveled<'a> {
         self.make_run(&stack, to, 1)
     }
 
-    /// Divides a stack that lies above `below` bytes into narrower ones, a level further down. Just above the last level it stays where it
-    /// is, and the result is `None` if that gains little.
+    /// Divides a stack that lies above `below` bytes into narrower ones, a level further down. Just above the
+    /// last level it stays where it is, and the result is `None` if that gains little.
     fn narrow(&self, stack: &Stack, below: u64) -> Option<Choice> {
         let usual = sizes::usual_compaction(self.version, self.context);
         let pieces = (2 * (stack.totals.bytes + below)).div_ceil(usual).min(MAX_PIECES) as usize;
@@ -235,7 +251,8 @@ impl<'a> Leveled<'a> {
         below <= stack.totals.bytes / SMALL || stack.totals.bytes + below <= most
     }
 
-    /// Makes one run of a stack, on top of what `level` has there. The levels between must have nothing there.
+    /// Makes one run of a stack, on top of what `level` has there. The levels between must have nothing
+    /// there.
     pub(super) fn make_run(&self, stack: &Stack, level: usize, pieces: usize) -> Option<Choice> {
         let run =
             if level == stack.level() { stack.inputs.last()?.run } else { self.free_run(&stack.span, level) };
@@ -259,7 +276,8 @@ impl<'a> Leveled<'a> {
         free.map_or_else(|| runs.first().map_or(0, |newest| newest.id + 1), |run| run.id)
     }
 
-    /// Whether `input` can go down to the level `to` without being rewritten, as far as the deeper levels are concerned.
+    /// Whether `input` can go down to the level `to` without being rewritten, as far as the deeper levels are
+    /// concerned.
     pub(super) fn is_movable(&self, input: &InputRun, to: usize) -> bool {
         let Some(span) = input.span() else { return false };
         let is_clear = match span.next_level(self.version, input.level) {
@@ -269,8 +287,9 @@ impl<'a> Leveled<'a> {
         input.level < to && is_clear && same_layout(self.context.options, input.level, to)
     }
 
-    /// Compacts the newest of `runs` within their level, because the older ones are damaged. Takes only runs of similar size,
-    /// so that no result is rewritten again and again. Returns `None` if there are fewer than `min_runs` of them.
+    /// Compacts the newest of `runs` within their level, because the older ones are damaged. Takes only runs
+    /// of similar size, so that no result is rewritten again and again. Returns `None` if there are fewer
+    /// than `min_runs` of them.
     pub(super) fn join(&self, runs: impl Iterator<Item = InputRun>, min_runs: usize) -> Option<Choice> {
         let mut inputs: Vec<_> = runs.take_while(|input| self.context.can_read(input)).collect();
         inputs.truncate(similar(&inputs.iter().map(InputRun::bytes).collect::<Vec<_>>()));
@@ -284,7 +303,8 @@ impl<'a> Leveled<'a> {
         Choice::Compact(Compaction::new(vec![input], (level, run), self.table_bytes(level)))
     }
 
-    /// The target size of the tables of a level. It follows the size that the level may reach, not the one that it has now.
+    /// The target size of the tables of a level. It follows the size that the level may reach, not the one
+    /// that it has now.
     pub(super) fn table_bytes(&self, level: usize) -> u64 {
         let steps = (LAST - 1).saturating_sub(level) as u32;
         let level_bytes = self.version.totals().bytes / full_depth(self.ratio).pow(steps);

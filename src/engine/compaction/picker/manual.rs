@@ -1,7 +1,7 @@
 //! [`ManualPlan`]: compacts a key range down to the last level, in steps of bounded size.
 //!
-//! Other compactions go on between the steps and beside them. So the plan stores only the range and its position, and chooses each
-//! step from the current version. The FIFO strategy does only what is due anyway.
+//! Other compactions go on between the steps and beside them. So the plan stores only the range and its
+//! position, and chooses each step from the current version. The FIFO strategy does only what is due anyway.
 //!
 //! ```text
 //!   L0 and the stacks, from the top down ──► old tables of the last level, in place ──► small tables ──► value tables
@@ -41,14 +41,16 @@ pub(crate) struct ManualPlan {
     fresh: u64,
     /// The value tables that had values of the range when the plan began.
     values: BTreeSet<u64>,
-    /// Those that had none. A compaction that was running then may add others, even with numbers below `fresh`.
+    /// Those that had none. A compaction that was running then may add others, even with numbers below
+    /// `fresh`.
     spared: BTreeSet<u64>,
     /// Whether only value tables are left to do.
     has_compacted: bool,
 }
 
 impl ManualPlan {
-    /// Creates a plan to compact the range from `start` to `end` of `version`. `next_file` is the number of the next new table.
+    /// Creates a plan to compact the range from `start` to `end` of `version`. `next_file` is the number of
+    /// the next new table.
     pub(crate) fn new(
         version: &Version,
         start: Option<&[u8]>,
@@ -102,7 +104,8 @@ impl ManualPlan {
     fn next_compaction(&self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
         let Some(leveled) = Leveled::new(version, context) else {
             let upper_runs = version.runs().count() - usize::from(!version.levels[LAST].is_empty());
-            // Runs that are flushed meanwhile stay out, or the step would change whenever it has waited for its claim.
+            // Runs that are flushed meanwhile stay out, or the step would change whenever it has waited for
+            // its claim.
             let newer = version.runs().take(upper_runs).position(|run| self.has_old(run))?;
             return tiered::down_from(version, context, newer);
         };
@@ -172,7 +175,8 @@ impl ManualPlan {
         let gc = ValueGc::of(version, context);
         if std::mem::replace(&mut self.has_compacted, true) {
             let step = gc.empty(|values| self.values.contains(&values.meta.number));
-            // A step may have left other values dead, by applying operands. But beside a writer, there would always be more.
+            // A step may have left other values dead, by applying operands. But beside a writer, there would
+            // always be more.
             if step.is_some() || newest_seqno(version) > self.seqno {
                 return step;
             }
@@ -183,7 +187,8 @@ impl ManualPlan {
                 !context.options.keeps_values_apart()
                     || (self.range == (None, None) && !is_done(&values.meta))
             };
-            // A step may also have written a value, as the result of operands or of a filter, that a later step has dropped.
+            // A step may also have written a value, as the result of operands or of a filter, that a later
+            // step has dropped.
             (values.dead() > 0 && !self.spared.contains(&number))
                 || (number < self.fresh && self.values.contains(&number) && is_outdated())
         };
@@ -220,8 +225,8 @@ mod tests {
     use super::*;
     use crate::options::KeyspaceOptions;
 
-    /// Runs a plan. Replaces the inputs of each compaction by one table that spans them. Returns the numbers of the original
-    /// tables that were rewritten.
+    /// Runs a plan. Replaces the inputs of each compaction by one table that spans them. Returns the numbers
+    /// of the original tables that were rewritten.
     fn run(sketch: &mut Sketch, start: Option<&[u8]>, end: Option<&[u8]>) -> Vec<u64> {
         let mut plan = ManualPlan::new(&sketch.version, start, end, 100);
         let mut next = 100;

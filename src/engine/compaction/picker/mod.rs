@@ -1,13 +1,15 @@
-//! Pickers: pure functions that choose the next compaction of a keyspace from its [`Version`]. A version lists the tables
-//! by level. The tables of a level form *runs*: tables of the same run do not overlap.
+//! Pickers: pure functions that choose the next compaction of a keyspace from its [`Version`]. A version
+//! lists the tables by level. The tables of a level form *runs*: tables of the same run do not overlap.
 //!
-//! A picker keeps no state and changes nothing. The same version, options and [`PickContext`] give the same [`Pick`].
-//! Only [`PickContext::tombstones`], which returns the range tombstones of a table, may have to read a file.
+//! A picker keeps no state and changes nothing. The same version, options and [`PickContext`] give the same
+//! [`Pick`]. Only [`PickContext::tombstones`], which returns the range tombstones of a table, may have to
+//! read a file.
 //!
 //! Every choice keeps these invariants, which debug builds [`check`]:
-//! - If a table overlaps a newer input, and lies above the output, it is an input too. So no entry passes an older one of its key.
-//! - All tables of the output run that overlap the range of the inputs are inputs themselves. So the output run
-//!   stays sorted.
+//! - If a table overlaps a newer input, and lies above the output, it is an input too. So no entry passes an
+//!   older one of its key.
+//! - All tables of the output run that overlap the range of the inputs are inputs themselves. So the output
+//!   run stays sorted.
 //! - It stays out of the [regions](Region) of the compactions that are running.
 
 mod cost_model;
@@ -60,7 +62,8 @@ use value_gc::ValueGc;
 /// From this score on, a compaction may take a thread that is kept for L0.
 const OVERDUE: f64 = 3.0;
 
-/// New range deletes that cover fewer bytes are not worth the syncs of a compaction until the keyspace is idle.
+/// New range deletes that cover fewer bytes are not worth the syncs of a compaction until the keyspace is
+/// idle.
 const MIN_COVERED: u64 = 64 << 10;
 
 /// The inputs of a picker, apart from the version.
@@ -76,9 +79,11 @@ pub(crate) struct PickContext<'a> {
     pub(crate) running: &'a [Region],
     /// Whether a thread is free for a compaction below L0.
     pub(crate) has_spare_thread: bool,
-    /// The share of the entries above the oldest run that hide an older one, from 0 to 1. `None` until it is measured.
+    /// The share of the entries above the oldest run that hide an older one, from 0 to 1. `None` until it is
+    /// measured.
     pub(crate) overwrites: Option<f64>,
-    /// Whether the keyspace will probably get more runs. A compaction that waits for them rewrites the lower levels once for all.
+    /// Whether the keyspace will probably get more runs. A compaction that waits for them rewrites the lower
+    /// levels once for all.
     pub(crate) expects_runs: bool,
     /// Whether nobody has written to the keyspace for a while. Freeing space is then worth more.
     pub(crate) is_idle: bool,
@@ -89,14 +94,15 @@ pub(crate) struct PickContext<'a> {
     pub(crate) expired: Expired,
     /// The sequence numbers of live snapshots, ascending.
     pub(crate) snapshots: &'a [SeqNo],
-    /// Returns the range tombstones of a table. Called only for tables that have some. Returns `None` if the table cannot be
-    /// read.
+    /// Returns the range tombstones of a table. Called only for tables that have some. Returns `None` if the
+    /// table cannot be read.
     pub(crate) tombstones: &'a dyn Fn(&Arc<FileMeta>) -> Option<Arc<Fragments>>,
     /// Returns what is known to be dead in and below a table.
     pub(crate) dead: &'a dyn Fn(&FileMeta) -> Dead,
     /// Whether the disk has room for a compaction, given those who keep its inputs.
     pub(crate) has_room_for: &'a dyn Fn(&Compaction) -> bool,
-    /// Returns how many bytes a table is known to take at least, before and after its values leave their value tables.
+    /// Returns how many bytes a table is known to take at least, before and after its values leave their
+    /// value tables.
     pub(crate) final_size: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns the [credit](crate::tables::TableSlot::credit) of a table.
     pub(crate) credit: &'a dyn Fn(&Arc<FileMeta>) -> u64,
@@ -158,7 +164,8 @@ impl PickContext<'_> {
         !self.running.iter().any(|running| running.meets(region))
     }
 
-    /// Returns `false` if `choice` would compact a damaged table, or lacks room. Moves and drops neither read nor write.
+    /// Returns `false` if `choice` would compact a damaged table, or lacks room. Moves and drops neither read
+    /// nor write.
     fn is_possible(&self, choice: &Choice) -> bool {
         let Choice::Compact(compaction) = choice else { return true };
         !compaction.tables().any(|table| (self.is_unreadable)(table)) && (self.has_room_for)(compaction)
@@ -316,8 +323,8 @@ impl Compaction {
         }
     }
 
-    /// The runs of `version` that are older than the inputs, each with the indexes of the tables that overlap them. The compaction must keep a
-    /// delete if one of these tables may hold its key.
+    /// The runs of `version` that are older than the inputs, each with the indexes of the tables that overlap
+    /// them. The compaction must keep a delete if one of these tables may hold its key.
     pub(crate) fn below<'v>(&self, version: &'v Version) -> Vec<(&'v SortedRun, Range<usize>)> {
         let (Some(oldest), Some(span)) = (self.inputs.last(), TableSpan::of_inputs(&self.inputs)) else {
             return Vec::new();
@@ -363,14 +370,16 @@ pub(crate) enum Choice {
 }
 
 impl Choice {
-    /// Returns a compaction that rewrites table `number` within its level and run. Returns `None` if there is no such table.
+    /// Returns a compaction that rewrites table `number` within its level and run. Returns `None` if there is
+    /// no such table.
     pub(crate) fn rewrite(version: &Version, number: u64) -> Option<Choice> {
         let (level, run, table) = version.find(number)?;
         let inputs = vec![InputRun { level, run, tables: vec![table.clone()] }];
         Some(Choice::Compact(Compaction::new(inputs, (level, run), u64::MAX)))
     }
 
-    /// Returns a compaction that rewrites a table which points into the value table `number`, with these `moves`.
+    /// Returns a compaction that rewrites a table which points into the value table `number`, with these
+    /// `moves`.
     pub(crate) fn moving_out_of(
         version: &Version,
         number: u64,
@@ -381,8 +390,8 @@ impl Choice {
         Choice::rewrite_moving(version, table, moves, strategy)
     }
 
-    /// Returns a compaction that rewrites `table` with these `moves`. Values may come back into the table, so it is split at the size that
-    /// `strategy` wants.
+    /// Returns a compaction that rewrites `table` with these `moves`. Values may come back into the table, so
+    /// it is split at the size that `strategy` wants.
     pub(crate) fn rewrite_moving(
         version: &Version,
         table: &FileMeta,
@@ -414,7 +423,8 @@ impl Choice {
         }
     }
 
-    /// Returns how many bytes of L0 this choice compacts into a deeper level, with the values that they point to.
+    /// Returns how many bytes of L0 this choice compacts into a deeper level, with the values that they point
+    /// to.
     pub(crate) fn bytes_out_of_l0(&self) -> u64 {
         match self {
             Choice::Compact(compaction) if compaction.output_level > 0 => {
@@ -478,8 +488,9 @@ impl Choice {
 pub(crate) struct Pick {
     pub(crate) choice: Choice,
     pub(crate) reason: Reason,
-    /// A score of 1 or more means that the compaction is due, and a higher score is more urgent. A score below 1 means that it is
-    /// worth running only when nothing else is due. Scores of different keyspaces can be compared.
+    /// A score of 1 or more means that the compaction is due, and a higher score is more urgent. A score
+    /// below 1 means that it is worth running only when nothing else is due. Scores of different keyspaces
+    /// can be compared.
     pub(crate) score: f64,
 }
 
@@ -592,8 +603,8 @@ fn is_older(a: (usize, u64), b: (usize, u64)) -> bool {
 /// A run is *similar* in size to a group of newer runs if it is at most this many times their average size.
 const SIMILAR: u64 = 2;
 
-/// Returns how many consecutive runs are similar in size, counting from the newest. `sizes` goes from the newest run to the
-/// oldest.
+/// Returns how many consecutive runs are similar in size, counting from the newest. `sizes` goes from the
+/// newest run to the oldest.
 fn similar(sizes: &[u64]) -> usize {
     let (mut count, mut bytes) = (0, 0);
     while let Some(&size) = sizes.get(count)
@@ -604,8 +615,8 @@ fn similar(sizes: &[u64]) -> usize {
     count
 }
 
-/// Whether a compaction at the bottom would do something that a move does not: drop deletes and expired entries, or
-/// apply a hook.
+/// Whether a compaction at the bottom would do something that a move does not: drop deletes and expired
+/// entries, or apply a hook.
 fn must_rewrite_at_bottom(context: &PickContext<'_>, tables: &[Arc<FileMeta>]) -> bool {
     // An ingested table has nothing to fold, and a collector tells when its entries can be dropped.
     let needs_fold =

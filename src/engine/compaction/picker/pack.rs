@@ -1,7 +1,7 @@
 //! Packs the stacks of a level into as few runs as their depth allows, by moves.
 //!
-//! A compaction takes the old runs of a stack while new ones arrive on top. So the stacks of a level drift apart, and a read would search
-//! more and more runs that have nothing for it.
+//! A compaction takes the old runs of a stack while new ones arrive on top. So the stacks of a level drift
+//! apart, and a read would search more and more runs that have nothing for it.
 
 use super::leveled::{LAST, Leveled};
 use super::stack::Stack;

@@ -1,7 +1,9 @@
-//! [`Region`]: the part of a keyspace that a compaction changes. Compactions run side by side if their regions do not meet.
+//! [`Region`]: the part of a keyspace that a compaction changes. Compactions run side by side if their
+//! regions do not meet.
 //!
-//! A region is a range of keys in a range of runs, from the newest input to the oldest input or the output. So no compaction takes
-//! another's inputs, writes where another writes, or carries newer entries past older ones.
+//! A region is a range of keys in a range of runs, from the newest input to the oldest input or the output.
+//! So no compaction takes another's inputs, writes where another writes, or carries newer entries past older
+//! ones.
 //!
 //! ```text
 //!   L0   ┌ [a───────────────────z] ┐

@@ -1,11 +1,12 @@
-//! The sizes of tables and compactions. They follow the memory budget in a small keyspace, and grow up to a fixed limit in a large one.
+//! The sizes of tables and compactions. They follow the memory budget in a small keyspace, and grow up to a
+//! fixed limit in a large one.
 
 use super::PickContext;
 use crate::manifest::{Totals, Version};
 use crate::options::CompactionStrategy;
 
-/// Tables are about as large as a memtable until a level has this many. Then they grow to the size that the strategy names. So
-/// with a small budget a compaction takes a small part of the keyspace.
+/// Tables are about as large as a memtable until a level has this many. Then they grow to the size that the
+/// strategy names. So with a small budget a compaction takes a small part of the keyspace.
 const FEW_TABLES: u64 = 256;
 
 /// A small budget does not make tables smaller than this.
@@ -18,8 +19,9 @@ const MAX_GROWTH: u64 = 8;
 /// They stop growing at the size of this many memtables.
 const MAX_MEMTABLES_A_TABLE: u64 = 4;
 
-/// The writer of a table keeps a hash of each key, and then builds the filter. A table may reach twice its target size. So this is the
-/// memory for each key of the target. The writers of all threads together get as much as one memtable and a half.
+/// The writer of a table keeps a hash of each key, and then builds the filter. A table may reach twice its
+/// target size. So this is the memory for each key of the target. The writers of all threads together get as
+/// much as one memtable and a half.
 const MEMORY_A_KEY: u64 = 2 * (8 + 2);
 
 /// The size of tables under the tiered strategy. Small enough that a range delete can drop whole tables.
@@ -28,7 +30,8 @@ const TIERED_TABLE_BYTES: u64 = 64 << 20;
 /// Pickers aim at compactions of at most this many tables.
 const TABLES_A_COMPACTION: u64 = 32;
 
-/// A compaction may always take as many bytes as this many memtables have. Flushed tables span all keys, so slicing them is expensive.
+/// A compaction may always take as many bytes as this many memtables have. Flushed tables span all keys, so
+/// slicing them is expensive.
 const MEMTABLES_A_COMPACTION: u64 = 32;
 
 /// The target size of tables in a level of `level_bytes` bytes.

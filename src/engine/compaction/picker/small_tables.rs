@@ -1,6 +1,8 @@
-//! Joins small tables that lie side by side. Frequent flushes of ascending keys leave such tables, because they are only ever moved.
+//! Joins small tables that lie side by side. Frequent flushes of ascending keys leave such tables, because
+//! they are only ever moved.
 //!
-//! No table is joined with others that have less than its size together. So an entry is rewritten only when its table doubles.
+//! No table is joined with others that have less than its size together. So an entry is rewritten only when
+//! its table doubles.
 
 use super::{Choice, Compaction, InputRun, Pick, PickContext, Reason, by_age, sizes};
 use crate::manifest::{FileMeta, SortedRun, Version};
@@ -19,11 +21,12 @@ const MIN_JOINED: usize = 3;
 /// The most tables that one compaction joins.
 const MAX_JOINED: usize = 1024;
 
-/// The disk must have room for this many joined tables. It would [divide](crate::compaction::JobContext::max_table_bytes) larger ones.
+/// The disk must have room for this many joined tables. It would
+/// [divide](crate::compaction::JobContext::max_table_bytes) larger ones.
 const MIN_ROOM: u64 = 64;
 
-/// A time to live and a FIFO limit drop whole tables. There, a joined one has at most 1/`DROPPED_SHARE` of the keyspace, or
-/// `MIN_DROPPED` bytes.
+/// A time to live and a FIFO limit drop whole tables. There, a joined one has at most 1/`DROPPED_SHARE` of
+/// the keyspace, or `MIN_DROPPED` bytes.
 const DROPPED_SHARE: u64 = 16;
 const MIN_DROPPED: u64 = 1 << 20;
 
@@ -78,7 +81,8 @@ pub(super) fn pick_fifo(version: &Version, context: &PickContext<'_>) -> Option<
     join_runs(runs, context, full, WHILE_WRITTEN)
 }
 
-/// Joins the runs that the [options](crate::options::FifoTables) call small. That may free enough, so it comes before a drop.
+/// Joins the runs that the [options](crate::options::FifoTables) call small. That may free enough, so it
+/// comes before a drop.
 pub(super) fn pick_by_rules(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
     let rules = context.options.fifo_tables?;
@@ -111,7 +115,8 @@ fn joined_bytes(version: &Version, context: &PickContext<'_>) -> u64 {
     }
 }
 
-/// Finds at least `count` small neighbours that have at most `full` bytes, and of which none has most of them.
+/// Finds at least `count` small neighbours that have at most `full` bytes, and of which none has most of
+/// them.
 fn first_row<T>(items: &[T], size: impl Fn(&T) -> u64, full: u64, count: usize) -> Option<&[T]> {
     let rows = items.split(|item| size(item) >= full / count as u64);
     let mut rows = Vec::from_iter(rows.filter(|row| row.len() >= count).rev());

@@ -1,4 +1,5 @@
-//! [`Stack`]: tables of one level that overlap each other, and no other table of that level. A stack is the unit of a leveled compaction.
+//! [`Stack`]: tables of one level that overlap each other, and no other table of that level. A stack is the
+//! unit of a leveled compaction.
 //!
 //! ```text
 //!   run 2    [a───f]             [p──z]

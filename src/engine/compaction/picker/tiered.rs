@@ -1,8 +1,8 @@
-//! Tiered: compacts runs of similar size. If `runs` similar runs trigger a compaction, each entry is rewritten about
-//! log(store size / memtable size) / log(`runs`) times.
+//! Tiered: compacts runs of similar size. If `runs` similar runs trigger a compaction, each entry is
+//! rewritten about log(store size / memtable size) / log(`runs`) times.
 //!
-//! Runs are ordered by age, whatever their level, and only neighbours are compacted. The output goes to the deepest level at which
-//! it is still above the next older run:
+//! Runs are ordered by age, whatever their level, and only neighbours are compacted. The output goes to the
+//! deepest level at which it is still above the next older run:
 //!
 //! ```text
 //!   L0   run 14  ▪          newest
@@ -13,7 +13,8 @@
 //!   L6   run 5   ▪▪▪▪▪▪▪▪▪▪▪▪   oldest
 //! ```
 //!
-//! The output gets the largest id of its inputs. So newer runs of its level stay above it and older runs below.
+//! The output gets the largest id of its inputs. So newer runs of its level stay above it and older runs
+//! below.
 
 use super::{
     Choice, Compaction, InputRun, MIN_COVERED, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom,
@@ -24,7 +25,8 @@ use crate::options::CompactionStrategy;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// If the number of runs exceeds `MAX_RUNS` times the trigger, some adjacent runs are compacted even if their sizes differ.
+/// If the number of runs exceeds `MAX_RUNS` times the trigger, some adjacent runs are compacted even if their
+/// sizes differ.
 const MAX_RUNS: usize = 4;
 
 /// See [`super::pick`].
@@ -70,14 +72,14 @@ fn deletes_much(version: &Version, context: &PickContext<'_>) -> bool {
     version.runs().count() > 1 && (by_keys || by_ranges)
 }
 
-/// Returns the index of the newest run that has a fully expired table. Such a table could not be dropped because it overlaps
-/// older tables. Compacting its run with all older runs takes it to the bottom.
+/// Returns the index of the newest run that has a fully expired table. Such a table could not be dropped
+/// because it overlaps older tables. Compacting its run with all older runs takes it to the bottom.
 fn expired(runs: &[InputRun], context: &PickContext<'_>) -> Option<usize> {
     runs.iter().position(|run| run.tables.iter().any(|t| context.is_expired(t)))
 }
 
-/// Chooses adjacent runs to compact. Returns their indexes, the reason and the score. `sizes` goes from the newest run to the
-/// oldest. `are_all` says that no run lies below them.
+/// Chooses adjacent runs to compact. Returns their indexes, the reason and the score. `sizes` goes from the
+/// newest run to the oldest. `are_all` says that no run lies below them.
 fn window(
     sizes: &[u64],
     are_all: bool,
@@ -101,8 +103,9 @@ fn window(
             return Some((start..start + similar, Reason::Runs, similar as f64 / trigger as f64));
         }
     }
-    // No group of similar runs is large enough. But a read searches every run, so their number needs a limit too. Above it, compact
-    // just enough neighbours to get back to the limit, and choose those with the fewest bytes.
+    // No group of similar runs is large enough. But a read searches every run, so their number needs a limit
+    // too. Above it, compact just enough neighbours to get back to the limit, and choose those with the
+    // fewest bytes.
     let most = trigger * MAX_RUNS;
     if count <= most {
         return None;

@@ -1,9 +1,9 @@
 //! Drops tables whose entries have all expired, without reading them.
 //!
-//! An expired entry hides only older entries, which have expired too. So a fully expired table can be dropped, provided that all
-//! older tables it overlaps are dropped as well. The picker therefore visits the runs from oldest to newest. An expired table
-//! stays if it overlaps an older table that stays. The leveled and tiered strategies later move such a table down, and a compaction
-//! drops its expired entries.
+//! An expired entry hides only older entries, which have expired too. So a fully expired table can be
+//! dropped, provided that all older tables it overlaps are dropped as well. The picker therefore visits the
+//! runs from oldest to newest. An expired table stays if it overlaps an older table that stays. The leveled
+//! and tiered strategies later move such a table down, and a compaction drops its expired entries.
 
 use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age};
 use crate::manifest::{FileMeta, Version};
@@ -11,7 +11,8 @@ use crate::options::CompactionStrategy;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Picks all expired tables that can be dropped now. Every expired table that remains overlaps an older table that must stay.
+/// Picks all expired tables that can be dropped now. Every expired table that remains overlaps an older table
+/// that must stay.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let kept_since = kept_since(context);
     if context.expired.horizon() == 0 && kept_since == 0 {
@@ -59,7 +60,8 @@ mod tests {
     use super::*;
     use crate::options::KeyspaceOptions;
 
-    /// Picks with all entries up to `horizon` expired. Returns the picked tables, and whether the pick is a drop.
+    /// Picks with all entries up to `horizon` expired. Returns the picked tables, and whether the pick is a
+    /// drop.
     fn picked(sketch: &mut Sketch, horizon: u64) -> (Vec<u64>, bool) {
         sketch.horizon = horizon;
         let Some(pick) = sketch.pick() else { return (Vec::new(), false) };

@@ -1,16 +1,17 @@
 //! Frees the space of long values that were overwritten or deleted.
 //!
-//! A value is *dead* once a compaction has dropped its pointer. A value table without live values goes by itself. From the others, compactions
-//! move the live values to new value tables:
+//! A value is *dead* once a compaction has dropped its pointer. A value table without live values goes by
+//! itself. From the others, compactions move the live values to new value tables:
 //!
-//! - If the dead bytes exceed their limit, the value tables with the highest share of them are the *victims*. Every compaction empties them
-//!   as far as its inputs point into them. If no compaction is due, a table is rewritten for that alone.
+//! - If the dead bytes exceed their limit, the value tables with the highest share of them are the *victims*.
+//!   Every compaction empties them as far as its inputs point into them. If no compaction is due, a table is
+//!   rewritten for that alone.
 //! - If the keyspace no longer keeps values apart, all value tables become victims, pass by pass.
-//! - Without victims, every compaction takes the values out of *thin* value tables, of which each table needs only little. That bounds the number of
-//!   files, and of the records that say which table points into which.
+//! - Without victims, every compaction takes the values out of *thin* value tables, of which each table needs
+//!   only little. That bounds the number of files, and of the records that say which table points into which.
 //!
-//! Tables of pointers are small, so their compactions cost little, and their sizes say nothing about what they hide. So runs are also compacted
-//! early if that may find many dead values.
+//! Tables of pointers are small, so their compactions cost little, and their sizes say nothing about what
+//! they hide. So runs are also compacted early if that may find many dead values.
 
 use super::leveled::Leveled;
 use super::stack::Stack;
@@ -20,23 +21,27 @@ use crate::options::CompactionStrategy;
 use crate::value_tables::{Moves, VALUE_TABLE_BYTES};
 use std::collections::BTreeSet;
 
-/// The limit for dead bytes, as a share of all other bytes of the keyspace. Under random overwrites, about one byte is moved for every two
-/// that are written.
+/// The limit for dead bytes, as a share of all other bytes of the keyspace. Under random overwrites, about
+/// one byte is moved for every two that are written.
 const WHILE_WRITTEN: f64 = 0.75;
 
 /// The same when nobody writes, or the disk is full.
 const AT_REST: f64 = 0.125;
 
-/// Victims are taken until the dead bytes would be down to this share of their limit, so that a pass over the tables pays for several.
+/// Victims are taken until the dead bytes would be down to this share of their limit, so that a pass over the
+/// tables pays for several.
 const GOAL: f64 = 0.75;
 
-/// The victims of one pass are at most 1/`PASS` of the keyspace, and of the free space. Their live values are on disk twice until the pass ends.
+/// The victims of one pass are at most 1/`PASS` of the keyspace, and of the free space. Their live values are
+/// on disk twice until the pass ends.
 const PASS: u64 = 8;
 
-/// A value table is thin if the tables that point into it need, on average, less than 1/`THIN` of the size of a table.
+/// A value table is thin if the tables that point into it need, on average, less than 1/`THIN` of the size of
+/// a table.
 const THIN: u64 = 32;
 
-/// Among more value tables than this, all that are smaller than a table are thin too. A process can map only so many files.
+/// Among more value tables than this, all that are smaller than a table are thin too. A process can map only
+/// so many files.
 const MANY: usize = 4096;
 
 /// The value tables of a version.
@@ -75,7 +80,8 @@ impl<'a> ValueGc<'a> {
                 .filter(|pick| self.context.can_start(pick))
         };
         let pick = if due.as_ref().is_some_and(|due| due.score >= score) { due } else { own().or(due) }?;
-        // Moving a thin table's values frees nothing, needs room, and would use up what a compaction may move of the victims.
+        // Moving a thin table's values frees nothing, needs room, and would use up what a compaction may move
+        // of the victims.
         let pointed: BTreeSet<u64> = pick.choice.tables().flat_map(|table| table.pointers.tables()).collect();
         let thin =
             self.readable().filter(|values| pointed.contains(&values.meta.number) && self.is_thin(values));
@@ -110,8 +116,9 @@ impl<'a> ValueGc<'a> {
             || (self.version.values.len() > MANY && values.live < table_bytes)
     }
 
-    /// Returns the victims of a pass among the value tables that are `wanted`, worst first. They need not free more than `enough` bytes.
-    /// Moving values only makes victims worse, so a pass that has begun goes on with them.
+    /// Returns the victims of a pass among the value tables that are `wanted`, worst first. They need not
+    /// free more than `enough` bytes. Moving values only makes victims worse, so a pass that has begun goes
+    /// on with them.
     fn worst(&self, wanted: impl Fn(&ValueTable) -> bool, enough: u64) -> Vec<u64> {
         // A value table is not freed if one of its users cannot be rewritten.
         let damaged: Vec<_> =
@@ -158,8 +165,8 @@ impl<'a> ValueGc<'a> {
         })
     }
 
-    /// Compares the values that the compaction of a stack with the tables `below` it may drop with the bytes that it rewrites. Assumes that
-    /// each entry hides an average older one, unless more is known.
+    /// Compares the values that the compaction of a stack with the tables `below` it may drop with the bytes
+    /// that it rewrites. Assumes that each entry hides an average older one, unless more is known.
     fn pays(&self, stack: &Stack, below: Totals) -> bool {
         let sum = |runs: &[InputRun]| {
             runs.iter().flat_map(|run| &run.tables).map(|table| Totals::of(table)).sum::<Totals>()

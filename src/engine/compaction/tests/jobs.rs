@@ -1,5 +1,5 @@
-//! Tests of flushes and compactions. Most of them check that reads return the same results afterwards and that no unknown
-//! files remain.
+//! Tests of flushes and compactions. Most of them check that reads return the same results afterwards and
+//! that no unknown files remain.
 
 use super::store::Store;
 use crate::Error;
@@ -421,8 +421,8 @@ fn a_flush_in_the_middle_of_a_compaction_stays_above_it() {
     }
 }
 
-/// The `block` format with range tombstones, properties and block copies turned off. The MANIFEST must then store the tombstones
-/// and properties.
+/// The `block` format with range tombstones, properties and block copies turned off. The MANIFEST must then
+/// store the tombstones and properties.
 #[derive(Debug)]
 struct Bare(BlockFormat);
 

@@ -249,7 +249,8 @@ impl Store {
         self.with_context(&[], pick)
     }
 
-    /// Begins every compaction that can run beside the `running` ones, and installs some of them all in a random order.
+    /// Begins every compaction that can run beside the `running` ones, and installs some of them all in a
+    /// random order.
     pub(super) fn run_side_by_side(
         &mut self,
         running: &mut Vec<(Region, KeyspaceEdit)>,

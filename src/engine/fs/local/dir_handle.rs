@@ -1,9 +1,10 @@
 //! [`DirHandle`]: an open directory in which a store's files are looked up by name.
 //!
-//! A path can resolve to a different directory later: the process may change its working directory, a symlink in the path may
-//! change, or the directory may be moved and replaced. If the store resolved the full path for each file, its files could end up
-//! in two directories. So a store opens its directory once, and opens each file by its name in it (openat(2) and similar calls).
-//! Paths that do not begin with the store's path are looked up as usual.
+//! A path can resolve to a different directory later: the process may change its working directory, a symlink
+//! in the path may change, or the directory may be moved and replaced. If the store resolved the full path
+//! for each file, its files could end up in two directories. So a store opens its directory once, and opens
+//! each file by its name in it (openat(2) and similar calls). Paths that do not begin with the store's path
+//! are looked up as usual.
 
 use crate::fs::direct::Direct;
 use crate::fs::lock::{Identity, LockDir};
@@ -49,8 +50,8 @@ impl DirHandle {
         Ok(DirHandle { path: path.to_owned(), absolute, dir })
     }
 
-    /// Returns `path` relative to the directory, or `.` for the directory itself. Returns `None` if the path does not begin with
-    /// the directory's path, or continues with `..`.
+    /// Returns `path` relative to the directory, or `.` for the directory itself. Returns `None` if the path
+    /// does not begin with the directory's path, or continues with `..`.
     fn name_of<'a>(&self, path: &'a Path) -> Option<&'a Path> {
         let name = path.strip_prefix(&self.path).ok()?;
         let is_below = name.components().all(|part| matches!(part, Component::Normal(_)));
@@ -111,7 +112,8 @@ impl LockDir for DirHandle {
     }
 
     fn directory(&self) -> io::Result<File> {
-        // Open the directory again: a lock belongs to one open file description, and is released when that is closed.
+        // Open the directory again: a lock belongs to one open file description, and is released when that is
+        // closed.
         self.path_at(&self.path).open(OFlags::RDONLY | OFlags::DIRECTORY)
     }
 
@@ -188,7 +190,8 @@ impl Env for DirHandleEnv {
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         let dir = Dir::new(self.open_file(path, OFlags::RDONLY | OFlags::DIRECTORY)?)?;
-        // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.
+        // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of
+        // them.
         entries(dir).map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     }
 
@@ -215,8 +218,8 @@ impl Env for DirHandleEnv {
         let dir = self.0.dir.as_fd();
         PathAt(dir, name).clear()?;
         if name == Path::new(".") {
-            // The directory itself must be removed by path. Skip that if it was moved, because the path may now name another
-            // directory.
+            // The directory itself must be removed by path. Skip that if it was moved, because the path may
+            // now name another directory.
             return if self.0.is_moved() { Ok(()) } else { std::fs::remove_dir(&self.0.absolute) };
         }
         Ok(rustix::fs::unlinkat(dir, name, AtFlags::REMOVEDIR)?)
@@ -239,16 +242,16 @@ impl Env for DirHandleEnv {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         if self.0.name_of(path) == Some(Path::new(".")) {
-            // Sync through the descriptor that has been open all the time, because the system reports a failed write-back of
-            // the directory only to descriptors that were open when it happened.
+            // Sync through the descriptor that has been open all the time, because the system reports a
+            // failed write-back of the directory only to descriptors that were open when it happened.
             return self.0.dir.sync_all();
         }
         self.open_file(path, OFlags::RDONLY | OFlags::DIRECTORY)?.sync_all()
     }
 
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
-        // A lock also covers the directory of the locked file. That directory may differ from the store's, for example for
-        // backups.
+        // A lock also covers the directory of the locked file. That directory may differ from the store's,
+        // for example for backups.
         if self.0.name_of(path).is_some_and(|name| name.components().count() == 1) {
             lock::take(self.0.clone(), path, mode)
         } else {

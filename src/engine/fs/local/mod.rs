@@ -98,7 +98,8 @@ impl Env for LocalEnv {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
-        // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.
+        // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of
+        // them.
         fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     }
 

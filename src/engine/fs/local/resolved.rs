@@ -1,8 +1,8 @@
-//! [`ResolvedEnv`]: the operating system's files, on systems other than Linux. On Linux, `DirHandleEnv` opens files
-//! relative to an open directory instead.
+//! [`ResolvedEnv`]: the operating system's files, on systems other than Linux. On Linux, `DirHandleEnv` opens
+//! files relative to an open directory instead.
 //!
-//! The directory's path is resolved once, to an absolute path without symbolic links. If the directory is moved, the
-//! store does not follow it.
+//! The directory's path is resolved once, to an absolute path without symbolic links. If the directory is
+//! moved, the store does not follow it.
 
 use crate::fs::{DirLock, Env, LocalEnv, LockMode, WritableFile};
 use esker_table::ByteSource;
@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The operating system's files. Paths below the store's path are looked up in the directory as it was first resolved.
+/// The operating system's files. Paths below the store's path are looked up in the directory as it was first
+/// resolved.
 #[derive(Clone, Debug)]
 pub(super) struct ResolvedEnv {
     /// The path under which the store was opened.

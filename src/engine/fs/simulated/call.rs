@@ -93,15 +93,15 @@ impl fmt::Display for Call {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The power fails. The crash mode decides whether this call still took effect on the device. No later call
-    /// has any effect.
+    /// The power fails. The crash mode decides whether this call still took effect on the device. No later
+    /// call has any effect.
     Stop,
     /// The device fails. An append may be partly written. A failed sync of a file loses the unsynced data.
     Io,
     /// The disk is full. Affects only calls that need space. An append may be partly written.
     NoSpace,
-    /// The device fails to make data durable. Affects only calls that wait for the device. The file's unsynced data is lost, even
-    /// if a later sync succeeds.
+    /// The device fails to make data durable. Affects only calls that wait for the device. The file's
+    /// unsynced data is lost, even if a later sync succeeds.
     FailedSync,
 }
 

@@ -24,8 +24,8 @@ pub(super) fn after_power_loss(disk: &Disk, mode: CrashMode) -> Disk {
         CrashMode::Subset(seed) | CrashMode::TornLast(seed) => seed,
         _ => 0,
     });
-    // Each unsynced sector or name change survives with a probability of `survivors` / 8. The probability varies: if it were
-    // always one half, a crash would almost never lose just one piece of many.
+    // Each unsynced sector or name change survives with a probability of `survivors` / 8. The probability
+    // varies: if it were always one half, a crash would almost never lose just one piece of many.
     let survivors = [1, 4, 4, 7][random.below(4) as usize];
     let mut disk = disk.clone();
     for change in std::mem::take(&mut disk.pending) {

@@ -1,5 +1,5 @@
-//! [`Disk`]: simulated files and directories. Each has a *live* state, which readers see, and a *durable* state, which survives a
-//! power loss.
+//! [`Disk`]: simulated files and directories. Each has a *live* state, which readers see, and a *durable*
+//! state, which survives a power loss.
 //!
 //! ```text
 //!   file       live     [aaaa][bbbb][cccc][dd][00000]   what readers see: the page cache
@@ -52,8 +52,8 @@ pub(super) struct File {
 }
 
 impl File {
-    /// Returns the content that the device would hold if the file were synced now. This differs from `live` after a failed sync,
-    /// which drops what it failed to write.
+    /// Returns the content that the device would hold if the file were synced now. This differs from `live`
+    /// after a failed sync, which drops what it failed to write.
     pub(super) fn kept(&self) -> Vec<u8> {
         let mut content = self.durable.clone();
         content.resize(self.dirty_from, 0);
@@ -76,8 +76,8 @@ impl File {
         self.end = end;
     }
 
-    /// Writes zeros from `from` to `len`, also over data that lies after `from`. The file grows at most two sectors beyond the
-    /// appended data. That keeps the simulated disk small, because tests clone it often.
+    /// Writes zeros from `from` to `len`, also over data that lies after `from`. The file grows at most two
+    /// sectors beyond the appended data. That keeps the simulated disk small, because tests clone it often.
     pub(super) fn reserve(&mut self, from: usize, len: usize) {
         let from = from.min(self.live.len());
         self.live[from..].fill(0);
@@ -178,7 +178,8 @@ pub(super) struct Dir {
 /// A directory, and a name in it.
 type Name = (Id, String);
 
-/// A change of names that is not durable yet: `node` loses the name `from` and gets the name `to`. Only a rename has both.
+/// A change of names that is not durable yet: `node` loses the name `from` and gets the name `to`. Only a
+/// rename has both.
 #[derive(Clone, Debug)]
 pub(super) struct NameChange {
     node: Inode,
@@ -203,7 +204,8 @@ pub(super) struct Disk {
     pub(super) pending: Vec<NameChange>,
     /// The size in bytes. `None` means unlimited.
     pub(super) capacity: Option<u64>,
-    /// Set if free space is reported late: the space of each file at its last sync, including files that are gone since.
+    /// Set if free space is reported late: the space of each file at its last sync, including files that are
+    /// gone since.
     pub(super) reported: Option<HashMap<Id, u64>>,
     next: Id,
     /// The number of files after the last [`collect`](Disk::collect).
@@ -387,8 +389,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes the name changes in a directory durable, in order. If one of them is a rename from or to another directory, that
-    /// directory's changes become durable too, so that all changes keep their order.
+    /// Makes the name changes in a directory durable, in order. If one of them is a rename from or to another
+    /// directory, that directory's changes become durable too, so that all changes keep their order.
     pub(super) fn sync_names(&mut self, dir: Id) {
         let mut dirs = BTreeSet::from([dir]);
         while let Some(rename) = self

@@ -1,9 +1,9 @@
 //! [`SimEnv`]: a file system in memory that can fail like a real one, with a clock that tests set.
 //!
 //! It tracks what was synced: the data of files by sector, and the names in directories. Every call has a
-//! number. At any number the power can fail or the device can return an error. A crash then yields a disk as a
-//! machine could find it afterwards. If background work is stepped (the default), a store makes the same calls
-//! in the same order every time, so the number and the seed reproduce a failure.
+//! number. At any number the power can fail or the device can return an error. A crash then yields a disk as
+//! a machine could find it afterwards. If background work is stepped (the default), a store makes the same
+//! calls in the same order every time, so the number and the seed reproduce a failure.
 
 mod call;
 mod crash;
@@ -112,7 +112,8 @@ impl Default for SimEnv {
 }
 
 impl SimEnv {
-    /// An empty disk. The clock stands at a fixed time in 2024, and background work is [stepped](Background::Stepped).
+    /// An empty disk. The clock stands at a fixed time in 2024, and background work is
+    /// [stepped](Background::Stepped).
     pub fn new() -> SimEnv {
         let shared = SimShared::new(Disk::default(), Duration::from_secs(1_704_067_200));
         SimEnv {
@@ -139,22 +140,25 @@ impl SimEnv {
         self
     }
 
-    /// Gives this handle and its clones a new [quota](Env::table_quota), as if they were a process. `open` tables may stay open, as
-    /// many more until they are evicted, and as many have a descriptor. `held` maps and as many descriptors may keep removed files.
+    /// Gives this handle and its clones a new [quota](Env::table_quota), as if they were a process. `open`
+    /// tables may stay open, as many more until they are evicted, and as many have a descriptor. `held` maps
+    /// and as many descriptors may keep removed files.
     #[must_use]
     pub fn with_table_quota(mut self, open: usize, held: usize) -> SimEnv {
         self.quota = TableQuota::new(open, held);
         self
     }
 
-    /// Makes this handle and its clones watch for these byte strings in everything that they append. See [`leaks`](SimEnv::leaks).
+    /// Makes this handle and its clones watch for these byte strings in everything that they append. See
+    /// [`leaks`](SimEnv::leaks).
     #[must_use]
     pub fn with_forbidden(mut self, markers: &'static [&'static [u8]]) -> SimEnv {
         self.forbidden = markers;
         self
     }
 
-    /// Lets writers fill the pages of a mapped log side by side, as on Linux. Such a write is no call, and meets no [`Fault`].
+    /// Lets writers fill the pages of a mapped log side by side, as on Linux. Such a write is no call, and
+    /// meets no [`Fault`].
     #[must_use]
     pub fn with_ready_pages(mut self) -> SimEnv {
         self.has_ready_pages = true;
@@ -176,14 +180,16 @@ impl SimEnv {
         std_lock(&self.shared.state)
     }
 
-    /// Sets the size of the disk in bytes, which outlasts crashes. `None`, the default, means unlimited. A call that needs more
-    /// fails as with [`Fault::NoSpace`], and counts as a [fault](SimEnv::faults_fired). [`Env::free_space`] reports what is left.
+    /// Sets the size of the disk in bytes, which outlasts crashes. `None`, the default, means unlimited. A
+    /// call that needs more fails as with [`Fault::NoSpace`], and counts as a [fault](SimEnv::faults_fired).
+    /// [`Env::free_space`] reports what is left.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().disk.capacity = bytes;
     }
 
-    /// Makes [`Env::free_space`] lag as on btrfs, also after crashes. Written bytes count as free until their file is synced, and
-    /// freed ones as taken. The report is right again after [`Env::update_free_space`], and when the clock advances by 30 seconds at once.
+    /// Makes [`Env::free_space`] lag as on btrfs, also after crashes. Written bytes count as free until their
+    /// file is synced, and freed ones as taken. The report is right again after [`Env::update_free_space`],
+    /// and when the clock advances by 30 seconds at once.
     pub fn report_space_late(&self) {
         let disk = &mut self.state().disk;
         disk.reported = Some(disk.spaces().collect());
@@ -244,8 +250,8 @@ impl SimEnv {
         self.state().trace.clone().unwrap_or_default()
     }
 
-    /// Returns the machine after a power loss at this moment: its disk and clock, without locks and planned faults.
-    /// The new environment counts its calls from 0. This one stays as it is.
+    /// Returns the machine after a power loss at this moment: its disk and clock, without locks and planned
+    /// faults. The new environment counts its calls from 0. This one stays as it is.
     #[must_use]
     pub fn power_loss(&self, mode: CrashMode) -> SimEnv {
         let state = self.state();
@@ -331,7 +337,8 @@ impl SimEnv {
         paths.into_iter().map(|(path, id)| (path, state.disk.file(id).live.len() as u64)).collect()
     }
 
-    /// Numbers a call and returns its fault, if one is planned. After a power failure, calls fail and are not counted.
+    /// Numbers a call and returns its fault, if one is planned. After a power failure, calls fail and are not
+    /// counted.
     fn begin(&self, op: Op, path: &Path, len: u64) -> io::Result<(MutexGuard<'_, SimState>, Option<Fault>)> {
         let mut state = self.state();
         if state.stopped {
@@ -349,8 +356,9 @@ impl SimEnv {
         Ok((state, fault))
     }
 
-    /// Runs a call that changes directory entries or a file's zeros. A failed call has no effect, unless the fault is a power failure. In that case
-    /// the change is made but is not durable, except that a new directory is always durable.
+    /// Runs a call that changes directory entries or a file's zeros. A failed call has no effect, unless the
+    /// fault is a power failure. In that case the change is made but is not durable, except that a new
+    /// directory is always durable.
     fn change<T>(
         &self,
         op: Op,

@@ -64,7 +64,8 @@ impl WritableFile for SimFile {
         let makes_room = self.makes_room.load(Ordering::Relaxed);
         match fault {
             None if makes_room => state.disk.append_with_room(self.id, bytes),
-            // A process that dies while it copies into a map leaves a part of the record. A system call would leave all of it.
+            // A process that dies while it copies into a map leaves a part of the record. A system call would
+            // leave all of it.
             Some(Fault::Stop) if makes_room && file.has_records() => {
                 state.disk.append_with_room(self.id, half)
             }
@@ -144,7 +145,8 @@ impl ByteSource for SimSource {
     }
 }
 
-/// A mapped file. It keeps the content from the time of mapping, because nobody may write to the file any more.
+/// A mapped file. It keeps the content from the time of mapping, because nobody may write to the file any
+/// more.
 pub(super) struct SimMap {
     pub(super) env: SimEnv,
     pub(super) path: PathBuf,

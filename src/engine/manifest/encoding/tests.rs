@@ -1,4 +1,5 @@
-//! Tests of round trips and of invalid bytes: cuts, flipped bits, random changes, and unknown, missing or repeated fields.
+//! Tests of round trips and of invalid bytes: cuts, flipped bits, random changes, and unknown, missing or
+//! repeated fields.
 
 use super::super::file_meta::tests::table;
 use super::*;

@@ -47,8 +47,8 @@ fn what_is_written_is_read_and_a_new_one_takes_over() {
     assert_eq!((names(&loaded), loaded.number), (vec!["a", "b", "c", "d"], 9));
 }
 
-/// Returns the offset of the seal (empty record) that ends at `end`. A seal has a checksum, a tag, a length of 0, and its own
-/// offset.
+/// Returns the offset of the seal (empty record) that ends at `end`. A seal has a checksum, a tag, a length
+/// of 0, and its own offset.
 fn seal_before(end: u64) -> u64 {
     (0..end).rev().find(|&at| at + 9 + esker_table::codec::varint::len(at) as u64 == end).unwrap()
 }

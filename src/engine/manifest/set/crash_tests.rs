@@ -123,7 +123,8 @@ fn script() -> Script {
     Script { env, acknowledged: Vec::new() }
 }
 
-/// Runs the workload without faults. Returns the states that it went through, and the number of file system calls.
+/// Runs the workload without faults. Returns the states that it went through, and the number of file system
+/// calls.
 fn all_pictures() -> (Vec<Picture>, u64) {
     let mut script = script();
     script.run().unwrap();

@@ -32,7 +32,8 @@ fn keyspace(removed: &[(usize, u64)], added: Vec<AddedFile>) -> VersionEdit {
     VersionEdit { keyspaces: vec![edit], ..VersionEdit::default() }
 }
 
-/// Writes a file as long as a table, under the table's temporary name. Returns what an edit needs to add the table.
+/// Writes a file as long as a table, under the table's temporary name. Returns what an edit needs to add the
+/// table.
 fn write_table(dir: &Path, set: &VersionSet) -> AddedFile {
     let number = set.new_file_number();
     let meta = guarded(number, "a", "z", &set.reclaim);
@@ -241,8 +242,8 @@ fn the_manifest_is_rewritten_when_it_has_grown() {
     assert_eq!(report.debris.len(), 30, "removed tables are known across rewrites: {:?}", report.debris);
 }
 
-/// Wherever a MANIFEST is cut, the next opening finds all tables or reports an error. It never removes a table
-/// that an acknowledged edit added.
+/// Wherever a MANIFEST is cut, the next opening finds all tables or reports an error. It never removes a
+/// table that an acknowledged edit added.
 #[test]
 fn a_cut_manifest_never_gives_up_a_table() {
     let (dir, set) = create();

@@ -1,15 +1,18 @@
-//! Splits the full blocks of an [`EntryTree`]. The [parent module](super) has the steps, the locks and the invariants.
+//! Splits the full blocks of an [`EntryTree`]. The [parent module](super) has the steps, the locks and the
+//! invariants.
 
 use super::{EntryTree, LEVELS, PARENT_LOCKS, REFERENCE, SearchKey};
 use crate::memtable::arena::Node;
 use crate::memtable::block::{Block, FANOUT, SlotOrder, common, head, link, link_head};
 use crate::sync::{Ordering, lock};
 
-/// For each level above the leaves, the block that a search has passed, and the rank of the slot that it took.
+/// For each level above the leaves, the block that a search has passed, and the rank of the slot that it
+/// took.
 type Path = [Option<(Block, usize)>; LEVELS];
 
 impl EntryTree {
-    /// Adds an entry to a full leaf. Returns `false` if another thread has split the leaf or its parent meanwhile.
+    /// Adds an entry to a full leaf. Returns `false` if another thread has split the leaf or its parent
+    /// meanwhile.
     #[cold]
     pub(super) fn add_by_splitting(&self, leaf: Block, node: Node, target: SearchKey<'_>) -> bool {
         let mut path: Path = [None; LEVELS];
@@ -73,8 +76,9 @@ impl EntryTree {
         Block::at(self.blocks.0.fetch_add(count, Ordering::Release) as u32)
     }
 
-    /// Splits a full block and returns the left new block. Inserts `added` at `rank`, distributes the slots over two new blocks,
-    /// and points the old block's `split` word to them. If `replaced` is given, it replaces the block in the slot before `added`.
+    /// Splits a full block and returns the left new block. Inserts `added` at `rank`, distributes the slots
+    /// over two new blocks, and points the old block's `split` word to them. If `replaced` is given, it
+    /// replaces the block in the slot before `added`.
     fn split(&self, block: Block, level: usize, rank: usize, added: u64, replaced: Option<Block>) -> Block {
         let words = self.arena.block(block);
         let order = SlotOrder(words.order.load(Ordering::Acquire));
@@ -92,8 +96,8 @@ impl EntryTree {
         }
         let bounds = words.bounds.load(Ordering::Relaxed);
         let (lower, upper) = (Node::from_word(bounds), Node::from_word(bounds >> 32));
-        // Ascending keys always go to the right end and never return to the left half, so leave the left half full. For
-        // descending keys, leave the right half full.
+        // Ascending keys always go to the right end and never return to the left half, so leave the left half
+        // full. For descending keys, leave the right half full.
         let cut = match (lower, upper) {
             (_, None) if rank == FANOUT => FANOUT,
             (None, _) if rank == 0 => 1,
@@ -111,8 +115,8 @@ impl EntryTree {
         left
     }
 
-    /// Fills a block that no other thread can reach yet. `slots` must be sorted. Their key heads were computed after
-    /// skipping a common prefix of `skip` bytes.
+    /// Fills a block that no other thread can reach yet. `slots` must be sorted. Their key heads were
+    /// computed after skipping a common prefix of `skip` bytes.
     fn fill(
         &self,
         block: Block,

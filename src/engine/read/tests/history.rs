@@ -1,5 +1,5 @@
-//! Generates random histories of writes, computes their results at each sequence number, and lays them out in memtables and
-//! tables.
+//! Generates random histories of writes, computes their results at each sequence number, and lays them out in
+//! memtables and tables.
 
 use crate::manifest::{FileMeta, Level, SortedRun, Version};
 use crate::memtable::Memtable;
@@ -89,8 +89,9 @@ pub(super) fn memtable(window: &[Op], first: SeqNo) -> Arc<Memtable> {
     memtable
 }
 
-/// Builds a sorted run from the operations in `window`, split into tables at the keys in `cuts`. The entries of an ingested file
-/// have no sequence numbers of their own. Some files hold the whole window, and the MANIFEST narrows their bounds.
+/// Builds a sorted run from the operations in `window`, split into tables at the keys in `cuts`. The entries
+/// of an ingested file have no sequence numbers of their own. Some files hold the whole window, and the
+/// MANIFEST narrows their bounds.
 fn run(
     random: &mut Random,
     tables: &TestTables,

@@ -1,5 +1,5 @@
-//! Compares the read path with a model. Random histories are laid out in memtables, level 0 and deeper levels,
-//! and every read at every snapshot must match the history.
+//! Compares the read path with a model. Random histories are laid out in memtables, level 0 and deeper
+//! levels, and every read at every snapshot must match the history.
 
 use super::history::{History, Op, Pairs, bounds, history, key, layout, model, pairs, single_run};
 use crate::read::{Cursor, MergeCursor, Range, ReadOptions, ReadPoint, ReadState, Source};
@@ -12,9 +12,9 @@ use esker_table::{LookupKey, TableFormat};
 use esker_test_depth::by_depth;
 use std::sync::Arc;
 
-/// Makes random moves and compares the cursor with `expected`. `at` is the index of the current entry. Without a current entry,
-/// `gap` is 0 if the cursor is before the first entry, and `expected.len()` if it is after the last. For a new cursor both are
-/// `None`.
+/// Makes random moves and compares the cursor with `expected`. `at` is the index of the current entry.
+/// Without a current entry, `gap` is 0 if the cursor is before the first entry, and `expected.len()` if it is
+/// after the last. For a new cursor both are `None`.
 fn walk(random: &mut Random, cursor: &mut Cursor, expected: &Pairs, keys: u64, steps: u64) {
     let mut gap = None::<usize>;
     let mut at = None::<usize>;
@@ -94,8 +94,8 @@ fn check(seed: u64) {
     merged(&mut random, &state);
 }
 
-/// Compares reads of a single sorted run. Scans step inside such a run if there are no range tombstones, so most
-/// of these histories have no range deletes.
+/// Compares reads of a single sorted run. Scans step inside such a run if there are no range tombstones, so
+/// most of these histories have no range deletes.
 fn check_single_run(seed: u64) {
     let mut random = Random::new(seed);
     let format: Arc<dyn TableFormat> = match seed % 3 {
@@ -181,8 +181,8 @@ fn merged(random: &mut Random, state: &Arc<ReadState>) {
     let mut merge = MergeCursor::new(sources());
     let mut next = 0;
     for _ in 0..400 {
-        // `next` is the index of the entry that a step forwards would reach. The cursor stands on the entry before it, or before
-        // all entries.
+        // `next` is the index of the entry that a step forwards would reach. The cursor stands on the entry
+        // before it, or before all entries.
         match random.below(20) {
             0 if !all.is_empty() => {
                 let i = random.below(all.len() as u64) as usize;

@@ -1,5 +1,5 @@
-//! Tests of scans: they must not read deleted ranges, data beyond the bounds, or versions that the snapshot does not see,
-//! and they must return the right entries while the memtable grows.
+//! Tests of scans: they must not read deleted ranges, data beyond the bounds, or versions that the snapshot
+//! does not see, and they must return the right entries while the memtable grows.
 
 use super::history::{History, Op, memtable};
 use crate::manifest::{SortedRun, Version};

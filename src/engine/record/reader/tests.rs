@@ -12,8 +12,8 @@ fn header(number: u64) -> Vec<u8> {
     encode_header(&LogHeader { kind: LogKind::Wal, number, previous: 3, previous_end: 99 }).to_vec()
 }
 
-/// Builds a log from `payloads`, and returns its bytes and the offsets of its records. Each record states that the log was
-/// synced up to `synced(offset)`.
+/// Builds a log from `payloads`, and returns its bytes and the offsets of its records. Each record states
+/// that the log was synced up to `synced(offset)`.
 fn log(payloads: &[&[u8]], synced: impl Fn(u64) -> u64) -> (Vec<u8>, Vec<u64>) {
     let mut out = header(NUMBER);
     let mut offsets = Vec::new();

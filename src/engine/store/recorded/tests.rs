@@ -1,4 +1,5 @@
-//! Tests that keyspace options persist when another program opens the store, and that this program can change them.
+//! Tests that keyspace options persist when another program opens the store, and that this program can change
+//! them.
 
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
@@ -114,7 +115,8 @@ fn options_of_an_open_keyspace_change() {
     db.keyspace_or_create("sessions", ttl(60)).unwrap();
     assert_eq!((before.ttl, sessions.options().ttl), (None, Some(Duration::from_secs(60))));
     db.close().unwrap();
-    // The age of older entries counts from when the time to live was set. Opening the store again does not reset it.
+    // The age of older entries counts from when the time to live was set. Opening the store again does not
+    // reset it.
     env.advance(Duration::from_secs(40));
     open().close().unwrap();
     env.advance(Duration::from_secs(21));
@@ -161,7 +163,8 @@ fn what_cannot_change_is_refused_and_changes_nothing() {
     assert_eq!(keyspace.options().to_string(), "");
 }
 
-/// If a program adds a fold, the values that it writes depend on the fold. So the next program must not write without it.
+/// If a program adds a fold, the values that it writes depend on the fold. So the next program must not write
+/// without it.
 #[test]
 fn hooks_that_are_given_later_are_recorded_by_name() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! [`SegmentCursor`]: the entries of an adopted segment. Each value is a block of its own, so a batch has one entry.
+//! [`SegmentCursor`]: the entries of an adopted segment. Each value is a block of its own, so a batch has one
+//! entry.
 
 use super::values::Values;
 use esker_table::{ReadOptions, Result, Run, TableCursor, Trailer};

@@ -6,8 +6,8 @@
 //!   └────────┴──────────────────────────────────────┴──────────────────────────┘
 //! ```
 //!
-//! The index is a table in the format `block`. Under the key and the sequence number of each value, it says where the value's block is.
-//! `manifest/FORMAT.md` has the bytes.
+//! The index is a table in the format `block`. Under the key and the sequence number of each value, it says
+//! where the value's block is. `manifest/FORMAT.md` has the bytes.
 
 mod cursor;
 mod index;

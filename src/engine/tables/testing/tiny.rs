@@ -11,10 +11,11 @@ use std::io::Write;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A file is a series of records: a key, a trailer and a value. A range tombstone is a record too, with its end as the value.
+/// A file is a series of records: a key, a trailer and a value. A range tombstone is a record too, with its
+/// end as the value.
 ///
-/// A reader keeps all keys in memory. It reads the file once for each lookup and each batch, so tests can count these reads and let
-/// them fail. A batch stays within one *block* of [`PER_BLOCK`] entries.
+/// A reader keeps all keys in memory. It reads the file once for each lookup and each batch, so tests can
+/// count these reads and let them fail. A batch stays within one *block* of [`PER_BLOCK`] entries.
 #[derive(Debug)]
 pub(crate) struct TinyFormat;
 

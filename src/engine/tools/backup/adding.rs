@@ -1,8 +1,9 @@
-//! [`NewGeneration`]: adds files to the pool, and then the catalog that names them. Backups of stores and of clusters share it.
+//! [`NewGeneration`]: adds files to the pool, and then the catalog that names them. Backups of stores and of
+//! clusters share it.
 //!
-//! Content alone decides what is shared. A log segment grows between two backups, so it is stored in pieces: those that the pool has,
-//! and one for the rest. An interrupted backup leaves complete pieces in the pool. The next backup reuses them, and removes those that
-//! it does not need.
+//! Content alone decides what is shared. A log segment grows between two backups, so it is stored in pieces:
+//! those that the pool has, and one for the rest. An interrupted backup leaves complete pieces in the pool.
+//! The next backup reuses them, and removes those that it does not need.
 
 use super::catalog::{self, Catalog, GENERATIONS, Generation};
 use super::digest::{Content, Digest};
@@ -23,9 +24,9 @@ use std::sync::{Arc, Mutex};
 /// The subdirectory that holds unfinished files during a backup.
 const INCOMING: &str = "incoming";
 
-/// This many pieces at the end of a file are joined, unless the first is larger than their average. Otherwise each catalog would be
-/// longer than the one before. The copies of a byte then grow with the logarithm of the number of backups of one segment: up to five
-/// in 5,000 backups.
+/// This many pieces at the end of a file are joined, unless the first is larger than their average. Otherwise
+/// each catalog would be longer than the one before. The copies of a byte then grow with the logarithm of the
+/// number of backups of one segment: up to five in 5,000 backups.
 const MANY_PIECES: usize = 64;
 
 /// What a backup has done.
@@ -34,7 +35,8 @@ const MANY_PIECES: usize = 64;
 pub struct BackupReport {
     /// The new generation.
     pub generation: Generation,
-    /// How many files this backup added to the directory. The generation shares its other files with earlier backups.
+    /// How many files this backup added to the directory. The generation shares its other files with earlier
+    /// backups.
     pub copied_files: u64,
     /// The total size of the added files in bytes.
     pub copied_bytes: u64,
@@ -144,14 +146,15 @@ impl NewGeneration {
         })
     }
 
-    /// Returns the pool's copy of a table whose digest is known. Checks only its length, because reading all tables would take as long
-    /// as a full backup.
+    /// Returns the pool's copy of a table whose digest is known. Checks only its length, because reading all
+    /// tables would take as long as a full backup.
     pub(super) fn known(&self, name: &str, len: u64, digest: Digest) -> Option<Stored> {
         let table = Stored { name: name.to_owned(), offset: 0, len, digest };
         self.backups.pool().check_len(&self.present, &table).is_ok().then_some(table)
     }
 
-    /// Returns the pieces of the file `name`. If the pool lacks its end, copies that and calls `check`, which verifies the original.
+    /// Returns the pieces of the file `name`. If the pool lacks its end, copies that and calls `check`, which
+    /// verifies the original.
     pub(super) fn add(
         &self,
         name: &str,
@@ -217,7 +220,8 @@ impl NewGeneration {
         })
     }
 
-    /// Checks under a new notice that all files are there and will stay. So nothing depends on how long the copying took.
+    /// Checks under a new notice that all files are there and will stay. So nothing depends on how long the
+    /// copying took.
     fn complete_in_bucket(&self, catalog: &mut Catalog) -> Result<()> {
         let (storage, mut presence) = (&self.backups.storage, std_lock(&self.presence));
         let notice = presence.renew_for(catalog, storage)?;
@@ -243,7 +247,8 @@ impl NewGeneration {
     /// Checks that the files are there, and stay while `notice` stands. Returns the condemned names.
     fn check_files(&self, catalog: &Catalog, notice: &Notice) -> Result<BTreeSet<String>> {
         let pool = self.backups.pool();
-        // In this order, whatever a removal has taken or may take is missing from the listing, or is condemned.
+        // In this order, whatever a removal has taken or may take is missing from the listing, or is
+        // condemned.
         let (condemned, listing) = (notice.others()?.condemned, pool.list()?);
         let is_gone = |file: &&Stored| condemned.contains(&file.full_name()) || !listing.contains_key(file);
         if let Some(file) = catalog.pieces().find(is_gone) {
@@ -277,8 +282,9 @@ impl NewGeneration {
         Err(storage.failed(GENERATIONS, "write")(io::Error::new(io::ErrorKind::WouldBlock, what)))
     }
 
-    /// Restores and removals take a higher number for a later state. So a backup gives way to a later one of its store that has finished
-    /// first. But not to a continued generation, which a restore finds anyway, and which could overtake every slow backup.
+    /// Restores and removals take a higher number for a later state. So a backup gives way to a later one of
+    /// its store that has finished first. But not to a continued generation, which a restore finds anyway,
+    /// and which could overtake every slow backup.
     fn check_not_overtaken(&self, own: &Generation, number: u64) -> Result<()> {
         let storage = &self.backups.storage;
         let Some(Catalog { generation: other, .. }) = Catalog::read(storage, number)? else { return Ok(()) };
@@ -296,8 +302,9 @@ impl NewGeneration {
         Ok(())
     }
 
-    /// Removes what earlier attempts have left in a directory, so that failures do not add up. If this backup has failed, it keeps the
-    /// files of its `unfinished` catalog. In a bucket that would cost a request for each generation, so only removals do it.
+    /// Removes what earlier attempts have left in a directory, so that failures do not add up. If this backup
+    /// has failed, it keeps the files of its `unfinished` catalog. In a bucket that would cost a request for
+    /// each generation, so only removals do it.
     pub(super) fn tidy(&self, unfinished: Option<&Catalog>) -> Result<()> {
         if self.backups.storage.bucket().is_some() {
             return Ok(());

@@ -7,18 +7,18 @@ use std::{fmt, io};
 /// How often a request is sent to a bucket that has no policy of its own.
 const DEFAULT_ATTEMPTS: u32 = 3;
 
-/// A place in object storage, such as a prefix of an S3 bucket. The crate `esker-s3` implements it. Names are relative to the place,
-/// with `/` between folders. All calls block, and several threads call at once.
+/// A place in object storage, such as a prefix of an S3 bucket. The crate `esker-s3` implements it. Names are
+/// relative to the place, with `/` between folders. All calls block, and several threads call at once.
 ///
-/// Each call must see the effects of all calls that have returned. A call that fails may still take effect, up to 15 minutes later.
-/// [`put_if_absent`](Bucket::put_if_absent) and [`delete`](Bucket::delete) must not repeat a request that
-/// may have had an effect, because Esker has to know of every request that may still arrive. It repeats them
-/// itself, as [`wait_to_retry`](Bucket::wait_to_retry) says. The other calls should retry. Every call must
-/// end when it makes no progress.
+/// Each call must see the effects of all calls that have returned. A call that fails may still take effect,
+/// up to 15 minutes later. [`put_if_absent`](Bucket::put_if_absent) and [`delete`](Bucket::delete) must not
+/// repeat a request that may have had an effect, because Esker has to know of every request that may still
+/// arrive. It repeats them itself, as [`wait_to_retry`](Bucket::wait_to_retry) says. The other calls should
+/// retry. Every call must end when it makes no progress.
 ///
-/// These kinds of error say that a call has had no effect: `NotFound` for a missing object, but not for a missing bucket;
-/// `AlreadyExists`; `PermissionDenied`; `InvalidInput`; `ResourceBusy`, as for throttling; `StorageFull`;
-/// `Unsupported`. No error may show a secret.
+/// These kinds of error say that a call has had no effect: `NotFound` for a missing object, but not for a
+/// missing bucket; `AlreadyExists`; `PermissionDenied`; `InvalidInput`; `ResourceBusy`, as for throttling;
+/// `StorageFull`; `Unsupported`. No error may show a secret.
 pub trait Bucket: Send + Sync + fmt::Debug {
     /// Names the place in messages, such as `s3://backups/shop`.
     fn url(&self) -> String;
@@ -35,13 +35,15 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     /// `AlreadyExists`, also if another call is creating it. Any other.
     fn put_if_absent(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
 
-    /// Reads a range of an object, or all of it. Returns fewer bytes if the object ends earlier. The range is not empty.
+    /// Reads a range of an object, or all of it. Returns fewer bytes if the object ends earlier. The range is
+    /// not empty.
     ///
     /// # Errors
     /// `NotFound`. Any other.
     fn get(&self, name: &str, range: Option<Range<u64>>) -> io::Result<Vec<u8>>;
 
-    /// The objects and folders directly in `folder`, in any order. The top folder has the name `""`. A missing one is empty.
+    /// The objects and folders directly in `folder`, in any order. The top folder has the name `""`. A
+    /// missing one is empty.
     ///
     /// # Errors
     /// Any.

@@ -27,17 +27,19 @@ const HEAD_WITHOUT_PATH: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Generation {
-    /// The generation's number: one more than the highest number in the directory when the backup began. Numbers start at 1.
+    /// The generation's number: one more than the highest number in the directory when the backup began.
+    /// Numbers start at 1.
     pub number: u64,
     /// When the backup began, and took the state of its store, in milliseconds since 1970.
     pub created_millis: u64,
     /// The sequence number of the last write in it. 0 for a cluster.
     pub seqno: u64,
-    /// The absolute path of the store. Control characters and bytes that are not UTF-8 are replaced. `cluster` for a
-    /// cluster.
+    /// The absolute path of the store. Control characters and bytes that are not UTF-8 are replaced.
+    /// `cluster` for a cluster.
     pub store: PathBuf,
-    /// The same for all generations of one store or cluster. A store keeps its identity when its directory is renamed. A copy, a
-    /// checkpoint or a restored store gets another one. `None` if unknown, as in all generations that release 0.1.1 made.
+    /// The same for all generations of one store or cluster. A store keeps its identity when its directory is
+    /// renamed. A copy, a checkpoint or a restored store gets another one. `None` if unknown, as in all
+    /// generations that release 0.1.1 made.
     pub identity: Option<u128>,
     /// Where its store came from, if that was restored or copied. Releases before 0.1.4 did not record it.
     pub parent: Option<Parent>,
@@ -45,11 +47,13 @@ pub struct Generation {
     pub nodes: Vec<String>,
     /// Whether it lacks some of its cluster's data.
     pub is_partial: bool,
-    /// Whether a store in it is [encrypted](crate::encryption). It opens with the master key that it had when the backup began.
+    /// Whether a store in it is [encrypted](crate::encryption). It opens with the master key that it had when
+    /// the backup began.
     pub is_encrypted: bool,
     /// A text that describes its cluster. The engine does not interpret it.
     pub state: String,
-    /// Whether a [continuous backup](crate::Db::back_up_continuously) has made it, so that later writes may follow it.
+    /// Whether a [continuous backup](crate::Db::back_up_continuously) has made it, so that later writes may
+    /// follow it.
     pub is_continued: bool,
     /// The number of its files in the directory. A log segment may take several.
     pub files: u64,
@@ -126,8 +130,8 @@ pub(super) fn list(storage: &Storage) -> Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// Whether the catalog of `generation` still exists. Another backup may have taken its number since, but not its log archive. Reads only the
-/// first lines, because a large store has megabytes of them.
+/// Whether the catalog of `generation` still exists. Another backup may have taken its number since, but not
+/// its log archive. Reads only the first lines, because a large store has megabytes of them.
 pub(super) fn is_in_archive(storage: &Storage, generation: &Generation, archive: u128) -> Result<bool> {
     let len = generation.store.as_os_str().len() + HEAD_WITHOUT_PATH;
     let head = storage.read_start(&full_name(generation.number), Some(len as u64))?.unwrap_or_default();

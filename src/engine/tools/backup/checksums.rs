@@ -1,6 +1,7 @@
 //! [`Checksums`]: the digests of a store's tables, which the store remembers between backups.
 //!
-//! They are kept with the store and not with its backups, because a table number is unique only within one store.
+//! They are kept with the store and not with its backups, because a table number is unique only within one
+//! store.
 
 use super::digest::Digest;
 use crate::error::Result;

@@ -1,4 +1,5 @@
-//! [`ClusterBackup`]: a generation that holds the stores of several nodes. The engine knows the nodes only by name.
+//! [`ClusterBackup`]: a generation that holds the stores of several nodes. The engine knows the nodes only by
+//! name.
 
 use super::adding::{BackupReport, NewGeneration};
 use super::catalog::{self, Catalog, Files, Head, is_node_name};
@@ -26,8 +27,9 @@ const EARLIER_MARKS: &[&str] = &["BACKUP", "BACKUP.lock"];
 /// The memory budget for the check of one node's store. The writes in its log take more.
 const CHECK_MEMORY: usize = 16 << 20;
 
-/// A backup of a cluster in progress: a new generation in a directory of [backups](crate::Backups), with one store for each node.
-/// `esker cluster backup` makes these. If it is dropped before it is complete, the next backup reuses its files.
+/// A backup of a cluster in progress: a new generation in a directory of [backups](crate::Backups), with one
+/// store for each node. `esker cluster backup` makes these. If it is dropped before it is complete, the next
+/// backup reuses its files.
 #[derive(Debug)]
 pub struct ClusterBackup {
     new: NewGeneration,
@@ -46,18 +48,19 @@ impl ClusterBackup {
         Ok(ClusterBackup { new, nodes: Mutex::default(), originals: Mutex::default(), key: None })
     }
 
-    /// Lets [`complete`](ClusterBackup::complete) check the copies of encrypted nodes too, which it otherwise cannot read. Join the
-    /// keys of several nodes by [`MasterKey::or`].
+    /// Lets [`complete`](ClusterBackup::complete) check the copies of encrypted nodes too, which it otherwise
+    /// cannot read. Join the keys of several nodes by [`MasterKey::or`].
     #[must_use]
     pub fn encryption_key(self, key: MasterKey) -> ClusterBackup {
         ClusterBackup { key: Some(key), ..self }
     }
 
-    /// Adds the store of `node`. Compares it with the directory's files, and copies only what they lack. Several threads may add nodes
-    /// at once.
+    /// Adds the store of `node`. Compares it with the directory's files, and copies only what they lack.
+    /// Several threads may add nodes at once.
     ///
     /// # Errors
-    /// `Invalid` unless `node` consists of ASCII letters and digits. `Unsupported` if the source has a file that no store has. `Io`.
+    /// `Invalid` unless `node` consists of ASCII letters and digits. `Unsupported` if the source has a file
+    /// that no store has. `Io`.
     pub fn add_node(&self, node: &str, source: &dyn BackupSource) -> Result<()> {
         self.new.origin.check()?;
         if !is_node_name(node) {
@@ -100,8 +103,8 @@ impl ClusterBackup {
     /// and [`state`](crate::Generation::state).
     ///
     /// # Errors
-    /// `Corruption` or `MissingFile` if a copy is damaged; the path ends with the node and the file. `Invalid` if no node was added, or
-    /// `state` has a control character. `WrongKey`, `Unsupported`, `Io`.
+    /// `Corruption` or `MissingFile` if a copy is damaged; the path ends with the node and the file.
+    /// `Invalid` if no node was added, or `state` has a control character. `WrongKey`, `Unsupported`, `Io`.
     pub fn complete(
         self,
         identity: u128,

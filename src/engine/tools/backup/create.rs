@@ -2,8 +2,8 @@
 //!
 //! 1. The state of the store is captured at one [`Moment`], as for a checkpoint.
 //! 2. The log is checked and copied. From then on the store may remove its segments again.
-//! 3. The tables that are missing from the pool (the files that all generations share) are copied and checked. A MANIFEST with
-//!    the captured state is added.
+//! 3. The tables that are missing from the pool (the files that all generations share) are copied and
+//!    checked. A MANIFEST with the captured state is added.
 //! 4. The catalog is written.
 
 use super::adding::{BackupReport, NewGeneration};
@@ -36,27 +36,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-/// So many segments of the log are opened before they are copied. The store can then remove them, however slow the copy is.
+/// So many segments of the log are opened before they are copied. The store can then remove them, however
+/// slow the copy is.
 const OPEN_SEGMENTS: usize = 64;
 
 /// # Back up once
 impl Db {
-    /// Adds a generation to the [backups](crate::Backups) in `to`: a [bucket](BackupPlace), or a directory, which is created if it is missing. The generation
-    /// captures the store's state at the start of the call, or the moment that a [reader](Db::open_reader) sees,
-    /// and is durable when the call returns. Reads continue, and writers
-    /// pause only briefly.
+    /// Adds a generation to the [backups](crate::Backups) in `to`: a [bucket](BackupPlace), or a directory,
+    /// which is created if it is missing. The generation captures the store's state at the start of the call,
+    /// or the moment that a [reader](Db::open_reader) sees, and is durable when the call returns. Reads
+    /// continue, and writers pause only briefly.
     ///
-    /// Only the tables and the part of the log that the directory lacks are copied, and each is checked for damage. No file is linked,
-    /// so damage to the store does not reach the backup. The store remembers its [identity](crate::Generation::identity), and the
-    /// checksums of its tables, so that the next backup need not read them. A store that was opened read-only remembers nothing: see
+    /// Only the tables and the part of the log that the directory lacks are copied, and each is checked for
+    /// damage. No file is linked, so damage to the store does not reach the backup. The store remembers its
+    /// [identity](crate::Generation::identity), and the checksums of its tables, so that the next backup need
+    /// not read them. A store that was opened read-only remembers nothing: see
     /// [`backup_for`](Db::backup_for).
     ///
     /// After an error or a crash, all earlier generations are intact, and the new one is complete or absent.
     ///
     /// # Errors
-    /// `NotEmpty` if `to` holds files but is not a directory of backups. `Corruption` or `MissingFile` if a file to be copied
-    /// is damaged. `ReadOnly` after a failure of the store: reopen the store read-only to back it up. `Closed`. `Io`, also if
-    /// another call uses the directory.
+    /// `NotEmpty` if `to` holds files but is not a directory of backups. `Corruption` or `MissingFile` if a
+    /// file to be copied is damaged. `ReadOnly` after a failure of the store: reopen the store read-only to
+    /// back it up. `Closed`. `Io`, also if another call uses the directory.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -77,16 +79,17 @@ impl Db {
         backup(core, to.into(), &core.store.dir, !core.read_only, None)
     }
 
-    /// Like [`backup`](Db::backup), but records the generation as a backup of the store in `origin`. `self` must be open
-    /// read-only. It must be either `origin` itself, perhaps as a [reader](Db::open_reader), or a checkpoint of `origin` that was never
-    /// opened for writing. Either way, you can back up a store that another program has open.
+    /// Like [`backup`](Db::backup), but records the generation as a backup of the store in `origin`. `self`
+    /// must be open read-only. It must be either `origin` itself, perhaps as a [reader](Db::open_reader), or
+    /// a checkpoint of `origin` that was never opened for writing. Either way, you can back up a store that
+    /// another program has open.
     ///
-    /// The generation has the path and the identity of `origin`. The identity and the checksums are remembered there, in the files
-    /// `STORE-ID` and `CHECKSUMS`.
+    /// The generation has the path and the identity of `origin`. The identity and the checksums are
+    /// remembered there, in the files `STORE-ID` and `CHECKSUMS`.
     ///
     /// # Errors
-    /// Those of [`backup`](Db::backup). `Invalid` if this store was opened for writing. `NotEmpty` if `origin` is a store of
-    /// another engine.
+    /// Those of [`backup`](Db::backup). `Invalid` if this store was opened for writing. `NotEmpty` if
+    /// `origin` is a store of another engine.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -218,7 +221,8 @@ struct Run<'a> {
     continued: Option<&'a Continued<'a>>,
     /// Holds the small files that are made for the backup, in its [`DIRECTORY`].
     scratch: MemoryEnv,
-    /// `known` holds the table digests that the store saved earlier. `found` holds the digests of this generation's tables.
+    /// `known` holds the table digests that the store saved earlier. `found` holds the digests of this
+    /// generation's tables.
     known: Checksums,
     found: Checksums,
     /// The files of this generation.
@@ -240,7 +244,8 @@ impl Run<'_> {
             self.found.0.extend(pieces.first().map(|whole| (checksums::key(state, table), whole.digest)));
             self.files.insert(file.name().to_string(), pieces);
         }
-        // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied as it is.
+        // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied
+        // as it is.
         let (env, dir): (&dyn Env, &Path) = if core.read_only {
             core.store.versions.verify()?;
             (self.env, &core.store.dir)
@@ -282,11 +287,12 @@ impl Run<'_> {
         self.core.store.health.check_open()
     }
 
-    /// The store cannot remove the tables of `state` while they are copied. A continuous backup gives up once the replaced ones take
-    /// more of the disk than is left. Its next attempt reuses what has arrived.
+    /// The store cannot remove the tables of `state` while they are copied. A continuous backup gives up once
+    /// the replaced ones take more of the disk than is left. Its next attempt reuses what has arrived.
     fn check_room(&self, state: &StoreState) -> Result<()> {
         let store = &self.core.store;
-        // A check goes through all tables under a lock that flushes need. So there is at most one in a second.
+        // A check goes through all tables under a lock that flushes need. So there is at most one in a
+        // second.
         let second = self.env.monotonic().as_secs();
         if self.continued.is_none() || self.room_checked_in.swap(second, SeqCst) == second {
             return Ok(());
@@ -356,8 +362,8 @@ impl Run<'_> {
         Ok(Captured { state, keys, seqno, millis })
     }
 
-    /// Copies the log of a store that was opened read-only. Verifies the log again, because the store may have been opened long
-    /// ago.
+    /// Copies the log of a store that was opened read-only. Verifies the log again, because the store may
+    /// have been opened long ago.
     fn copy_resting_log(&mut self) -> Result<Captured> {
         let millis = self.env.now_millis();
         verify_log(self.core)?;

@@ -14,11 +14,12 @@ const BLOCK: usize = 1 << 20;
 /// The most bytes that are read at a time.
 const READ_AT_ONCE: usize = 4 * BLOCK;
 
-/// The same for an object of a bucket. This is the size of the parts that `esker-s3` sends, and a server may read a whole part for any
-/// range of it.
+/// The same for an object of a bucket. This is the size of the parts that `esker-s3` sends, and a server may
+/// read a whole part for any range of it.
 const GET_AT_ONCE: usize = 8 * BLOCK;
 
-/// A file that is being copied is synced at this interval in bytes. One long sync at the end could delay the store's own syncs.
+/// A file that is being copied is synced at this interval in bytes. One long sync at the end could delay the
+/// store's own syncs.
 const SYNC_EVERY: u64 = 64 << 20;
 
 /// Two independent checksums of a file. They tell files apart and find damage, but do not resist an attacker.
@@ -52,7 +53,8 @@ impl fmt::Display for Digest {
     }
 }
 
-/// The files of a [checkpoint](crate::Db::checkpoint), which may be on another machine. They must not change during a backup.
+/// The files of a [checkpoint](crate::Db::checkpoint), which may be on another machine. They must not change
+/// during a backup.
 pub trait BackupSource {
     /// The name of each file, and its length in bytes.
     fn files(&self) -> Vec<(String, u64)>;
@@ -63,7 +65,8 @@ pub trait BackupSource {
     /// Any. The backup then fails.
     fn read(&self, name: &str, offset: u64, len: usize) -> io::Result<Vec<u8>>;
 
-    /// Whether the file has `bytes`, at most 4 MiB, at `offset`. A remote source can compare checksums instead of the bytes.
+    /// Whether the file has `bytes`, at most 4 MiB, at `offset`. A remote source can compare checksums
+    /// instead of the bytes.
     ///
     /// # Errors
     /// See [`read`](BackupSource::read).
@@ -137,7 +140,8 @@ impl<'a> Content<'a> {
         bytes.map_err(|error| Error::io(self.path, "read", error))
     }
 
-    /// Passes the bytes to `each`, part by part with their offsets, and returns their digest. Stops at the first error.
+    /// Passes the bytes to `each`, part by part with their offsets, and returns their digest. Stops at the
+    /// first error.
     pub(super) fn read(self, mut each: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<Digest> {
         let mut digest = Digest::default();
         for offset in (self.start..self.end).step_by(self.at_once()) {

@@ -24,13 +24,14 @@ use std::sync::Arc;
 /// The file that marks a directory of backups. It is also the directory's lock file.
 const MARK: &str = "ESKER-BACKUPS";
 
-/// A directory or a [bucket](BackupPlace) of backups made by [`Db::backup`](crate::Db::backup). Each complete backup is called a *generation*. Generations
-/// share identical files, and each can be restored or removed without the others. Several stores and
-/// [clusters](crate::ClusterBackup) may use one directory.
+/// A directory or a [bucket](BackupPlace) of backups made by [`Db::backup`](crate::Db::backup). Each complete
+/// backup is called a *generation*. Generations share identical files, and each can be restored or removed
+/// without the others. Several stores and [clusters](crate::ClusterBackup) may use one directory.
 ///
-/// A backup or a removal needs exclusive access to the directory. Restores and verifications can run together. A call that finds
-/// the directory in use fails with [`Error::Io`] of the kind `WouldBlock`. Listing is always possible. A bucket has no lock,
-/// so a restore or a verification fails if its generation is removed meanwhile.
+/// A backup or a removal needs exclusive access to the directory. Restores and verifications can run
+/// together. A call that finds the directory in use fails with [`Error::Io`] of the kind `WouldBlock`.
+/// Listing is always possible. A bucket has no lock, so a restore or a verification fails if its generation
+/// is removed meanwhile.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -99,7 +100,8 @@ impl Backups {
         Ok(Backups { storage })
     }
 
-    /// Sets up a place for backups durably, and locks a directory exclusively. It must be empty, or hold [`MARK`] or one of `marks`.
+    /// Sets up a place for backups durably, and locks a directory exclusively. It must be empty, or hold
+    /// [`MARK`] or one of `marks`.
     pub(super) fn create(storage: Storage, marks: &[&str]) -> Result<(Backups, Option<Box<dyn DirLock>>)> {
         let backups = Backups { storage };
         let (storage, env, root) = (&backups.storage, &*backups.storage.env, &backups.storage.place.path);
@@ -125,14 +127,15 @@ impl Backups {
             backups.mark_ends()?;
             return Ok((backups, None));
         };
-        // Make the marker file durable first. Otherwise a crash could leave a non-empty directory without the marker, which
-        // later backups would reject.
+        // Make the marker file durable first. Otherwise a crash could leave a non-empty directory without the
+        // marker, which later backups would reject.
         restore::sync(env, root)?;
         [FILES, GENERATIONS].iter().try_for_each(|name| create_dir(env, &root.join(name)))?;
         Ok((backups, Some(lock)))
     }
 
-    /// Puts the mark until the server refuses it. One that never does would let two backups take the same number.
+    /// Puts the mark until the server refuses it. One that never does would let two backups take the same
+    /// number.
     fn mark_bucket(&self) -> Result<()> {
         let Some(bucket) = self.storage.bucket() else { return Ok(()) };
         let failed = self.storage.failed(MARK, "write");
@@ -194,8 +197,8 @@ impl Backups {
         Ok(None)
     }
 
-    /// The [count](crate::store::store_id::Identity::count) and the last write of the newest readable generation
-    /// with this identity whose count `is_wanted`.
+    /// The [count](crate::store::store_id::Identity::count) and the last write of the newest readable
+    /// generation with this identity whose count `is_wanted`.
     pub(super) fn last_backed_up(
         &self,
         id: u128,
@@ -269,8 +272,8 @@ impl Backups {
         self.numbers()?.last().copied().ok_or_else(none)
     }
 
-    /// Like [`restore`](Backups::restore), for the store of one [node](Generation::nodes) in the generation of a cluster. The default
-    /// is the newest generation that has this node.
+    /// Like [`restore`](Backups::restore), for the store of one [node](Generation::nodes) in the generation
+    /// of a cluster. The default is the newest generation that has this node.
     ///
     /// # Errors
     /// Those of [`restore`](Backups::restore). `Invalid` if the generation lacks the node.
@@ -312,8 +315,8 @@ impl Backups {
         }
     }
 
-    /// Opens the store of one [node](Generation::nodes) read-only, where it lies, with the options of `builder`. While it is open,
-    /// no generation can be added or removed.
+    /// Opens the store of one [node](Generation::nodes) read-only, where it lies, with the options of
+    /// `builder`. While it is open, no generation can be added or removed.
     ///
     /// # Errors
     /// `Invalid` if there is no such generation or node. Those of [`Builder::open`].

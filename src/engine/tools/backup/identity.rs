@@ -1,12 +1,15 @@
-//! [`Identity`]: tells which generations are of the same store. A wrong "same" lets one store's backups push out another's, while a
-//! wrong "different" only keeps old generations. So every doubt leads to a new identity, or to none.
+//! [`Identity`]: tells which generations are of the same store. A wrong "same" lets one store's backups push
+//! out another's, while a wrong "different" only keeps old generations. So every doubt leads to a new
+//! identity, or to none.
 //!
-//! A store keeps its identity in the file `STORE-ID`, which checkpoints and backups leave out. Two more facts in it reveal other copies:
+//! A store keeps its identity in the file `STORE-ID`, which checkpoints and backups leave out. Two more facts
+//! in it reveal other copies:
 //!
-//! - The [fingerprint](Env::fingerprint) of the file LOCK differs in a copy of the directory, but survives a rename. It is also the
-//!   first identity, so that a store has one even if no backup may write to it.
-//! - A count of the backups reveals a clone or an older snapshot of the whole volume, as soon as its twin has made a backup to the
-//!   same place. So do backed-up writes that the store lacked at an [opening](Descent::openings).
+//! - The [fingerprint](Env::fingerprint) of the file LOCK differs in a copy of the directory, but survives a
+//!   rename. It is also the first identity, so that a store has one even if no backup may write to it.
+//! - A count of the backups reveals a clone or an older snapshot of the whole volume, as soon as its twin has
+//!   made a backup to the same place. So do backed-up writes that the store lacked at an
+//!   [opening](Descent::openings).
 //!
 //! A repaired store may lack any write. So it takes a new identity, and goes on from no backup.
 //!

@@ -1,4 +1,5 @@
-//! [`PooledEnv`]: shows the pieces in the pool as the directory of a store, so that it can be read without a restore.
+//! [`PooledEnv`]: shows the pieces in the pool as the directory of a store, so that it can be read without a
+//! restore.
 
 use super::catalog::Files;
 use super::digest::BackupSource;
@@ -13,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-/// Opens a store of `files` read-only. It appears in `dir`, which does not exist. The store keeps `lock`, which keeps its files from
-/// being removed.
+/// Opens a store of `files` read-only. It appears in `dir`, which does not exist. The store keeps `lock`,
+/// which keeps its files from being removed.
 pub(super) fn open(
     pool: Pool,
     dir: PathBuf,

@@ -127,7 +127,8 @@ impl Lineage {
 
     /// Names the log without a generation that goes beyond a `state` of a timeline, up to the time `millis`.
     ///
-    /// Such log may be an ancestor's, of which an earlier restore has warned. Only clocks could tell, so it counts.
+    /// Such log may be an ancestor's, of which an earlier restore has warned. Only clocks could tell, so it
+    /// counts.
     pub(super) fn orphan_after(&self, state: &Point, millis: u64) -> Option<RestoreWarning> {
         let is_missed = |chunk: &&Chunk| chunk.last > state.last && chunk.millis <= millis;
         let last = self.orphans.iter().filter(is_missed).map(|chunk| chunk.last).max()?;

@@ -1,8 +1,10 @@
-//! Backups: generations of stores and [clusters](cluster) in a directory or a [bucket], which share their files.
+//! Backups: generations of stores and [clusters](cluster) in a directory or a [bucket], which share their
+//! files.
 //!
-//! A generation is one backup, described by a [catalog] of its files. The [pool] names each file by its content, so any number
-//! of generations and stores can share a file. A backup [adds](adding) only what the pool lacks. A store remembers
-//! its [identity], and the [checksums] of its tables, so that a backup need not read the tables that the pool already has.
+//! A generation is one backup, described by a [catalog] of its files. The [pool] names each file by its
+//! content, so any number of generations and stores can share a file. A backup [adds](adding) only what the
+//! pool lacks. A store remembers its [identity], and the [checksums] of its tables, so that a backup need not
+//! read the tables that the pool already has.
 //!
 //! A [continuous] backup adds the writes after a generation to a log [archive]. A restore can then end at any
 //! [moment]. The [lineage] tells which store it should follow, and its [route] says what it may lack.

@@ -23,8 +23,9 @@ pub enum Until {
     End,
     /// No write after this sequence number. A commit comes whole or not at all.
     Seqno(u64),
-    /// No write after this time, by the clock of the store. The writes of the last [interval](super::ContinuousOptions::interval) before
-    /// it may be missing too, or those during eight requests if the backup was behind.
+    /// No write after this time, by the clock of the store. The writes of the last
+    /// [interval](super::ContinuousOptions::interval) before it may be missing too, or those during eight
+    /// requests if the backup was behind.
     Time(SystemTime),
 }
 
@@ -57,13 +58,14 @@ impl Until {
 }
 
 impl Backups {
-    /// Restores `generation` as a store in `to`, which must be missing or empty. `None` stands for the newest state of a store, which
-    /// includes the writes of a [continuous backup](Db::back_up_continuously) after its last generation. Every byte is checked. The store
-    /// is durable when the call returns. The generation has the [warnings](Generation::warnings) of the
-    /// restore.
+    /// Restores `generation` as a store in `to`, which must be missing or empty. `None` stands for the newest
+    /// state of a store, which includes the writes of a [continuous backup](Db::back_up_continuously) after
+    /// its last generation. Every byte is checked. The store is durable when the call returns. The generation
+    /// has the [warnings](Generation::warnings) of the restore.
     ///
-    /// After a crash, `to` is complete, or still empty, or cannot be opened. Repeat the call to start an unfinished restore again. It
-    /// keeps the files that have come from a bucket. The subscriptions of the restored store have [lost their changes](Db::keep_changes).
+    /// After a crash, `to` is complete, or still empty, or cannot be opened. Repeat the call to start an
+    /// unfinished restore again. It keeps the files that have come from a bucket. The subscriptions of the
+    /// restored store have [lost their changes](Db::keep_changes).
     ///
     /// # Errors
     /// `Invalid` for the option `history` if the place has rival [histories](Backups::histories), and none is
@@ -88,16 +90,18 @@ impl Backups {
         restore(&self.pool(), &files, to.as_ref(), Ending::Plain(Some(parent))).map(|()| generation)
     }
 
-    /// Like [`restore`](Backups::restore), for the last state that the backups have at the moment `until`. That is always a state that
-    /// the store had. It begins with `generation`, or else follows the line of descent of the only history
-    /// that is not replaced.
+    /// Like [`restore`](Backups::restore), for the last state that the backups have at the moment `until`.
+    /// That is always a state that the store had. It begins with `generation`, or else follows the line of
+    /// descent of the only history that is not replaced.
     ///
     /// The writes after the generation are replayed with the options of `builder`. It needs the key of an
     /// encrypted store for that. A key is checked before anything is copied. If the builder lacks
-    /// the store's own table formats or hooks, all those writes stay in the log, and the first opening needs memory for them.
+    /// the store's own table formats or hooks, all those writes stay in the log, and the first opening needs
+    /// memory for them.
     ///
     /// # Errors
-    /// Those of [`restore`](Backups::restore) and of [`Builder::open`]. `Invalid` if no generation is old enough.
+    /// Those of [`restore`](Backups::restore) and of [`Builder::open`]. `Invalid` if no generation is old
+    /// enough.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

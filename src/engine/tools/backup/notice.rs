@@ -1,6 +1,8 @@
-//! [`Notice`]: keeps a removal in a bucket from taking a file that a backup needs. A lock would outlast a process that is killed.
+//! [`Notice`]: keeps a removal in a bucket from taking a file that a backup needs. A lock would outlast a
+//! process that is killed.
 //!
-//! Each side posts its notice first, and then looks for those of the other side. So at least one of them sees the other:
+//! Each side posts its notice first, and then looks for those of the other side. So at least one of them sees
+//! the other:
 //!
 //! - A removal that sees a backup removes no files.
 //! - The notice of a removal lists what it removes. A backup that sees it relies on none of that.
@@ -9,8 +11,8 @@
 //! that jumps ends no notice. Its owner sends no request under it after half an hour, and a request arrives
 //! within 15 minutes or never. An owner leaves its notice behind if one of its requests may still arrive.
 //!
-//! Clocks can also jump together. So whoever ignores a notice deletes it first, and its owner looks whether it
-//! [still stands](Notice::stands).
+//! Clocks can also jump together. So whoever ignores a notice deletes it first, and its owner looks whether
+//! it [still stands](Notice::stands).
 
 use super::bucket::{Bucket, is_in_doubt, retry};
 use super::listing::list_completely;

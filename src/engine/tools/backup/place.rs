@@ -8,8 +8,8 @@ use std::sync::Arc;
 /// Gets the bytes of each part of a transfer.
 pub(super) type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// Where [backups](crate::Backups) lie: a directory or a [`Bucket`]. Every path converts to this. Both have the same layout, so any
-/// tool can copy one to the other.
+/// Where [backups](crate::Backups) lie: a directory or a [`Bucket`]. Every path converts to this. Both have
+/// the same layout, so any tool can copy one to the other.
 #[derive(Clone)]
 pub struct BackupPlace {
     /// The directory, or the URL of the bucket.
@@ -24,7 +24,8 @@ impl BackupPlace {
         BackupPlace { path: bucket.url().into(), bucket: Some(bucket), progress: None }
     }
 
-    /// Calls `progress` with the bytes of each part that is copied or verified. Several threads may call it at once.
+    /// Calls `progress` with the bytes of each part that is copied or verified. Several threads may call it
+    /// at once.
     #[must_use]
     pub fn on_progress(self, progress: impl Fn(u64) + Send + Sync + 'static) -> BackupPlace {
         BackupPlace { progress: Some(Arc::new(progress)), ..self }

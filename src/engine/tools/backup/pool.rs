@@ -109,8 +109,8 @@ impl Pool {
         Err(Error::corruption(&self.path(file), len.min(file.len), what))
     }
 
-    /// Copies `content` to `tmp`, calls `check` to verify the original, and then renames `tmp` into the pool of a directory. The new
-    /// name is durable only after a sync of [`FILES`].
+    /// Copies `content` to `tmp`, calls `check` to verify the original, and then renames `tmp` into the pool
+    /// of a directory. The new name is durable only after a sync of [`FILES`].
     pub(super) fn copy_in(
         &self,
         name: &str,
@@ -190,8 +190,8 @@ impl Pool {
         output.sync()
     }
 
-    /// Whether `original` has the bytes of `piece` at its offset. The piece in a directory is read, and must be intact. A bucket is
-    /// trusted, because a download costs money.
+    /// Whether `original` has the bytes of `piece` at its offset. The piece in a directory is read, and must
+    /// be intact. A bucket is trusted, because a download costs money.
     ///
     /// # Errors
     /// If `original` cannot be read.
@@ -213,7 +213,8 @@ impl Pool {
 struct Upload<'a> {
     rest: Content<'a>,
     file: &'a Stored,
-    /// Of the bytes so far. Later backups trust the name, so the bucket gets the last bytes only if all are those that gave it.
+    /// Of the bytes so far. Later backups trust the name, so the bucket gets the last bytes only if all are
+    /// those that gave it.
     crc: u32,
     storage: &'a Storage,
     /// The error that names the file, which the bucket would report as its own.

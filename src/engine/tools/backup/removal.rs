@@ -35,12 +35,12 @@ enum Reading<'a> {
 }
 
 impl Backups {
-    /// Removes a generation, even a damaged one, and the files that no other generation needs. A crash leaves all other
-    /// generations intact. While a backup to a bucket runs, the files stay until the next removal.
+    /// Removes a generation, even a damaged one, and the files that no other generation needs. A crash leaves
+    /// all other generations intact. While a backup to a bucket runs, the files stay until the next removal.
     ///
     /// # Errors
-    /// `Invalid` if there is no such generation. `Corruption` or `Unsupported` if the catalog of another generation cannot be
-    /// read: the given generation is still removed, but its files stay. `Io`.
+    /// `Invalid` if there is no such generation. `Corruption` or `Unsupported` if the catalog of another
+    /// generation cannot be read: the given generation is still removed, but its files stay. `Io`.
     pub fn remove(&self, generation: u64) -> Result<()> {
         self.remove_many(&[generation])
     }
@@ -62,18 +62,20 @@ impl Backups {
         self.delete(&numbers, &archives.into_iter().flatten().collect(), None)
     }
 
-    /// Removes all but the newest `count` generations of each store and cluster. Returns the numbers of the removed ones.
+    /// Removes all but the newest `count` generations of each store and cluster. Returns the numbers of the
+    /// removed ones.
     ///
-    /// The [identity](Generation::identity) tells whose a generation is, and not the path. A generation without one stays. A
-    /// [partial](Generation::is_partial) generation never takes the place of a whole one.
-    /// [Continued](Generation::is_continued) generations stay and do not count: their continuous backup removes them by age.
+    /// The [identity](Generation::identity) tells whose a generation is, and not the path. A generation
+    /// without one stays. A [partial](Generation::is_partial) generation never takes the place of a whole
+    /// one. [Continued](Generation::is_continued) generations stay and do not count: their continuous backup
+    /// removes them by age.
     ///
     /// Before a store loses a generation, its other ones are read and checked. In a bucket, no file is read
     /// twice.
     ///
     /// # Errors
-    /// `Invalid` if `count` is 0. `Corruption` if a catalog is damaged, or if a file of a generation that would stay is missing or
-    /// damaged. Nothing is removed then. `Unsupported`, `Io`.
+    /// `Invalid` if `count` is 0. `Corruption` if a catalog is damaged, or if a file of a generation that
+    /// would stay is missing or damaged. Nothing is removed then. `Unsupported`, `Io`.
     pub fn keep_newest(&self, count: usize) -> Result<Vec<u64>> {
         if count == 0 {
             return Err(Error::invalid(

@@ -1,10 +1,12 @@
 //! Restores a generation as a store.
 //!
-//! The files are copied directly into the target directory, because it may be a mount point. CURRENT comes last. Until then a
-//! marker file keeps the directory from being opened, and tells the next restore that it may remove the files there. The marker
-//! itself is renamed to CURRENT, so no crash leaves a marker in a complete store.
+//! The files are copied directly into the target directory, because it may be a mount point. CURRENT comes
+//! last. Until then a marker file keeps the directory from being opened, and tells the next restore that it
+//! may remove the files there. The marker itself is renamed to CURRENT, so no crash leaves a marker in a
+//! complete store.
 //!
-//! A store that gets later writes must be opened for that. So it is built in a folder of the target, and then moved up.
+//! A store that gets later writes must be opened for that. So it is built in a folder of the target, and then
+//! moved up.
 
 use super::catalog::Files;
 use super::digest::Content;
@@ -31,12 +33,13 @@ pub(super) enum Ending<'a> {
     Replay(Replay<'a>),
 }
 
-/// Lists the names in `dir`, except `lost+found`, which a new file system has. Creates the directory if it is missing.
+/// Lists the names in `dir`, except `lost+found`, which a new file system has. Creates the directory if it is
+/// missing.
 pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     match env.read_dir(dir) {
         Ok(names) => {
-            // Sync the parent: a process may have been killed just after it created the directory. Errors are ignored, because
-            // an unreadable parent means that somebody else created the directory.
+            // Sync the parent: a process may have been killed just after it created the directory. Errors are
+            // ignored, because an unreadable parent means that somebody else created the directory.
             let _ = dir.parent().map(|parent| env.sync_dir(parent));
             Ok(names.into_iter().filter(|name| name != "lost+found").collect())
         }

@@ -15,7 +15,8 @@ use std::sync::{Arc, Mutex};
 /// How many requests go to a bucket at once.
 pub(super) const TRANSFERS: usize = 8;
 
-/// The advice in errors about a damaged file. Backups avoid [`Error::MissingFile`], whose advice suits only stores.
+/// The advice in errors about a damaged file. Backups avoid [`Error::MissingFile`], whose advice suits only
+/// stores.
 pub(super) const ADVICE: &str =
     "restore another generation; if the store still exists, remove this file and make a new backup";
 
@@ -133,7 +134,8 @@ impl Storage {
         }
     }
 
-    /// Calls `work` for each item, for a bucket on several threads. Returns the results in order. Begins nothing after an error.
+    /// Calls `work` for each item, for a bucket on several threads. Returns the results in order. Begins
+    /// nothing after an error.
     pub(super) fn for_each<I: Sync, T: Send>(
         &self,
         items: &[I],

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) generation: Generation,
-    /// The [count](crate::store::store_id::Identity::count), which orders the backups of a store without a clock.
+    /// The [count](crate::store::store_id::Identity::count), which orders the backups of a store without a
+    /// clock.
     pub(super) count: u64,
     pub(super) archive: Option<u128>,
 }

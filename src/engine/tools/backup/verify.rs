@@ -50,12 +50,13 @@ impl BackupCheck {
 }
 
 impl Backups {
-    /// Reads all files of a generation, or of all generations if `generation` is `None`, and compares their checksums. A
-    /// [continued](crate::Generation::is_continued) generation also needs the writes after it. One that is removed meanwhile is no damage.
+    /// Reads all files of a generation, or of all generations if `generation` is `None`, and compares their
+    /// checksums. A [continued](crate::Generation::is_continued) generation also needs the writes after it.
+    /// One that is removed meanwhile is no damage.
     ///
     /// # Errors
-    /// `Invalid` if there is no such generation, or none at all. `Unsupported`, `Io`. Damage is not an error here: the result
-    /// lists it.
+    /// `Invalid` if there is no such generation, or none at all. `Unsupported`, `Io`. Damage is not an error
+    /// here: the result lists it.
     pub fn verify(&self, generation: Option<u64>) -> Result<BackupCheck> {
         let _lock = self.lock(LockMode::Shared)?;
         self.newest()?;
@@ -82,7 +83,8 @@ impl Backups {
             } else if generation.is_some() {
                 return Err(self.no_generation(number));
             } else {
-                // A bucket has no lock, and a removal has taken the generation meanwhile. What it lacked is no damage.
+                // A bucket has no lock, and a removal has taken the generation meanwhile. What it lacked is
+                // no damage.
                 check.problems.truncate(earlier_problems);
                 checked.retain(|_, is_intact| *is_intact);
                 archives.retain(|_, last_lost| *last_lost == 0);
@@ -154,7 +156,8 @@ impl Backups {
         Ok(archives[&id] <= seqno)
     }
 
-    /// A file that a device cannot read is damaged. A bucket that cannot be reached says nothing about its files.
+    /// A file that a device cannot read is damaged. A bucket that cannot be reached says nothing about its
+    /// files.
     fn damage_of<T>(&self, read: Result<T>) -> Result<Result<T>> {
         match read {
             Err(error) if self.storage.bucket().is_some() && !error.is_corruption() => Err(error),

@@ -52,7 +52,8 @@ impl InspectOptions {
         self
     }
 
-    /// Gives the key of an encrypted store. Its file `KEYS` must lie beside the inspected file, or in the directory above.
+    /// Gives the key of an encrypted store. Its file `KEYS` must lie beside the inspected file, or in the
+    /// directory above.
     #[must_use]
     pub fn encryption_key(mut self, key: impl Into<MasterKey>) -> Self {
         self.encryption_key = Some(key.into());
@@ -79,7 +80,8 @@ pub enum Inspected<'a> {
         keyspace: Option<u32>,
         /// The sequence number.
         seqno: u64,
-        /// `put`, `put-expiring`, `put-pointer`, `delete`, `delete-range`, `merge`, `merge-combined`, or `unknown` if this version does not know the kind.
+        /// `put`, `put-expiring`, `put-pointer`, `delete`, `delete-range`, `merge`, `merge-combined`, or
+        /// `unknown` if this version does not know the kind.
         kind: &'static str,
         /// The user key. For a range delete, the start of the range.
         key: &'a [u8],
@@ -134,12 +136,14 @@ impl fmt::Display for Inspected<'_> {
     }
 }
 
-/// Shows the contents of a table, a log segment, a MANIFEST or a CURRENT, item by item. In a log segment or a MANIFEST, each
-/// damaged part is reported at its offset and skipped. A table is shown only up to the first damage.
+/// Shows the contents of a table, a log segment, a MANIFEST or a CURRENT, item by item. In a log segment or a
+/// MANIFEST, each damaged part is reported at its offset and skipped. A table is shown only up to the first
+/// damage.
 ///
 /// # Errors
-/// `Corruption` for the first damage. `Unsupported` if the file is of another kind or from a newer version. `Invalid` if two
-/// table formats have the same name or number. `NotEmpty` if `path` is the directory of another engine. `WrongKey`, `Io`.
+/// `Corruption` for the first damage. `Unsupported` if the file is of another kind or from a newer version.
+/// `Invalid` if two table formats have the same name or number. `NotEmpty` if `path` is the directory of
+/// another engine. `WrongKey`, `Io`.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;

@@ -64,7 +64,8 @@ impl Knowledge {
             known.problems.push("there is no MANIFEST".to_owned());
         }
         for &name in names.iter().rev() {
-            // The newest MANIFEST may be an unfinished replacement that has no edits yet. In that case, try the previous one.
+            // The newest MANIFEST may be an unfinished replacement that has no edits yet. In that case, try
+            // the previous one.
             if let FileName::Manifest(number) = name
                 && known.read_manifest(env, dir, keys, number)? > 0
             {
@@ -128,8 +129,8 @@ impl Knowledge {
                     self.learn(edit);
                     learnt += 1;
                 }
-                // Only a newer version can repair this MANIFEST. The replay above did not notice, because it ended at damage
-                // before this edit.
+                // Only a newer version can repair this MANIFEST. The replay above did not notice, because it
+                // ended at damage before this edit.
                 Err(DecodeError::Unsupported(_)) => return Err(newer(&path)),
                 // Skip the edit. `problems` has this damage or an earlier one.
                 Err(DecodeError::Damaged(_)) => {}

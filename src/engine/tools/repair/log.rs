@@ -1,5 +1,5 @@
-//! The write-ahead log of a store under repair: finds its damage and its keyspaces, and copies the intact records of
-//! damaged segments.
+//! The write-ahead log of a store under repair: finds its damage and its keyspaces, and copies the intact
+//! records of damaged segments.
 
 use super::knowledge::newer;
 use super::report::DamagedLog;
@@ -99,16 +99,19 @@ impl<'a> OldLog<'a> {
         })?;
         (log.keyspaces, log.last_used) = (keyspaces, last_used);
         log.features = with_times(segment_features(false, is_marked || has_times), has_times);
-        // If recovery accepts the log, any damage is a torn tail. It holds nothing that was acknowledged as synced.
+        // If recovery accepts the log, any damage is a torn tail. It holds nothing that was acknowledged as
+        // synced.
         if !is_sound {
             log.damage = damage;
-            // Add the damage that only the replay found. Salvaging cannot detect records that were truncated without a trace.
+            // Add the damage that only the replay found. Salvaging cannot detect records that were truncated
+            // without a trace.
             log.damage.extend(refused.filter(|r| log.damage.iter().all(|part| part.path != r.path)));
         }
         Ok(log)
     }
 
-    /// Calls `each` once for every intact commit, in the order of sequence numbers. Returns the damaged parts between them.
+    /// Calls `each` once for every intact commit, in the order of sequence numbers. Returns the damaged parts
+    /// between them.
     fn each_commit(&self, each: &mut EachCommit<'_>) -> Result<Vec<DamagedLog>> {
         let wal::LogFiles { env, dir, keys } = self.files;
         let mut damage = Vec::new();
@@ -175,8 +178,8 @@ impl<'a> OldLog<'a> {
         Ok((entries, tombstones))
     }
 
-    /// Copies every intact commit into new segments, one for each old segment, and makes them durable. Returns the
-    /// numbers of the new segments.
+    /// Copies every intact commit into new segments, one for each old segment, and makes them durable.
+    /// Returns the numbers of the new segments.
     pub(super) fn copy(&self, output: &Output<'_>) -> Result<Vec<u64>> {
         let mut copies: Vec<Copy> = Vec::new();
         self.each_commit(&mut |number, payload, _, _| {
@@ -200,7 +203,8 @@ struct Copy {
 }
 
 impl Copy {
-    /// Begins the copy of segment `old`. `previous` is the number and end offset of the preceding new segment.
+    /// Begins the copy of segment `old`. `previous` is the number and end offset of the preceding new
+    /// segment.
     fn begin(output: &Output<'_>, old: u64, previous: (u64, u64), features: Features) -> Result<Copy> {
         let (number, io) = (output.number(), TableIo::Pread);
         let segment =
@@ -225,7 +229,8 @@ impl Copy {
         Ok(())
     }
 
-    /// Makes the copy durable. Must be called before the next copy begins. Returns the number of the copy and its end.
+    /// Makes the copy durable. Must be called before the next copy begins. Returns the number of the copy and
+    /// its end.
     fn finish(&mut self) -> Result<(u64, u64)> {
         self.write()?;
         self.segment.sync()?;

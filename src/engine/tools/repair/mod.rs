@@ -2,15 +2,16 @@
 //!
 //! Repair uses the first of these two methods that applies:
 //!
-//! 1. If the MANIFEST can be read without a gap and knows every existing table, it says where each table belongs. Damaged
-//!    tables are rewritten in their old place, from their intact entries and from the log.
-//! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and sequence numbers determine the order of the
-//!    tables. Where tables overlap, the newer one goes above the older one. If overlapping tables have interleaved sequence
-//!    numbers, no order is correct, so all tables of the keyspace are rewritten as one run. They are also rewritten if a table is
-//!    damaged, if the log has entries that the tables have lost, or if the keyspace has a merge operator.
+//! 1. If the MANIFEST can be read without a gap and knows every existing table, it says where each table
+//!    belongs. Damaged tables are rewritten in their old place, from their intact entries and from the log.
+//! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and sequence numbers determine the
+//!    order of the tables. Where tables overlap, the newer one goes above the older one. If overlapping
+//!    tables have interleaved sequence numbers, no order is correct, so all tables of the keyspace are
+//!    rewritten as one run. They are also rewritten if a table is damaged, if the log has entries that the
+//!    tables have lost, or if the keyspace has a merge operator.
 //!
-//! Nothing is deleted. Replaced files are hard-linked into the directory `lost` before the new MANIFEST takes effect. An
-//! interrupted repair leaves the store either as it was or repaired.
+//! Nothing is deleted. Replaced files are hard-linked into the directory `lost` before the new MANIFEST takes
+//! effect. An interrupted repair leaves the store either as it was or repaired.
 
 mod knowledge;
 mod log;
@@ -84,7 +85,8 @@ impl RepairOptions {
         self
     }
 
-    /// Allows a store that is [not wholly encrypted](crate::Builder::encrypt_existing) yet. The repair then trusts its plain files.
+    /// Allows a store that is [not wholly encrypted](crate::Builder::encrypt_existing) yet. The repair then
+    /// trusts its plain files.
     #[must_use]
     pub fn encrypt_existing(mut self, yes: bool) -> Self {
         self.encrypt_existing = yes;
@@ -99,14 +101,15 @@ impl RepairOptions {
     }
 }
 
-/// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An intact
-/// store is not changed. If deletes were lost, the entries that they deleted may be visible again.
+/// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An
+/// intact store is not changed. If deletes were lost, the entries that they deleted may be visible again.
 ///
 /// # Errors
-/// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is from a newer
-/// version or uses a table format that was not given. `Invalid` if two table formats have the same name or number.
-/// `NotEmpty` if the directory belongs to another engine, or a restore into it has not finished. `Corruption` if a file changes
-/// during the repair. `WrongKey`, `Io`. After an error the store is either as it was or repaired.
+/// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is
+/// from a newer version or uses a table format that was not given. `Invalid` if two table formats have the
+/// same name or number. `NotEmpty` if the directory belongs to another engine, or a restore into it has not
+/// finished. `Corruption` if a file changes during the repair. `WrongKey`, `Io`. After an error the store is
+/// either as it was or repaired.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -151,13 +154,13 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     Ok(repair.report)
 }
 
-/// Removes the files that a failed repair wrote, because the disk may be full. These are the files numbered `first` or higher.
-/// Removes nothing if the new MANIFEST may have taken effect.
+/// Removes the files that a failed repair wrote, because the disk may be full. These are the files numbered
+/// `first` or higher. Removes nothing if the new MANIFEST may have taken effect.
 fn clear(env: &dyn Env, dir: &Path, first: u64) {
     match manifest::read_current(env, dir) {
         Ok(Some(number)) if number >= first => return,
-        // After a read error, CURRENT may name the new MANIFEST, so keep the files. A corrupt CURRENT is different: the repair
-        // did not write it.
+        // After a read error, CURRENT may name the new MANIFEST, so keep the files. A corrupt CURRENT is
+        // different: the repair did not write it.
         Err(error) if !error.is_corruption() => return,
         _ => {}
     }
@@ -216,7 +219,8 @@ impl<'a> Repair<'a> {
                 Some(state) => state.is_live(number),
                 None => !known.removed.contains(&number),
             };
-            // If a table exists under both names, the file with the final name is used. It comes first in `names`.
+            // If a table exists under both names, the file with the final name is used. It comes first in
+            // `names`.
             if wanted && !candidates.contains_key(&number) {
                 let meta = known.tables.get(&number).map(|(_, meta)| Arc::clone(meta));
                 candidates
@@ -310,8 +314,8 @@ impl<'a> Repair<'a> {
         }
     }
 
-    /// Records the log segments of the repaired store. If recovery could not read them, their intact records are copied
-    /// to new segments first.
+    /// Records the log segments of the repaired store. If recovery could not read them, their intact records
+    /// are copied to new segments first.
     fn finish_log(&mut self, edit: &mut VersionEdit) -> Result<()> {
         let mut segments = self.log.segments.clone();
         if !self.log.is_sound {
@@ -326,8 +330,9 @@ impl<'a> Repair<'a> {
         Ok(())
     }
 
-    /// Installs the repaired state, in this order: syncs all new files, hard-links the replaced files into `lost`, writes the
-    /// MANIFEST, removes the replaced files from the store's directory, and gives the new files their final names.
+    /// Installs the repaired state, in this order: syncs all new files, hard-links the replaced files into
+    /// `lost`, writes the MANIFEST, removes the replaced files from the store's directory, and gives the new
+    /// files their final names.
     fn commit(&mut self, mut edit: VersionEdit) -> Result<()> {
         let (env, dir) = (self.output.env, self.output.dir);
         // The new MANIFEST replaces all others. If the old one is intact, it need not be kept.
@@ -376,9 +381,9 @@ impl<'a> Repair<'a> {
         set.finish_renames()
     }
 
-    /// Hard-links every replaced file into the directory `lost`. Returns each file with what to do once the new MANIFEST has
-    /// taken effect. `None` means remove the original. `Some(path)` means that linking is not supported: move the file to
-    /// `path`.
+    /// Hard-links every replaced file into the directory `lost`. Returns each file with what to do once the
+    /// new MANIFEST has taken effect. `None` means remove the original. `Some(path)` means that linking is
+    /// not supported: move the file to `path`.
     fn set_aside(&mut self) -> Result<Vec<(FileName, Option<PathBuf>)>> {
         let (env, dir) = (self.output.env, self.output.dir);
         let mut done = Vec::new();

@@ -1,4 +1,5 @@
-//! Decides where tables go in the repaired store: each in its old place, or all tables of a keyspace in a new order.
+//! Decides where tables go in the repaired store: each in its old place, or all tables of a keyspace in a new
+//! order.
 
 use super::{Error, Repair, Result};
 use crate::entry::{is_lasting, is_operand};
@@ -21,7 +22,8 @@ fn overlap(a: &FileMeta, b: &FileMeta) -> bool {
 }
 
 impl Repair<'_> {
-    /// Returns an edit that recreates `state`, with each damaged or missing table replaced by a table of its surviving entries.
+    /// Returns an edit that recreates `state`, with each damaged or missing table replaced by a table of its
+    /// surviving entries.
     pub(super) fn in_place(&mut self, state: &StoreState) -> Result<VersionEdit> {
         let mut edit = state.snapshot();
         for keyspace in &mut edit.keyspaces {
@@ -46,9 +48,9 @@ impl Repair<'_> {
             && self.values.are_intact_for(&file.meta)
     }
 
-    /// Returns the log entries that belong in the damaged table `file`, for a keyspace with a merge operator. Each operand must
-    /// end up in exactly one table. The table's range of sequence numbers is not enough to decide which one, because an entry
-    /// may include older operands.
+    /// Returns the log entries that belong in the damaged table `file`, for a keyspace with a merge operator.
+    /// Each operand must end up in exactly one table. The table's range of sequence numbers is not enough to
+    /// decide which one, because an entry may include older operands.
     fn lost_operands(&self, id: KeyspaceId, file: &AddedFile, files: &[AddedFile]) -> Result<Vec<Entry>> {
         let (entries, tombstones) = self.log.entries(id, 0..=file.meta.max_seqno, Some(&file.meta))?;
         let deleted = newest(&tombstones);
@@ -72,8 +74,8 @@ impl Repair<'_> {
         Ok(lost)
     }
 
-    /// Removes the log `entries` for a table that a write after the table's newest entry has deleted, or replaced
-    /// by a value that expires. A compaction may have dropped both, so that nothing would hide them.
+    /// Removes the log `entries` for a table that a write after the table's newest entry has deleted, or
+    /// replaced by a value that expires. A compaction may have dropped both, so that nothing would hide them.
     fn drop_deleted_later(&self, id: KeyspaceId, table: &FileMeta, entries: &mut Vec<Entry>) -> Result<()> {
         let (later, tombstones) = self.log.entries(id, table.max_seqno + 1..=MAX_SEQNO, Some(table))?;
         let ending = later.iter().filter(|entry| !is_lasting(entry.trailer) && !is_operand(entry.trailer));
@@ -83,8 +85,8 @@ impl Repair<'_> {
         Ok(())
     }
 
-    /// Reports that the log's `entries` may have been deleted by a change up to `bypassed`, of which no trace is
-    /// left. They are kept, because they may as well be the only copy.
+    /// Reports that the log's `entries` may have been deleted by a change up to `bypassed`, of which no trace
+    /// is left. They are kept, because they may as well be the only copy.
     fn note_unlogged_deletes(&mut self, record: &KeyspaceRecord, bypassed: SeqNo, entries: &[Entry]) {
         let name = &record.name;
         let note = format!(
@@ -149,8 +151,8 @@ impl Repair<'_> {
         Ok(written.into_iter().map(place).collect())
     }
 
-    /// Merges streams and writes them to tables. Reports damage in the streams. Returns the tables and the number of
-    /// their entries.
+    /// Merges streams and writes them to tables. Reports damage in the streams. Returns the tables and the
+    /// number of their entries.
     fn write(
         &mut self,
         id: KeyspaceId,
@@ -214,14 +216,14 @@ impl Repair<'_> {
         Ok(edit)
     }
 
-    /// Chooses sequence numbers for ingested tables. All entries of such a table have one sequence number, and only the
-    /// MANIFEST records it. Without the MANIFEST, there are two lower bounds for that number:
-    /// - The table got its file number when it was added, after all older entries of the keyspace were flushed. So its
-    ///   entries are newer than those in tables with lower file numbers.
+    /// Chooses sequence numbers for ingested tables. All entries of such a table have one sequence number,
+    /// and only the MANIFEST records it. Without the MANIFEST, there are two lower bounds for that number:
+    /// - The table got its file number when it was added, after all older entries of the keyspace were
+    ///   flushed. So its entries are newer than those in tables with lower file numbers.
     /// - Its properties record a sequence number that its entries are newer than.
     ///
-    /// The entries get the lowest sequence number above both bounds. Later writes have higher numbers. The tables of one ingest
-    /// do not overlap, and get the same number.
+    /// The entries get the lowest sequence number above both bounds. Later writes have higher numbers. The
+    /// tables of one ingest do not overlap, and get the same number.
     fn guess_ingested(&mut self) {
         let (mut newest, mut counts_as) = (0, 0);
         let mut together: Vec<u64> = Vec::new();
@@ -311,8 +313,8 @@ impl Repair<'_> {
         records.contains_key(&id).then_some(id)
     }
 
-    /// Reports two kinds of lost tables: missing ones, and unopenable ones that the MANIFEST does not list. Returns whether
-    /// there are any.
+    /// Reports two kinds of lost tables: missing ones, and unopenable ones that the MANIFEST does not list.
+    /// Returns whether there are any.
     fn report_unusable(&mut self) -> bool {
         let before = self.report.damaged_tables.len();
         let mut report = |number, what: String, entries| {
@@ -341,8 +343,9 @@ impl Repair<'_> {
         Ok(false)
     }
 
-    /// Whether these tables together have a range delete over each part of `tombstone` that is at least as new. A flush
-    /// divides a tombstone among its tables, and omits the parts that a newer one hides from all readers.
+    /// Whether these tables together have a range delete over each part of `tombstone` that is at least as
+    /// new. A flush divides a tombstone among its tables, and omits the parts that a newer one hides from all
+    /// readers.
     fn hold_range(&self, numbers: &[u64], tombstone: &RangeTombstone) -> Result<bool> {
         let mut reached = tombstone.start.clone();
         while reached < tombstone.end {
@@ -355,9 +358,9 @@ impl Repair<'_> {
         Ok(true)
     }
 
-    /// Gives each table of a keyspace a run in L0. If their order cannot be restored, or if a table is damaged or the log has
-    /// entries that no table holds, rewrites all tables as one new run instead. `losses` says whether `report_unusable` found
-    /// lost tables.
+    /// Gives each table of a keyspace a run in L0. If their order cannot be restored, or if a table is
+    /// damaged or the log has entries that no table holds, rewrites all tables as one new run instead.
+    /// `losses` says whether `report_unusable` found lost tables.
     fn place(
         &mut self,
         id: KeyspaceId,
@@ -388,9 +391,9 @@ impl Repair<'_> {
             bypassed_seqno: (bypassed > 0).then_some(bypassed),
             ..KeyspaceEdit::default()
         };
-        // A table may be missing although no remaining file names it. If the log has entries that no table holds, they were in
-        // such a table, unless a later change has bypassed the log and may have deleted them. After a known loss, all entries of the
-        // log are taken.
+        // A table may be missing although no remaining file names it. If the log has entries that no table
+        // holds, they were in such a table, unless a later change has bypassed the log and may have deleted
+        // them. After a known loss, all entries of the log are taken.
         let takes_all = losses || damaged;
         let first = if takes_all { 0 } else { bypassed + 1 };
         let (entries, tombstones) = self.log.entries(id, first..=flushed, None)?;
@@ -410,8 +413,8 @@ impl Repair<'_> {
         }
         let nothing_rescued = rescued.0.is_empty() && rescued.1.is_empty();
         metas.retain(|meta| meta.entries > 0 || meta.range_tombstones > 0);
-        // With a merge operator, all tables are rewritten as one run. An obsolete table may hold operands that an entry of a
-        // newer table already contains. In one run, a compaction always sees both entries.
+        // With a merge operator, all tables are rewritten as one run. An obsolete table may hold operands
+        // that an entry of a newer table already contains. In one run, a compaction always sees both entries.
         if !damaged
             && nothing_rescued
             && record.merge_operator.is_none()
@@ -436,8 +439,8 @@ impl Repair<'_> {
     }
 }
 
-/// Sorts tables by age and gives each a run. If two tables overlap, the newer one gets the higher run. Returns `None` if two
-/// overlapping tables have interleaved sequence numbers.
+/// Sorts tables by age and gives each a run. If two tables overlap, the newer one gets the higher run.
+/// Returns `None` if two overlapping tables have interleaved sequence numbers.
 fn layers(metas: &mut [Arc<FileMeta>]) -> Option<Vec<u64>> {
     metas.sort_by_key(|meta| (meta.max_seqno, meta.number));
     let mut layers: Vec<u64> = Vec::with_capacity(metas.len());
@@ -454,7 +457,8 @@ fn layers(metas: &mut [Arc<FileMeta>]) -> Option<Vec<u64>> {
     Some(layers)
 }
 
-/// Returns the newest tombstone for each key range. Only snapshots need older ones, and a store under repair has none.
+/// Returns the newest tombstone for each key range. Only snapshots need older ones, and a store under repair
+/// has none.
 fn newest(tombstones: &[RangeTombstone]) -> Fragments {
     Fragments::seen_by(
         tombstones.iter().map(|t| (t.start.as_slice(), t.end.as_slice(), t.seqno)),

@@ -24,8 +24,8 @@ pub struct RepairReport {
     pub manifest: Vec<String>,
     /// How many tables were not changed.
     pub tables_kept: usize,
-    /// How many tables were replaced by new ones: because a table was damaged or missing, because their order was lost, or
-    /// because the log had entries that no table held.
+    /// How many tables were replaced by new ones: because a table was damaged or missing, because their order
+    /// was lost, or because the log had entries that no table held.
     pub tables_rewritten: usize,
     /// Tables that were damaged or missing.
     pub damaged_tables: Vec<DamagedTable>,

@@ -152,7 +152,8 @@ impl Store {
         AddedFile { level, run, meta: Arc::new(meta) }
     }
 
-    /// Compacts tables of a keyspace and keeps every entry. Keys before `cut` go to the first level, the others to the second.
+    /// Compacts tables of a keyspace and keeps every entry. Keys before `cut` go to the first level, the
+    /// others to the second.
     fn compact(&mut self, id: u32, inputs: &[(usize, u64)], cut: &str, levels: [usize; 2]) -> [u64; 2] {
         let mut entries = Vec::new();
         let mut tombstones = Vec::new();
@@ -228,8 +229,8 @@ fn all_entries(reader: &Arc<dyn esker_table::TableReader>) -> Vec<Entry> {
     found
 }
 
-/// Returns everything that a reader sees in the store: for each key, the entry in the first run that has it. Asserts that no
-/// later run has a newer entry.
+/// Returns everything that a reader sees in the store: for each key, the entry in the first run that has it.
+/// Asserts that no later run has a newer entry.
 fn read(env: &SimEnv) -> Model {
     let (set, _) = VersionSet::load(
         Arc::new(env.clone()),
@@ -320,8 +321,8 @@ fn run(env: &SimEnv) -> Result<RepairReport> {
     repair(DIR, RepairOptions::new().env(Arc::new(env.clone())))
 }
 
-/// A store with two keyspaces, levels whose entries interleave in age, range deletes, and a log with two segments. Some of
-/// the entries in the log are also in tables.
+/// A store with two keyspaces, levels whose entries interleave in age, range deletes, and a log with two
+/// segments. Some of the entries in the log are also in tables.
 fn busy() -> Store {
     let mut store = Store::new(&["default", "users"]);
     store.puts(0, 0..400, "oldest");

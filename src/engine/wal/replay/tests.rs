@@ -172,8 +172,8 @@ fn a_torn_tail_is_reported_cut_and_then_gone() {
     assert_eq!(log.corrupt_at(), (log.path(1), HEADER_LEN as u64));
 }
 
-/// Appends a link to `segment`. It states that the previous segment ends at `end`, and that the log was synced up to
-/// `synced`: a segment and an offset in it.
+/// Appends a link to `segment`. It states that the previous segment ends at `end`, and that the log was
+/// synced up to `synced`: a segment and an offset in it.
 fn link(segment: &Segment, end: u64, synced: (u64, u64)) {
     let mut record = Vec::new();
     Framing::of(segment.number(), false).append_link(&mut record, Link { end, synced });
@@ -210,7 +210,8 @@ fn unsettled(report: &Replay) -> Vec<(u64, u64)> {
     report.unsettled.iter().map(|segment| (segment.number, segment.end)).collect()
 }
 
-/// Writes three segments. The first was synced up to "b" when the second began, and the others were never synced.
+/// Writes three segments. The first was synced up to "b" when the second began, and the others were never
+/// synced.
 fn left_unsynced(log: &Log) -> [Segment; 3] {
     let first = log.write(1, 0, &["a", "b"], true);
     let synced = first.len();
@@ -240,7 +241,8 @@ fn segments_that_were_left_unsynced_are_replayed_and_settled() {
     assert_eq!(unsettled(&report), [(3, segments[2].len())]);
 }
 
-/// Returns the contents that a segment may have after a power loss, if its bytes from offset `from` on were not synced.
+/// Returns the contents that a segment may have after a power loss, if its bytes from offset `from` on were
+/// not synced.
 fn losses(bytes: &[u8], from: usize) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for at in from..bytes.len() {
@@ -471,8 +473,8 @@ fn every_flipped_byte_is_found() {
             match log.replay(Recovery::TolerateTornTail) {
                 Err(error) => assert!(error.is_corruption(), "{error}"),
                 Ok((seen, report)) => {
-                    // The replay may succeed only if the damage is in the last record. That record has no data, and nothing
-                    // proves that it was synced.
+                    // The replay may succeed only if the damage is in the last record. That record has no
+                    // data, and nothing proves that it was synced.
                     assert!(number == 2 && !report.torn.is_empty(), "byte {at} of segment {number}");
                     assert!(seen.iter().map(|(_, p)| p).eq(&want));
                 }

@@ -33,10 +33,11 @@ pub(crate) struct LogBuffer {
     /// The segment that records are appended to. Its file may not exist yet.
     pub(crate) segment: u64,
     framing: Framing,
-    /// The offset after the segment's link. The link is the first record, and describes the end of the previous segment.
+    /// The offset after the segment's link. The link is the first record, and describes the end of the
+    /// previous segment.
     begin: u64,
-    /// How far the log is synced, as a segment number and an offset. All older segments that recovery needs are synced too.
-    /// The segment may be older than `segment`.
+    /// How far the log is synced, as a segment number and an offset. All older segments that recovery needs
+    /// are synced too. The segment may be older than `segment`.
     pub(crate) synced: (u64, u64),
     /// Records of this segment that no thread has taken for writing yet.
     pub(crate) records: Vec<u8>,
@@ -44,13 +45,14 @@ pub(crate) struct LogBuffer {
     pub(crate) lease: Option<Lease>,
     /// The unwritten records of closed segments, each with its segment number.
     pub(crate) closed: VecDeque<(u64, Vec<u8>)>,
-    /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that segment may follow
-    /// the current one.
+    /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that
+    /// segment may follow the current one.
     pub(crate) next: Option<u64>,
-    /// Whether this segment and all later ones are [marked](crate::record::segment_features), so that they may hold merge operands
-    /// and entries with an expiry.
+    /// Whether this segment and all later ones are [marked](crate::record::segment_features), so that they
+    /// may hold merge operands and entries with an expiry.
     pub(crate) is_marked: bool,
-    /// Whether this segment and all later ones may hold commits that carry [their time](crate::record::with_times).
+    /// Whether this segment and all later ones may hold commits that carry [their
+    /// time](crate::record::with_times).
     pub(crate) has_times: bool,
     /// Whether this segment and all later ones may hold [packed](super::packing) commits.
     pub(crate) has_packed: bool,
@@ -98,8 +100,8 @@ impl LogBuffer {
         self.records.len() + self.closed.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
     }
 
-    /// Whether a record with `payload_len` bytes of payload would make the segment longer than `segment_bytes`. A segment
-    /// without records is never full.
+    /// Whether a record with `payload_len` bytes of payload would make the segment longer than
+    /// `segment_bytes`. A segment without records is never full.
     pub(crate) fn is_full(&self, payload_len: usize, segment_bytes: u64) -> bool {
         let end = self.offset + (MAX_RECORD_HEADER_LEN + payload_len) as u64;
         self.holds_records() && end > segment_bytes
@@ -110,14 +112,15 @@ impl LogBuffer {
         self.offset >= segment_bytes / 4 * 3
     }
 
-    /// Whether the segment has records besides its link. A segment without such records never counts as full, because a new
-    /// segment would have no more room.
+    /// Whether the segment has records besides its link. A segment without such records never counts as full,
+    /// because a new segment would have no more room.
     pub(crate) fn holds_records(&self) -> bool {
         self.offset > self.begin
     }
 
-    /// Closes the segment and begins the next one. Calls `number` for a new segment number, unless the next segment is
-    /// already prepared. The new segment begins with the link, which describes the end of the closed one.
+    /// Closes the segment and begins the next one. Calls `number` for a new segment number, unless the next
+    /// segment is already prepared. The new segment begins with the link, which describes the end of the
+    /// closed one.
     pub(crate) fn rotate(&mut self, number: impl FnOnce() -> u64) {
         let link = Link { end: self.offset, synced: self.synced };
         debug_assert!(link.end <= u64::from(u32::MAX), "a segment is longer than its link can say");
@@ -143,8 +146,9 @@ impl LogBuffer {
         }
     }
 
-    /// Switches to a [marked](crate::record::segment_features) segment, which may hold merge operands and entries with an expiry.
-    /// The caller need not wait until the mark is durable: a segment's header is synced before its first record is written.
+    /// Switches to a [marked](crate::record::segment_features) segment, which may hold merge operands and
+    /// entries with an expiry. The caller need not wait until the mark is durable: a segment's header is
+    /// synced before its first record is written.
     #[cold]
     pub(crate) fn mark(&mut self, number: impl Fn() -> u64) {
         // The next segment's link can only describe a segment that has a record, so append an empty one.
@@ -159,8 +163,8 @@ impl LogBuffer {
         self.is_marked = true;
     }
 
-    /// Appends one commit as one record. `millis` is its time, if it carries one. `packed` stands for `ops`, if it is given.
-    /// If this returns a place, the caller must fill it before it publishes the commit.
+    /// Appends one commit as one record. `millis` is its time, if it carries one. `packed` stands for `ops`,
+    /// if it is given. If this returns a place, the caller must fill it before it publishes the commit.
     #[inline(always)]
     pub(crate) fn append(
         &mut self,
@@ -187,7 +191,8 @@ impl LogBuffer {
         place
     }
 
-    /// Moves the end of the log past a record that can be written in place. Returns its segment, and how far that is synced.
+    /// Moves the end of the log past a record that can be written in place. Returns its segment, and how far
+    /// that is synced.
     #[inline(always)]
     fn take_place(&mut self, payload_len: usize) -> Option<(Share<Segment>, u32)> {
         // After a rotation, `records` has the link.
@@ -200,7 +205,8 @@ impl LogBuffer {
         Some((segment, synced))
     }
 
-    /// Puts a lease in force, if all unwritten records fit into its pages. Writes them there, and returns their length.
+    /// Puts a lease in force, if all unwritten records fit into its pages. Writes them there, and returns
+    /// their length.
     pub(crate) fn begin_lease(&mut self, lease: &Lease) -> Option<usize> {
         let segment = lease.reaching(self.offset).filter(|segment| segment.number() == self.segment)?;
         let len = self.records.len();
@@ -273,7 +279,8 @@ mod tests {
         assert!(!buffer.is_full(100, 10), "a segment that has a link alone has room for any record");
         buffer.append_payload(&[b"second"]);
         assert!(buffer.is_full(100, 10));
-        // A sync of the previous segment ends now. Records in the current segment must not claim that a part of it is synced.
+        // A sync of the previous segment ends now. Records in the current segment must not claim that a part
+        // of it is synced.
         buffer.synced = (1, first);
         assert_eq!(buffer.synced_offset(), HEADER_LEN as u64);
         let second = buffer.offset;

@@ -1,8 +1,9 @@
 //! [`Lease`]: the right to put records straight into the [ready pages](crate::fs::ReadyPages) of a segment.
 //!
-//! This file uses `unsafe`. Why it is sound: the log's buffer gives out each offset once, under the commit lock. It does so only
-//! while it has the lease, and within the pages. Only the holder of the writer's lock changes the file in another way. It first
-//! takes the lease away, and waits until all places are filled: see [`crate::write::in_place`].
+//! This file uses `unsafe`. Why it is sound: the log's buffer gives out each offset once, under the commit
+//! lock. It does so only while it has the lease, and within the pages. Only the holder of the writer's lock
+//! changes the file in another way. It first takes the lease away, and waits until all places are filled: see
+//! [`crate::write::in_place`].
 
 #![allow(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! [`LogIndex`]: where in the log some sequence numbers are, so that a feed need not read a segment from its start.
+//! [`LogIndex`]: where in the log some sequence numbers are, so that a feed need not read a segment from its
+//! start.
 
 use crate::wal::LogPlace;
 use esker_table::SeqNo;
@@ -10,9 +11,9 @@ pub(crate) const SPACING: u64 = 64 << 10;
 /// Enough for a segment of the default size.
 const MAX_ENTRIES: usize = 1024;
 
-/// The newest entries. Each is a sequence number and a place between two records: all records with this or a later number come
-/// after the place. Writers leave them as the log grows. Feeds leave them where they begin and end, which serves older segments
-/// too.
+/// The newest entries. Each is a sequence number and a place between two records: all records with this or a
+/// later number come after the place. Writers leave them as the log grows. Feeds leave them where they begin
+/// and end, which serves older segments too.
 #[derive(Debug)]
 pub(crate) struct LogIndex(VecDeque<(SeqNo, LogPlace)>);
 

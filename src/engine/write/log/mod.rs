@@ -1,4 +1,5 @@
-//! The state of the log in an open store. [`super::group_commit`] takes records through it, and [`crate::wal`] has the files.
+//! The state of the log in an open store. [`super::group_commit`] takes records through it, and
+//! [`crate::wal`] has the files.
 
 mod buffer;
 mod lease;

@@ -1,8 +1,8 @@
 //! Which commits are [packed](crate::record::Packed), so that their long values are written only once.
 //!
-//! A flush can adopt only a segment that holds nothing but the writes of its own memtables. So packing is for one keyspace at a
-//! time. It begins when that keyspace has filled a memtable with long values while no other was written, and ends when that is no
-//! longer so. Otherwise the values would be compressed twice.
+//! A flush can adopt only a segment that holds nothing but the writes of its own memtables. So packing is for
+//! one keyspace at a time. It begins when that keyspace has filled a memtable with long values while no other
+//! was written, and ends when that is no longer so. Otherwise the values would be compressed twice.
 
 use crate::batch::{MAX_PAYLOAD_HEADER_LEN, Op, Ops};
 use crate::entry::Entry;
@@ -14,13 +14,15 @@ use crate::value_tables::LONG;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A commit is searched for long values only if its operations have at least this many bytes on average. So each long value may come with some short ones.
+/// A commit is searched for long values only if its operations have at least this many bytes on average. So
+/// each long value may come with some short ones.
 const LONG_ON_AVERAGE: usize = LONG / 16;
 
 /// Whether commits are packed.
 #[derive(Debug, Default)]
 pub(crate) struct Packing {
-    /// The keyspace whose long values are packed, and their compression. No other lock is taken under this one.
+    /// The keyspace whose long values are packed, and their compression. No other lock is taken under this
+    /// one.
     chosen: Mutex<Option<(KeyspaceId, Compression)>>,
     /// The bytes of the long values that were written since the last seal.
     long_bytes: AtomicU64,
@@ -48,7 +50,8 @@ impl Packing {
     /// Compresses and checksums the long values of a commit. `None` if it has none that is to be packed.
     #[inline]
     pub(crate) fn pack(&self, ops: &Ops<'_>) -> Option<Box<PackedOps>> {
-        // A shorter commit has no long value. Packing may add a little, so a payload must be well below its limit.
+        // A shorter commit has no long value. Packing may add a little, so a payload must be well below its
+        // limit.
         if !(LONG..MAX_PAYLOAD_LEN / 2).contains(&ops.byte_len()) {
             return None;
         }

@@ -19,7 +19,8 @@ pub(crate) struct Awaited {
     pub(crate) durability: Durability,
 }
 
-/// The pending requests of submitted writes: how far the log must be written and synced, and which callbacks to run then.
+/// The pending requests of submitted writes: how far the log must be written and synced, and which callbacks
+/// to run then.
 #[derive(Default)]
 pub(crate) struct SyncRequests {
     pub(crate) state: Mutex<Requested>,
@@ -43,15 +44,15 @@ impl SyncRequests {
         lock(&self.state).callbacks.push((awaited, done));
     }
 
-    /// Removes and returns the callbacks for which `done` is true. No callback is missed: a caller of `push` checks
-    /// afterwards whether its write is done or has failed, and then runs the callbacks itself.
+    /// Removes and returns the callbacks for which `done` is true. No callback is missed: a caller of `push`
+    /// checks afterwards whether its write is done or has failed, and then runs the callbacks itself.
     pub(crate) fn take(&self, done: impl Fn(Awaited) -> bool) -> Vec<Callback> {
         let mut state = lock(&self.state);
         state.callbacks.extract_if(.., |(awaited, _)| done(*awaited)).map(|(_, callback)| callback).collect()
     }
 
-    /// Wakes the sync thread. Takes the lock first, because the sync thread checks the store's health under that lock
-    /// before it waits. Without the lock, a wake-up between the check and the wait would be lost.
+    /// Wakes the sync thread. Takes the lock first, because the sync thread checks the store's health under
+    /// that lock before it waits. Without the lock, a wake-up between the check and the wait would be lost.
     pub(crate) fn wake(&self) {
         drop(lock(&self.state));
         self.changed.notify_all();

@@ -28,11 +28,12 @@ pub(crate) struct Log {
     pub(crate) wants_rotation: AtomicBool,
     /// Closed segments that are still on disk, and their lengths. No other lock is taken under this one.
     pub(crate) closed: std::sync::Mutex<BTreeMap<u64, u64>>,
-    /// Closed segments whose files still have preallocated zeros after their records. No other lock is taken under this one.
+    /// Closed segments whose files still have preallocated zeros after their records. No other lock is taken
+    /// under this one.
     pub(crate) untrimmed: std::sync::Mutex<Vec<Arc<Segment>>>,
     pub(crate) io: TableIo,
-    /// Whether the store keeps changes for a subscription. If so, new segments have a flag for this in their header, and
-    /// flushes sync the log.
+    /// Whether the store keeps changes for a subscription. If so, new segments have a flag for this in their
+    /// header, and flushes sync the log.
     pub(crate) keeps_changes: AtomicBool,
     /// Whether a keyspace with a log has got an unlogged write since the store was opened.
     pub(crate) is_bypassed: AtomicBool,
@@ -40,8 +41,8 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Creates a log that appends to `segment`, which must be new and empty. If `segment` is `None`, the log is read-only.
-    /// `closed` maps the numbers of the older segments on disk to their lengths.
+    /// Creates a log that appends to `segment`, which must be new and empty. If `segment` is `None`, the log
+    /// is read-only. `closed` maps the numbers of the older segments on disk to their lengths.
     pub(crate) fn new(segment: Option<Segment>, closed: BTreeMap<u64, u64>, io: TableIo) -> Log {
         let writer = |segment| LogWriter {
             lease: Lease::of(&segment),
@@ -74,7 +75,8 @@ impl Log {
         Some(lock(self.writer.as_ref()?).segment.number())
     }
 
-    /// The number of the oldest segment on disk. `None` if the log is read-only. It does not wait for the writer.
+    /// The number of the oldest segment on disk. `None` if the log is read-only. It does not wait for the
+    /// writer.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
         let oldest = std_lock(&self.closed).keys().next().copied();
         self.writer.as_ref().map(|_| oldest.unwrap_or_else(|| self.current.load(Ordering::Relaxed)))
@@ -96,8 +98,8 @@ pub(crate) struct LogWriter {
     pub(crate) unsynced: Vec<Arc<Segment>>,
     /// The buffer of the last write, kept for reuse.
     pub(crate) spare: Vec<u8>,
-    /// Records that were taken from the log's buffer and not written yet, with their segments, oldest first. After a
-    /// write this is empty unless the write failed.
+    /// Records that were taken from the log's buffer and not written yet, with their segments, oldest first.
+    /// After a write this is empty unless the write failed.
     pub(crate) unwritten: VecDeque<(u64, Vec<u8>)>,
     /// The log position at the end of `unwritten`.
     pub(crate) unwritten_end: Lsn,
@@ -111,8 +113,8 @@ impl LogWriter {
         closed
     }
 
-    /// Adds records to `unwritten`: first the records in `closed`, then those in `spare`, which belong to segment `number`.
-    /// `end` is the log position after them.
+    /// Adds records to `unwritten`: first the records in `closed`, then those in `spare`, which belong to
+    /// segment `number`. `end` is the log position after them.
     #[cold]
     pub(crate) fn keep(&mut self, closed: VecDeque<(u64, Vec<u8>)>, number: u64, end: Lsn) {
         self.unwritten.extend(closed);

@@ -3,8 +3,8 @@
 use crate::sync::{Condvar, Mutex, lock, wait};
 use crate::wal::Lsn;
 
-/// Lets one thread sync at a time. The end of a sync wakes the threads whose records it covers, and one of the
-/// others, which makes the next sync.
+/// Lets one thread sync at a time. The end of a sync wakes the threads whose records it covers, and one of
+/// the others, which makes the next sync.
 #[derive(Default)]
 pub(crate) struct SyncTurn {
     round: Mutex<Round>,
@@ -30,8 +30,8 @@ pub(crate) struct Turn<'a> {
 }
 
 impl SyncTurn {
-    /// Waits until no other thread is syncing, and returns the guard. Returns `None` if `synced` reaches `lsn` first.
-    /// `appended` returns the end of the log.
+    /// Waits until no other thread is syncing, and returns the guard. Returns `None` if `synced` reaches
+    /// `lsn` first. `appended` returns the end of the log.
     pub(crate) fn take(
         &self,
         lsn: Lsn,
@@ -79,7 +79,8 @@ mod loom_tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-    /// A sync may cover more than its turn says. The thread that is woken for the next one then has nothing to do.
+    /// A sync may cover more than its turn says. The thread that is woken for the next one then has nothing
+    /// to do.
     #[test]
     fn loom_no_thread_waits_for_a_sync_that_nobody_makes() {
         for beyond in [0, 1] {

@@ -11,7 +11,8 @@ use crate::write::WriteOptions;
 use crate::write::committer::Until;
 use esker_table::{Kind, LookupKey, ReadOptions};
 
-/// Writes `key` in a transaction if the key `absent` does not exist. Counts successful commits in `store.outcome`.
+/// Writes `key` in a transaction if the key `absent` does not exist. Counts successful commits in
+/// `store.outcome`.
 fn write_if_absent(store: &Store, absent: &[u8], key: &[u8]) {
     let is_absent = |seqno| {
         let found = store.keyspace.read_state().get(&LookupKey::new(absent, seqno), &ReadOptions::default());

@@ -1,4 +1,5 @@
-//! Model checker tests of the commit pipeline: real commits, memtables and log, on a simulated device that checks each step.
+//! Model checker tests of the commit pipeline: real commits, memtables and log, on a simulated device that
+//! checks each step.
 
 mod conflicts;
 mod pages;
@@ -14,8 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use store::{Ground, Setup, Store};
 
-/// Runs each function in `work` on its own thread (the last one on the main thread), and then runs `after`. Repeats this
-/// for every interleaving with at most `preemptions` preemptions.
+/// Runs each function in `work` on its own thread (the last one on the main thread), and then runs `after`.
+/// Repeats this for every interleaving with at most `preemptions` preemptions.
 fn check<const N: usize>(preemptions: usize, setup: Setup, work: [fn(&Store); N], after: fn(&Store)) {
     let ground = Ground::new();
     let executions = Arc::new(AtomicUsize::new(0));
@@ -101,7 +102,8 @@ fn loom_records_in_place_are_acknowledged_without_holes() {
     check(2, Setup { segment_bytes: 150, ..mapped }, [two, two], all_are_logged);
 }
 
-/// Each segment holds only one record here, so a sync must also cover all segments that were closed before it.
+/// Each segment holds only one record here, so a sync must also cover all segments that were closed before
+/// it.
 #[test]
 fn loom_a_sync_is_of_all_segments_that_were_left() {
     let setup = Setup { segment_bytes: 1, ..Setup::default() };
@@ -114,8 +116,8 @@ fn loom_a_sync_is_of_all_segments_that_were_left() {
     check(1, setup, [buffered, synced, buffered], after);
 }
 
-/// Each segment holds two records, so the log can switch to a new segment while the previous one is being synced. Records
-/// in the new segment must not claim that a part of the new segment is synced.
+/// Each segment holds two records, so the log can switch to a new segment while the previous one is being
+/// synced. Records in the new segment must not claim that a part of the new segment is synced.
 #[test]
 fn loom_records_claim_nothing_of_another_segment() {
     let setup = Setup { segment_bytes: 150, ..Setup::default() };
@@ -162,8 +164,8 @@ fn loom_a_segment_is_left_in_the_background_or_by_who_fills_it() {
     });
 }
 
-/// [`Store::write`] checks acknowledgements and errors as they happen. This checks that no writer is left waiting, that a
-/// failure was reported, and that the store then accepts no more writes.
+/// [`Store::write`] checks acknowledgements and errors as they happen. This checks that no writer is left
+/// waiting, that a failure was reported, and that the store then accepts no more writes.
 fn after_a_failure(store: &Store) {
     let (acknowledged, refused) = *std_lock(&store.outcome);
     let failed = store.log.failed();
@@ -224,7 +226,8 @@ const SUBMIT_TWO: fn(&Store) = |store| {
     store.committer.requests.stop();
 };
 
-/// Like [`SUBMIT_TWO`], but does not stop the sync thread after a failure. The thread must then exit by itself.
+/// Like [`SUBMIT_TWO`], but does not stop the sync thread after a failure. The thread must then exit by
+/// itself.
 const SUBMIT_TWO_AND_LEAVE: fn(&Store) = |store| {
     store.submit();
     store.submit();
@@ -264,8 +267,8 @@ fn loom_every_callback_is_told_of_a_failure() {
     }
 }
 
-/// Every visible write is already in the log's buffer. So a thread that reads the visible sequence number and then syncs
-/// the log to its end has made all of these writes durable. Flushes rely on this.
+/// Every visible write is already in the log's buffer. So a thread that reads the visible sequence number and
+/// then syncs the log to its end has made all of these writes durable. Flushes rely on this.
 #[test]
 fn loom_what_is_visible_is_in_the_log() {
     check(
@@ -340,8 +343,9 @@ const FLUSH: fn(&Store) = |store| {
     store.keyspace.install(Arc::new(version), sealed.len());
 };
 
-/// A reader with a snapshot takes the visible sequence number first and then the read state. Every entry up to that number
-/// must be in the state's memtables or table, even while the memtable is sealed and replaced by a table.
+/// A reader with a snapshot takes the visible sequence number first and then the read state. Every entry up
+/// to that number must be in the state's memtables or table, even while the memtable is sealed and replaced
+/// by a table.
 const READ: fn(&Store) = |store| {
     let visible = store.committer.visible();
     let state = store.keyspace.read_state();

@@ -1,4 +1,5 @@
-//! [`Pages`]: the ready pages of a simulated segment. A record reaches the [`Log`] once no hole lies before it.
+//! [`Pages`]: the ready pages of a simulated segment. A record reaches the [`Log`] once no hole lies before
+//! it.
 //!
 //! This file implements an `unsafe` method in safe code, and checks what its callers must guarantee.
 

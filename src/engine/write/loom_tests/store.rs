@@ -49,7 +49,8 @@ impl Default for Setup {
     }
 }
 
-/// Data that all executions of a model share. Its locks are those of `std`, so the model checker switches no threads there.
+/// Data that all executions of a model share. Its locks are those of `std`, so the model checker switches no
+/// threads there.
 #[derive(Clone)]
 pub(super) struct Ground {
     sim: SimEnv,
@@ -155,7 +156,8 @@ impl Store {
         Ok(committed)
     }
 
-    /// Runs a put and waits for it. Checks that an acknowledged write is in the log with the requested durability.
+    /// Runs a put and waits for it. Checks that an acknowledged write is in the log with the requested
+    /// durability.
     pub(super) fn write(&self, durability: Durability) {
         match self.put(durability, Until::Durable) {
             Ok(committed) => {
@@ -253,7 +255,8 @@ impl Note for (Mutex<Vec<bool>>, Condvar) {
 #[derive(Debug)]
 pub(super) struct Log {
     setup: Setup,
-    /// Each append, sync and check increments this atomic, so that the model checker tries all interleavings of the operations.
+    /// Each append, sync and check increments this atomic, so that the model checker tries all interleavings
+    /// of the operations.
     step: AtomicU64,
     files: std::sync::Mutex<Files>,
 }

@@ -110,7 +110,8 @@ fn move_element(context: &mut CommandContext<'_>, args: Args<'_>, from: End, to:
     let list = context.view(source, Kind::List)?;
     let (_, element) = list.main.at(from.positions(list.len(), 1).start)?.unwrap_or_default();
     drop(list);
-    // The push comes first: it checks the type of the destination, and a list that rotates is never empty, so it keeps its expiry.
+    // The push comes first: it checks the type of the destination, and a list that rotates is never empty, so
+    // it keeps its expiry.
     context.edit(destination, Kind::List, |list, _| insert(list, to, &element))?;
     context.notify(b'l', push_event(to), destination);
     context.edit(source, Kind::List, |list, _| list.main.remove_range(from.positions(list.len(), 1)))?;

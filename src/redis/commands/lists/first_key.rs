@@ -1,4 +1,5 @@
-//! Pops from the first of several keys that has an element: what `BLPOP`, `LMPOP`, `BZPOPMIN` and `ZMPOP` have in common.
+//! Pops from the first of several keys that has an element: what `BLPOP`, `LMPOP`, `BZPOPMIN` and `ZMPOP`
+//! have in common.
 
 use crate::args::{Args, is, parse_integer};
 use crate::collection::{Collection, Kind};
@@ -74,7 +75,8 @@ impl<'a> Pop<'a> {
         Ok(Pop { keys: args.split_at(args.len() - 1).0.from(1), end, count: 1 })
     }
 
-    /// Parses the arguments of `LMPOP` and the like. The number of keys is at `at`, after the timeout if there is one.
+    /// Parses the arguments of `LMPOP` and the like. The number of keys is at `at`, after the timeout if
+    /// there is one.
     pub(crate) fn many(args: Args<'a>, at: usize, ends: [&str; 2]) -> Result<Pop<'a>, ErrorReply> {
         let keys = at_least(args.get(at), 1, "ERR numkeys should be greater than 0")?;
         let (keys, rest) = args.from(at + 1).split_at(keys);
@@ -114,7 +116,8 @@ impl<'a> Pop<'a> {
     }
 }
 
-/// Whether the key holds a collection of this kind. As in Redis, another type is an error only before the wait begins.
+/// Whether the key holds a collection of this kind. As in Redis, another type is an error only before the
+/// wait begins.
 pub(super) fn can_pop(context: &mut CommandContext<'_>, key: &[u8], kind: Kind) -> Result<bool, ErrorReply> {
     match context.kind_of(key)? {
         Some(found) if found == Some(kind) => Ok(true),

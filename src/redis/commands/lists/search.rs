@@ -7,8 +7,8 @@ use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use std::ops::Range;
 
-/// Calls `found` with the position of each element that equals `wanted`, until it returns false. The search begins at one end of
-/// `within`.
+/// Calls `found` with the position of each element that equals `wanted`, until it returns false. The search
+/// begins at one end of `within`.
 fn search(
     list: &Collection,
     within: Range<usize>,

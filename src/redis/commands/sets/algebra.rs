@@ -8,8 +8,8 @@ use crate::commands::lists::first_key::at_least;
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 
-/// Replaces a key by the result of a command, and answers with its size. `event` is a class and a name. An empty result deletes
-/// the key.
+/// Replaces a key by the result of a command, and answers with its size. `event` is a class and a name. An
+/// empty result deletes the key.
 pub(crate) fn store(
     context: &mut CommandContext<'_>,
     key: &[u8],

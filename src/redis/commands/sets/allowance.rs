@@ -28,7 +28,8 @@ impl Allowance {
         self.check(0)
     }
 
-    /// Refuses the command if the result that it is going to store has become too large. Its pages wait in memory until then.
+    /// Refuses the command if the result that it is going to store has become too large. Its pages wait in
+    /// memory until then.
     pub(crate) fn check_result(&self, result: &Collection) -> Result<(), ErrorReply> {
         self.check(result.held_bytes())
     }

@@ -1,4 +1,5 @@
-//! [`Combination`]: the union, intersection or difference of sets and sorted sets. A member of a plain set has the score 1.
+//! [`Combination`]: the union, intersection or difference of sets and sorted sets. A member of a plain set
+//! has the score 1.
 
 use super::allowance::Allowance;
 use crate::collection::{Collection, score_of};
@@ -61,7 +62,8 @@ impl Combination {
 
     /// Visits the result in the order of its members. The memory needed does not grow with the inputs' sizes.
     pub(crate) fn visit(mut self, allowance: Allowance, visit: Visit<'_>) -> Result<(), ErrorReply> {
-        // An intersection walks its smallest input. Redis also adds scores in this order, on which their rounding depends.
+        // An intersection walks its smallest input. Redis also adds scores in this order, on which their
+        // rounding depends.
         if self.operation != Operation::Difference {
             self.inputs.sort_by_key(|input| input.collection.len());
         }
@@ -81,7 +83,8 @@ impl Combination {
         })
     }
 
-    /// Merges the inputs in rounds. A round ends with the first member at which one of them has given [`ROUND`] members.
+    /// Merges the inputs in rounds. A round ends with the first member at which one of them has given
+    /// [`ROUND`] members.
     fn visit_union(&self, allowance: Allowance, visit: Visit<'_>) -> Result<(), ErrorReply> {
         let mut rests: Vec<_> = self.inputs.iter().map(|input| (input, 0)).collect();
         while !rests.is_empty() {

@@ -16,7 +16,8 @@ pub(crate) fn count(context: &mut CommandContext<'_>, args: Args<'_>, kind: Kind
     Ok(Completion::Done)
 }
 
-/// Answers with what `write` makes of each member after the key. The answers are in an array if `many` is set.
+/// Answers with what `write` makes of each member after the key. The answers are in an array if `many` is
+/// set.
 pub(crate) fn look_up(
     context: &mut CommandContext<'_>,
     args: Args<'_>,
@@ -35,8 +36,8 @@ pub(crate) fn look_up(
     Ok(Completion::Done)
 }
 
-/// Calls `change` for each member after the key, and answers how often it has returned true. If at all, it announces `event`, which
-/// is a class and a name.
+/// Calls `change` for each member after the key, and answers how often it has returned true. If at all, it
+/// announces `event`, which is a class and a name.
 pub(crate) fn change_each(
     context: &mut CommandContext<'_>,
     args: Args<'_>,

@@ -1,5 +1,5 @@
-//! Commands on sets. A set has its members as the keys of its main tree. Hashes and sorted sets are sets with a value for each
-//! member, so their commands build on these.
+//! Commands on sets. A set has its members as the keys of its main tree. Hashes and sorted sets are sets with
+//! a value for each member, so their commands build on these.
 
 pub(super) mod algebra;
 pub(super) mod allowance;

@@ -1,4 +1,5 @@
-//! Random members of a collection: `SRANDMEMBER`, `HRANDFIELD` and `ZRANDMEMBER`. Every member is equally likely.
+//! Random members of a collection: `SRANDMEMBER`, `HRANDFIELD` and `ZRANDMEMBER`. Every member is equally
+//! likely.
 
 use crate::args::{Args, integer, is};
 use crate::collection::{Kind, score_of};
@@ -8,7 +9,8 @@ use crate::reply::Reply;
 use esker::random::Random;
 use std::collections::HashMap;
 
-/// Writes the header for `count` members. If each has a value, RESP3 has an array of pairs, and RESP2 a flat one.
+/// Writes the header for `count` members. If each has a value, RESP3 has an array of pairs, and RESP2 a flat
+/// one.
 pub(crate) fn begin_members(reply: &mut Reply<'_>, count: usize, with_values: bool) {
     reply.array(if with_values && !reply.is_resp3() { 2 * count } else { count });
 }

@@ -1,5 +1,5 @@
-//! Commands on several sorted sets: `ZUNION`, `ZINTER`, `ZDIFF`, and the forms that store or count their result. An input may
-//! also be a plain set.
+//! Commands on several sorted sets: `ZUNION`, `ZINTER`, `ZDIFF`, and the forms that store or count their
+//! result. An input may also be a plain set.
 
 use super::layout::{member_of, put, side_key};
 use super::ranges::write_scored;

@@ -1,4 +1,5 @@
-//! [`Bounds`]: a range of a sorted set by rank, by score or by member, and how its positions are found without a walk.
+//! [`Bounds`]: a range of a sorted set by rank, by score or by member, and how its positions are found
+//! without a walk.
 
 use super::layout::Span;
 use super::scores::parse_leniently;
@@ -44,7 +45,8 @@ impl Cut<'_> {
     }
 }
 
-/// Parses a bound on scores. Returns a key that is greater than the side tree's keys before the bound, and than no others.
+/// Parses a bound on scores. Returns a key that is greater than the side tree's keys before the bound, and
+/// than no others.
 fn score_cut(text: &[u8], is_upper: bool) -> Result<[u8; 8], ErrorReply> {
     let exclusive = text.strip_prefix(b"(");
     let (score, _) = parse_leniently(exclusive.unwrap_or(text))
@@ -78,7 +80,8 @@ impl<'a> Bounds<'a> {
             Bounds::Members(lower, upper) => (lower.position(set)?, upper.position(set)?),
         };
         let positions = start..end.max(start);
-        // If scores differ, Redis leaves a range of members unspecified, but gives a whole set in the order of its scores.
+        // If scores differ, Redis leaves a range of members unspecified, but gives a whole set in the order
+        // of its scores.
         let is_by_member = matches!(self, Bounds::Members(..)) && positions.len() < set.len();
         Ok(Span { positions, is_by_member })
     }

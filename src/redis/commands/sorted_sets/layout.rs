@@ -1,5 +1,5 @@
-//! Keeps the two trees of a sorted set in step. The main tree maps each member to its score. The keys of the side tree are a score
-//! followed by the member, so a position in it is a rank.
+//! Keeps the two trees of a sorted set in step. The main tree maps each member to its score. The keys of the
+//! side tree are a score followed by the member, so a position in it is a rank.
 
 use crate::collection::{Collection, score_bytes, score_of};
 use crate::error_reply::ErrorReply;

@@ -1,4 +1,5 @@
-//! Commands that remove the members with the lowest or highest scores: `ZPOPMIN`, `BZPOPMIN`, `ZMPOP` and the like.
+//! Commands that remove the members with the lowest or highest scores: `ZPOPMIN`, `BZPOPMIN`, `ZMPOP` and the
+//! like.
 
 use super::layout::Span;
 use crate::args::Args;

@@ -1,4 +1,5 @@
-//! Commands on a range of a sorted set: `ZRANGE` and its older forms, `ZRANGESTORE`, the counts and the removals.
+//! Commands on a range of a sorted set: `ZRANGE` and its older forms, `ZRANGESTORE`, the counts and the
+//! removals.
 
 use super::bounds::{Bounds, By};
 use super::layout::{Span, put};
@@ -36,8 +37,8 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Parses two bounds and the options after them. `fixed` has what the name of an older command says: the kind of bounds, and
-    /// whether the order is reversed.
+    /// Parses two bounds and the options after them. `fixed` has what the name of an older command says: the
+    /// kind of bounds, and whether the order is reversed.
     fn parse(args: Args<'a>, fixed: Option<(By, bool)>, stores: bool) -> Result<Query<'a>, ErrorReply> {
         let (mut by, mut reverse) = fixed.unzip();
         let (mut offset, mut count, mut with_scores, mut at) = (0, -1, false, 2);

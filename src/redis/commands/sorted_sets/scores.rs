@@ -1,12 +1,13 @@
-//! Parses scores. Redis reads them with `strtod` of C, and checks more or less of what that reports, depending on the command.
+//! Parses scores. Redis reads them with `strtod` of C, and checks more or less of what that reports,
+//! depending on the command.
 
 /// Parses a score or a weight. `None` also for a number that is too large, or that is not 0 but rounds to 0.
 pub(super) fn parse_score(text: &[u8]) -> Option<f64> {
     parse_double(text).and_then(|(number, is_in_range)| is_in_range.then_some(number))
 }
 
-/// Parses as `strtod` parses a C string: it may begin with spaces, ends at a zero byte, and counts as 0 if it is empty. Also
-/// returns whether the number is within the range of an `f64`.
+/// Parses as `strtod` parses a C string: it may begin with spaces, ends at a zero byte, and counts as 0 if it
+/// is empty. Also returns whether the number is within the range of an `f64`.
 pub(crate) fn parse_leniently(text: &[u8]) -> Option<(f64, bool)> {
     match text.split(|byte| *byte == 0).next()? {
         [] => Some((0.0, true)),

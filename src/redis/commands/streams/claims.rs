@@ -1,4 +1,5 @@
-//! `XCLAIM` and `XAUTOCLAIM`: a consumer takes over pending entries. If it gets none, it is neither created nor recorded as seen.
+//! `XCLAIM` and `XAUTOCLAIM`: a consumer takes over pending entries. If it gets none, it is neither created
+//! nor recorded as seen.
 
 use super::groups::{NEW_CONSUMER, group_of_command};
 use super::ids::{self, reply_id};
@@ -112,8 +113,8 @@ impl<'a> Claim<'a> {
         reply.check_size().map(|()| Fate::Claimed)
     }
 
-    /// Claims or drops up to `count` pending entries from `start` on, and writes the reply of `XAUTOCLAIM`. Returns how many it has
-    /// claimed.
+    /// Claims or drops up to `count` pending entries from `start` on, and writes the reply of `XAUTOCLAIM`.
+    /// Returns how many it has claimed.
     fn sweep(
         &self,
         stream: &mut Collection,

@@ -61,7 +61,8 @@ fn groups(reply: &mut Reply<'_>, stream: &Collection) -> Result<(), ErrorReply> 
     })
 }
 
-/// Writes two fields: the number of pending entries of `owner` or of the whole group, and the first `count` of them.
+/// Writes two fields: the number of pending entries of `owner` or of the whole group, and the first `count`
+/// of them.
 fn pending(
     reply: &mut Reply<'_>,
     side: &Tree,

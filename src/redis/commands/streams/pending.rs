@@ -25,7 +25,8 @@ pub(super) fn xack(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
     })
 }
 
-/// Writes an array whose length is known only at the end. `write` writes the elements, and returns their number.
+/// Writes an array whose length is known only at the end. `write` writes the elements, and returns their
+/// number.
 pub(super) fn counted_array(
     reply: &mut Reply<'_>,
     write: impl FnOnce(&mut Reply<'_>) -> Result<usize, ErrorReply>,

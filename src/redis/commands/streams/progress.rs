@@ -1,7 +1,7 @@
 //! How many entries a group has read, and how many are left: `entries-read` and `lag` of `XINFO`.
 //!
-//! Both count all entries that were ever added, so they are unknown while a deleted one may lie ahead. Ranks would often tell more,
-//! but clients get the numbers that Redis 7.0 gives.
+//! Both count all entries that were ever added, so they are unknown while a deleted one may lie ahead. Ranks
+//! would often tell more, but clients get the numbers that Redis 7.0 gives.
 
 use crate::collection::Collection;
 use crate::collection::stream::{Counters, Group, Id};

@@ -1,4 +1,5 @@
-//! `XREAD` and `XREADGROUP`. Both first find the streams that have something to give, and change nothing if there are none.
+//! `XREAD` and `XREADGROUP`. Both first find the streams that have something to give, and change nothing if
+//! there are none.
 
 use super::groups::{NEW_CONSUMER, no_group};
 use super::ids;
@@ -13,11 +14,12 @@ use crate::reply::Reply;
 use std::ops::Range;
 use std::time::Duration;
 
-/// As in Redis, a client that has waited gets at most this many entries of a stream, unless it has given a count.
+/// As in Redis, a client that has waited gets at most this many entries of a stream, unless it has given a
+/// count.
 const AFTER_WAITING: usize = 1000;
 
-/// A consumer that reads its empty history is recorded as seen only after this many milliseconds. So a loop of such reads does not
-/// write each time.
+/// A consumer that reads its empty history is recorded as seen only after this many milliseconds. So a loop
+/// of such reads does not write each time.
 const SEEN_EVERY: u64 = 1000;
 
 /// The arguments of both commands.

@@ -1,6 +1,7 @@
 //! `XADD`, `XTRIM`, `XDEL` and `XSETID`: the commands that change the entries and counters of a stream.
 //!
-//! Trimming costs the same for any number of entries. So `~` trims as exactly as `=` does, but no more than `LIMIT` entries.
+//! Trimming costs the same for any number of entries. So `~` trims as exactly as `=` does, but no more than
+//! `LIMIT` entries.
 
 use super::ids::{self, reply_id};
 use crate::args::{Args, integer, is};

@@ -21,7 +21,8 @@ pub enum Completion {
     Close,
     /// The command must wait for the future, whose result says how to continue. Later commands wait too.
     Pending(Later<Resume>),
-    /// The command has added requests to those of the pipeline. The host inserts its reply when they are answered.
+    /// The command has added requests to those of the pipeline. The host inserts its reply when they are
+    /// answered.
     Sent,
     /// The command has done nothing. It must run again once all earlier commands are answered.
     RunAgain,
@@ -49,7 +50,8 @@ pub struct CommandContext<'a> {
     pub(crate) command: &'static Command,
     /// What the command does to keys: what its row says, unless it has found that its options need less.
     pub(crate) access: KeyAccess,
-    /// The keys as the commands of a transaction or script see them. If this is set, the keyspace is neither read nor written.
+    /// The keys as the commands of a transaction or script see them. If this is set, the keyspace is neither
+    /// read nor written.
     pub(crate) workspace: Option<&'a mut Workspace>,
 }
 
@@ -59,8 +61,9 @@ impl<'a> CommandContext<'a> {
         self.workspace.is_some()
     }
 
-    /// Makes the connection's earlier writes visible. Call this before anything that could see them. Returns `true` if some are
-    /// requests that are not answered yet: the command must then [run again](Completion::RunAgain).
+    /// Makes the connection's earlier writes visible. Call this before anything that could see them. Returns
+    /// `true` if some are requests that are not answered yet: the command must then [run
+    /// again](Completion::RunAgain).
     pub fn must_wait(&mut self) -> bool {
         self.writes.flush();
         self.host.has_requests()
@@ -88,7 +91,8 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Waits for `work`, which sees the connection's earlier writes. Then `answer` writes the reply from its result.
+    /// Waits for `work`, which sees the connection's earlier writes. Then `answer` writes the reply from its
+    /// result.
     pub fn reply_later<R: 'static>(
         &mut self,
         work: Later<R>,
@@ -120,8 +124,8 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// If another client has a reservation on one of `keys`, returns a completion that waits for it, and then runs the
-    /// command again.
+    /// If another client has a reservation on one of `keys`, returns a completion that waits for it, and then
+    /// runs the command again.
     pub(crate) fn wait_for_reservations<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,

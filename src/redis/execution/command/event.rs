@@ -5,7 +5,8 @@ use std::borrow::Cow;
 /// Something that a command has done. The host delivers it once the command's writes are durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A key has changed. Recorded only while [`Redis::records_changes`](crate::Redis::records_changes) is set.
+    /// A key has changed. Recorded only while [`Redis::records_changes`](crate::Redis::records_changes) is
+    /// set.
     Changed {
         /// The number of its database.
         database: usize,

@@ -9,7 +9,8 @@
 //! | `session`, `multi` | the state of a connection; its queue and watches |
 //! | `context` | all of that, for one command |
 //!
-//! The types of the last four lines name each other: a row has a function that takes a context, which leads to the table.
+//! The types of the last four lines name each other: a row has a function that takes a context, which leads
+//! to the table.
 
 mod context;
 mod event;

@@ -20,7 +20,8 @@ pub(crate) struct Queued {
 /// Why a transaction cannot run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AbortReason {
-    /// The keyspace does not support transactions. Every command is refused until the client ends the transaction.
+    /// The keyspace does not support transactions. Every command is refused until the client ends the
+    /// transaction.
     NotSupported,
     /// A command could not be queued.
     CommandRejected,

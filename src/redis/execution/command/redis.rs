@@ -17,7 +17,8 @@ pub struct Redis {
     pub options: Options,
     /// Whether commands record their changes as [events](crate::Event).
     pub records_changes: AtomicBool,
-    /// The threads for writes to local keyspaces that are large, or [would stall](crate::Executor::would_stall).
+    /// The threads for writes to local keyspaces that are large, or [would
+    /// stall](crate::Executor::would_stall).
     pub local_writes: ThreadQuota,
     /// The threads for jobs that may wait for pages on other nodes.
     pub(crate) remote_jobs: ThreadQuota,
@@ -46,7 +47,8 @@ impl Redis {
         })
     }
 
-    /// About how much memory the cached pages of collections take. A server passes that to [`esker::Db::lend_memory`].
+    /// About how much memory the cached pages of collections take. A server passes that to
+    /// [`esker::Db::lend_memory`].
     pub fn cached_page_bytes(&self) -> usize {
         // Pages are replaced all the time, which leaves holes in the allocator's memory.
         self.collections.pages.held_bytes() / 2 * 3

@@ -1,7 +1,7 @@
 //! [`Command`]: a row of the table of commands.
 //!
-//! The row has all that others need to know about a command: the replies to `COMMAND`, the checks of users' rights, the metrics,
-//! and where the command may run.
+//! The row has all that others need to know about a command: the replies to `COMMAND`, the checks of users'
+//! rights, the metrics, and where the command may run.
 
 use super::context::{CommandContext, CommandResult};
 use super::session::Session;
@@ -11,7 +11,8 @@ use crate::keyspace::KeyAccess;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The positions of the keys among the arguments, as Redis counts them: the name is 0, and -1 is the last argument.
+/// The positions of the keys among the arguments, as Redis counts them: the name is 0, and -1 is the last
+/// argument.
 #[derive(Clone, Copy, Debug)]
 pub struct KeySpec {
     pub(crate) first: i64,
@@ -69,11 +70,13 @@ pub enum Flag {
 
 /// What a command does, where code outside the command depends on it.
 ///
-/// These are flags too. They are apart because programs may match on all of [`Flag`], which therefore cannot grow.
+/// These are flags too. They are apart because programs may match on all of [`Flag`], which therefore cannot
+/// grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// It removes elements and returns them, or runs commands that may. So its reply may have their only copy.
+    /// It removes elements and returns them, or runs commands that may. So its reply may have their only
+    /// copy.
     MayPop,
     /// It opens a transaction.
     BeginsTransaction,
@@ -122,8 +125,8 @@ pub struct Command {
 }
 
 impl Command {
-    /// Creates a row. `arity` is the number of arguments, including the name. A negative number is a minimum: -2 means at least
-    /// two.
+    /// Creates a row. `arity` is the number of arguments, including the name. A negative number is a minimum:
+    /// -2 means at least two.
     pub const fn new(
         name: &'static str,
         arity: i64,
@@ -166,7 +169,8 @@ impl Command {
         Command { string_event, ..self }
     }
 
-    /// Sets the subcommands: their names in capitals, each with an arity that includes the command and the subcommand.
+    /// Sets the subcommands: their names in capitals, each with an arity that includes the command and the
+    /// subcommand.
     pub const fn subcommands(self, subcommands: &'static [(&'static str, i64)]) -> Command {
         Command { subcommands, ..self }
     }
@@ -208,7 +212,8 @@ impl Command {
         !self.has(Flag::Alone) && !(self.is_alone)(args, session)
     }
 
-    /// Returns the arguments in `args` that are keys. If a script's number of keys is invalid, there are none.
+    /// Returns the arguments in `args` that are keys. If a script's number of keys is invalid, there are
+    /// none.
     pub(crate) fn keys_of<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let KeySpec { first, last, step } = if self.has(Flag::Eval) {
             KeySpec { first: 3, last: 2 + key_count(args).unwrap_or(0) as i64, step: 1 }

@@ -1,4 +1,5 @@
-//! [`Session`]: the state of a connection between commands. [`Resume`]: how a command continues after it has waited.
+//! [`Session`]: the state of a connection between commands. [`Resume`]: how a command continues after it has
+//! waited.
 
 use super::event::Event;
 use super::host::Host;
@@ -95,7 +96,8 @@ impl Session {
         }
     }
 
-    /// Whether the current attempt has found nothing, and the command waits for another. What the attempt has done counts.
+    /// Whether the current attempt has found nothing, and the command waits for another. What the attempt has
+    /// done counts.
     pub(crate) fn blocks(&mut self) -> bool {
         let (Some(memo), Some(wait)) = (self.effects.nothing.take(), &mut self.wait) else { return false };
         if wait.is_over() {

@@ -1,9 +1,10 @@
 //! [`PipelineWrites`]: the blind writes of one pipeline, collected in one batch.
 //!
-//! A blind write does not depend on what is stored, so its reply is known at once. The reply goes to the output while the write
-//! is still in the batch: such a reply is *unconfirmed*. The batch becomes visible before anything that could see its writes: a
-//! read, a read-modify-write, a change of the database, the end of the input. Nothing is sent before the last write is durable.
-//! If a write fails, [`PipelineWrites::confirm`] replaces its reply by an error.
+//! A blind write does not depend on what is stored, so its reply is known at once. The reply goes to the
+//! output while the write is still in the batch: such a reply is *unconfirmed*. The batch becomes visible
+//! before anything that could see its writes: a read, a read-modify-write, a change of the database, the end
+//! of the input. Nothing is sent before the last write is durable. If a write fails,
+//! [`PipelineWrites::confirm`] replaces its reply by an error.
 
 use crate::args::KeptArgs;
 use crate::error_reply::ErrorReply;
@@ -16,7 +17,8 @@ use std::sync::Arc;
 /// The batch is written as soon as it reaches this many bytes.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// A command with this many bytes is written on its own. A copy into the batch would cost more than the batch saves.
+/// A command with this many bytes is written on its own. A copy into the batch would cost more than the batch
+/// saves.
 const LARGE_BYTES: usize = 8 << 10;
 
 /// The puts of one command. They end at `end` in [`PipelineWrites::expiries`].
@@ -35,7 +37,8 @@ pub struct PipelineWrites {
     pairs: KeptArgs,
     expiries: Vec<Option<u64>>,
     commands: Vec<CommandPuts>,
-    /// The byte ranges in the output of the *unconfirmed* replies: those whose writes are not yet known to be durable.
+    /// The byte ranges in the output of the *unconfirmed* replies: those whose writes are not yet known to be
+    /// durable.
     unconfirmed: Vec<Range<usize>>,
     /// How many of the unconfirmed replies are to writes that are visible already.
     visible: usize,
@@ -51,7 +54,8 @@ fn put_all(keyspace: &dyn Keyspace, puts: &[Put<'_>]) -> Result<Option<Commit>, 
 }
 
 impl PipelineWrites {
-    /// Adds the blind writes of a command to a local keyspace. `reply` is the byte range of its reply in the output.
+    /// Adds the blind writes of a command to a local keyspace. `reply` is the byte range of its reply in the
+    /// output.
     pub(crate) fn put(
         &mut self,
         keyspace: &Arc<dyn Keyspace>,
@@ -84,7 +88,8 @@ impl PipelineWrites {
         !self.unconfirmed.is_empty() || !self.failed.is_empty()
     }
 
-    /// Records a write that became visible outside of the batch, if there is one, and where its reply is in the output.
+    /// Records a write that became visible outside of the batch, if there is one, and where its reply is in
+    /// the output.
     pub(crate) fn add_commit(&mut self, commit: Option<Commit>, reply: Range<usize>) {
         self.add_shared_commit(commit, std::iter::once(reply));
     }
@@ -103,8 +108,8 @@ impl PipelineWrites {
         }
     }
 
-    /// Stops tracking the replies at or after offset `from`, which the caller removes from the output. Their writes still take
-    /// effect.
+    /// Stops tracking the replies at or after offset `from`, which the caller removes from the output. Their
+    /// writes still take effect.
     pub fn forget_replies(&mut self, from: usize) {
         while self.unconfirmed.last().is_some_and(|reply| reply.start >= from) {
             self.unconfirmed.pop();
@@ -124,8 +129,8 @@ impl PipelineWrites {
         }
     }
 
-    /// Writes the batch atomically. If that fails, the puts of each command are written separately, because only one of the
-    /// commands may be the cause.
+    /// Writes the batch atomically. If that fails, the puts of each command are written separately, because
+    /// only one of the commands may be the cause.
     fn write_batch(&mut self) {
         let Some(keyspace) = self.keyspace.as_deref() else { return };
         let pairs = self.pairs.args();
@@ -168,7 +173,8 @@ impl PipelineWrites {
         self.visible = self.unconfirmed.len();
     }
 
-    /// Waits until all writes are durable, and replaces the replies to those that failed by errors. Then `output` may be sent.
+    /// Waits until all writes are durable, and replaces the replies to those that failed by errors. Then
+    /// `output` may be sent.
     pub async fn confirm(&mut self, output: &mut Vec<u8>) {
         self.flush();
         if let Some(commit) = self.last.take()

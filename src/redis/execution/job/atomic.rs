@@ -1,16 +1,19 @@
 //! Chooses how a [`Job`] becomes atomic, and makes one run of it.
 //!
-//! A transaction on strings names all its keys and is quick, so it runs while they are locked. A script may use any key and may
-//! take long, and collections need pages. So such a job runs without those locks, and reads keys as it needs them. Afterwards it
-//! locks them. If they still hold the values that it read, it writes its changes in one batch. Otherwise it runs again. On several
-//! nodes, all jobs run in [attempts](mod@crate::execution::transact), which do the same.
+//! A transaction on strings names all its keys and is quick, so it runs while they are locked. A script may
+//! use any key and may take long, and collections need pages. So such a job runs without those locks, and
+//! reads keys as it needs them. Afterwards it locks them. If they still hold the values that it read, it
+//! writes its changes in one batch. Otherwise it runs again. On several nodes, all jobs run in
+//! [attempts](mod@crate::execution::transact), which do the same.
 //!
 //! Until then a run has no effect, so it can be given up at any point:
 //!
 //! - The first run is *quick*: it uses the thread of the connection, and gets little time and memory.
-//! - If that is not enough, a *long* run follows on a thread of its own, while the connection waits. At `script-time-limit` the
-//!   connection stops waiting, even if the interpreter is in a step that cannot be interrupted.
-//! - A job that other clients' writes have made [run again](crate::execution::retry) takes a reservation on its keys.
+//! - If that is not enough, a *long* run follows on a thread of its own, while the connection waits. At
+//!   `script-time-limit` the connection stops waiting, even if the interpreter is in a step that cannot be
+//!   interrupted.
+//! - A job that other clients' writes have made [run again](crate::execution::retry) takes a reservation on
+//!   its keys.
 
 use super::commands::Job;
 use super::long::LongJob;
@@ -27,8 +30,8 @@ use crate::keyspace::{KeyAccess, Reach, Transaction};
 use crate::scripts::{Limits, QUICK_TIME, Stopped};
 use std::time::{Duration, Instant};
 
-/// A transaction with more bytes of commands than this runs in `block_in_place`, so that it does not delay the thread's other
-/// tasks. If no thread is free for that, it runs like a small one.
+/// A transaction with more bytes of commands than this runs in `block_in_place`, so that it does not delay
+/// the thread's other tasks. If no thread is free for that, it runs like a small one.
 const BLOCKING_BYTES: usize = 64 << 10;
 
 impl Job {
@@ -58,7 +61,8 @@ impl Job {
         }
     }
 
-    /// Checks that the keyspace can run several commands atomically. Returns what the job must wait for first.
+    /// Checks that the keyspace can run several commands atomically. Returns what the job must wait for
+    /// first.
     fn prepare_compound(&self, context: &mut CommandContext<'_>) -> Result<Option<Completion>, ErrorReply> {
         self.commands.iter().for_each(|queued| context.will_read(queued.command, queued.args.args()));
         context.access = KeyAccess::Atomic;
@@ -109,7 +113,8 @@ impl Job {
             if watched.keys().any(|(number, _)| *number != database) {
                 return Err(Unwritten::WatchBroken);
             }
-            // Locks do not stop an expiry or an eviction. With the reads first, one that the commands would see breaks the watch.
+            // Locks do not stop an expiry or an eviction. With the reads first, one that the commands would
+            // see breaks the watch.
             let workspace = workspace_of(context, &keys, transaction)?;
             check_watches(transaction, watched, database)?;
             let Some(mut ran) = self.run_quick(context, workspace)? else {
@@ -152,7 +157,8 @@ impl Job {
         stage: Stage,
     ) -> Result<Option<Completion>, ErrorReply> {
         let (start, database, storage) = (context.reply.len(), context.session.database, context.storage());
-        // Only a script has a limit on its time, and a script does not know its keys. A read needs no lock unless it has lost.
+        // Only a script has a limit on its time, and a script does not know its keys. A read needs no lock
+        // unless it has lost.
         let is_locked = !self.has_scripts() && (context.access.writes() || stage != Stage::First);
         let _held = match is_locked.then(|| storage.collections.headers.lock(self.keys(watched))).transpose()
         {

@@ -1,4 +1,5 @@
-//! [`Batch`]: consecutive commands of a pipeline that run on one workspace. So a header is read and written once for all of them.
+//! [`Batch`]: consecutive commands of a pipeline that run on one workspace. So a header is read and written
+//! once for all of them.
 
 use super::run::Run;
 use crate::args::{Args, KeptArgs};

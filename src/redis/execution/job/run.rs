@@ -1,7 +1,8 @@
-//! [`Run`]: one run of a transaction or script on a workspace. The commands are the ordinary ones, with the rights of the user.
+//! [`Run`]: one run of a transaction or script on a workspace. The commands are the ordinary ones, with the
+//! rights of the user.
 //!
-//! An error that Redis also gives is the reply to its command, and the other commands still count, as in Redis. A limit or a
-//! [refusal](ErrorReply::Refusal) of Esker stops the run, and nothing of it is written.
+//! An error that Redis also gives is the reply to its command, and the other commands still count, as in
+//! Redis. A limit or a [refusal](ErrorReply::Refusal) of Esker stops the run, and nothing of it is written.
 
 use crate::args::Args;
 use crate::collection::PAGE_MISSING;
@@ -41,8 +42,8 @@ impl<'a> Run<'a> {
         Run { redis, host, keyspace, session, limits, workspace: Workspace::default(), read_bytes: 0 }
     }
 
-    /// Runs a command for a script that has the keys `declared`, and returns its encoded reply. A client that tracks its reads
-    /// hears of all these keys once the script has read anything, as in Redis.
+    /// Runs a command for a script that has the keys `declared`, and returns its encoded reply. A client that
+    /// tracks its reads hears of all these keys once the script has read anything, as in Redis.
     pub(super) fn call(
         &mut self,
         args: Args<'_>,

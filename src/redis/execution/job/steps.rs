@@ -1,4 +1,5 @@
-//! Runs the commands that a client has sent as a part of a [`Run`]. Unlike those that a script calls, they may be scripts.
+//! Runs the commands that a client has sent as a part of a [`Run`]. Unlike those that a script calls, they
+//! may be scripts.
 
 use super::evaluate;
 use super::run::Run;

@@ -1,4 +1,5 @@
-//! [`Collections`]: what the collections of all databases share. [`Storage`]: how those of one keyspace are opened and saved.
+//! [`Collections`]: what the collections of all databases share. [`Storage`]: how those of one keyspace are
+//! opened and saved.
 
 use super::drafts::{Drafts, claim};
 use super::header_locks::HeaderLocks;
@@ -18,8 +19,8 @@ const PAGE_CACHE_BYTES: usize = 64 << 20;
 /// Pages are written whenever there are this many, or this many bytes.
 const PAGES_AT_ONCE: (usize, usize) = (500, 1 << 20);
 
-/// The fixed parts of a header, and of a page's key, are shorter than this. Besides, a header's pieces take up to half a pair, and
-/// a page's key has the key of the collection up to twice.
+/// The fixed parts of a header, and of a page's key, are shorter than this. Besides, a header's pieces take
+/// up to half a pair, and a page's key has the key of the collection up to twice.
 const PAGING_BYTES: usize = 80;
 
 /// After a failure, at most this many written pages are removed at once. The collector finds the others.
@@ -81,8 +82,9 @@ impl Storage<'_> {
         }
     }
 
-    /// Whether `collection` is a list that stays one value as long as it fits into a pair, as in 0.1.1. It does if nodes of that
-    /// release must read it, or if `key` is so long that a header or the key of a page could exceed a limit.
+    /// Whether `collection` is a list that stays one value as long as it fits into a pair, as in 0.1.1. It
+    /// does if nodes of that release must read it, or if `key` is so long that a header or the key of a page
+    /// could exceed a limit.
     fn keeps_short(&self, key: &[u8], collection: &Collection) -> bool {
         let options = &self.collections.options;
         let is_key_long = key.len() + PAGING_BYTES > options.max_pair_bytes.min(options.max_key_bytes) / 2;

@@ -16,15 +16,16 @@ use esker::Commit;
 pub(crate) struct Terms<'a> {
     pub(crate) watched: &'a WatchedKeys,
     pub(crate) database: usize,
-    /// A key may have expired meanwhile if this covers it: nobody has seen that. Otherwise a script on many short-lived keys would
-    /// never succeed.
+    /// A key may have expired meanwhile if this covers it: nobody has seen that. Otherwise a script on many
+    /// short-lived keys would never succeed.
     pub(crate) reservation: &'a Reservation,
-    /// Whether the caller has held the [header locks](super::header_locks) of the changed keys since it read them.
+    /// Whether the caller has held the [header locks](super::header_locks) of the changed keys since it read
+    /// them.
     pub(crate) is_locked: bool,
 }
 
-/// Writes the changes in `workspace` if all its keys still hold the values that were read, and no watch is broken. The checks and
-/// the write are atomic.
+/// Writes the changes in `workspace` if all its keys still hold the values that were read, and no watch is
+/// broken. The checks and the write are atomic.
 pub(crate) fn write(
     storage: Storage<'_>,
     workspace: &mut Workspace,
@@ -70,8 +71,8 @@ pub(crate) fn write(
     written
 }
 
-/// Evicts a collection that the workspace changes, if the policy allows that, and returns whether there was one. The store never
-/// evicts a key to make room for its own pages, but Redis does.
+/// Evicts a collection that the workspace changes, if the policy allows that, and returns whether there was
+/// one. The store never evicts a key to make room for its own pages, but Redis does.
 fn evict_own(keyspace: &dyn Keyspace, workspace: &Workspace) -> Result<bool, Unwritten> {
     let is_evictable = |key: &&[u8]| {
         workspace.first_read(key).is_some_and(|read| read.value.starts_with(MARK) && keyspace.may_evict(read))
@@ -123,8 +124,8 @@ fn compare_and_write(
     })
 }
 
-/// Finds out whether a job that has failed with `error` should run again. It should if it has missed a page because the collection
-/// has changed. If a cache has lost the page, the rest of the collection goes too.
+/// Finds out whether a job that has failed with `error` should run again. It should if it has missed a page
+/// because the collection has changed. If a cache has lost the page, the rest of the collection goes too.
 fn explain(keyspace: &dyn Keyspace, workspace: &Workspace, error: ErrorReply) -> Unwritten {
     let Some(key) = workspace.broken_key().filter(|_| error == PAGE_MISSING) else {
         return Unwritten::Failed(error);

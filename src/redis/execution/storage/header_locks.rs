@@ -1,8 +1,9 @@
 //! [`HeaderLocks`]: who may write the pages of a collection in a local keyspace.
 //!
-//! Pages are written before their header, and outside the keyspace's own locks. A writer holds the header lock of the key from its
-//! first page to the header. So the collector, which takes the same lock, never mistakes such pages for garbage, and a flush of the
-//! database never comes between the two. A command takes the lock before it reads, so that it seldom has to run again.
+//! Pages are written before their header, and outside the keyspace's own locks. A writer holds the header
+//! lock of the key from its first page to the header. So the collector, which takes the same lock, never
+//! mistakes such pages for garbage, and a flush of the database never comes between the two. A command takes
+//! the lock before it reads, so that it seldom has to run again.
 
 use crate::keyspace::{KeyLocks, StripeGuards, Stripes};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,7 +22,8 @@ pub(crate) struct HeaderLocks {
 #[derive(Debug)]
 pub(crate) struct Pause(Arc<HeaderLocks>);
 
-/// A [`Pause`] has kept the caller from a lock. The pause may need the runtime to end, so clients must not block for it.
+/// A [`Pause`] has kept the caller from a lock. The pause may need the runtime to end, so clients must not
+/// block for it.
 #[derive(Debug)]
 pub(crate) struct Paused(Arc<HeaderLocks>);
 

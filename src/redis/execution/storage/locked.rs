@@ -1,4 +1,5 @@
-//! [`locked`]: runs work while its keys are locked in a local keyspace. [`Unwritten`]: why it may write nothing.
+//! [`locked`]: runs work while its keys are locked in a local keyspace. [`Unwritten`]: why it may write
+//! nothing.
 
 use super::header_locks::Paused;
 use crate::error_reply::{EVICTED, ErrorReply};

@@ -1,8 +1,8 @@
-//! [`Workspace`]: the keys of a job as its commands see them. Each command sees the changes of those before it. The changes are
-//! written to the store after all commands have run.
+//! [`Workspace`]: the keys of a job as its commands see them. Each command sees the changes of those before
+//! it. The changes are written to the store after all commands have run.
 //!
-//! A command that uses a part of a value *opens* it. Later commands edit the open value in place, and it is encoded once. So n
-//! pushes to a list cost n steps, and not n².
+//! A command that uses a part of a value *opens* it. Later commands edit the open value in place, and it is
+//! encoded once. So n pushes to a list cost n steps, and not n².
 
 use super::collections::Storage;
 use super::drafts::Drafts;
@@ -159,7 +159,8 @@ impl Workspace {
         state.stored.as_ref()
     }
 
-    /// Like [`encoded`](Workspace::encoded), but encodes nothing. The type and the expiry are right, and the content may be wrong.
+    /// Like [`encoded`](Workspace::encoded), but encodes nothing. The type and the expiry are right, and the
+    /// content may be wrong.
     pub(crate) fn peek(&self, key: &[u8]) -> Option<&StoredValue> {
         self.keys.get(key)?.stored.as_ref()
     }
@@ -260,7 +261,8 @@ impl Workspace {
         self.change(key, |state| *state = KeyState { read: state.read.take(), ..copy });
     }
 
-    /// Calls `edit` with the string in a key, which is empty if the key does not exist. It returns whether it has written.
+    /// Calls `edit` with the string in a key, which is empty if the key does not exist. It returns whether it
+    /// has written.
     pub(crate) fn edit_text(
         &mut self,
         key: &[u8],
@@ -286,7 +288,8 @@ impl Workspace {
             .map(|(key, state)| (&key[..], state.stored.is_some()))
     }
 
-    /// Whether no change adds a key, a string or an element. The consumers of a stream may still note what they have read.
+    /// Whether no change adds a key, a string or an element. The consumers of a stream may still note what
+    /// they have read.
     pub(crate) fn only_removes(&self) -> bool {
         self.keys.values().filter(|state| state.changed && state.stored.is_some()).all(|state| {
             matches!(state.edited(), Some(Open::Collection(open)) if state.read.is_some() && !open.is_copy && !open.main.has_gained)
@@ -311,7 +314,8 @@ impl Workspace {
         Ok(())
     }
 
-    /// Writes the new pages of the changed collections, and encodes their headers. No command may run afterwards.
+    /// Writes the new pages of the changed collections, and encodes their headers. No command may run
+    /// afterwards.
     pub(crate) fn save(&mut self, storage: Storage<'_>, changes: &mut PageChanges) -> Result<(), ErrorReply> {
         self.broken_key().map_or(Ok(()), |_| Err(PAGE_MISSING))?;
         for (key, state) in self.keys.iter_mut().filter(|(_, state)| state.is_edited) {

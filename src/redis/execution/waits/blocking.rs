@@ -1,21 +1,23 @@
 //! [`Wait`]: how `BLPOP`, `XREAD BLOCK` and the like wait.
 //!
-//! Each attempt is a command that does not wait, so it is as atomic as `LPOP`. If it finds nothing, the connection waits, and the
-//! command runs again. A waiting connection holds no lock and no thread.
+//! Each attempt is a command that does not wait, so it is as atomic as `LPOP`. If it finds nothing, the
+//! connection waits, and the command runs again. A waiting connection holds no lock and no thread.
 //!
-//! A push through any node wakes the client that has waited longest on each node. Nodes of releases before 0.1.2 do not announce
-//! their pushes. While there is one, that client also polls: often at first, and then every [`LONGEST_PAUSE`].
+//! A push through any node wakes the client that has waited longest on each node. Nodes of releases before
+//! 0.1.2 do not announce their pushes. While there is one, that client also polls: often at first, and then
+//! every [`LONGEST_PAUSE`].
 
 use super::waiters::Waiter;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The bounds of the interval at which the first client in a queue polls for pushes made through other nodes. Within the bounds,
-/// the interval is an eighth of the time waited so far.
+/// The bounds of the interval at which the first client in a queue polls for pushes made through other nodes.
+/// Within the bounds, the interval is an eighth of the time waited so far.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// A client looks again after this time without a wake-up. A node may have died between a push and its announcement.
+/// A client looks again after this time without a wake-up. A node may have died between a push and its
+/// announcement.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state of a blocking command between its attempts.

@@ -1,12 +1,13 @@
-//! [`Reservations`]: keeps other clients away from the keys of a script that their writes have made run again.
+//! [`Reservations`]: keeps other clients away from the keys of a script that their writes have made run
+//! again.
 //!
-//! A script holds no lock while it runs, so steady writes to one of its keys could make it run again for ever. It
-//! therefore *takes a reservation* on its keys before its next run. Commands that name these keys wait until the
-//! reservation ends. Unlike the waiters of a key lock, they block no thread. Waiters are served in the order of their
-//! arrival, so they do not starve either.
+//! A script holds no lock while it runs, so steady writes to one of its keys could make it run again for
+//! ever. It therefore *takes a reservation* on its keys before its next run. Commands that name these keys
+//! wait until the reservation ends. Unlike the waiters of a key lock, they block no thread. Waiters are
+//! served in the order of their arrival, so they do not starve either.
 //!
-//! A command that began before the reservation is not held back, and neither is a gRPC client. So the script's check of
-//! its keys stays.
+//! A command that began before the reservation is not held back, and neither is a gRPC client. So the
+//! script's check of its keys stays.
 
 use crate::keyspace::hash;
 use std::collections::BTreeSet;
@@ -116,8 +117,8 @@ impl Reservations {
         self.take(more).await
     }
 
-    /// Waits until the reservations on these keys have ended. Later reservations wait for the returned pass, but other
-    /// passes do not.
+    /// Waits until the reservations on these keys have ended. Later reservations wait for the returned pass,
+    /// but other passes do not.
     pub(crate) async fn pass(self: Arc<Reservations>, keys: ReservedKeys) -> Reservation {
         let mut pass = Reservation::default();
         for stripe in keys.0 {

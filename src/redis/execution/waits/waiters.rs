@@ -1,7 +1,8 @@
 //! [`Waiters`]: the clients of this node that wait for an element.
 //!
-//! Each key has a queue in the order of arrival. A write wakes only the first client. When that client leaves the queue, it wakes
-//! the next one. So one push does not wake all clients at once. Readers of a stream have a second queue, in which all are woken.
+//! Each key has a queue in the order of arrival. A write wakes only the first client. When that client leaves
+//! the queue, it wakes the next one. So one push does not wake all clients at once. Readers of a stream have
+//! a second queue, in which all are woken.
 
 use crate::keyspace::hash;
 use std::collections::BTreeMap;
@@ -9,7 +10,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// The number of a database, the hash of a key, and whether all clients are woken. Keys with the same hash share a queue.
+/// The number of a database, the hash of a key, and whether all clients are woken. Keys with the same hash
+/// share a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueueId(usize, u64, bool);
 
@@ -50,7 +52,8 @@ impl Waiters {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Adds a client to the end of each of `queues`. The client must read the keys after this call, or it could miss a write.
+    /// Adds a client to the end of each of `queues`. The client must read the keys after this call, or it
+    /// could miss a write.
     pub(crate) fn join(self: &Arc<Self>, queues: Vec<QueueId>) -> Waiter {
         let (ticket, wake) = (self.next_ticket.fetch_add(1, Ordering::Relaxed), Arc::new(Notify::new()));
         self.queues().extend(queues.iter().map(|queue| ((*queue, ticket), wake.clone())));

@@ -148,8 +148,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Returns the largest index if all keys of `table` are positive integers. Otherwise, or if the table is empty, returns
-    /// `None`: the table is then encoded as a JSON object.
+    /// Returns the largest index if all keys of `table` are positive integers. Otherwise, or if the table is
+    /// empty, returns `None`: the table is then encoded as a JSON object.
     fn array_length(&self, table: &Table) -> mlua::Result<Option<i64>> {
         let (mut largest, mut count) = (0, 0);
         for pair in table.pairs::<Value, Value>() {

@@ -1,5 +1,5 @@
-//! `cjson.decode`. It takes what Redis takes, which is more than JSON: any bytes in strings, and every number that C reads, such as
-//! `NaN` and `0x10`.
+//! `cjson.decode`. It takes what Redis takes, which is more than JSON: any bytes in strings, and every number
+//! that C reads, such as `NaN` and `0x10`.
 
 use super::settings::Settings;
 use crate::scripts::limits::Running;
@@ -67,7 +67,8 @@ fn digits_len(text: &[u8], is_digit: fn(&u8) -> bool, exponent: u8) -> usize {
     len
 }
 
-/// The length of the number without a sign that `strtod` reads at the beginning of `text`. It is 0 if there is none.
+/// The length of the number without a sign that `strtod` reads at the beginning of `text`. It is 0 if there
+/// is none.
 fn number_len(text: &[u8]) -> usize {
     if let Some(word) = ["infinity", "inf", "nan"].into_iter().find(|word| begins_with(text, word)) {
         return word.len();
@@ -78,7 +79,8 @@ fn number_len(text: &[u8]) -> usize {
         .map_or_else(|| digits_len(text, u8::is_ascii_digit, b'e'), |len| len + 2)
 }
 
-/// Reads an escape like `\u00e9` at the beginning of `text`, or two that form a pair. Returns the character and the bytes read.
+/// Reads an escape like `\u00e9` at the beginning of `text`, or two that form a pair. Returns the character
+/// and the bytes read.
 fn escaped_char(text: &[u8]) -> Option<(char, usize)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;

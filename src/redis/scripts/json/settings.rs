@@ -18,8 +18,8 @@ pub(super) enum Switch {
 pub(in crate::scripts) struct Settings {
     /// Whether a sparse array becomes an object instead of an error.
     pub(super) converts_sparse: bool,
-    /// An array is sparse if its largest index is above `sparse_from`, and more than `sparse_ratio` times the number of its
-    /// elements. With a ratio of 0, none is.
+    /// An array is sparse if its largest index is above `sparse_from`, and more than `sparse_ratio` times the
+    /// number of its elements. With a ratio of 0, none is.
     pub(super) sparse_ratio: i32,
     pub(super) sparse_from: i32,
     pub(super) encode_depth: i32,

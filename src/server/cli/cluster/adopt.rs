@@ -1,4 +1,5 @@
-//! `esker cluster adopt`: converts a plain keyspace of a node to a replicated one, and waits until that is done.
+//! `esker cluster adopt`: converts a plain keyspace of a node to a replicated one, and waits until that is
+//! done.
 
 use super::at::encoded;
 use super::document::number;
@@ -10,8 +11,9 @@ use serde_json::{Value, json};
 
 /// Convert a plain keyspace of a node, such as one that `esker load` has written, to a replicated one.
 ///
-/// Meanwhile the keyspace answers reads and refuses writes. The conversion continues if this command is interrupted. Run the
-/// command again to see the progress, or to finish the conversion after a restart of the node.
+/// Meanwhile the keyspace answers reads and refuses writes. The conversion continues if this command is
+/// interrupted. Run the command again to see the progress, or to finish the conversion after a restart of the
+/// node.
 #[derive(Args)]
 pub(crate) struct Adopt {
     #[command(flatten)]

@@ -10,11 +10,12 @@ use std::path::PathBuf;
 /// The node to ask.
 #[derive(Args, Clone)]
 pub(super) struct At {
-    /// The HTTP address of a node, with `https://` if it uses TLS. The node prints this address when it starts, after `http`.
+    /// The HTTP address of a node, with `https://` if it uses TLS. The node prints this address when it
+    /// starts, after `http`.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8379")]
     pub(super) at: String,
-    /// The file of the authority that signs the certificates of the nodes. With it, `https://` is the default. [env: ESKER_TLS_CA as
-    /// for `esker serve`]
+    /// The file of the authority that signs the certificates of the nodes. With it, `https://` is the
+    /// default. [env: ESKER_TLS_CA as for `esker serve`]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
     pub(super) ca: Option<PathBuf>,
 }

@@ -11,7 +11,8 @@ use serde_json::Value;
 ///
 /// The others first get what they lack. The node stays if fewer nodes would be left than `replicas`.
 ///
-/// If the command is interrupted, the node continues to leave, until `esker cluster drain --cancel` lets it stay.
+/// If the command is interrupted, the node continues to leave, until `esker cluster drain --cancel` lets it
+/// stay.
 #[derive(Args)]
 pub(crate) struct Drain {
     /// The id of the node, as `esker cluster status` shows it.

@@ -8,10 +8,12 @@ use crate::cli::output::{finish_with, print_line};
 use clap::Args;
 use serde_json::Value;
 
-/// Change the number of copies of a replicated keyspace, or how it resolves concurrent writes. Without options, show both.
+/// Change the number of copies of a replicated keyspace, or how it resolves concurrent writes. Without
+/// options, show both.
 ///
-/// The keyspace is in use meanwhile, but its requests wait for some seconds if it becomes linearizable or stops being so. A change
-/// continues only while all nodes are up. To take it back before it is done, ask for the previous number or mode.
+/// The keyspace is in use meanwhile, but its requests wait for some seconds if it becomes linearizable or
+/// stops being so. A change continues only while all nodes are up. To take it back before it is done, ask for
+/// the previous number or mode.
 ///
 /// If the command is interrupted, the change continues.
 #[derive(Args)]
@@ -25,7 +27,8 @@ pub(crate) struct Keyspace {
     /// On how many nodes each key is stored, if there are as many.
     #[arg(long, value_name = "N")]
     replicas: Option<String>,
-    /// What happens to concurrent writes: causal, last_write_wins or linearizable. See docs/server/consistency.md.
+    /// What happens to concurrent writes: causal, last_write_wins or linearizable. See
+    /// docs/server/consistency.md.
     #[arg(long, value_name = "MODE")]
     conflicts: Option<String>,
     #[command(flatten)]

@@ -26,8 +26,8 @@ const METHOD_UNKNOWN: u16 = 405;
 pub(super) struct Login {
     #[command(flatten)]
     pub(super) at: At,
-    /// The user, if the node has passwords: NAME:PASSWORD, or only the password of the user `default`. [env: ESKER_USER, or
-    /// ESKER_PASSWORD as for `esker serve`]
+    /// The user, if the node has passwords: NAME:PASSWORD, or only the password of the user `default`. [env:
+    /// ESKER_USER, or ESKER_PASSWORD as for `esker serve`]
     #[arg(long, value_name = "NAME:PASSWORD")]
     pub(super) user: Option<String>,
 }
@@ -64,9 +64,9 @@ impl Login {
         conclude(&self.ask("POST", path)?)
     }
 
-    /// Starts an operation with a POST to `path`, and polls `path` until the operation ends. Meanwhile shows what `message` makes of
-    /// each JSON response. Returns the last response if the operation is done. Otherwise fails with what `failed` makes of the node's
-    /// reason, if it gives one.
+    /// Starts an operation with a POST to `path`, and polls `path` until the operation ends. Meanwhile shows
+    /// what `message` makes of each JSON response. Returns the last response if the operation is done.
+    /// Otherwise fails with what `failed` makes of the node's reason, if it gives one.
     pub(super) fn follow(
         &self,
         path: &str,
@@ -110,8 +110,9 @@ pub(super) fn conclude(response: &HttpResponse) -> RunResult {
     finish_with(message)
 }
 
-/// Returns the credentials as NAME:PASSWORD. If `user` has no colon, it is the password of the user `default`. If `user` is
-/// `None`, `server_password` (the value of `ESKER_PASSWORD`) is used as that password.
+/// Returns the credentials as NAME:PASSWORD. If `user` has no colon, it is the password of the user
+/// `default`. If `user` is `None`, `server_password` (the value of `ESKER_PASSWORD`) is used as that
+/// password.
 fn name_and_password(user: Option<String>, server_password: Option<String>) -> Option<String> {
     match user {
         Some(user) if user.contains(':') => Some(user),
@@ -123,7 +124,8 @@ fn name_and_password(user: Option<String>, server_password: Option<String>) -> O
 const VISIBLE_PASSWORD: &str =
     "other users of this machine can see the password of --user in the process list; set ESKER_USER instead";
 
-/// Warns if the arguments of this process include `--user`. A failure stays one line, so the warning becomes part of it.
+/// Warns if the arguments of this process include `--user`. A failure stays one line, so the warning becomes
+/// part of it.
 pub(super) fn warn_about_user_flag<T>(result: Result<T, Failure>) -> Result<T, Failure> {
     if !has_user_flag(std::env::args_os()) {
         return result;

@@ -22,7 +22,8 @@ use clap::{Args, Subcommand};
 use login::{Login, warn_about_user_flag};
 use std::path::PathBuf;
 
-/// Show a cluster, compare its replicas, add, remove and replace nodes, back it up and restore it, change or convert a keyspace, or decide about lost members.
+/// Show a cluster, compare its replicas, add, remove and replace nodes, back it up and restore it, change or
+/// convert a keyspace, or decide about lost members.
 #[derive(Args)]
 pub(crate) struct Cluster {
     #[command(subcommand)]
@@ -66,8 +67,8 @@ impl Cluster {
     }
 }
 
-/// Asks the node at `at` to write a checkpoint called `name`, and returns the node's reply. `name` must be safe in a URL without
-/// percent-encoding.
+/// Asks the node at `at` to write a checkpoint called `name`, and returns the node's reply. `name` must be
+/// safe in a URL without percent-encoding.
 pub(super) fn ask_for_checkpoint(
     at: String,
     ca: Option<PathBuf>,

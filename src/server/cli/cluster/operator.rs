@@ -1,5 +1,5 @@
-//! `esker cluster forget`, `move`, `replace`, `accept-loss` and `checkpoint`. Each sends one request, which the node answers at
-//! once.
+//! `esker cluster forget`, `move`, `replace`, `accept-loss` and `checkpoint`. Each sends one request, which
+//! the node answers at once.
 
 use super::at::encoded;
 use super::login::{Login, conclude};
@@ -13,8 +13,9 @@ const PARTLY_DONE: u16 = 202;
 
 /// Remove members that are gone for good, or that joined by mistake and have no data yet.
 ///
-/// The others copy what the lost members had, from each other. A drain or a change of a keyspace that is under way is cancelled. To remove
-/// a node that works, use `esker cluster drain`. Writes at ONE that only the lost members have are lost.
+/// The others copy what the lost members had, from each other. A drain or a change of a keyspace that is
+/// under way is cancelled. To remove a node that works, use `esker cluster drain`. Writes at ONE that only
+/// the lost members have are lost.
 #[derive(Args)]
 pub(crate) struct Forget {
     #[command(flatten)]
@@ -22,16 +23,17 @@ pub(crate) struct Forget {
     /// The ids of the members, as `esker cluster status` shows them.
     #[arg(required = true, value_delimiter = ',', value_name = "NODE")]
     nodes: Vec<String>,
-    /// Go on even if acknowledged writes may be lost, or the members that remain are no majority. Without this flag, the command says
-    /// what may be lost, and changes nothing.
+    /// Go on even if acknowledged writes may be lost, or the members that remain are no majority. Without
+    /// this flag, the command says what may be lost, and changes nothing.
     #[arg(long)]
     force: bool,
 }
 
 /// Accept a copy of a member's directory in place of the member. The copy runs at another address.
 ///
-/// A member that moves to another address with its own directory needs no command: the cluster notices after some seconds. For a
-/// copy of the directory, made for another machine or restored from a backup, this command confirms that the old member is gone.
+/// A member that moves to another address with its own directory needs no command: the cluster notices after
+/// some seconds. For a copy of the directory, made for another machine or restored from a backup, this
+/// command confirms that the old member is gone.
 #[derive(Args)]
 pub(crate) struct Move {
     #[command(flatten)]
@@ -42,15 +44,17 @@ pub(crate) struct Move {
 
 /// Give the place of a member that is down for good to a new node.
 ///
-/// Start the new node with an empty directory and `join`, before or after this command. It copies the member's part of the data from
-/// the other nodes. The old member must not return. If it does, it is told to stop.
+/// Start the new node with an empty directory and `join`, before or after this command. It copies the
+/// member's part of the data from the other nodes. The old member must not return. If it does, it is told to
+/// stop.
 #[derive(Args)]
 pub(crate) struct Replace {
     #[command(flatten)]
     login: Login,
     /// The id of the old member, as `esker cluster status` shows it.
     node: String,
-    /// The peer address of the new node, as it advertises it. Not needed if it is the only one that asks to join.
+    /// The peer address of the new node, as it advertises it. Not needed if it is the only one that asks to
+    /// join.
     #[arg(long, value_name = "HOST:PORT")]
     with: Option<String>,
     /// Change nothing. Show what the new node would copy, and how long that would take.
@@ -60,9 +64,9 @@ pub(crate) struct Replace {
 
 /// Let a node that waits for lost data continue without it.
 ///
-/// A node that came back without its data answers no reads until it has copied everything from the other nodes. If some of that
-/// data is lost there too, the node waits forever, and `esker cluster status` says so. After this command, the node continues
-/// with what exists. Keys that only the lost disks had are gone.
+/// A node that came back without its data answers no reads until it has copied everything from the other
+/// nodes. If some of that data is lost there too, the node waits forever, and `esker cluster status` says so.
+/// After this command, the node continues with what exists. Keys that only the lost disks had are gone.
 #[derive(Args)]
 pub(crate) struct AcceptLoss {
     /// The id of the node, as `esker cluster status` shows it. Without it, the node that is asked.
@@ -73,8 +77,9 @@ pub(crate) struct AcceptLoss {
 
 /// Copy the store of a running node into `checkpoints/NAME` in its data directory.
 ///
-/// The node goes on serving. Tables are hard links, so this takes little time and space. Delete the checkpoint when you do not
-/// need it any more. For a backup of all nodes on another device, use `esker cluster backup`.
+/// The node goes on serving. Tables are hard links, so this takes little time and space. Delete the
+/// checkpoint when you do not need it any more. For a backup of all nodes on another device, use
+/// `esker cluster backup`.
 #[derive(Args)]
 pub(crate) struct Checkpoint {
     #[command(flatten)]

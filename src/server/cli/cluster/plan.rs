@@ -8,7 +8,8 @@ use crate::cli::output::{finish_with, print_line};
 use esker_tools::size::human_size;
 use serde_json::Value;
 
-/// Prints what a change of the cluster would do. `query` is the query string for `/plan` that describes the change.
+/// Prints what a change of the cluster would do. `query` is the query string for `/plan` that describes the
+/// change.
 pub(super) fn show(at: &At, query: &str) -> RunResult {
     let response = at.ask("GET", &format!("/plan?{query}"), None)?;
     let plan = at.document(&response)?;
@@ -86,7 +87,8 @@ fn copies(plan: &Value) -> Vec<String> {
     lines
 }
 
-/// Formats `seconds` as a rough duration. If the plan has a new node (`has_new`), also states the assumed copy speed.
+/// Formats `seconds` as a rough duration. If the plan has a new node (`has_new`), also states the assumed
+/// copy speed.
 fn duration(seconds: u64, bytes_per_second: u64, has_new: bool) -> String {
     let time = match seconds {
         0..20 => return "some seconds".to_owned(),

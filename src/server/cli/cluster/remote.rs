@@ -30,15 +30,15 @@ impl From<Refusal> for Failure {
 }
 
 impl Remote {
-    /// Creates a `Remote` for the node at `address`, or at that of `login` if `address` is `None`. Requests always use the URL scheme and
-    /// the certificate authority of `login`.
+    /// Creates a `Remote` for the node at `address`, or at that of `login` if `address` is `None`. Requests
+    /// always use the URL scheme and the certificate authority of `login`.
     pub(super) fn new(login: &Login, address: Option<&str>) -> Result<Remote, Failure> {
         let client = login.at.client(login.authorization())?;
         Ok(Remote { client: Client { address: address.map_or(client.address, str::to_owned), ..client } })
     }
 
-    /// Returns the members that `node`, a part of `/status`, lists. The node that sent it is reached at the address of `login`, and
-    /// every other node at the HTTP address that it advertises.
+    /// Returns the members that `node`, a part of `/status`, lists. The node that sent it is reached at the
+    /// address of `login`, and every other node at the HTTP address that it advertises.
     pub(super) fn members(login: &Login, node: &Value) -> Result<Vec<(NodeId, Remote)>, Failure> {
         let mut members = Vec::new();
         for member in list(node, "members") {

@@ -1,4 +1,5 @@
-//! `esker cluster repair`: compares the data of a node with that of the other replicas, and exchanges what differs.
+//! `esker cluster repair`: compares the data of a node with that of the other replicas, and exchanges what
+//! differs.
 
 use super::at::encoded;
 use super::document::{number, texts};
@@ -10,8 +11,9 @@ use serde_json::Value;
 
 /// Compare the data of a node with that of all other replicas now, and exchange the keys that differ.
 ///
-/// Nodes do this by themselves all the time. This command ends when no key differs. Use it to make sure that no replica lacks
-/// data, for example after a node was down for a long time. If the command is interrupted, the node continues.
+/// Nodes do this by themselves all the time. This command ends when no key differs. Use it to make sure that
+/// no replica lacks data, for example after a node was down for a long time. If the command is interrupted,
+/// the node continues.
 #[derive(Args)]
 pub(crate) struct Repair {
     #[command(flatten)]

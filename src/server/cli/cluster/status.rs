@@ -10,7 +10,8 @@ use clap::Args;
 use esker_cluster::membership::CopyProgress;
 use serde_json::Value;
 
-/// Print the nodes of a cluster as one of them sees it: which are alive, how much each owns, and how many hints wait for it.
+/// Print the nodes of a cluster as one of them sees it: which are alive, how much each owns, and how many
+/// hints wait for it.
 #[derive(Args)]
 pub(crate) struct Status {
     #[command(flatten)]

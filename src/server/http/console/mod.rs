@@ -1,4 +1,5 @@
-//! The console: the page at `/`. Its files are served as they are. It draws `/status?recent=true`, and asks `/key`.
+//! The console: the page at `/`. Its files are served as they are. It draws `/status?recent=true`, and asks
+//! `/key`.
 //!
 //! | file | purpose |
 //! |---|---|

@@ -6,7 +6,8 @@ const LIMITS: Limits = Limits { arguments: 1000, bulk: 1 << 20, request: 2 << 20
 
 type Request = Vec<Vec<u8>>;
 
-/// Parses `bytes` as if they arrived in pieces of `piece` bytes. Returns the requests and the number of bytes left over.
+/// Parses `bytes` as if they arrived in pieces of `piece` bytes. Returns the requests and the number of bytes
+/// left over.
 fn parse(bytes: &[u8], piece: usize) -> Result<(Vec<Request>, usize), ProtocolError> {
     let mut parser = Parser::default();
     let (mut requests, mut start) = (Vec::new(), 0);

@@ -10,8 +10,8 @@ fn connections(cluster: &Cluster) -> Vec<Connection> {
     cluster.nodes.iter().map(|node| node.connect().unwrap()).collect()
 }
 
-/// The test script. Each line has a node's number, a command, `->` and the expected reply. A reply that ends with `...` matches
-/// as a prefix.
+/// The test script. Each line has a node's number, a command, `->` and the expected reply. A reply that ends
+/// with `...` matches as a prefix.
 const DIALOGUE: &str = "
     1 INCR before -> 42
     2 APPEND before 0 -> 3

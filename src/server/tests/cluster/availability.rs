@@ -1,8 +1,9 @@
 //! Measures what clients notice when a node dies or stops under a constant load.
 //!
-//! Each request has a scheduled time, which does not depend on the requests before it. Latencies are measured from that time, so
-//! they include the time that a client waits before it can send. Every run limits the failed requests. Only the long version, which
-//! needs an idle machine, limits times; the simulator's `availability` always does.
+//! Each request has a scheduled time, which does not depend on the requests before it. Latencies are measured
+//! from that time, so they include the time that a client waits before it can send. Every run limits the
+//! failed requests. Only the long version, which needs an idle machine, limits times; the simulator's
+//! `availability` always does.
 
 use super::cluster::Cluster;
 use super::connection::{Answer, Connection};
@@ -19,7 +20,8 @@ const KEYS: u64 = 2000;
 /// The results of the requests.
 #[derive(Default)]
 struct Seen {
-    /// For each successful request: when it completed, relative to the start of the schedule, and its latency.
+    /// For each successful request: when it completed, relative to the start of the schedule, and its
+    /// latency.
     successes: Vec<(Duration, Duration)>,
     failures: Vec<String>,
 }
@@ -67,8 +69,8 @@ fn open(address: SocketAddr) -> Connection {
     Connection::open(address, PATIENCE).unwrap()
 }
 
-/// Sends `rate` requests per second for the time `lasting`, from `clients` connections to the nodes. While one client waits for a
-/// reply, the others send the next requests.
+/// Sends `rate` requests per second for the time `lasting`, from `clients` connections to the nodes. While
+/// one client waits for a reply, the others send the next requests.
 fn scheduled(nodes: &[SocketAddr], clients: usize, rate: f64, lasting: Duration, only_reads: bool) -> Seen {
     let (begun, next) = (Instant::now(), Arc::new(AtomicU64::new(0)));
     let end = (lasting.as_secs_f64() * rate) as u64;
@@ -126,7 +128,8 @@ fn peak(nodes: &[SocketAddr], clients: usize, lasting: Duration) -> f64 {
     all as f64 / lasting.as_secs_f64()
 }
 
-/// Panics unless each node answers a fixed number of requests, on different keys. A request that fails is repeated.
+/// Panics unless each node answers a fixed number of requests, on different keys. A request that fails is
+/// repeated.
 fn assert_all_serve(nodes: &mut [Process], only_reads: bool) {
     const REQUESTS: u64 = 100;
     for node in nodes {

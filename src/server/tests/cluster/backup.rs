@@ -242,7 +242,8 @@ fn a_backup_after_flushall_leaves_the_good_one() {
     expect(run(&node, &["restore", to, "--generation", "1"]), 0, "default: 1 key");
     assert_eq!(all(&node, ["GET k"]), ["precious"]);
 
-    // A generation of a store in the same directory is never taken for one of a cluster, nor the other way round.
+    // A generation of a store in the same directory is never taken for one of a cluster, nor the other way
+    // round.
     expect(esker(&["restore", "--db", &path("store"), to]), 2, "esker cluster restore");
     let id = &esker::Backups::open(to).unwrap().generation(1).unwrap().nodes[0];
     expect(esker(&["restore", "--db", &path("store"), "--node", id, "--generation", "1", to]), 0, "");

@@ -85,8 +85,8 @@ impl Cluster {
         })
     }
 
-    /// Starts `nodes` nodes. `settings` gets the scratch directory and a node's number, and returns the node's settings. All
-    /// later nodes join the first.
+    /// Starts `nodes` nodes. `settings` gets the scratch directory and a node's number, and returns the
+    /// node's settings. All later nodes join the first.
     pub(crate) fn start_at(nodes: usize, settings: impl Fn(PathBuf, usize) -> Settings) -> Cluster {
         let scratch = tempfile::tempdir().unwrap();
         let mut cluster = Cluster { nodes: Vec::new(), scratch };

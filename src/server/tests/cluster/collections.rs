@@ -205,7 +205,8 @@ fn pops_get_each_element_once_while_their_proposer_is_killed() {
     assert_eq!(printed(&super::cluster::esker(&["scan", "--db", data])).lines().count(), 1);
 }
 
-/// Adds so many members that the set needs pages. A list would stay short until the node knows that no member is old.
+/// Adds so many members that the set needs pages. A list would stay short until the node knows that no member
+/// is old.
 fn add_paged(node: &Process, key: &str) {
     let members: String = (0..1000).map(|n| format!(" member-{n:020}")).collect();
     say(node, &format!("SADD {key}{members}"));

@@ -1,4 +1,5 @@
-//! [`Connection`]: a RESP client that reports errors instead of panicking, because nodes may die while it waits.
+//! [`Connection`]: a RESP client that reports errors instead of panicking, because nodes may die while it
+//! waits.
 
 use rustls::client::WantsClientCert;
 use rustls::crypto::CryptoProvider;

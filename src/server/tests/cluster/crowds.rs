@@ -1,5 +1,6 @@
-//! More clients than a node has threads send the same kind of request at once. Most must get the right answer and none a wrong one, and the node must
-//! go on answering `/healthz` and obey SIGTERM. `ESKER_CLIENTS` sets the number of clients for each kind.
+//! More clients than a node has threads send the same kind of request at once. Most must get the right answer
+//! and none a wrong one, and the node must go on answering `/healthz` and obey SIGTERM. `ESKER_CLIENTS` sets
+//! the number of clients for each kind.
 
 use super::cluster::{Cluster, esker, http};
 use super::connection::{Answer, Connection, request};
@@ -40,8 +41,8 @@ const FLAGS: [&str; 6] = [
 ];
 const ELEMENT_BYTES: usize = 1000;
 
-/// How many clients a kind of request gets in a quick run, its commands, and the last reply. `@` stands for the client's hash tag,
-/// and `%` for an element.
+/// How many clients a kind of request gets in a quick run, its commands, and the last reply. `@` stands for
+/// the client's hash tag, and `%` for an element.
 type Kind<'a> = (usize, &'a str, &'a str);
 
 /// More than [`MAX_THREADS`].
@@ -108,7 +109,8 @@ fn last_reply(connection: &mut Connection, commands: &str) -> Answer {
     replies.pop().unwrap()
 }
 
-/// Whether a command has done nothing, because it or a node has waited too long. That depends on the speed of the machine.
+/// Whether a command has done nothing, because it or a node has waited too long. That depends on the speed of
+/// the machine.
 fn is_turned_away(reply: &Answer) -> bool {
     const CODES: [&str; 5] = ["OVERLOADED", "BUSY", "TRYAGAIN", "TIMEOUT", "CLUSTERDOWN"];
     matches!(reply, Answer::Error(text) if CODES.iter().any(|code| text.contains(code)))
@@ -154,8 +156,8 @@ impl<'a> Crowd<'a> {
         Crowd { node, clients }
     }
 
-    /// Lets `count` clients send the commands that belong to their number. The node is paused while they send their last bytes,
-    /// so it finds all requests at once.
+    /// Lets `count` clients send the commands that belong to their number. The node is paused while they send
+    /// their last bytes, so it finds all requests at once.
     fn send<'c>(&mut self, count: usize, commands: impl Fn(usize) -> &'c str) {
         for (number, (tag, connection)) in self.clients[..count].iter_mut().enumerate() {
             connection.send(encode(commands(number), tag).strip_suffix(b"\n").unwrap()).unwrap();
@@ -167,8 +169,8 @@ impl<'a> Crowd<'a> {
         self.node.signal("CONT");
     }
 
-    /// Runs one kind of request on the clients that have these tags. Returns the tags of those whose outcome is known: on a slow
-    /// machine, a write may outlast its timeout.
+    /// Runs one kind of request on the clients that have these tags. Returns the tags of those whose outcome
+    /// is known: on a slow machine, a write may outlast its timeout.
     fn run_on(&mut self, tags: &BTreeSet<String>, (_, commands, expected): Kind) -> BTreeSet<String> {
         self.clients.sort_by_key(|(tag, _)| !tags.contains(*tag));
         let (count, mut repeated, mut known) = (tags.len(), 0, BTreeSet::new());
@@ -417,7 +419,8 @@ async fn get(channel: Channel, key: String) {
     let mut client = EskerClient::new(channel);
     let answer = loop {
         match client.get(request.clone()).await {
-            // A brief connection may end before a slow client has sent its call. A status from the node has no source.
+            // A brief connection may end before a slow client has sent its call. A status from the node has
+            // no source.
             Err(status) if status.source().is_some() => {}
             answer => break answer.unwrap(),
         }

@@ -1,7 +1,8 @@
-//! A cluster in two data centres, whose connection is cut. Each data centre has all keys, and continues at `LOCAL_QUORUM`.
+//! A cluster in two data centres, whose connection is cut. Each data centre has all keys, and continues at
+//! `LOCAL_QUORUM`.
 //!
-//! Afterwards hints and anti-entropy both deliver the missed writes. No option turns hints off, so this test cannot tell the two
-//! apart. `repair.rs` tests anti-entropy without hints.
+//! Afterwards hints and anti-entropy both deliver the missed writes. No option turns hints off, so this test
+//! cannot tell the two apart. `repair.rs` tests anti-entropy without hints.
 
 use super::cluster::{Cluster, http, info};
 use super::connection::Answer;
@@ -21,7 +22,8 @@ fn key(phase: &str, node: &Process, number: usize) -> String {
     format!("{phase}-{}-{number}", node.settings.addresses.resp)
 }
 
-/// Writes new keys through each of these nodes while `work` runs. No write may fail. Returns the latencies by node.
+/// Writes new keys through each of these nodes while `work` runs. No write may fail. Returns the latencies by
+/// node.
 fn write_meanwhile(nodes: &[&Process], phase: &str, work: impl FnOnce()) -> Vec<Vec<Duration>> {
     let is_over = AtomicBool::new(false);
     let write = |node: &Process| {

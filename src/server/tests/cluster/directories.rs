@@ -24,7 +24,8 @@ fn an_emptied_directory_is_rebuilt() {
     load.stop();
     cluster.heal();
     assert!(cluster.nodes[1].log().contains("rebuild"), "{}", cluster.nodes[1].log());
-    // While another node is down, reads at QUORUM need the rebuilt node. So they show whether it has all data.
+    // While another node is down, reads at QUORUM need the rebuilt node. So they show whether it has all
+    // data.
     cluster.nodes[2].kill();
     history.check(&cluster);
     cluster.restart(2);

@@ -53,7 +53,8 @@ fn the_disk_of_one_node_is_full() {
     std::thread::sleep(Duration::from_secs(1));
     small.fill();
     cluster.nodes[2].until("take no writes", |node| {
-        // At ALL the write also needs this node's own replica, which has no space once the end of its log is used up.
+        // At ALL the write also needs this node's own replica, which has no space once the end of its log is
+        // used up.
         node.say(&format!("EK.SET probe {} LEVEL ALL", "x".repeat(60_000)))
             .is_ok_and(|answer| matches!(answer, super::connection::Answer::Error(_)))
     });

@@ -22,8 +22,8 @@ fn is_ok(answer: std::io::Result<Answer>) {
 #[test]
 fn a_node_can_join_during_the_first_write() {
     for round in 0..if is_full() { 12 } else { by_depth(1, 3) } {
-        // Each key has two copies. So if the third node joins after the first write, it has to take over partitions from the
-        // other two.
+        // Each key has two copies. So if the third node joins after the first write, it has to take over
+        // partitions from the other two.
         let flags = ["--replicas", "2"];
         let mut cluster = Cluster::start_with(2, &flags);
         let mut racing = settings(&cluster, "racing");

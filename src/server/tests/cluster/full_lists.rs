@@ -1,4 +1,5 @@
-//! 0.1.1 took any list that fits into one pair. Every command must still make such a list, in every kind of keyspace.
+//! 0.1.1 took any list that fits into one pair. Every command must still make such a list, in every kind of
+//! keyspace.
 
 use super::cluster::{Cluster, esker, esker_cluster, http, printed};
 use super::process::{Process, Settings};
@@ -6,7 +7,8 @@ use super::process::{Process, Settings};
 /// What 0.1.1 stored of a list with one element, besides its key and the element.
 const LIST_BYTES: usize = 27 + 4;
 
-/// Commands and their replies. `A` and `B` are the keys, and `E` is the element. In the end, `B` has only `E`.
+/// Commands and their replies. `A` and `B` are the keys, and `E` is the element. In the end, `B` has only
+/// `E`.
 const STEPS: &[(&str, &str)] = &[
     ("RPUSH A E", "1"),
     ("LPOP A", "E"),

@@ -1,4 +1,5 @@
-//! Compatibility tests: nodes must run on the data directories in `tests/golden`, and decode the messages recorded there.
+//! Compatibility tests: nodes must run on the data directories in `tests/golden`, and decode the messages
+//! recorded there.
 
 use super::archive::{unpack, unpack_archive};
 use super::cluster::{Cluster, esker, esker_cluster};

@@ -17,8 +17,8 @@ pub(super) fn joins(cluster: &Cluster, name: &str) -> Settings {
     }
 }
 
-/// Waits until each node of `cluster` knows `count` members, has all of its data, and reports that every member owns part of the
-/// ring.
+/// Waits until each node of `cluster` knows `count` members, has all of its data, and reports that every
+/// member owns part of the ring.
 pub(super) fn wait_until_grown(cluster: &mut Cluster, count: usize) {
     let count = count.to_string();
     for node in &mut cluster.nodes {
@@ -142,8 +142,8 @@ fn write_together(node: &Process, written: &mut usize) {
     *written += KEYS;
 }
 
-/// Returns how many records the other nodes would copy if `leaver` left. Also checks that asking for the plan does not change the
-/// cluster.
+/// Returns how many records the other nodes would copy if `leaver` left. Also checks that asking for the plan
+/// does not change the cluster.
 fn planned(leaver: &Process) -> u64 {
     let state = || {
         let status: serde_json::Value = serde_json::from_str(&http(leaver, "/status").1).unwrap();
@@ -164,7 +164,8 @@ fn copied_from(node: &Process, leaver: &str) -> u64 {
     line.and_then(|line| line.split(" records").next()?.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
 }
 
-/// Returns each member's share of the ring in thousandths, and whether the ring is stable (no change is in progress).
+/// Returns each member's share of the ring in thousandths, and whether the ring is stable (no change is in
+/// progress).
 pub(super) fn members(node: &Process) -> (Vec<u64>, bool) {
     let status: serde_json::Value = serde_json::from_str(&http(node, "/status").1).unwrap_or_default();
     let members = status.pointer("/node/members").and_then(|members| members.as_array().cloned());
@@ -192,7 +193,8 @@ fn a_node_joins_once_all_members_are_up() {
     assert_eq!(cluster.nodes[2].say("GET missed-0").unwrap().text(), "value-0");
 }
 
-/// Writes new keys through `node` while `work` runs. No write may fail. `written` is the number of keys so far, and is updated.
+/// Writes new keys through `node` while `work` runs. No write may fail. `written` is the number of keys so
+/// far, and is updated.
 pub(super) fn while_writing(node: &Process, written: &mut usize, work: impl FnOnce()) {
     let mut connection = node.connect().unwrap();
     let (first, is_over) = (*written, AtomicBool::new(false));
@@ -218,7 +220,8 @@ pub(super) fn drain(node: &Process) -> Output {
     drain_at(node.settings.addresses.http)
 }
 
-/// Drains `node` with `--allow-fewer-copies`. A cluster needs that flag if it has no more nodes than replicas per key.
+/// Drains `node` with `--allow-fewer-copies`. A cluster needs that flag if it has no more nodes than replicas
+/// per key.
 pub(super) fn drain_a_copy(node: &Process) -> Output {
     esker_cluster(node.settings.addresses.http, &["drain", "--allow-fewer-copies"])
 }

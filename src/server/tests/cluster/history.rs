@@ -1,13 +1,15 @@
-//! [`History`]: records the requests of clients and their results as JSON lines, and checks that no acknowledged write is lost.
+//! [`History`]: records the requests of clients and their results as JSON lines, and checks that no
+//! acknowledged write is lost.
 //!
 //! ```text
 //! {"client":3,"op":"add","key":"set-7","value":"3.41","result":"ok","call":120433,"return":981200}
 //! ```
 //!
-//! Times are nanoseconds since the history began. A result is `ok`, `fail` (nothing was done) or `unknown`. An `add` reads the
-//! elements of a key with their causal context, adds an element, and writes all elements back with that context. So the element
-//! of an acknowledged `add` must stay in the key, whatever other clients write concurrently. A `set` overwrites a key without
-//! reading it. Each such key has only one writer, which writes increasing numbers. A `get` records what was read.
+//! Times are nanoseconds since the history began. A result is `ok`, `fail` (nothing was done) or `unknown`.
+//! An `add` reads the elements of a key with their causal context, adds an element, and writes all elements
+//! back with that context. So the element of an acknowledged `add` must stay in the key, whatever other
+//! clients write concurrently. A `set` overwrites a key without reading it. Each such key has only one
+//! writer, which writes increasing numbers. A `get` records what was read.
 
 use super::cluster::Cluster;
 use super::connection::Answer;
@@ -129,8 +131,8 @@ impl History {
         }
     }
 
-    /// Reads every key once at QUORUM, through the running nodes in turn, and checks that no acknowledged write is lost. A quorum
-    /// of every key's replicas must be running, and all writers must have stopped.
+    /// Reads every key once at QUORUM, through the running nodes in turn, and checks that no acknowledged
+    /// write is lost. A quorum of every key's replicas must be running, and all writers must have stopped.
     #[track_caller]
     pub(crate) fn check(&self, cluster: &Cluster) {
         self.file.lock().unwrap_or_else(PoisonError::into_inner).flush().unwrap();

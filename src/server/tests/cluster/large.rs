@@ -1,6 +1,7 @@
 //! A node joins a cluster whose stores are many times their memory budgets, while clients write and read.
 //!
-//! With `ESKER_CLUSTER_FULL`, each of the three nodes has 4 GB in a budget of 256 MiB. That takes 25 GB of disk.
+//! With `ESKER_CLUSTER_FULL`, each of the three nodes has 4 GB in a budget of 256 MiB. That takes 25 GB of
+//! disk.
 
 use super::cluster::Cluster;
 use super::connection::request;
@@ -16,8 +17,8 @@ use std::time::{Duration, Instant};
 /// The clients that write and read during the join.
 const CLIENTS: usize = 8;
 
-/// Writes the number 0 to all keys, in values that do not compress. Returns how many batches had to be repeated, because the nodes
-/// were overloaded.
+/// Writes the number 0 to all keys, in values that do not compress. Returns how many batches had to be
+/// repeated, because the nodes were overloaded.
 fn fill(node: &Process, keys: usize) -> usize {
     let (mut connection, mut random, mut repeated) = (node.connect().unwrap(), Random::new(1), 0);
     for first in (0..keys).step_by(BATCH) {

@@ -1,7 +1,7 @@
 //! Histories of a linearizable keyspace while nodes are killed, paused and cut off.
 //!
-//! Clients read and write two keys that share a hash tag. In the history file, the field `key` holds the command, and the field
-//! `value` holds the reply.
+//! Clients read and write two keys that share a hash tag. In the history file, the field `key` holds the
+//! command, and the field `value` holds the reply.
 
 use super::cluster::{Cluster, info};
 use super::connection::{Answer, Connection};
@@ -31,8 +31,8 @@ struct Client {
 }
 
 impl Client {
-    /// Sends a command, and records it. `effect` gets the answer, if one is known, and returns the pairs that the command read and
-    /// wrote.
+    /// Sends a command, and records it. `effect` gets the answer, if one is known, and returns the pairs that
+    /// the command read and wrote.
     fn call(
         &mut self,
         tag: usize,
@@ -89,8 +89,8 @@ impl Client {
     }
 }
 
-/// Injects faults under load, and checks that the history is linearizable. `faults` gets the cluster, the number of the node to
-/// disturb, and a function that waits until the clients have made progress.
+/// Injects faults under load, and checks that the history is linearizable. `faults` gets the cluster, the
+/// number of the node to disturb, and a function that waits until the clients have made progress.
 fn check_under(mut cluster: Cluster, name: &str, faults: impl Fn(&mut Cluster, usize, &dyn Fn())) {
     let (history, is_over) =
         (Arc::new(History::begin(cluster.scratch.path(), name)), Arc::new(AtomicBool::new(false)));
@@ -149,11 +149,12 @@ fn error_code(node: &Process, command: &str, codes: &[&'static str]) -> &'static
     code.unwrap_or_else(|| panic!("{command}: {error}, and not one of {codes:?}"))
 }
 
-/// Reads and writes through a node that is cut off. The keys are new in each round, and are not part of the history. Returns the
-/// keys whose writes were refused outright.
+/// Reads and writes through a node that is cut off. The keys are new in each round, and are not part of the
+/// history. Returns the keys whose writes were refused outright.
 fn refused_writes(node: &mut Process, round: usize) -> Vec<String> {
     let (early, late) = (format!("early-{round}"), format!("late-{round}"));
-    // The node may still try to reach the others. Then a write can have an unknown outcome, and may take effect.
+    // The node may still try to reach the others. Then a write can have an unknown outcome, and may take
+    // effect.
     let code = error_code(node, &format!("SET {early} v"), &["CLUSTERDOWN", "TIMEOUT", "UNKNOWN"]);
     error_code(node, "GET key", &["CLUSTERDOWN", "TIMEOUT"]);
     node.until("be alone", |node| info(node, "cluster_nodes_down").as_deref() == Some("2"));

@@ -26,7 +26,8 @@ const FULL: usize = 6000;
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
-    /// `redis-benchmark` processes that add load if `ESKER_CLUSTER_FULL` is set. Their requests are not recorded.
+    /// `redis-benchmark` processes that add load if `ESKER_CLUSTER_FULL` is set. Their requests are not
+    /// recorded.
     crowd: Vec<Child>,
 }
 
@@ -58,8 +59,8 @@ struct Client {
 }
 
 impl Load {
-    /// Starts this many clients. They are spread over the nodes. When its connection fails, a client changes to the next node.
-    /// Returns once there are acknowledged writes that a fault could lose.
+    /// Starts this many clients. They are spread over the nodes. When its connection fails, a client changes
+    /// to the next node. Returns once there are acknowledged writes that a fault could lose.
     pub(crate) fn start(cluster: &Cluster, history: &Arc<History>, clients: usize) -> Load {
         let nodes: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.settings.addresses.resp).collect();
         let stop = Arc::new(AtomicBool::new(false));
@@ -107,7 +108,8 @@ impl Drop for Load {
     }
 }
 
-/// Returns the outcome of a write that failed with `error`. The write may have taken effect only if the error is `UNKNOWN`.
+/// Returns the outcome of a write that failed with `error`. The write may have taken effect only if the error
+/// is `UNKNOWN`.
 fn outcome_of(error: &str) -> Outcome {
     if error.starts_with("UNKNOWN") { Outcome::Unknown } else { Outcome::Fail }
 }
@@ -121,8 +123,8 @@ impl Client {
         }
     }
 
-    /// Sends a request to the client's current node. If no connection can be opened, the request has failed. If the connection
-    /// breaks later, the result is unknown.
+    /// Sends a request to the client's current node. If no connection can be opened, the request has failed.
+    /// If the connection breaks later, the result is unknown.
     fn ask(&mut self, args: &[&[u8]]) -> Result<Answer, Outcome> {
         if self.connection.is_none() {
             let address = self.nodes[self.at % self.nodes.len()];

@@ -1,8 +1,10 @@
-//! Tests of clusters of real processes with faults: nodes are killed, paused, cut off, emptied and copied, and disks are full.
+//! Tests of clusters of real processes with faults: nodes are killed, paused, cut off, emptied and copied,
+//! and disks are full.
 //!
-//! Most tests start nodes, let clients write under load and record the results, cause a fault, heal the cluster, and read
-//! everything back at QUORUM. By default each fault happens once and briefly. With `ESKER_CLUSTER_FULL=1`, the tests run longer,
-//! with more nodes and repetitions. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories.
+//! Most tests start nodes, let clients write under load and record the results, cause a fault, heal the
+//! cluster, and read everything back at QUORUM. By default each fault happens once and briefly. With
+//! `ESKER_CLUSTER_FULL=1`, the tests run longer, with more nodes and repetitions. `ESKER_CLUSTER_HISTORY=DIR`
+//! keeps the recorded histories.
 
 // The tests stop and pause nodes by signals.
 #![cfg(unix)]

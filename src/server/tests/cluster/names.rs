@@ -9,8 +9,8 @@ use std::os::unix::fs::{FileExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
-/// Starts a node, writes a key, and then lets a second node join. `adapt` may change each node's settings, and returns the host
-/// that the node advertises.
+/// Starts a node, writes a key, and then lets a second node join. `adapt` may change each node's settings,
+/// and returns the host that the node advertises.
 fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> String) -> Cluster {
     let (mut cluster, mut flags) = (Cluster { nodes: Vec::new(), scratch }, Vec::new());
     for number in 0..2 {
@@ -29,7 +29,8 @@ fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> Str
     cluster
 }
 
-/// Checks that the status shows both nodes at `host`. Then drains the first node, and checks that the second still has the key.
+/// Checks that the status shows both nodes at `host`. Then drains the first node, and checks that the second
+/// still has the key.
 fn shrinks(mut cluster: Cluster, host: &str) {
     let at = cluster.nodes[1].settings.addresses.http;
     let status = text(&esker_cluster(at, &["status"]).stdout);

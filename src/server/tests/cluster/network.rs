@@ -18,9 +18,9 @@ use std::time::Duration;
 
 /// One network namespace per node. Dropping the value removes the namespaces.
 ///
-/// The namespaces use `198.18.{subnet}.0/24`, from the range that RFC 2544 reserves for tests. The bridge's name contains the
-/// subnet number, so creating the bridge reserves the subnet. A test therefore never uses a subnet that another process is using,
-/// or that a killed test left behind.
+/// The namespaces use `198.18.{subnet}.0/24`, from the range that RFC 2544 reserves for tests. The bridge's
+/// name contains the subnet number, so creating the bridge reserves the subnet. A test therefore never uses a
+/// subnet that another process is using, or that a killed test left behind.
 pub(super) struct Network {
     subnet: u8,
     nodes: usize,
@@ -37,7 +37,8 @@ fn bridge_of(subnet: u8) -> String {
 }
 
 impl Network {
-    /// Creates the namespaces for `nodes` nodes. Returns `None` if this user cannot create namespaces, or if tools are missing.
+    /// Creates the namespaces for `nodes` nodes. Returns `None` if this user cannot create namespaces, or if
+    /// tools are missing.
     pub(super) fn make(nodes: usize) -> Option<Network> {
         let network = Network { subnet: Network::reserve()?, nodes };
         let bridge = &bridge_of(network.subnet);
@@ -101,8 +102,8 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for number in 0..self.nodes {
-            // Delete the interface explicitly. Otherwise it would outlive the namespace for a moment, and its name would stay
-            // taken.
+            // Delete the interface explicitly. Otherwise it would outlive the namespace for a moment, and its
+            // name would stay taken.
             run(&format!("ip link del {}v{number}", bridge_of(self.subnet)));
             run(&format!("ip netns del {}", self.space(number)));
         }
@@ -119,8 +120,8 @@ pub(super) fn cluster_on(network: &Network, flags: &[&str]) -> Cluster {
     })
 }
 
-/// Applies each entry of `cuts` in turn under load, and heals the network after each. An entry lists the `(from, to)` directions
-/// to block. The nodes that still have a quorum must keep accepting writes.
+/// Applies each entry of `cuts` in turn under load, and heals the network after each. An entry lists the
+/// `(from, to)` directions to block. The nodes that still have a quorum must keep accepting writes.
 fn cut_and_heal(name: &str, nodes: usize, cuts: &[&[(usize, usize)]]) {
     let Some(network) = Network::make(nodes) else {
         return skip("network namespaces need root, and the programs `ip` and `iptables`");
@@ -153,8 +154,8 @@ fn one_node_cut_off() {
 
 #[test]
 fn cut_in_one_direction() {
-    // `deaf`: node 2 receives nothing. `mute`: nothing from node 1 arrives. `half`: only the direction from node 0 to node 1 is
-    // cut.
+    // `deaf`: node 2 receives nothing. `mute`: nothing from node 1 arrives. `half`: only the direction from
+    // node 0 to node 1 is cut.
     let deaf: &[(usize, usize)] = &[(0, 2), (1, 2)];
     let mute: &[(usize, usize)] = &[(1, 0), (1, 2)];
     let half: &[(usize, usize)] = &[(0, 1)];

@@ -102,7 +102,8 @@ fn ready_replies_do_not_wait_for_slow_ones() {
     assert_eq!(cluster.nodes[0].say("SET a 1").unwrap(), Answer::Word("OK".to_owned()));
     cluster.nodes[2].kill();
     let mut connection = cluster.nodes[0].connect().unwrap();
-    // At ALL the write waits for the dead node, or fails once the node is known to be down. The read before it must not wait.
+    // At ALL the write waits for the dead node, or fails once the node is known to be down. The read before
+    // it must not wait.
     let mut bytes = request(&[b"GET", b"a"]);
     bytes.extend(request(&[b"EK.SET", b"b", b"2", b"LEVEL", b"ALL"]));
     bytes.extend(request(&[b"GET", b"a"]));

@@ -1,5 +1,5 @@
-//! Tests of nodes that restart at another address, start from copied directories, all have the same `--join`, or joined by
-//! mistake. They also check what the nodes report about themselves.
+//! Tests of nodes that restart at another address, start from copied directories, all have the same `--join`,
+//! or joined by mistake. They also check what the nodes report about themselves.
 
 use super::cluster::{Cluster, esker_cluster, http, info};
 use super::connection::Answer;
@@ -42,8 +42,8 @@ fn nodes_that_come_back_at_other_addresses_are_taken_back() {
     assert_eq!(cluster.nodes[1].say("GET key").unwrap().text(), "other");
 }
 
-/// Tests a circular dependency. The leader has forgotten its election promises, and needs the moved node to recover them. The
-/// moved node needs the leader to record its new address.
+/// Tests a circular dependency. The leader has forgotten its election promises, and needs the moved node to
+/// recover them. The moved node needs the leader to record its new address.
 #[test]
 fn a_node_moves_while_the_leader_has_lost_its_directory() {
     let mut cluster = Cluster::start(3);
@@ -93,8 +93,8 @@ fn copies_of_all_directories_form_a_cluster() {
     }
 }
 
-/// Makes a checkpoint of each node while a client writes. Returns the output of each command, and the number of keys written
-/// before the first checkpoint.
+/// Makes a checkpoint of each node while a client writes. Returns the output of each command, and the number
+/// of keys written before the first checkpoint.
 fn back_up(cluster: &Cluster, name: &str) -> (Vec<Output>, usize) {
     let (written, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
     thread::scope(|scope| {

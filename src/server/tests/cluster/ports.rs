@@ -1,7 +1,8 @@
 //! Ports for nodes that restart, or whose address must be known before they start.
 //!
-//! Port 0 does not serve these: while nobody listens at a port that the system chose, it may give that port to another test or to
-//! an outgoing connection. The ports here lie below the system's range, and a process hands each out once.
+//! Port 0 does not serve these: while nobody listens at a port that the system chose, it may give that port
+//! to another test or to an outgoing connection. The ports here lie below the system's range, and a process
+//! hands each out once.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};

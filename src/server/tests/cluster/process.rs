@@ -106,7 +106,8 @@ impl Process {
         Process { child, settings, log }
     }
 
-    /// Starts a node, and waits until it listens. If the node is expected to exit by itself, use `spawn` and `ends` instead.
+    /// Starts a node, and waits until it listens. If the node is expected to exit by itself, use `spawn` and
+    /// `ends` instead.
     pub(crate) fn start(settings: Settings) -> Process {
         let mut process = Process::spawn(settings);
         process.until("listen", |process| process.connect().is_ok());

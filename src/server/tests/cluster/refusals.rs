@@ -16,7 +16,8 @@ fn with_keys(nodes: usize, flags: &[&str]) -> Cluster {
     cluster
 }
 
-/// Checks that `command` fails with a one-line error that contains `words`, and that the cluster's epoch does not change.
+/// Checks that `command` fails with a one-line error that contains `words`, and that the cluster's epoch does
+/// not change.
 #[track_caller]
 fn is_refused(node: &Process, command: &[&str], words: &str) {
     let epoch = || {

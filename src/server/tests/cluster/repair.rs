@@ -14,8 +14,8 @@ pub(super) fn repair(node: &Process) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Counts how many of the first `keys` keys (`missed-0`, `missed-1` and so on) `node` has with the right value. The other nodes
-/// must be stopped.
+/// Counts how many of the first `keys` keys (`missed-0`, `missed-1` and so on) `node` has with the right
+/// value. The other nodes must be stopped.
 pub(super) fn own_keys(node: &Process, keys: usize) -> usize {
     let mut connection = node.connect().unwrap();
     let has = |n: &usize| match connection.say(&format!("EK.GET missed-{n} LEVEL ONE")).unwrap() {

@@ -1,8 +1,10 @@
-//! A cluster grows and shrinks under load: it starts as one node with data, grows to three and then five nodes, and shrinks back
-//! to three. Nodes are killed while they send or receive data, and restart with their directories.
+//! A cluster grows and shrinks under load: it starts as one node with data, grows to three and then five
+//! nodes, and shrinks back to three. Nodes are killed while they send or receive data, and restart with their
+//! directories.
 //!
-//! The test checks that no acknowledged write is lost, that clients hardly notice the changes, and that little more data moves
-//! than necessary. It prints the latencies but does not check them, because they depend on other load on the machine.
+//! The test checks that no acknowledged write is lost, that clients hardly notice the changes, and that
+//! little more data moves than necessary. It prints the latencies but does not check them, because they
+//! depend on other load on the machine.
 
 use super::cluster::{Cluster, http};
 use super::connection::{Answer, request};
@@ -19,14 +21,15 @@ use std::time::{Duration, Instant};
 /// The limit on the data moved, as a multiple of the necessary minimum.
 const MAX_MOVED: f64 = 1.05;
 
-/// The least data that the nodes must report as copied, as a multiple of the necessary minimum. It is below 1, because the test
-/// cannot count what a node sends just before it is killed.
+/// The least data that the nodes must report as copied, as a multiple of the necessary minimum. It is below
+/// 1, because the test cannot count what a node sends just before it is killed.
 const MIN_COPIED: f64 = 0.75;
 
 /// The number of times that the test kills a node.
 const KILLS: usize = 3;
 
-/// The number of requests per pipeline, when the test writes all keys at the start and checks them at the end.
+/// The number of requests per pipeline, when the test writes all keys at the start and checks them at the
+/// end.
 pub(super) const BATCH: usize = 100;
 
 /// How much data nodes sent to others that lacked it.
@@ -70,7 +73,8 @@ pub(super) fn is_changing(node: &Process) -> bool {
     status(node).pointer("/node/ring_change").is_some_and(Value::is_string)
 }
 
-/// Returns the fraction of all keys that each member stores, by member id. The fraction is 1 for a member that has every key.
+/// Returns the fraction of all keys that each member stores, by member id. The fraction is 1 for a member
+/// that has every key.
 fn copies(node: &Process) -> BTreeMap<String, f64> {
     let status = status(node);
     let members = status.pointer("/node/members").and_then(Value::as_array).unwrap();
@@ -172,13 +176,14 @@ impl Life {
         });
     }
 
-    /// Kills the node `victim` once a quarter of all data has moved, and restarts it. Each change moves at least three quarters,
-    /// so the kill interrupts the change.
+    /// Kills the node `victim` once a quarter of all data has moved, and restarts it. Each change moves at
+    /// least three quarters, so the kill interrupts the change.
     fn kill_meanwhile(&mut self, victim: usize, sent_before: u64) {
         let (end, quarter) = (Instant::now() + PATIENCE, (self.keys * VALUE / 4) as u64);
         while self.sent().copied < sent_before + quarter {
             assert!(Instant::now() < end, "no data moves");
-            // Each poll takes some of the nodes' time, which a run with `ESKER_CLUSTER_FULL` would count as latency.
+            // Each poll takes some of the nodes' time, which a run with `ESKER_CLUSTER_FULL` would count as
+            // latency.
             std::thread::sleep(Duration::from_millis(if is_full() { 500 } else { 2 }));
         }
         self.sent_before = self.sent_before.and(Sent::by(&self.cluster.nodes[victim..=victim]));
@@ -194,8 +199,8 @@ impl Life {
                 status(node).pointer("/node/ring_change").is_some_and(Value::is_null)
             });
         }
-        // The nodes now delete the keys that they no longer own. Wait, so that this work counts towards the change and not
-        // towards the quiet period after it.
+        // The nodes now delete the keys that they no longer own. Wait, so that this work counts towards the
+        // change and not towards the quiet period after it.
         if is_full() {
             std::thread::sleep(Duration::from_secs(1) + Duration::from_micros(15) * self.keys as u32);
         }
@@ -289,8 +294,8 @@ fn judge_moved(phases: &[Phase]) {
         let moved = copied + exchanged;
         return assert!(moved <= MAX_MOVED * least, "{moved} bytes moved instead of {least}");
     }
-    // The short run has so few keys that what is on its way counts. Anti-entropy sends such writes of clients, and after a kill a page of
-    // 256 KiB may go again to each of four nodes.
+    // The short run has so few keys that what is on its way counts. Anti-entropy sends such writes of
+    // clients, and after a kill a page of 256 KiB may go again to each of four nodes.
     for Phase { name, least, sent, .. } in phases.iter().skip(1).step_by(2) {
         let again = if name.ends_with("killed") { 4 * (256 << 10) } else { 0 };
         let moved = sent.copied.saturating_sub(again) as f64;

@@ -1,5 +1,5 @@
-//! Tests of clusters with TLS: setting one up with the documented commands, replacing certificates under load, and enabling TLS
-//! in a running cluster.
+//! Tests of clusters with TLS: setting one up with the documented commands, replacing certificates under
+//! load, and enabling TLS in a running cluster.
 
 use super::cluster::{Cluster, certify, esker, flags, info, printed, secured};
 use super::connection::{Answer, trusting};
@@ -36,7 +36,8 @@ fn assert_serves(node: &Process, certificate: &CertificateDer<'static>) {
     }
 }
 
-/// Writes and reads through all nodes, with new and old connections, until `work` is done. Returns how many requests were answered.
+/// Writes and reads through all nodes, with new and old connections, until `work` is done. Returns how many
+/// requests were answered.
 fn under_load(nodes: &[Settings], work: impl FnOnce(&AtomicU64)) -> u64 {
     let (stop, answered) = (AtomicBool::new(false), AtomicU64::new(0));
     let client = |settings: &Settings, number: usize| {
@@ -77,11 +78,12 @@ fn under_load(nodes: &[Settings], work: impl FnOnce(&AtomicU64)) -> u64 {
     answered.into_inner()
 }
 
-/// The hosts of the nodes that have their own certificates. Every certificate is valid for 127.0.0.1, so no node uses that.
+/// The hosts of the nodes that have their own certificates. Every certificate is valid for 127.0.0.1, so no
+/// node uses that.
 const HOSTS: [&str; 3] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
 
-/// Follows the section "TLS" of `docs/server/operating.md`: one command makes a certificate for each node in `tls`, and each node starts
-/// with the options that the command prints.
+/// Follows the section "TLS" of `docs/server/operating.md`: one command makes a certificate for each node in
+/// `tls`, and each node starts with the options that the command prints.
 fn secured_as_documented(tls: &Path) -> Cluster {
     let made = esker(&["certificates", tls.to_str().unwrap(), HOSTS[0], HOSTS[1], HOSTS[2]]);
     let text = printed(&made);

@@ -1,5 +1,5 @@
-//! Connections that fail because one side uses TLS and the other does not, or because of a certificate. The error or the log says
-//! why.
+//! Connections that fail because one side uses TLS and the other does not, or because of a certificate. The
+//! error or the log says why.
 
 use super::cluster::{Cluster, certify, esker, flags, printed, secured};
 use super::connection::{Connection, provider, trusting};
@@ -79,7 +79,8 @@ fn chain(pem: &str) -> Vec<rustls::pki_types::CertificateDer<'static>> {
     vec![rustls::pki_types::CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()]
 }
 
-/// Runs `esker cluster status` against `at` with `authority` as the CA file. The command must fail. Returns its error message.
+/// Runs `esker cluster status` against `at` with `authority` as the CA file. The command must fail. Returns
+/// its error message.
 fn refusal(at: &str, authority: &Path) -> String {
     let asked = esker(&["cluster", "status", "--at", at, "--ca", authority.to_str().unwrap()]);
     assert_eq!(asked.status.code(), Some(2), "{}", printed(&asked));
@@ -158,7 +159,8 @@ fn foreign_certificates_are_refused() {
     let mut stranger = Process::start(joining(&cluster, cluster.scratch.path(), flags(&foreign)));
     stranger.until("say why it cannot join", |node| node.log().contains(why));
     logged(&cluster.nodes[0], "to the peer port failed: it refuses the certificate of this side");
-    // The second stranger also trusts the cluster's authority, but its own certificate is still signed by the foreign one.
+    // The second stranger also trusts the cluster's authority, but its own certificate is still signed by the
+    // foreign one.
     let both = cluster.scratch.path().join("both.pem");
     let read = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap();
     let own = cluster.scratch.path().join("tls/ca.pem");

@@ -1,6 +1,8 @@
-//! Clusters of earlier releases are upgraded node by node. `tests/upgrade/run` builds the old binaries and runs these tests.
+//! Clusters of earlier releases are upgraded node by node. `tests/upgrade/run` builds the old binaries and
+//! runs these tests.
 //!
-//! Afterwards the cluster must change like a new one: it elects another leader, gains a node and drains its founder.
+//! Afterwards the cluster must change like a new one: it elects another leader, gains a node and drains its
+//! founder.
 
 use super::cluster::{Cluster, esker, esker_cluster, http, info};
 use super::collections::{add, contents, has_patches, scatter};
@@ -197,8 +199,8 @@ fn upgrade_node_by_node(version: &str) {
         write(&cluster.nodes, &[0, 1, 2]);
         assert_eq!(cluster.nodes[upgraded].say(&format!("DEL missed-{upgraded}")).unwrap().text(), "1");
     }
-    // The tables of 0.1.0 have no anti-entropy digests. Each node computes them before it compares its data with
-    // other replicas.
+    // The tables of 0.1.0 have no anti-entropy digests. Each node computes them before it compares its data
+    // with other replicas.
     for node in &cluster.nodes {
         let said = repair(node);
         assert!(said.starts_with("all replicas are equal: "), "{said}");
@@ -240,7 +242,8 @@ fn a_node_joins_during_an_upgrade_of_0_1_3() {
     join_during_upgrade("0.1.3");
 }
 
-/// The new node becomes a fourth replica of every key. Beside a node of 0.1.0, it waits for the end of the upgrade.
+/// The new node becomes a fourth replica of every key. Beside a node of 0.1.0, it waits for the end of the
+/// upgrade.
 fn join_during_upgrade(version: &str) {
     const ALL: usize = 20 * KEYS;
     let mut cluster = start_old(version, &["--replicas=4"]);
@@ -280,8 +283,8 @@ fn in_new_keyspace(node: &Process, line: &str, expected: &str) -> bool {
     answers("SELECT 1", "OK") && answers(line, expected)
 }
 
-/// Restarts node 1 with a new keyspace while the founder is down, and then restarts the founder. Only node 2 runs at the start.
-/// In 0.1.0, only the founder could define a keyspace.
+/// Restarts node 1 with a new keyspace while the founder is down, and then restarts the founder. Only node 2
+/// runs at the start. In 0.1.0, only the founder could define a keyspace.
 fn define_keyspace_without_founder(cluster: &mut Cluster, founder: &str) {
     cluster.nodes[2].until("miss two", |node| info(node, "cluster_nodes_down").as_deref() == Some("2"));
     cluster.nodes[1].settings.flags.push("--databases=default,more".to_owned());

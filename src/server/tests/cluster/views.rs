@@ -1,4 +1,5 @@
-//! Tests from the point of view of Redis Cluster clients: they find every key, count each key once, and can continue scans.
+//! Tests from the point of view of Redis Cluster clients: they find every key, count each key once, and can
+//! continue scans.
 
 use super::cluster::{Cluster, info};
 use super::connection::{Answer, Connection};
@@ -158,7 +159,8 @@ fn flushed_keys_do_not_return_with_an_absent_node() {
     };
     fill(&mut connection, "old");
     cluster.nodes[2].kill();
-    // The other nodes store hints for the absent node. `FLUSHALL` deletes the hinted keys before that node returns.
+    // The other nodes store hints for the absent node. `FLUSHALL` deletes the hinted keys before that node
+    // returns.
     fill(&mut connection, "missed");
     assert_eq!(connection.say("FLUSHALL").unwrap().text(), "OK");
     assert_eq!(connection.say("DBSIZE").unwrap(), Answer::Integer(0));

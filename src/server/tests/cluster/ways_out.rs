@@ -1,4 +1,5 @@
-//! Tests of the commands that end a state which the cluster cannot leave by itself. The simulation has many more such states.
+//! Tests of the commands that end a state which the cluster cannot leave by itself. The simulation has many
+//! more such states.
 
 use super::cluster::{Cluster, esker_cluster, http, info, printed};
 use super::growing::{joins, own_id, wait_until_grown};

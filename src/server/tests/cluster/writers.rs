@@ -1,8 +1,8 @@
-//! [`Writers`]: clients that write and read all the time. If a node fails, a client repeats its request at another one, like the
-//! usual Redis client libraries.
+//! [`Writers`]: clients that write and read all the time. If a node fails, a client repeats its request at
+//! another one, like the usual Redis client libraries.
 //!
-//! Each key has only one writer, which writes increasing numbers to it. So every read shows whether an acknowledged write is
-//! missing.
+//! Each key has only one writer, which writes increasing numbers to it. So every read shows whether an
+//! acknowledged write is missing.
 
 use super::connection::{Answer, Connection};
 use esker::random::Random;
@@ -185,7 +185,8 @@ impl Client {
         }
     }
 
-    /// Sends a request, and retries after temporary errors and broken connections, for up to `ATTEMPTS` attempts.
+    /// Sends a request, and retries after temporary errors and broken connections, for up to `ATTEMPTS`
+    /// attempts.
     fn ask(&mut self, args: &[&[u8]]) -> Result<Answer, String> {
         for attempt in 1..ATTEMPTS {
             match self.attempt(args) {

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 const DIRECTORY: u8 = b'5';
 const LONG_NAME: u8 = b'L';
 
-/// Unpacks the stores of 0.1.0, and what `scan` printed when they were written. Returns the paths of the files.
+/// Unpacks the stores of 0.1.0, and what `scan` printed when they were written. Returns the paths of the
+/// files.
 pub(crate) fn unpack(to: &Path) -> Vec<PathBuf> {
     unpack_archive("esker-v1.tar.zst", to)
 }

@@ -7,7 +7,8 @@ use std::fs;
 
 const SECRET: &str = "a secret value";
 
-/// Runs a command line in which `@name` is a path in the scratch directory. The files `old` and `new` there hold keys.
+/// Runs a command line in which `@name` is a path in the scratch directory. The files `old` and `new` there
+/// hold keys.
 fn run(scratch: &Scratch, line: &str) -> Ended {
     let digits: String = Random::new(1).bytes(32).iter().map(|byte| format!("{byte:02x}")).collect();
     fs::write(scratch.path("old"), digits + "\n").unwrap();

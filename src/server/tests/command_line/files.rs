@@ -313,8 +313,8 @@ fn an_export_is_an_import() {
     }
 }
 
-/// A file is loaded into a cluster in three steps: `load` puts it into a store, `scan` exports the store as commands, and
-/// `redis-cli --pipe` sends them.
+/// A file is loaded into a cluster in three steps: `load` puts it into a store, `scan` exports the store as
+/// commands, and `redis-cli --pipe` sends them.
 #[test]
 fn a_node_takes_an_export() {
     let scratch = Scratch::new();

@@ -1,5 +1,5 @@
-//! Tests with the directory of a node that is not running: commands can read it, and refuse writes that the cluster would not
-//! know of.
+//! Tests with the directory of a node that is not running: commands can read it, and refuse writes that the
+//! cluster would not know of.
 
 use crate::node::Node;
 use crate::process::{Scratch, esker, esker_with};
@@ -15,14 +15,16 @@ fn replicated_keyspaces_are_read_by_their_names() {
     assert_eq!(node.ask(&["SET", "gone", "1"]), "+OK");
     assert_eq!(node.ask(&["DEL", "gone"]), ":1");
     assert_eq!(node.ask(&["SET", "expired", "1", "PX", "1"]), "+OK");
-    // Two concurrent writes with the context of an earlier value. They replace that value, but not each other.
+    // Two concurrent writes with the context of an earlier value. They replace that value, but not each
+    // other.
     let nothing = node.ask(&["EK.SET", "two", "none"]);
     assert!(!nothing.starts_with('-'), "{nothing}");
     for value in ["first", "second"] {
         let context = node.ask(&["EK.SET", "two", value, "CTX", &nothing]);
         assert!(!context.starts_with('-'), "{context}");
     }
-    // A context is valid only for its own key. Used with another key, it would cover values that the client has not read.
+    // A context is valid only for its own key. Used with another key, it would cover values that the client
+    // has not read.
     for command in [&["EK.SET", "short", "x", "CTX", &nothing][..], &["EK.GET", "short", "CTX", &nothing]] {
         let refused = node.ask(command);
         assert!(refused.starts_with("-ERR these bytes are no context of this key"), "{refused}");

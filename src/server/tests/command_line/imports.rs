@@ -1,4 +1,5 @@
-//! Stores that the real LevelDB and RocksDB have written: read in place, imported, exported, damaged and refused.
+//! Stores that the real LevelDB and RocksDB have written: read in place, imported, exported, damaged and
+//! refused.
 
 use crate::archive::unpack_archive;
 use crate::process::{Scratch, esker, picture};

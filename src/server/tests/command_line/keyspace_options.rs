@@ -52,8 +52,8 @@ fn keyspaces_shows_options_as_text_and_as_objects() {
     assert_eq!(objects[0]["ttl_seconds"], serde_json::Value::Null);
 }
 
-/// The server applies the options that its configuration file gives for a keyspace. The store keeps them when the server later
-/// starts without the file.
+/// The server applies the options that its configuration file gives for a keyspace. The store keeps them when
+/// the server later starts without the file.
 #[test]
 fn the_server_sets_the_layout_by_keyspace() {
     let scratch = Scratch::new();

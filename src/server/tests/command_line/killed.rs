@@ -1,4 +1,5 @@
-//! Kills `load` with SIGKILL at random moments, repeatedly on one growing store. Acknowledged pairs must never be lost.
+//! Kills `load` with SIGKILL at random moments, repeatedly on one growing store. Acknowledged pairs must
+//! never be lost.
 //!
 //! `ESKER_KILLS` sets the number of kills (5 by default), and `ESKER_SEED` the seed.
 
@@ -80,7 +81,8 @@ fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
             }
             acks
         });
-        // About a third of the kills may happen while the store is opened and recovers. The others, and the last, happen during the load.
+        // About a third of the kills may happen while the store is opened and recovers. The others, and the
+        // last, happen during the load.
         if random.below(3) > 0 || round + 1 == kills {
             first_seen.recv_timeout(Duration::from_secs(60)).unwrap();
         }
@@ -95,7 +97,8 @@ fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
             continue;
         }
         let verified = esker(&["verify", "--db", &db]);
-        // If the process was killed before it created the store, there is none. Otherwise the store must be intact.
+        // If the process was killed before it created the store, there is none. Otherwise the store must be
+        // intact.
         if verified.status == 2 && acknowledged.iter().all(|n| *n == 0) {
             continue;
         }

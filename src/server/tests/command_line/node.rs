@@ -50,7 +50,8 @@ impl Node {
         Node::start_at(&self.dir, &[&self.resp, &self.peer, &self.http], arguments)
     }
 
-    /// Stops the node with SIGTERM, and waits until it has ended. Windows has no such signal, so there the drop kills it.
+    /// Stops the node with SIGTERM, and waits until it has ended. Windows has no such signal, so there the
+    /// drop kills it.
     pub(crate) fn stop(self) {
         if cfg!(windows) {
             return;
@@ -88,8 +89,8 @@ impl Node {
         }
     }
 
-    /// Sends a RESP request. Returns the value of a bulk string, the elements of an array with spaces between them, and otherwise
-    /// the reply's line.
+    /// Sends a RESP request. Returns the value of a bulk string, the elements of an array with spaces between
+    /// them, and otherwise the reply's line.
     pub(crate) fn ask(&self, words: &[&str]) -> String {
         let mut stream = TcpStream::connect(&self.resp).unwrap();
         let mut request = format!("*{}\r\n", words.len());

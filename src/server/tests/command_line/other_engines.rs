@@ -1,11 +1,13 @@
-//! Every command and every call that could write names the engine of a directory that is not Esker's, and changes nothing in it.
+//! Every command and every call that could write names the engine of a directory that is not Esker's, and
+//! changes nothing in it.
 
 use crate::archive::unpack_archive;
 use crate::process::{Scratch, esker, file_of, picture};
 use esker::{Backups, ClusterBackup, Db, RepairOptions};
 use std::fs;
 
-/// Unpacks the real stores, and adds what is left of them after a loss of files. Returns each directory with its engine.
+/// Unpacks the real stores, and adds what is left of them after a loss of files. Returns each directory with
+/// its engine.
 fn stores(scratch: &Scratch) -> Vec<(String, &'static str)> {
     unpack_archive("other-engines.tar.zst", scratch.dir.path());
     let either = "LevelDB or RocksDB";

@@ -110,8 +110,8 @@ fn layouts_are_chosen_where_data_is_written() {
     assert!(sentence.contains("papyrus"), "{sentence}");
 }
 
-/// Pairs are acknowledged before the stream has ended. Otherwise a program that waits for acknowledgements before it sends more
-/// would wait forever.
+/// Pairs are acknowledged before the stream has ended. Otherwise a program that waits for acknowledgements
+/// before it sends more would wait forever.
 #[test]
 fn acknowledgements_do_not_wait_for_more_input() {
     for durability in ["buffered", "synced"] {

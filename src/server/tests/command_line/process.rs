@@ -41,8 +41,8 @@ impl Ended {
         serde_json::from_str(self.text(status)).unwrap()
     }
 
-    /// Returns the error message without the prefix `esker: `. Panics unless the exit status is `status` and standard error has
-    /// exactly one line.
+    /// Returns the error message without the prefix `esker: `. Panics unless the exit status is `status` and
+    /// standard error has exactly one line.
     #[track_caller]
     pub(crate) fn sentence(&self, status: i32) -> &str {
         assert_eq!(self.status, status, "{} {}", self.err, String::from_utf8_lossy(&self.out));
@@ -70,7 +70,8 @@ pub(crate) fn esker_with(arguments: &[&str], input: &[u8]) -> Ended {
     Ended::of(output)
 }
 
-/// A directory for one test, and the path of a store in it that does not exist yet. The directory is kept if the test fails.
+/// A directory for one test, and the path of a store in it that does not exist yet. The directory is kept if
+/// the test fails.
 pub(crate) struct Scratch {
     pub(crate) dir: tempfile::TempDir,
 }

@@ -90,7 +90,8 @@ fn a_newer_format() {
         let path = file_of(&db, |name| name.contains(kind));
         let good = std::fs::read(&path).unwrap();
         let mut newer = good.clone();
-        // Changes the version of the format, and the checksum at the end of the 64-byte header. Version 2 is an encrypted log.
+        // Changes the version of the format, and the checksum at the end of the 64-byte header. Version 2 is
+        // an encrypted log.
         newer[8] = 3;
         let sum = crc32c::crc32c(&newer[..60]);
         newer[60..64].copy_from_slice(&sum.to_le_bytes());
@@ -167,7 +168,8 @@ fn a_malformed_line() {
     assert_eq!(esker(&["get", "--db", &db, "x"]).text(0), "y\n");
 }
 
-/// A process was killed between two steps of creating a file. Readers must change nothing, and writers must finish the step.
+/// A process was killed between two steps of creating a file. Readers must change nothing, and writers must
+/// finish the step.
 #[test]
 fn files_whose_creation_was_interrupted() {
     let scratch = Scratch::with_pairs(b"a\t1\n");
@@ -385,8 +387,8 @@ fn standard_output_that_cannot_be_written() {
     assert_eq!(esker(&["get", "--db", &db, "b"]).text(0), "2\n");
 }
 
-/// Round `n` makes the `n`th attempt to create a thread fail. The command must work without that thread, or end with a clear
-/// error.
+/// Round `n` makes the `n`th attempt to create a thread fail. The command must work without that thread, or
+/// end with a clear error.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_system_without_threads() {
@@ -421,7 +423,8 @@ fn a_system_without_threads() {
     }
 }
 
-/// Before Linux 6.4, a process without `/proc`, or with file capabilities, can get its auxiliary vector only from the C library.
+/// Before Linux 6.4, a process without `/proc`, or with file capabilities, can get its auxiliary vector only
+/// from the C library.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_table_is_mapped_without_asking_for_the_auxiliary_vector() {

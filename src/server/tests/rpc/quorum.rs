@@ -1,4 +1,5 @@
-//! Tests of three nodes: formation, reads and writes through each of them, and a node that is absent for a while.
+//! Tests of three nodes: formation, reads and writes through each of them, and a node that is absent for a
+//! while.
 
 use super::members::{Member, PATIENCE, read, three, write};
 use esker_cluster::causality::ConflictMode;
@@ -59,7 +60,8 @@ async fn an_absent_node_gets_the_writes_that_it_missed() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     back.until("be ready", |status| status.ready && status.open).await;
-    // Read the node's store directly, without asking other nodes. If the writes are there, the hints must have delivered them.
+    // Read the node's store directly, without asking other nodes. If the writes are there, the hints must
+    // have delivered them.
     members.push(back);
     let store = members[2].handle.store().clone();
     for i in 0..20 {

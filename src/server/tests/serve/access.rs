@@ -130,7 +130,8 @@ fn users_change_without_a_restart() {
     let [mut reader, mut writer] = [server.client(), server.client()];
     reader.play("AUTH reader r => +OK\nSELECT 1 => +OK\nGET k => _");
     writer.play("AUTH writer w => +OK\nSET k v => +OK");
-    // The server must ignore both files: one without users would let everybody in, and a half-written one is invalid.
+    // The server must ignore both files: one without users would let everybody in, and a half-written one is
+    // invalid.
     for wrong in ["", "[[users]]\nname = 'reader'\n"] {
         std::fs::write(&file, wrong).unwrap();
         std::thread::sleep(Duration::from_millis(2500));

@@ -107,7 +107,8 @@ fn a_collection_stays_or_goes_with_all_its_pages() {
             fill_hash(&mut client, key);
             client.play(&format!("EXPIRE {key} {seconds} => :1"));
         }
-        // Only the header of the hot one is used. The strings are read so often that they outrank the cold one.
+        // Only the header of the hot one is used. The strings are read so often that they outrank the cold
+        // one.
         for number in 0..150 {
             assert_eq!(set(&mut client, number, &[b"EX", b"5000"]), "+OK");
             client.say(&format!("EXISTS {}", format!("hot k{number:03} ").repeat(255).trim_end()));
@@ -146,7 +147,8 @@ fn a_restore_and_a_large_transaction_are_refused_with_the_option_as_the_reason()
     let source = Server::start(&dirs[0], &["--durability", "buffered"]);
     source.client().play("SET k v => +OK");
     assert!(cluster("backup", &source).status.success());
-    // The cache does not serve the backup's keyspace. If it accepted the restore, the pairs would end up on its disk.
+    // The cache does not serve the backup's keyspace. If it accepted the restore, the pairs would end up on
+    // its disk.
     let cache = Server::start(&dirs[1], &["--maxmemory", "16mb", "--databases", "other"]);
     let restored = cluster("restore", &cache);
     assert!(String::from_utf8_lossy(&restored.stderr).contains("`maxmemory`"), "{restored:?}");

@@ -1,7 +1,8 @@
-//! A RESP client for tests. It shows replies as short texts, and decodes them with a library that the server does not use.
+//! A RESP client for tests. It shows replies as short texts, and decodes them with a library that the server
+//! does not use.
 //!
-//! `+OK` is a simple string, `-ERR ...` an error, `:1` an integer, `$text` a bulk string, `=text` a verbatim string, `_` null,
-//! `[a, b]` an array, `{k: v}` a map sorted by key, and `<a>` a set.
+//! `+OK` is a simple string, `-ERR ...` an error, `:1` an integer, `$text` a bulk string, `=text` a verbatim
+//! string, `_` null, `[a, b]` an array, `{k: v}` a map sorted by key, and `<a>` a set.
 
 use redis_protocol::resp2::types::OwnedFrame as Frame2;
 use redis_protocol::resp3::types::OwnedFrame as Frame3;
@@ -123,8 +124,8 @@ impl Client {
         self.ask(&words(line))
     }
 
-    /// Sends requests and checks the replies. Each line of `script` has a request, `=>` and the expected reply. A reply that ends
-    /// with `...` matches as a prefix.
+    /// Sends requests and checks the replies. Each line of `script` has a request, `=>` and the expected
+    /// reply. A reply that ends with `...` matches as a prefix.
     #[track_caller]
     pub(crate) fn play(&mut self, script: &str) {
         let began = Instant::now();
@@ -159,8 +160,8 @@ fn has_run_down(expected: &str, answer: &str, passed: Duration) -> bool {
     left < expected && expected - left <= most
 }
 
-/// Calls `attempt` with a key's lifetime in milliseconds. If the key expires too early for the test, `attempt` returns `None`,
-/// and gets twice the lifetime.
+/// Calls `attempt` with a key's lifetime in milliseconds. If the key expires too early for the test,
+/// `attempt` returns `None`, and gets twice the lifetime.
 #[track_caller]
 pub(crate) fn with_enough_lifetime<T>(first: u64, attempt: impl FnMut(u64) -> Option<T>) -> T {
     let lifetimes = std::iter::successors(Some(first), |millis| Some(2 * millis));

@@ -1,4 +1,5 @@
-//! Tests of large collections on one node: crashes, the space of pages, exports and caches. The module `redis` compares the replies.
+//! Tests of large collections on one node: crashes, the space of pages, exports and caches. The module
+//! `redis` compares the replies.
 
 use crate::client::{Client, request, words};
 use crate::lists::esker;

@@ -1,5 +1,5 @@
-//! Tests of the commands, as lists of requests and replies. A Redis server gives the same replies, apart from the differences that
-//! `docs/server/redis.md` lists.
+//! Tests of the commands, as lists of requests and replies. A Redis server gives the same replies, apart from
+//! the differences that `docs/server/redis.md` lists.
 
 use crate::process::Server;
 

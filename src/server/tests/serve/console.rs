@@ -1,4 +1,5 @@
-//! Tests of what the console and the alert rules ask of a node. `tests/console/run` tests the page in a browser.
+//! Tests of what the console and the alert rules ask of a node. `tests/console/run` tests the page in a
+//! browser.
 
 use crate::client::request;
 use crate::http::{ask, get};

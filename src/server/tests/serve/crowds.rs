@@ -39,7 +39,8 @@ fn a_client_that_reads_no_replies_is_disconnected() {
     let before = server.resident_bytes();
     let mut slow = server.client();
     slow.stream.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
-    // The replies would take ten gigabytes, and none is read. The server must stop reading, and then close the connection.
+    // The replies would take ten gigabytes, and none is read. The server must stop reading, and then close
+    // the connection.
     let gets = request(&[b"GET", b"k"]).repeat(1_000_000);
     assert!(slow.stream.write_all(&gets).is_err(), "the server took requests without end");
     let grown = server.resident_bytes().saturating_sub(before);

@@ -31,7 +31,8 @@ fn acknowledged_writes_survive_a_kill() {
                     std::thread::spawn(move || {
                         let mut next = from;
                         loop {
-                            // Sends one write, or a pipeline of up to five. Every third write is a read-modify-write.
+                            // Sends one write, or a pipeline of up to five. Every third write is a
+                            // read-modify-write.
                             let sent = 1 + next % 5;
                             let mut bytes = Vec::new();
                             for i in next..next + sent {
@@ -45,7 +46,8 @@ fn acknowledged_writes_survive_a_kill() {
                             }
                             for _ in 0..sent {
                                 match client.try_answer().as_deref() {
-                                    // `_` means that this write was done before an earlier kill, but got no reply.
+                                    // `_` means that this write was done before an earlier kill, but got no
+                                    // reply.
                                     Some("+OK" | "_") => next += 1,
                                     None => return next,
                                     Some(other) => panic!("{other}"),

@@ -169,7 +169,8 @@ fn a_tracked_key_is_invalidated_when_it_expires() {
     cache.play("GET k => _");
 }
 
-/// Sets a new key, and checks that each node announces its expiry once. Returns `None` if it expires before all have heard of it.
+/// Sets a new key, and checks that each node announces its expiry once. Returns `None` if it expires before
+/// all have heard of it.
 fn expires_once(servers: &[Server; 3], client: &mut Client, key: &str, millis: u64) -> Option<()> {
     let channel = format!("__keyspace@0__:{key}");
     let mut subscribers =
@@ -330,7 +331,8 @@ impl Drop for Running {
 trait Socket: std::io::Read + std::io::Write {}
 impl<S: std::io::Read + std::io::Write> Socket for S {}
 
-/// Sends a command and a marker, and returns the bytes before the reply to the marker, which is an error in every mode.
+/// Sends a command and a marker, and returns the bytes before the reply to the marker, which is an error in
+/// every mode.
 fn exchange(socket: &mut dyn Socket, command: &str) -> String {
     let marked = if command.is_empty() { Vec::new() } else { request(&words(command)) };
     socket.write_all(&[marked, request(&[b"MARK"])].concat()).unwrap();

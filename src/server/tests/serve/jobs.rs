@@ -1,4 +1,5 @@
-//! Tests of scripts beside transactions and other clients: on a single node, a plain keyspace, a cache and a cluster.
+//! Tests of scripts beside transactions and other clients: on a single node, a plain keyspace, a cache and a
+//! cluster.
 
 use crate::client::{Client, request, words};
 use crate::process::Server;
@@ -28,7 +29,8 @@ fn on_all(test: impl Fn(&[Server])) {
     test(&nodes);
 }
 
-/// Runs a transaction that decrements `{a}from`, and then runs a script with the key `{a}to`. Returns the reply to `EXEC`.
+/// Runs a transaction that decrements `{a}from`, and then runs a script with the key `{a}to`. Returns the
+/// reply to `EXEC`.
 fn transfer(client: &mut Client, script: &str) -> String {
     client.play("MSET {a}from 1 {a}to 0 => +OK\nMULTI => +OK\nDECR {a}from => +QUEUED");
     assert_eq!(eval(client, script, &["{a}to"], &["150"]), "+QUEUED");
@@ -68,7 +70,8 @@ fn a_transaction_with_a_script_is_done_whole_or_not_at_all() {
             assert!(eval(&mut client, &script, &["{a}to"], &[]).contains(why));
             client.play("MGET {a}from {a}to => [$1, $0]");
         }
-        // An error that Redis also gives leaves the rest alone, and so does a refusal that the script handles.
+        // An error that Redis also gives leaves the rest alone, and so does a refusal that the script
+        // handles.
         assert!(
             transfer(&mut client, &format!("{credit} redis.pcall('info') return 7")).starts_with("[:0, :7]")
         );

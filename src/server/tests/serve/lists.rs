@@ -1,5 +1,5 @@
-//! Tests of lists: blocking pops, and that a list never turns into a string or the reverse. The module `redis` compares the
-//! replies of all list commands with those of Redis.
+//! Tests of lists: blocking pops, and that a list never turns into a string or the reverse. The module
+//! `redis` compares the replies of all list commands with those of Redis.
 
 use crate::client::{Client, request, words};
 use crate::process::Server;
@@ -8,7 +8,8 @@ use crate::transactions::on_both;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The stored form of the list `a`, `bc`. Existing stores contain such lists, so the encoding must not change.
+/// The stored form of the list `a`, `bc`. Existing stores contain such lists, so the encoding must not
+/// change.
 const STORED: &[u8] =
     b"\xe8esker-list\x3b\xbb\xbd\x3f\xd3\x7d\x9f\xc1\x8c\x9a\xc0\xa3\x6e\x1c\x10\x97\x01\0\0\0a\x02\0\0\0bc";
 
@@ -29,7 +30,8 @@ fn until_blocked(server: &Server, clients: usize) {
     until(server, "INFO clients", &format!("blocked_clients:{clients}\\r"));
 }
 
-/// Sends a blocking command from a new client, and waits until `place` clients are blocked, including the new one.
+/// Sends a blocking command from a new client, and waits until `place` clients are blocked, including the new
+/// one.
 #[track_caller]
 fn blocked(server: &Server, command: &str, place: usize) -> Client {
     let mut client = server.client();
@@ -82,8 +84,8 @@ fn a_wait_passes_over_strings_and_ends_with_its_timeout() {
 fn no_element_goes_to_a_client_that_has_left() {
     on_both(|server| {
         let (mut killed, mut client) = (server.client(), server.client());
-        // Do the cluster's first write now, because it assigns the keys to nodes. A client that is killed during that step would
-        // get an error.
+        // Do the cluster's first write now, because it assigns the keys to nodes. A client that is killed
+        // during that step would get an error.
         client.play("SET first write => +OK");
         let id = killed.say("CLIENT ID");
         killed.send(&request(&words("BLPOP q 0")));
@@ -209,8 +211,8 @@ fn no_element_goes_to_a_client_that_leaves_during_an_attempt_on_several_nodes() 
     let servers = two(&dirs, &[&BUFFERED[..], &flags].concat());
     until(&servers[1], "SET ready 1", "+OK");
     until(&servers[0], "GET ready", "$1");
-    // Attempts to pop keys with the same hash tag run one at a time. So most of these clients disconnect in the middle of an
-    // attempt.
+    // Attempts to pop keys with the same hash tag run one at a time. So most of these clients disconnect in
+    // the middle of an attempt.
     let keys: Vec<String> = (0..30).map(|number| format!("{{tag}}{number}")).collect();
     let wait = |(key, place)| blocked(&servers[0], &format!("BLPOP {key} 0"), place);
     let waiters: Vec<Client> = keys.iter().zip(1..).map(wait).collect();
@@ -231,8 +233,8 @@ fn the_system_probes_the_connection_of_a_waiting_client() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &BUFFERED);
     let _waiter = blocked(&server, "BLPOP q 0", 1);
-    // The fields checked in `/proc/net/tcp` are the socket's local address, its state (1: connected) and its timer (2:
-    // keep-alive).
+    // The fields checked in `/proc/net/tcp` are the socket's local address, its state (1: connected) and its
+    // timer (2: keep-alive).
     let port = format!(":{:04X}", server.resp.port());
     let is_probed = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();

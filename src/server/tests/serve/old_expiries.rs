@@ -11,7 +11,8 @@ const ANSWERS: &str = "
     DBSIZE => :2
 ";
 
-/// Checks that `esker scan`, forwards and in reverse, warns with the number of printed pairs that have an expiry time.
+/// Checks that `esker scan`, forwards and in reverse, warns with the number of printed pairs that have an
+/// expiry time.
 #[track_caller]
 fn assert_scan_warns(dir: &tempfile::TempDir) {
     let scan = |flag| {

@@ -25,7 +25,8 @@ pub(crate) fn command(dir: &str, flags: &[&str]) -> Command {
 }
 
 impl Server {
-    /// Starts a server with a plain keyspace. A keyspace is plain if the library has written to it before it is first served.
+    /// Starts a server with a plain keyspace. A keyspace is plain if the library has written to it before it
+    /// is first served.
     pub(crate) fn start_plain(dir: &tempfile::TempDir, flags: &[&str]) -> Server {
         let db = dir.path().join("db");
         let put = Command::new(env!("CARGO_BIN_EXE_esker"))

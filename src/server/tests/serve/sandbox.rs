@@ -1,7 +1,7 @@
 //! Tests that no script ends or stops the server, whatever it passes to the functions that it can reach.
 //!
-//! A client gets its error at the time limit even if the script goes on. So these tests also wait until `SCRIPT KILL` finds no
-//! script. `ESKER_SANDBOX_ROUNDS=100` makes more random calls.
+//! A client gets its error at the time limit even if the script goes on. So these tests also wait until
+//! `SCRIPT KILL` finds no script. `ESKER_SANDBOX_ROUNDS=100` makes more random calls.
 
 use crate::client::{Client, request};
 use crate::http::get;
@@ -259,7 +259,8 @@ fn the_guards_leave_clear_errors() {
     );
 }
 
-/// The table grows once, and all its keys then fall into one chain. That is a single instruction, which takes minutes.
+/// The table grows once, and all its keys then fall into one chain. That is a single instruction, which takes
+/// minutes.
 #[test]
 fn a_step_that_cannot_be_interrupted_holds_neither_its_client_nor_the_server() {
     let dir = tempfile::tempdir().unwrap();

@@ -15,14 +15,16 @@ pub(crate) fn eval(client: &mut Client, script: &str, keys: &[&str], arguments: 
     client.ask(&words.map(str::as_bytes).collect::<Vec<_>>())
 }
 
-/// Runs a quick script under a short time limit. A busy machine can make any script miss that, so it gets further attempts.
+/// Runs a quick script under a short time limit. A busy machine can make any script miss that, so it gets
+/// further attempts.
 #[track_caller]
 pub(crate) fn eval_quick(client: &mut Client, script: &str) -> String {
     let mut replies = (0..100).map(|_| eval(client, script, &[], &[]));
     replies.find(|reply| !reply.contains("took longer than")).expect("a quick script never ends in time")
 }
 
-/// Runs each script without keys, and checks its reply. An expected reply that ends with `...` matches as a prefix.
+/// Runs each script without keys, and checks its reply. An expected reply that ends with `...` matches as a
+/// prefix.
 #[track_caller]
 pub(crate) fn play(client: &mut Client, scripts: &[(&str, &str)]) {
     for (script, expected) in scripts {
@@ -49,8 +51,8 @@ fn a_lock_is_released_only_by_its_owner() {
 
 #[test]
 fn a_rate_limiter_counts_in_a_sliding_window() {
-    // The sliding window overlaps a fraction of the previous fixed window. The script adds that fraction of the previous window's
-    // count to the current count.
+    // The sliding window overlaps a fraction of the previous fixed window. The script adds that fraction of
+    // the previous window's count to the current count.
     let acquire = "
         local now, window, limit = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
         local this = math.floor(now / window)
@@ -76,8 +78,8 @@ fn a_rate_limiter_counts_in_a_sliding_window() {
     });
 }
 
-/// Scripts and `INCR` increment a key concurrently. The scripts also increment a key that they do not declare. No increment may
-/// be lost.
+/// Scripts and `INCR` increment a key concurrently. The scripts also increment a key that they do not
+/// declare. No increment may be lost.
 #[test]
 fn concurrent_scripts_lose_nothing() {
     let script = "
@@ -263,7 +265,8 @@ const ENDLESS: [&str; 5] = [
     "local t = {1} for i = 1, 60 do t = {t, t, t} end return t",
 ];
 
-/// Whether a script has ended because its reply is too large. The last of [`ENDLESS`] does, if it gets enough time.
+/// Whether a script has ended because its reply is too large. The last of [`ENDLESS`] does, if it gets enough
+/// time.
 fn is_too_large(reply: &str) -> bool {
     reply.starts_with("-ERR nothing of the script was done: its answer takes more than")
 }
@@ -281,7 +284,8 @@ fn a_script_that_does_not_end_is_stopped() {
     }
 }
 
-/// Each script runs until the other client kills it. If that client had to wait, the time limit would end the script instead.
+/// Each script runs until the other client kills it. If that client had to wait, the time limit would end the
+/// script instead.
 #[test]
 fn a_script_that_does_not_end_disturbs_nobody() {
     let dir = tempfile::tempdir().unwrap();
@@ -304,8 +308,8 @@ fn a_script_that_does_not_end_disturbs_nobody() {
     }
 }
 
-/// The time limit also stops scripts in functions that Lua cannot interrupt, such as a pattern search. Other clients are served
-/// meanwhile.
+/// The time limit also stops scripts in functions that Lua cannot interrupt, such as a pattern search. Other
+/// clients are served meanwhile.
 #[test]
 fn what_runs_outside_of_lua_is_stopped_too() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! Tests of streams: reads that wait, groups across a crash and an export, and the examples of the manual. The module `redis`
-//! compares the replies of all stream commands with those of Redis.
+//! Tests of streams: reads that wait, groups across a crash and an export, and the examples of the manual.
+//! The module `redis` compares the replies of all stream commands with those of Redis.
 
 use crate::client::{Client, request, words};
 use crate::process::Server;

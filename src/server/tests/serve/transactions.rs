@@ -1,5 +1,5 @@
-//! Tests of `MULTI`, `EXEC` and `WATCH` on a single node, with a plain and with a replicated keyspace: transactions are atomic
-//! and isolated.
+//! Tests of `MULTI`, `EXEC` and `WATCH` on a single node, with a plain and with a replicated keyspace:
+//! transactions are atomic and isolated.
 
 use crate::client::{request, with_enough_lifetime};
 use crate::process::Server;

@@ -1,5 +1,5 @@
-//! Tests of problems that the server must survive, such as a log that nobody reads, clients that take too much memory, a store
-//! that opens slowly, and a full disk.
+//! Tests of problems that the server must survive, such as a log that nobody reads, clients that take too
+//! much memory, a store that opens slowly, and a full disk.
 
 use crate::client::{Client, request};
 use crate::process::Server;

@@ -44,7 +44,8 @@ impl Backslashes {
         self.is_dump |= went_on && width == 1;
     }
 
-    /// The escapes of the file, or `None` if its backslashes are text. Without a header, the file may come from `scan`.
+    /// The escapes of the file, or `None` if its backslashes are text. Without a header, the file may come
+    /// from `scan`.
     pub(super) fn escapes(&self, has_header: bool) -> Result<Option<Dialect>, Malformed> {
         match () {
             () if self.plain > self.escaped || has_header && (self.are_invalid || !self.are_seen) => Ok(None),

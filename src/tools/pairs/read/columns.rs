@@ -22,7 +22,8 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// Determines the columns from the user's choices and the first rows. `header` says which of these has the names.
+    /// Determines the columns from the user's choices and the first rows. `header` says which of these has
+    /// the names.
     pub(super) fn find(
         trial: &Trial,
         header: Option<usize>,

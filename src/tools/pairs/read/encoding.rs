@@ -13,7 +13,8 @@ pub enum Charset {
     Binary,
 }
 
-/// Parses the name of an encoding. Accepts the labels used on the web, and retries with spaces, hyphens and underscores removed.
+/// Parses the name of an encoding. Accepts the labels used on the web, and retries with spaces, hyphens and
+/// underscores removed.
 pub fn parse_charset(name: &str) -> Result<Charset, Malformed> {
     let plain = name.trim().to_lowercase();
     if matches!(plain.as_str(), "binary" | "bytes") {
@@ -28,8 +29,8 @@ pub fn parse_charset(name: &str) -> Result<Charset, Malformed> {
     })
 }
 
-/// Detects the encoding of a text from its byte-order mark. Returns the encoding and the length of the mark. Also
-/// detects UTF-16 without a mark, by its many zero bytes.
+/// Detects the encoding of a text from its byte-order mark. Returns the encoding and the length of the mark.
+/// Also detects UTF-16 without a mark, by its many zero bytes.
 pub(super) fn of(start: &[u8]) -> Option<(&'static Encoding, usize)> {
     if let Some(marked) = Encoding::for_bom(start) {
         return Some(marked);
@@ -37,11 +38,11 @@ pub(super) fn of(start: &[u8]) -> Option<(&'static Encoding, usize)> {
     let start = &start[..start.len().min(4096)];
     let zeros = |from: usize| start.iter().skip(from).step_by(2).filter(|b| **b == 0).count();
     let (even, odd) = (zeros(0), zeros(1));
-    // In UTF-16, the high byte of a Latin letter is zero. A few other characters have a zero low byte, so some low bytes may be
-    // zero too.
+    // In UTF-16, the high byte of a Latin letter is zero. A few other characters have a zero low byte, so
+    // some low bytes may be zero too.
     let is_most = |count: usize, other: usize| count > 1 && count * 4 >= start.len() / 2 && count > 4 * other;
-    // In UTF-16, each tab and line feed is paired with a zero byte. If half or more are not, the text is not UTF-16,
-    // and its zeros come from binary values.
+    // In UTF-16, each tab and line feed is paired with a zero byte. If half or more are not, the text is not
+    // UTF-16, and its zeros come from binary values.
     let has_ends = |is_end: &dyn Fn(usize) -> bool| {
         let (all, ends) = memchr::memchr2_iter(b'\t', b'\n', start)
             .fold((0, 0), |(all, ends), at| (all + 1, ends + usize::from(is_end(at))));

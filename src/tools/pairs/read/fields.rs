@@ -9,7 +9,8 @@ use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
 
-/// Which fields of an object are the key and the value. By default `key` and `value`, or `key_b64` and `value_b64`.
+/// Which fields of an object are the key and the value. By default `key` and `value`, or `key_b64` and
+/// `value_b64`.
 pub(super) struct Fields {
     pub(super) key: Option<String>,
     pub(super) value: Option<String>,
@@ -111,8 +112,8 @@ impl Object<'_> {
         }
     }
 
-    /// Reads an object in Esker's own layout, with the fields `key` and `value` or their `_b64` variants. Rejects
-    /// other fields, so that no data is dropped unnoticed.
+    /// Reads an object in Esker's own layout, with the fields `key` and `value` or their `_b64` variants.
+    /// Rejects other fields, so that no data is dropped unnoticed.
     fn read_own(&self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<bool, Malformed> {
         const OWN: [&str; 4] = ["key", "key_b64", "value", "value_b64"];
         if let Some((other, _)) = self.0.iter().find(|(name, _)| !OWN.contains(&name.as_str())) {
@@ -147,8 +148,8 @@ impl Object<'_> {
     }
 }
 
-/// Appends a JSON value to `out`: a string without its quotes and escapes, and any other value as JSON text. For
-/// null, appends nothing and returns `true`.
+/// Appends a JSON value to `out`: a string without its quotes and escapes, and any other value as JSON text.
+/// For null, appends nothing and returns `true`.
 fn push(value: &RawValue, out: &mut Vec<u8>) -> Result<bool, Malformed> {
     let text = value.get();
     match text.as_bytes().first() {

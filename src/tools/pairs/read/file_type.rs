@@ -24,8 +24,8 @@ const UNPACK: &str = "unpack it and load what is in it";
 const EXPORT: &str = "export it as CSV and load that";
 const PIPE: &str = "start `esker serve` and send it the file with `redis-cli --pipe`";
 
-/// The magic bytes of files that `load` cannot read, each with a description and advice. A text file could also begin
-/// with `PAR1` or `REDIS0011`, so detection checks one byte beyond those two signatures.
+/// The magic bytes of files that `load` cannot read, each with a description and advice. A text file could
+/// also begin with `PAR1` or `REDIS0011`, so detection checks one byte beyond those two signatures.
 const MARKS: [(&[u8], &str, &str); 15] = [
     (b"PK\x03\x04", "a zip archive", "unpack it; if it is a spreadsheet (.xlsx, .ods), save that as CSV"),
     (b"PK\x05\x06", "an empty zip archive", UNPACK),

@@ -1,7 +1,8 @@
 //! Detects how a table is written: its separator, and what its quotes and backslashes mean.
 //!
-//! Each possible reading gets a [`Trial`] over the whole file, and the one that fits best wins. If two fit equally well, the user
-//! is asked. The exception is text that `scan` may have written: that is read as `scan` means it.
+//! Each possible reading gets a [`Trial`] over the whole file, and the one that fits best wins. If two fit
+//! equally well, the user is asked. The exception is text that `scan` may have written: that is read as
+//! `scan` means it.
 
 use super::super::Malformed;
 use super::super::column_names::{is_called, is_known_name};
@@ -26,7 +27,8 @@ pub fn parse_separator(text: &str) -> Result<u8, Malformed> {
     }
 }
 
-/// Parses an Excel first line such as `sep=;`. Returns the separator, and the length of the line including its line feed.
+/// Parses an Excel first line such as `sep=;`. Returns the separator, and the length of the line including
+/// its line feed.
 pub(super) fn named_separator(text: &[u8]) -> Option<(u8, usize)> {
     let end = memchr::memchr(b'\n', text)?;
     match text[..end].strip_suffix(b"\r").unwrap_or(&text[..end]) {
@@ -106,7 +108,8 @@ fn with_separator(
     Ok((trial, None))
 }
 
-/// Text with tabs has quotes if it comes from a spreadsheet, escapes if it comes from `scan` or a database, or neither.
+/// Text with tabs has quotes if it comes from a spreadsheet, escapes if it comes from `scan` or a database,
+/// or neither.
 fn with_tabs(
     read: &dyn Fn(bool, Escapes) -> Result<Trial, Unreadable>,
     choices: &Choices,

@@ -1,7 +1,8 @@
 //! Finds the header of a table: the row that has the names of the columns.
 //!
-//! A row with the names `key` and `value` is the header, whatever follows it. `scan` writes such a pair with an escape. Other names
-//! are guessed, except in the output of `scan`, which is recognised by its form and by the order of its keys.
+//! A row with the names `key` and `value` is the header, whatever follows it. `scan` writes such a pair with
+//! an escape. Other names are guessed, except in the output of `scan`, which is recognised by its form and by
+//! the order of its keys.
 
 use super::super::Malformed;
 use super::super::column_names::{KEY_AND_VALUE, is_called, is_known_name};
@@ -60,7 +61,8 @@ fn may_be_below_pairs(trial: &Trial, choices: &Choices, at: usize) -> bool {
     let is_filled = |row: &Row| row.width() == width;
     // Releases up to 0.1.2 exported the two names without an escape.
     let is_export = trial.has_form_of_export();
-    // Empty cells pad a title. But in an export, or in columns that were chosen by number, they may be empty values.
+    // Empty cells pad a title. But in an export, or in columns that were chosen by number, they may be empty
+    // values.
     let may_be_pair = |row: &Row| (is_export || choices.has_columns()) && row.ends.len() == width;
     let are_sorted_keys = is_export && at > 1 && matches!(order(&trial.head, choices), Order::Ascending);
     (are_sorted_keys || above.iter().any(is_filled))

@@ -1,7 +1,8 @@
 //! [`Input`]: a stream with a buffer of fixed size, whose bytes can be inspected before they are consumed.
 //!
-//! A caller that acknowledges pairs must not wait for more input while it has complete pairs to process. So the parsers look
-//! only at [`Input::unread`], which never blocks, and their caller decides when to [`Input::fill`] the buffer.
+//! A caller that acknowledges pairs must not wait for more input while it has complete pairs to process. So
+//! the parsers look only at [`Input::unread`], which never blocks, and their caller decides when to
+//! [`Input::fill`] the buffer.
 
 use std::io::{self, BufRead, Read};
 
@@ -40,7 +41,8 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    /// Reads until the unread bytes are `enough`, the buffer is full, or the stream ends. Returns the unread bytes.
+    /// Reads until the unread bytes are `enough`, the buffer is full, or the stream ends. Returns the unread
+    /// bytes.
     pub(super) fn look(&mut self, enough: impl Fn(&[u8]) -> bool) -> io::Result<&[u8]> {
         while !self.is_ended && !self.is_full() && !enough(self.unread()) {
             self.fill()?;

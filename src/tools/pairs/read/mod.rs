@@ -1,8 +1,8 @@
 //! [`Reader`]: reads pairs from files in many formats.
 //!
-//! The beginning of a file shows its compression, its encoding, and whether it is JSON or a table. A table is then read to its end
-//! once or a few times, to find out how it is written, before any pair is returned. A stream can be read only once, so its
-//! beginning has to decide.
+//! The beginning of a file shows its compression, its encoding, and whether it is JSON or a table. A table is
+//! then read to its end once or a few times, to find out how it is written, before any pair is returned. A
+//! stream can be read only once, so its beginning has to decide.
 
 mod backslashes;
 mod columns;
@@ -194,7 +194,8 @@ impl<'a> Text<'a> {
     }
 }
 
-/// Whether enough of a stream has arrived to begin with it. Usually that is its first pair, because more may be long in coming.
+/// Whether enough of a stream has arrived to begin with it. Usually that is its first pair, because more may
+/// be long in coming.
 fn shows_its_form(seen: &[u8], choices: &Choices) -> bool {
     // So many lines tell a header from the first pair of `scan`.
     const AFTER_A_NAME: usize = 10;
@@ -242,7 +243,8 @@ impl<'a> Reader<'a> {
         Ok(Reader { text, records, nulls: 0 })
     }
 
-    /// Puts the next pair into `key` and `value`, or returns why it is invalid. `None` if no complete pair has arrived.
+    /// Puts the next pair into `key` and `value`, or returns why it is invalid. `None` if no complete pair
+    /// has arrived.
     pub fn next(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Option<Result<(), Malformed>> {
         key.clear();
         value.clear();
@@ -256,7 +258,8 @@ impl<'a> Reader<'a> {
         Some(is_null.map(|is_null| self.nulls += u64::from(is_null)))
     }
 
-    /// Reads more input after [`Reader::next`] has returned `None`, and blocks if there is none yet. Returns `false` at the end.
+    /// Reads more input after [`Reader::next`] has returned `None`, and blocks if there is none yet. Returns
+    /// `false` at the end.
     pub fn fill(&mut self) -> io::Result<bool> {
         let is_more = !self.text.input.is_ended;
         self.text.input.fill().map(|()| is_more)
@@ -271,13 +274,14 @@ impl<'a> Reader<'a> {
         line + u64::from(self.text.separator.is_some())
     }
 
-    /// How many lines the invalid rows had, beyond the first of each. A quote that is not closed takes all later lines with it.
+    /// How many lines the invalid rows had, beyond the first of each. A quote that is not closed takes all
+    /// later lines with it.
     pub fn lost_lines(&self) -> u64 {
         if let Records::Table(table) = &self.records { table.rows.lost_lines } else { 0 }
     }
 
-    /// Describes how the file was read, for the summary that `load` prints. Returns an empty string if the file was
-    /// uncompressed, tab-separated UTF-8 and nothing in it was ambiguous.
+    /// Describes how the file was read, for the summary that `load` prints. Returns an empty string if the
+    /// file was uncompressed, tab-separated UTF-8 and nothing in it was ambiguous.
     pub fn description(&self) -> String {
         let (form, mut notes) = match &self.records {
             Records::Table(table) => table.describe(),
@@ -295,7 +299,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends `bytes` to `text`, unless that would make it longer than `limit` or the system has no memory for it.
+/// Appends `bytes` to `text`, unless that would make it longer than `limit` or the system has no memory for
+/// it.
 fn grow(text: &mut Vec<u8>, bytes: &[u8], limit: usize) -> Result<(), Malformed> {
     if text.len() + bytes.len() > limit {
         return Err(Malformed::new(format!(

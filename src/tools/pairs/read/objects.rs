@@ -6,7 +6,8 @@ use super::{MAX_PAIR, grow};
 use serde::de::IgnoredAny;
 use std::io::BufRead as _;
 
-/// The most characters in an object: the largest pair in base64, and its names. An escape counts as one character.
+/// The most characters in an object: the largest pair in base64, and its names. An escape counts as one
+/// character.
 const MAX_CHARACTERS: usize = MAX_PAIR / 3 * 4 + 256;
 
 /// Whether a text that begins with `start` is meant as JSON.
@@ -26,7 +27,8 @@ pub(super) fn is_json(start: &[u8]) -> bool {
     }
 }
 
-/// Whether each object of a text that begins with `start` has its own line. Then an invalid line does not affect the others.
+/// Whether each object of a text that begins with `start` has its own line. Then an invalid line does not
+/// affect the others.
 pub(super) fn is_by_line(start: &[u8]) -> bool {
     let start = start.trim_ascii_start();
     let mut values = serde_json::Deserializer::from_slice(start).into_iter::<IgnoredAny>();
@@ -78,7 +80,8 @@ impl Objects {
         Objects { is_by_line, ..Objects::default() }
     }
 
-    /// Puts the next value into `self.text`. `None` if no complete value has arrived. A value that is too long is reported at once.
+    /// Puts the next value into `self.text`. `None` if no complete value has arrived. A value that is too
+    /// long is reported at once.
     pub(super) fn next(&mut self, input: &mut Input<'_>) -> Option<Result<(), Malformed>> {
         while let Some(mut value) = self.value.take().or_else(|| self.begin(input)) {
             let unread = input.unread();

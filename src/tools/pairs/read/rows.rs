@@ -1,6 +1,7 @@
 //! [`Rows`]: splits CSV and tab-separated text into rows of cells.
 //!
-//! It removes quotes and escapes as the text arrives. So it never holds more than the largest pair, however long a line is.
+//! It removes quotes and escapes as the text arrives. So it never holds more than the largest pair, however
+//! long a line is.
 
 use super::super::Malformed;
 use super::super::escape::{Dialect, NULL, unescape_first};
@@ -124,8 +125,8 @@ impl Rows {
         Rows { style, row, seen, lines: 0, lost_lines: 0, state, cell, error: None, is_dropped: false }
     }
 
-    /// Puts the next row into `self.row`, and skips blank lines. `None` if no complete row has arrived. A row that is too large is
-    /// reported at once, before it has ended.
+    /// Puts the next row into `self.row`, and skips blank lines. `None` if no complete row has arrived. A row
+    /// that is too large is reported at once, before it has ended.
     pub(super) fn next(&mut self, input: &mut Input<'_>) -> Option<Result<(), Malformed>> {
         loop {
             let (taken, is_complete) = match self.line_in(input) {
@@ -236,7 +237,8 @@ impl Rows {
         self.seen.backslashes = true;
     }
 
-    /// Reads `text` up to `until`, or a few bytes beyond. Returns how far it has read: beyond `text` if the line end is escaped.
+    /// Reads `text` up to `until`, or a few bytes beyond. Returns how far it has read: beyond `text` if the
+    /// line end is escaped.
     fn split(&mut self, text: &[u8], until: usize) -> usize {
         // `text` has no LF, so LF stands for a mark that has no meaning here.
         let backslash = if matches!(self.style.escapes, Escapes::Of(_)) { b'\\' } else { b'\n' };

@@ -16,7 +16,8 @@ pub(super) struct Layout {
     header: Header,
     /// The line of the header, or 0.
     header_line: u64,
-    /// Whether the header could be a pair of an export. Up to 0.1.2, `scan` wrote such a pair without an escape.
+    /// Whether the header could be a pair of an export. Up to 0.1.2, `scan` wrote such a pair without an
+    /// escape.
     may_be_exported: bool,
     /// `None` if the key ends at the first tab, and the value is the rest of the line.
     columns: Option<Columns>,

@@ -47,7 +47,8 @@ pub(super) struct Quotes {
 }
 
 impl Trial {
-    /// Reads `input`. Unless `is_whole`, the input is only the beginning of a stream, so its last row may be incomplete.
+    /// Reads `input`. Unless `is_whole`, the input is only the beginning of a stream, so its last row may be
+    /// incomplete.
     pub(super) fn of(style: Style, mut input: Input<'_>, is_whole: bool) -> io::Result<Trial> {
         let mut trial = Trial { style, ..Trial::default() };
         let (mut rows, mut room, mut last_width) = (Rows::new(style), HEAD_BYTES, 0);
@@ -96,7 +97,8 @@ impl Trial {
         }
     }
 
-    /// The share of the lines that are not part of a valid row with the usual number of cells. `titles` rows do not count.
+    /// The share of the lines that are not part of a valid row with the usual number of cells. `titles` rows
+    /// do not count.
     pub(super) fn misfit(&self, titles: usize) -> f64 {
         let usual = self.widths.iter().max_by_key(|(_, lines)| **lines);
         let Some((width, fitting)) = usual else { return 1.0 };

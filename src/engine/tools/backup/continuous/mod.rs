@@ -42,9 +42,9 @@ use std::{fmt, io};
 const LAST_ATTEMPTS: Duration = Duration::from_secs(60);
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
-/// A running [continuous backup](Db::back_up_continuously). It ends when this is dropped, or when the store is closed. Neither waits
-/// for the last writes: call [`finish`](ContinuousBackup::finish) for that. A drop before the close saves the
-/// unsent log in the store, and the next backup to the same place sends it.
+/// A running [continuous backup](Db::back_up_continuously). It ends when this is dropped, or when the store
+/// is closed. Neither waits for the last writes: call [`finish`](ContinuousBackup::finish) for that. A drop
+/// before the close saves the unsent log in the store, and the next backup to the same place sends it.
 #[must_use = "the backup ends when this is dropped"]
 pub struct ContinuousBackup {
     signals: Arc<Signals>,
@@ -60,18 +60,20 @@ pub struct ContinuousBackup {
 
 /// # Back up continuously
 impl Db {
-    /// Begins to back up the store continuously to `to`, a [bucket](BackupPlace) or a directory. A thread makes a generation, and then
-    /// syncs the log and sends its new part once a second. It sends nothing while the store is idle. See
-    /// [`restore_until`](crate::Backups::restore_until) for an example.
+    /// Begins to back up the store continuously to `to`, a [bucket](BackupPlace) or a directory. A thread
+    /// makes a generation, and then syncs the log and sends its new part once a second. It sends nothing
+    /// while the store is idle. See [`restore_until`](crate::Backups::restore_until) for an example.
     ///
     /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new
     /// generation. Those are up to ten seconds apart, unless somebody [waits](ContinuousBackup::wait).
     ///
-    /// The call does not reach out to `to`. Failures never stop writes. They show in [`Stats::backup`](crate::Stats::backup), as events,
-    /// and to those who wait. The backup tries again by itself.
+    /// The call does not reach out to `to`. Failures never stop writes. They show in
+    /// [`Stats::backup`](crate::Stats::backup), as events, and to those who wait. The backup tries again by
+    /// itself.
     ///
     /// # Errors
-    /// `Invalid` if one is running, if an option is zero, or if `to` is a URL as a text. `ReadOnly`, `Closed`. `Io` if no thread can be started.
+    /// `Invalid` if one is running, if an option is zero, or if `to` is a URL as a text. `ReadOnly`,
+    /// `Closed`. `Io` if no thread can be started.
     pub fn back_up_continuously(
         &self,
         to: impl Into<BackupPlace>,
@@ -114,10 +116,12 @@ impl Db {
 }
 
 impl ContinuousBackup {
-    /// Sends all writes so far at once, and waits until a restore would get them. Calls from several threads share their requests.
+    /// Sends all writes so far at once, and waits until a restore would get them. Calls from several threads
+    /// share their requests.
     ///
     /// # Errors
-    /// That of an attempt which fails meanwhile. `Busy` after the `timeout`. `Closed`. The backup goes on in any case.
+    /// That of an attempt which fails meanwhile. `Busy` after the `timeout`. `Closed`. The backup goes on in
+    /// any case.
     pub fn wait(&self, timeout: Duration) -> Result<()> {
         self.origin.check()?;
         let deadline = Instant::now().checked_add(timeout);
@@ -125,8 +129,8 @@ impl ContinuousBackup {
             .ask_and_wait(deadline, || self.stepped.iter().for_each(|shipper| std_lock(shipper).step()))
     }
 
-    /// [Waits](ContinuousBackup::wait) for all writes so far, and ends the backup. Call it before the store is closed.
-    /// After a failure that may pass, it tries again for up to a minute of the `timeout`.
+    /// [Waits](ContinuousBackup::wait) for all writes so far, and ends the backup. Call it before the store
+    /// is closed. After a failure that may pass, it tries again for up to a minute of the `timeout`.
     ///
     /// # Errors
     /// Those of [`wait`](ContinuousBackup::wait).

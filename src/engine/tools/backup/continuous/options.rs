@@ -14,7 +14,8 @@ pub struct ContinuousOptions {
     /// How far back a restore can go. What only earlier moments need is removed. A clock that jumps
     /// does not shorten it. Default: three days.
     pub keep_for: Duration,
-    /// How often a store with writes gets a new generation. A restore replays the writes since the last one. Default: one hour.
+    /// How often a store with writes gets a new generation. A restore replays the writes since the last one.
+    /// Default: one hour.
     pub generation_interval: Duration,
     /// The most bytes of log that the store keeps only because they are not sent yet, also across a restart.
     /// Beyond that the backup goes on with a new

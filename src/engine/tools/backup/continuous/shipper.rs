@@ -38,22 +38,23 @@ const FOR_EARLIER_ARCHIVES: Duration = Duration::from_secs(1);
 enum State {
     /// The store keeps no log for the backup. Only a generation can bring its writes there.
     NoArchive,
-    /// The log goes to a new archive, which no restore can use until its first generation is complete. The shipper
-    /// is in this state only during [`Shipper::add_generation`].
+    /// The log goes to a new archive, which no restore can use until its first generation is complete. The
+    /// shipper is in this state only during [`Shipper::add_generation`].
     FirstGeneration {
-        /// The last round that succeeded, and its last write. Its callers wait on until the generation is complete.
+        /// The last round that succeeded, and its last write. Its callers wait on until the generation is
+        /// complete.
         sent: Option<(Round, SeqNo)>,
     },
-    /// A restore gets the generation, and every write that was sent since. Only in this state does the shipper tell
-    /// callers that their writes are backed up.
+    /// A restore gets the generation, and every write that was sent since. Only in this state does the
+    /// shipper tell callers that their writes are backed up.
     Archiving(Box<Base>),
 }
 
 /// One attempt to back up all writes so far. Its success answers the callers who waited when it began.
 #[derive(Clone, Copy)]
 struct Round {
-    /// The ticket of the last caller who had begun to wait. It is read before the round fixes its last write, so the
-    /// round covers the writes of all callers up to this one.
+    /// The ticket of the last caller who had begun to wait. It is read before the round fixes its last write,
+    /// so the round covers the writes of all callers up to this one.
     ticket: u64,
     /// After a success, the backup has every write from before this time.
     began_at: Duration,
@@ -77,8 +78,8 @@ pub(super) struct Shipper {
     started_at: Duration,
     /// When the last attempt at a generation ended, with or without success. `None` until the first one ends.
     attempted_at: Option<Duration>,
-    /// Why that attempt failed. It stays until a generation succeeds, in any state. Meanwhile the statistics show an
-    /// error even if the log arrives, and pruning starts only if space runs out.
+    /// Why that attempt failed. It stays until a generation succeeds, in any state. Meanwhile the statistics
+    /// show an error even if the log arrives, and pruning starts only if space runs out.
     attempt_error: Option<String>,
 }
 
@@ -181,7 +182,8 @@ impl Shipper {
         outcome
     }
 
-    /// Adds a sync point, and sends the chunks up to it. Returns its last write, unless the archive breaks before that.
+    /// Adds a sync point, and sends the chunks up to it. Returns its last write, unless the archive breaks
+    /// before that.
     fn send_log(&self) -> Result<Option<SeqNo>> {
         let backlog = &self.job.backlog;
         let goal = std_lock(backlog).add_sync_point()?;
@@ -253,7 +255,8 @@ impl Shipper {
         has_paused(GENERATION_PAUSE.min(age)) || job.signals.is_awaited()
     }
 
-    /// Makes a generation, and begins a log archive if there is none. A failure discards only an archive that it began.
+    /// Makes a generation, and begins a log archive if there is none. A failure discards only an archive that
+    /// it began.
     fn add_generation(&mut self) -> Result<()> {
         let job = self.job.clone();
         let archive = if let State::Archiving(base) = &self.state {

@@ -102,8 +102,8 @@ impl Signals {
         state.waiters > 0 && state.asked > state.answered
     }
 
-    /// Sleeps until the deadline, a ticket after `seen`, or a [`wake`](Signals::wake) that finds `is_over`. Returns `false` once the
-    /// backup is stopped.
+    /// Sleeps until the deadline, a ticket after `seen`, or a [`wake`](Signals::wake) that finds `is_over`.
+    /// Returns `false` once the backup is stopped.
     pub(super) fn sleep(&self, deadline: Option<Instant>, seen: u64, is_over: impl Fn() -> bool) -> bool {
         !self.wait_until(deadline, |state| state.is_stopped || state.asked > seen || is_over()).is_stopped
     }

@@ -140,7 +140,8 @@ impl Tail {
         }
     }
 
-    /// A keyspace that was dropped does not count: the drop has a sequence number, and the writes before it can still be sent.
+    /// A keyspace that was dropped does not count: the drop has a sequence number, and the writes before it
+    /// can still be sent.
     fn has_other_shape(&self) -> bool {
         let wrapped = |keys: &Keys| keys.keyring().map(|keyring| keyring.wrapped.clone());
         let has_other_keyspaces =

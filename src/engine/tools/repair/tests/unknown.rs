@@ -1,5 +1,5 @@
-//! Repairs with missing information: tables lost together with the MANIFEST that named them, a MANIFEST that was never
-//! finished, impossible keyspace ids, and files that only a newer version can write.
+//! Repairs with missing information: tables lost together with the MANIFEST that named them, a MANIFEST that
+//! was never finished, impossible keyspace ids, and files that only a newer version can write.
 
 use super::*;
 use crate::record::{LogHeader, LogKind, encode_header};

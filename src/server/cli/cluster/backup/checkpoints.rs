@@ -191,8 +191,9 @@ pub(super) fn make(
     Ok((cluster, checkpoints))
 }
 
-/// Returns the newest cluster state of the checkpoints, if there are any, and whether all agree on which nodes store which keys. Only a
-/// forced backup does without that, because keys that are moving between nodes could be missing from every checkpoint.
+/// Returns the newest cluster state of the checkpoints, if there are any, and whether all agree on which
+/// nodes store which keys. Only a forced backup does without that, because keys that are moving between nodes
+/// could be missing from every checkpoint.
 fn common_state(
     checkpoints: &[Checkpoint],
     asked: &[NodeId],

@@ -166,8 +166,8 @@ impl Description {
         !self.missing().is_empty() || !self.unready.is_empty() || !self.losses().is_empty()
     }
 
-    /// Returns a sentence for each reason why the backup may lack writes that were acknowledged at QUORUM: keys were moving, or a
-    /// majority of the replicas of some partitions is not in it.
+    /// Returns a sentence for each reason why the backup may lack writes that were acknowledged at QUORUM:
+    /// keys were moving, or a majority of the replicas of some partitions is not in it.
     pub(crate) fn losses(&self) -> Vec<String> {
         let Some(owners) = &self.owners else { return Vec::new() };
         let percent = |count: usize| (count * 100).div_ceil(owners.partitions());

@@ -1,5 +1,5 @@
-//! [`Earlier`]: the one backup that release 0.1.1 kept in a directory. It can be restored where it lies. The next backup into that
-//! directory makes it a generation.
+//! [`Earlier`]: the one backup that release 0.1.1 kept in a directory. It can be restored where it lies. The
+//! next backup into that directory makes it a generation.
 //!
 //! ```text
 //!   BACKUP                           the line `esker-backup 1 CHECKSUM`, and then JSON that names the complete backup's files
@@ -54,8 +54,8 @@ impl Earlier {
         path.join(CATALOG).is_file()
     }
 
-    /// Opens the backup and locks it with `lock`. Nothing is written, so the directory may be read-only. Returns `None` if its catalog
-    /// is damaged.
+    /// Opens the backup and locks it with `lock`. Nothing is written, so the directory may be read-only.
+    /// Returns `None` if its catalog is damaged.
     pub(crate) fn open(
         path: &Path,
         lock: fn(&File) -> Result<(), TryLockError>,
@@ -102,8 +102,8 @@ impl Earlier {
         damages
     }
 
-    /// Makes the backup in `path`, if there is one, a generation. Removes its old files only once that generation is complete and
-    /// verified. A damaged backup stays as it is.
+    /// Makes the backup in `path`, if there is one, a generation. Removes its old files only once that
+    /// generation is complete and verified. A damaged backup stays as it is.
     pub(super) fn convert(path: &Path) -> Result<(), Failure> {
         if !Earlier::is_in(path) {
             return Ok(());

@@ -1,7 +1,8 @@
-//! `esker cluster backup`: adds a generation with a checkpoint of every node to a directory of [backups](esker::Backups).
+//! `esker cluster backup`: adds a generation with a checkpoint of every node to a directory of
+//! [backups](esker::Backups).
 //!
-//! All [checkpoints] are made first. Then the engine copies what the directory lacks, and verifies the copies. The generation also
-//! holds a [description] of the cluster.
+//! All [checkpoints] are made first. Then the engine copies what the directory lacks, and verifies the
+//! copies. The generation also holds a [description] of the cluster.
 
 mod checkpoints;
 mod description;
@@ -31,9 +32,9 @@ use std::sync::Arc;
 
 /// Add a generation with all data of a running cluster to a directory of this machine, or to a bucket.
 ///
-/// The generation has every write that replicas acknowledged before it began. Only what the directory lacks is copied. Earlier
-/// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store. Exit status 1 if a
-/// collection lacks pages; --keep then removes nothing.
+/// The generation has every write that replicas acknowledged before it began. Only what the directory lacks
+/// is copied. Earlier generations stay: `esker backup list`, `verify` and `remove` work on them as on those
+/// of a single store. Exit status 1 if a collection lacks pages; --keep then removes nothing.
 ///
 /// The command verifies the copies. In a bucket, it skips the tables that an earlier backup has verified: run
 /// `esker backup verify` to find later damage in those.
@@ -45,16 +46,20 @@ pub(crate) struct Backup {
     login: Login,
     #[command(flatten)]
     keys: KeyFiles,
-    /// Leave out nodes that are down or not ready, if the others have every write that was acknowledged at QUORUM.
+    /// Leave out nodes that are down or not ready, if the others have every write that was acknowledged at
+    /// QUORUM.
     #[arg(long)]
     allow_missing: bool,
-    /// Save whatever the nodes that answer have, even without a majority or during a change. Says first what may be missing.
+    /// Save whatever the nodes that answer have, even without a majority or during a change. Says first what
+    /// may be missing.
     #[arg(long)]
     force: bool,
-    /// Afterwards, remove all but the newest N generations of each cluster and store. One that lacks nodes never replaces a whole one.
+    /// Afterwards, remove all but the newest N generations of each cluster and store. One that lacks nodes
+    /// never replaces a whole one.
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// Print a JSON object with `generation`, `nodes`, `missing`, `partial`, `bytes`, `copied_bytes`, `removed` and `others`.
+    /// Print a JSON object with `generation`, `nodes`, `missing`, `partial`, `bytes`, `copied_bytes`,
+    /// `removed` and `others`.
     #[arg(long)]
     json: bool,
     /// A directory or s3://BUCKET/PREFIX: new, empty, or with backups.

@@ -1,7 +1,8 @@
 //! [`Collections`]: restores each large collection from a header whose pages are all in the backup.
 //!
-//! The nodes make their checkpoints at different moments. So the last one may have a header whose pages reached only the others,
-//! after their checkpoints. It may also have deleted the pages of their headers. A page never changes, so any node's copy will do.
+//! The nodes make their checkpoints at different moments. So the last one may have a header whose pages
+//! reached only the others, after their checkpoints. It may also have deleted the pages of their headers. A
+//! page never changes, so any node's copy will do.
 
 use super::pairs::Pairs;
 use super::source::unreadable;
@@ -33,8 +34,8 @@ impl PageSource for Collections {
 }
 
 impl Collections {
-    /// Replaces the pages among `pairs` by those that its headers need. Counts in `damaged` the collections that are left out, or
-    /// are not the newest.
+    /// Replaces the pages among `pairs` by those that its headers need. Counts in `damaged` the collections
+    /// that are left out, or are not the newest.
     pub(super) fn whole<'a>(self, pairs: Pairs<'a>, damaged: &'a Cell<usize>) -> Pairs<'a> {
         let this = Arc::new(self);
         let keys = pairs.filter(|pair| !pair.as_ref().is_ok_and(|pair| is_page(&pair.key)));
@@ -51,7 +52,8 @@ impl Collections {
         }))
     }
 
-    /// Returns the keys of the pages of `header`. If some are missing, puts the newest header in its place that has all.
+    /// Returns the keys of the pages of `header`. If some are missing, puts the newest header in its place
+    /// that has all.
     fn choose(
         self: &Arc<Self>,
         key: &[u8],

@@ -70,8 +70,8 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Returns the keyspaces to restore. Different keyspaces with the same name are never merged: each plain one is renamed to
-    /// `NAME-NODE`.
+    /// Returns the keyspaces to restore. Different keyspaces with the same name are never merged: each plain
+    /// one is renamed to `NAME-NODE`.
     pub(super) fn parts(&self) -> Result<Vec<Part>, Failure> {
         let replicated = |keyspace: &KeyspaceDefinition| Part {
             name: keyspace.name.clone(),
@@ -81,8 +81,8 @@ impl Contents {
         let mut parts: Vec<Part> = self.state.keyspaces.iter().map(replicated).collect();
         for (name, stores) in &self.plain {
             let namesake = self.state.keyspaces.iter().find(|keyspace| keyspace.name == *name);
-            // Check whether the replicated keyspace of this name has any pair. Pass time 0 so that expired values count too: a
-            // restore that is repeated later must choose the same names.
+            // Check whether the replicated keyspace of this name has any pair. Pass time 0 so that expired
+            // values count too: a restore that is repeated later must choose the same names.
             let first = namesake.and_then(|keyspace| self.replicated(keyspace, 0).next()).transpose()?;
             for (node, db) in stores {
                 let plain = Some(Plain { node: *node, db: db.clone(), name: name.clone() });

@@ -1,11 +1,15 @@
-//! [`Joined`]: merges the records that the nodes of a backup have for a keyspace, as a read of all replicas would.
+//! [`Joined`]: merges the records that the nodes of a backup have for a keyspace, as a read of all replicas
+//! would.
 //!
 //! Two rules keep deleted keys deleted:
-//! - Only the key's replicas take part in the merge. A former replica may still have an outdated record of the key.
-//! - A replica takes part even if it has no record of the key. It may know that the other replicas' records are obsolete, from
-//!   a clear of the keyspace or from its watermark (the highest counter of the writes that all nodes are known to have).
+//! - Only the key's replicas take part in the merge. A former replica may still have an outdated record of
+//!   the key.
+//! - A replica takes part even if it has no record of the key. It may know that the other replicas' records
+//!   are obsolete, from a clear of the keyspace or from its watermark (the highest counter of the writes that
+//!   all nodes are known to have).
 //!
-//! A forced backup may have no replica of a key, or only some that lack data. Then every record of the key takes part, wherever it is.
+//! A forced backup may have no replica of a key, or only some that lack data. Then every record of the key
+//! takes part, wherever it is.
 
 use crate::cli::cluster::backup::Owners;
 use esker::Slice;
@@ -117,8 +121,8 @@ mod tests {
         })
     }
 
-    /// Returns how many values of a key a restore finds. The first two `operations` run on the key's two replicas, and the third
-    /// on a node that is not a replica. The first `unready` nodes lack data.
+    /// Returns how many values of a key a restore finds. The first two `operations` run on the key's two
+    /// replicas, and the third on a node that is not a replica. The first `unready` nodes lack data.
     fn values_with(unready: usize, operations: [Option<StoreOperation>; 3]) -> usize {
         let scratch = tempfile::tempdir().unwrap();
         let member = |id| RingMember { id: NodeId(id), weight: 1, zone: "z".into(), dc: "d".into() };

@@ -1,4 +1,5 @@
-//! [`Members`]: tells all nodes of a cluster when a restore begins and ends. In between, they report it and turn clients away.
+//! [`Members`]: tells all nodes of a cluster when a restore begins and ends. In between, they report it and
+//! turn clients away.
 
 use crate::cli::cluster::at::encoded;
 use crate::cli::cluster::login::Login;
@@ -22,7 +23,8 @@ impl Members {
         Ok(Members { first: Remote::new(login, None)?, others })
     }
 
-    /// Marks the other members. A restore needs to reach only one node, so a member that cannot be told is no error.
+    /// Marks the other members. A restore needs to reach only one node, so a member that cannot be told is no
+    /// error.
     pub(super) fn begin(&self, announcement: &[u8]) -> Result<(), Failure> {
         let path = format!("/restore/member?through={}&", encoded(&self.first.client.address));
         for (node, why) in self.tell_others("POST", &path, announcement)? {

@@ -1,8 +1,8 @@
 //! `esker cluster restore`: writes the keys of a backup into a running cluster.
 //!
-//! The command reads the [contents] of its [source] on this machine. The replicas of each key are [joined], turned into [pairs],
-//! and [uploaded](upload) to one node. That node treats the pairs as new writes, so the target cluster may have any number of
-//! nodes.
+//! The command reads the [contents] of its [source] on this machine. The replicas of each key are [joined],
+//! turned into [pairs], and [uploaded](upload) to one node. That node treats the pairs as new writes, so the
+//! target cluster may have any number of nodes.
 
 mod collections;
 mod contents;
@@ -34,9 +34,9 @@ use upload::Upload;
 
 /// Write a backup into a running, empty cluster of any size.
 ///
-/// Keyspaces keep their conflict modes, and keys their siblings and expiry times. Plain keyspaces become replicated. The nodes turn
-/// clients away until it is done. After an interruption, run the same command again. Exit status 1 if the backup is damaged, or if
-/// values had to be left out.
+/// Keyspaces keep their conflict modes, and keys their siblings and expiry times. Plain keyspaces become
+/// replicated. The nodes turn clients away until it is done. After an interruption, run the same command
+/// again. Exit status 1 if the backup is damaged, or if values had to be left out.
 #[derive(Args)]
 pub(crate) struct Restore {
     #[command(flatten)]

@@ -1,4 +1,5 @@
-//! Converts the records of a backup into the pairs that a restore writes. Deleted and expired values are left out.
+//! Converts the records of a backup into the pairs that a restore writes. Deleted and expired values are left
+//! out.
 
 use super::joined::Joined;
 use super::source::unreadable;
@@ -13,8 +14,8 @@ use esker_cluster::store::Record;
 
 pub(super) type Pairs<'a> = Box<dyn Iterator<Item = Result<Pair, Failure>> + 'a>;
 
-/// Returns the pairs of a replicated keyspace that have not expired at the time `now`. This is the only place that converts
-/// merged records into pairs.
+/// Returns the pairs of a replicated keyspace that have not expired at the time `now`. This is the only place
+/// that converts merged records into pairs.
 pub(super) fn of_replicated(records: Joined<'_>, now: u64) -> Pairs<'_> {
     let records = records.map(|record| record.map_err(unreadable));
     Box::new(records.filter_map(move |record| record.and_then(|record| of_record(&record, now)).transpose()))

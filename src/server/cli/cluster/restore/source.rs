@@ -32,7 +32,8 @@ pub(super) struct Source {
 type Verified = Result<Source, Vec<String>>;
 
 impl Source {
-    /// Opens the generation `wanted` in the directory `path`, or else the newest one of a cluster. Changes nothing.
+    /// Opens the generation `wanted` in the directory `path`, or else the newest one of a cluster. Changes
+    /// nothing.
     pub(super) fn open(path: &Path, wanted: Option<u64>, keys: &KeyFiles) -> Result<Verified, Failure> {
         let _spinner = progress::spinner("verifying");
         if scheme_of(path).is_none() && !path.exists() {
@@ -131,7 +132,8 @@ fn reader(builder: Builder) -> Builder {
     builder.read_only(true).memory_budget(STORE_MEMORY)
 }
 
-/// The newest generation of a cluster. If that may lack acknowledged writes and there are others, the operator must choose.
+/// The newest generation of a cluster. If that may lack acknowledged writes and there are others, the
+/// operator must choose.
 fn newest(backups: &Backups, path: &Path) -> Result<Generation, Failure> {
     let generations = generations::all(backups)?.rev();
     let mut of_clusters =

@@ -18,7 +18,8 @@ use std::time::{Duration, Instant};
 /// The most keys in a batch.
 const BATCH_KEYS: usize = 2048;
 
-/// `PATIENCE` is how long to retry a batch that the cluster cannot accept. `PAUSE` is the wait between two attempts.
+/// `PATIENCE` is how long to retry a batch that the cluster cannot accept. `PAUSE` is the wait between two
+/// attempts.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -42,8 +43,8 @@ impl Upload {
         Ok(Upload { remote, continues, max_siblings: StoreConfig::default().max_siblings, left_out: 0 })
     }
 
-    /// Creates a keyspace with the conflict mode from the backup. Prints a note if the node does not serve the keyspace, or if
-    /// its number of replicas differs from the backup's.
+    /// Creates a keyspace with the conflict mode from the backup. Prints a note if the node does not serve
+    /// the keyspace, or if its number of replicas differs from the backup's.
     pub(super) fn set_up(&self, Part { name, definition, .. }: &Part) -> Result<(), Failure> {
         let mode = definition.as_ref().map(|keyspace| show_conflicts(keyspace.mode)).unwrap_or_default();
         let path = format!("/restore/keyspace?name={}&conflicts={mode}", encoded(name));
@@ -83,8 +84,8 @@ impl Upload {
         }
     }
 
-    /// Removes and reports the values of `pair` that exceed a fixed limit (key length or number of siblings), so that they do not
-    /// stop the restore of the other keys. Returns `None` if no value is left.
+    /// Removes and reports the values of `pair` that exceed a fixed limit (key length or number of siblings),
+    /// so that they do not stop the restore of the other keys. Returns `None` if no value is left.
     fn within_limits(&mut self, keyspace: &str, mut pair: Pair) -> Option<Pair> {
         let (excess, what) = match pair.values.len() {
             all if pair.key.len() > MAX_USER_KEY_LEN => {

@@ -1,4 +1,5 @@
-//! Random sequences on collections of each type and size: alone, in pipelines, in transactions and in scripts.
+//! Random sequences on collections of each type and size: alone, in pipelines, in transactions and in
+//! scripts.
 
 use super::answers::{self, Connection, is_error, parts, show};
 use super::families::{ANY_TYPE, FAMILIES, Family, TRAVELS};
@@ -170,7 +171,8 @@ impl Sequence {
         }
     }
 
-    /// Whether the keys of a request have one tag, and are few. In a malformed request, an option may be in the place of a key.
+    /// Whether the keys of a request have one tag, and are few. In a malformed request, an option may be in
+    /// the place of a key.
     fn suits_a_cluster(&mut self, request: &Request) -> bool {
         let has_pattern = request[0].starts_with(b"sort") && request.iter().any(|word| word.contains(&b'*'));
         if has_pattern && self.population.count > 100 {

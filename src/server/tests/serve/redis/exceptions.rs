@@ -1,4 +1,5 @@
-//! The differences between Redis and Esker, and their reasons. The tables of `docs/server/redis.md` and `docs/server/streams.md` have the same rows.
+//! The differences between Redis and Esker, and their reasons. The tables of `docs/server/redis.md` and
+//! `docs/server/streams.md` have the same rows.
 
 use super::answers::{PATIENCE, is_error, name};
 use super::forms::{content, same, without};
@@ -10,8 +11,8 @@ pub(super) struct Exception {
     /// The difference.
     pub(super) what: &'static str,
     pub(super) why: &'static str,
-    /// Whether the exception explains two different replies. The arguments are the command's name in lower case, the request, the
-    /// reply of Redis and the reply of Esker.
+    /// Whether the exception explains two different replies. The arguments are the command's name in lower
+    /// case, the request, the reply of Redis and the reply of Esker.
     applies: fn(&str, &Request, &[u8], &[u8]) -> bool,
 }
 
@@ -128,8 +129,8 @@ pub(super) fn explain(request: &Request, redis: &[u8], esker: &[u8]) -> Option<&
     EXCEPTIONS.iter().find(|exception| (exception.applies)(&name, request, redis, esker))
 }
 
-/// Commands that are not compared. Redis has no `EK` commands, `AUTH` and `CLUSTER` depend on the configuration, and `QUIT` ends
-/// the connection.
+/// Commands that are not compared. Redis has no `EK` commands, `AUTH` and `CLUSTER` depend on the
+/// configuration, and `QUIT` ends the connection.
 pub(super) fn is_untried(name: &str) -> bool {
     name.starts_with("ek.") || ["auth", "cluster", "quit"].contains(&name)
 }

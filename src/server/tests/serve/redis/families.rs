@@ -1,7 +1,8 @@
-//! Templates of the requests on each type of collection, and on bits. [`expand`](super::requests::expand) says how to read them.
+//! Templates of the requests on each type of collection, and on bits. [`expand`](super::requests::expand)
+//! says how to read them.
 //!
-//! A word with `$` is one of the [`PHRASES`], or depends on the [population](super::population). `@a` is the key `a` with the hash
-//! tag of all keys. `;` separates requests that belong together.
+//! A word with `$` is one of the [`PHRASES`], or depends on the [population](super::population). `@a` is the
+//! key `a` with the hash tag of all keys. `;` separates requests that belong together.
 
 /// The requests on one type.
 pub(super) struct Family {
@@ -68,7 +69,8 @@ pub(super) const ANY_TYPE: &[&str] = &[
     "{rpush $target x|hset $target x 1|sadd @other x|publish @news $value|spublish @news $value}",
 ];
 
-/// Requests that change the database of a collection, and bring it back. Only a single node takes them, and not in a transaction.
+/// Requests that change the database of a collection, and bring it back. Only a single node takes them, and
+/// not in a transaction.
 pub(super) const TRAVELS: &[&str] = &[
     "move @a 1; exists @a; select 1; pexpiretime @a; move @a 0; select 0",
     "copy @a @c DB 1 REPLACE; select 1; move @c 0; del @c; select 0",

@@ -53,8 +53,8 @@ fn sorted(reply: &[u8], width: usize) -> Vec<Vec<&[u8]>> {
     items
 }
 
-/// Replaces each integer that `is_chosen` by 0, and moves it to `taken`. `is_chosen` gets the part before the integer, its index,
-/// and the number of parts around it.
+/// Replaces each integer that `is_chosen` by 0, and moves it to `taken`. `is_chosen` gets the part before the
+/// integer, its index, and the number of parts around it.
 pub(super) fn without(
     reply: &[u8],
     is_chosen: fn(&[u8], usize, usize) -> bool,
@@ -85,8 +85,8 @@ fn is_time(before: &[u8], at: usize, count: usize) -> bool {
     [&b"idle"[..], b"seen-time"].contains(&content(before)) || at + 2 == count && count <= 4
 }
 
-/// Returns whether the two replies to `request` are equivalent. Times may differ by `passed`, the time since the first request,
-/// plus a tolerance.
+/// Returns whether the two replies to `request` are equivalent. Times may differ by `passed`, the time since
+/// the first request, plus a tolerance.
 pub(super) fn same(request: &Request, redis: &[u8], esker: &[u8], passed: Duration) -> bool {
     if redis == esker {
         return true;

@@ -74,7 +74,8 @@ pub(super) fn json(random: &mut Random) -> Request {
     ))
 }
 
-/// Functions that Esker guards or replaces, with the kinds of their arguments: `T` is a table, `S` a string, `N` a number.
+/// Functions that Esker guards or replaces, with the kinds of their arguments: `T` is a table, `S` a string,
+/// `N` a number.
 const FUNCTIONS: &[&str] = &[
     "unpack T N N",
     "table.insert T N S",
@@ -95,7 +96,8 @@ const FUNCTIONS: &[&str] = &[
     "rawget T N",
 ];
 
-/// A script that calls functions with ordinary and with wrong arguments. It returns their results, or only that they failed.
+/// A script that calls functions with ordinary and with wrong arguments. It returns their results, or only
+/// that they failed.
 pub(super) fn functions(random: &mut Random) -> Request {
     let calls = (0..30).map(|_| {
         let mut kinds = random.pick(FUNCTIONS).split(' ');

@@ -1,8 +1,9 @@
-//! Compares Esker with a real `redis-server`. Both get the same random commands, and must give the same replies, with the
-//! exceptions in [exceptions].
+//! Compares Esker with a real `redis-server`. Both get the same random commands, and must give the same
+//! replies, with the exceptions in [exceptions].
 //!
-//! The commands depend only on a seed. `ESKER_REDIS_ROUNDS=2000 cargo test -p esker-server --test serve redis` runs more of them.
-//! For each difference the test prints the seed and the commands before it.
+//! The commands depend only on a seed.
+//! `ESKER_REDIS_ROUNDS=2000 cargo test -p esker-server --test serve redis` runs more of them. For each
+//! difference the test prints the seed and the commands before it.
 
 mod answers;
 mod collections;
@@ -178,7 +179,8 @@ fn commands_on_collections_take_the_same_numbers_of_arguments() {
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
 }
 
-/// Runs a random sequence of list requests for each seed. After each sequence, compares the lists in the two servers.
+/// Runs a random sequence of list requests for each seed. After each sequence, compares the lists in the two
+/// servers.
 fn compare_lists(esker: [&Server; 2], redis: &Redis, seeds: impl Iterator<Item = u64>) {
     for seed in seeds {
         let (mut random, mut pair) = (Random::new(seed), Pair::new(redis, esker, seed % 2 == 1));

@@ -20,7 +20,8 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    /// Opens the connections. `esker` has the node for each of the two Esker connections, and the nodes may differ.
+    /// Opens the connections. `esker` has the node for each of the two Esker connections, and the nodes may
+    /// differ.
     pub(super) fn new(redis: &Redis, esker: [&Server; 2], resp3: bool) -> Pair {
         let mut pair = Pair {
             redis: [redis.connect(), redis.connect()],
@@ -96,7 +97,8 @@ impl Pair {
         difference
     }
 
-    /// Compares the hits and misses of the two servers. Returns a description if they differ. Both clients must use one node.
+    /// Compares the hits and misses of the two servers. Returns a description if they differ. Both clients
+    /// must use one node.
     pub(super) fn compare_lookups(&mut self) -> Option<String> {
         let [redis, esker] = [&mut self.redis[0], &mut self.esker[0]].map(|connection| {
             let info = String::from_utf8(connection.ask(&words("INFO stats"))).unwrap();

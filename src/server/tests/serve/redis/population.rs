@@ -1,4 +1,5 @@
-//! [`Population`]: the members of the collections in one sequence, and the words of templates that depend on them.
+//! [`Population`]: the members of the collections in one sequence, and the words of templates that depend on
+//! them.
 
 use super::families::PHRASES;
 use super::requests::{FRACTIONS, NUMBERS, Request, VALUES, expand};
@@ -20,7 +21,8 @@ pub(super) enum Members {
     Long,
 }
 
-/// A collection is one value up to 128 entries or 8 KiB, or on a cluster 512 entries or 16 KiB. Then it is a tree of pages.
+/// A collection is one value up to 128 entries or 8 KiB, or on a cluster 512 entries or 16 KiB. Then it is a
+/// tree of pages.
 pub(super) fn sizes(is_cluster: bool) -> [(usize, Members); 9] {
     let (entries, bytes) = if is_cluster { (512, 16 << 10) } else { (128, 8 << 10) };
     [

@@ -76,8 +76,8 @@ pub(super) const FRACTIONS: &[&[u8]] = &[
     b"0x1p-3",
 ];
 
-/// Durations in seconds or milliseconds. Each valid one is either too long to elapse during the test, or so short that the key
-/// expires at once.
+/// Durations in seconds or milliseconds. Each valid one is either too long to elapse during the test, or so
+/// short that the key expires at once.
 const SPANS: &[&[u8]] = &[
     b"1000000",
     b"2000000",
@@ -97,8 +97,9 @@ const SPANS: &[&[u8]] = &[
 const TIMES: &[&[u8]] =
     &[b"33177117420", b"33177117420000", b"33177117420123", b"1", b"0", b"-1", b"9223372036854775807", b"x"];
 
-/// Templates of requests. `K` is a key, `V` a value, `N` an integer, `F` a fraction, `S` a duration, `T` a time. [`expand`] says what
-/// braces mean. Collections have [templates of their own](super::families). Here they only meet the other commands.
+/// Templates of requests. `K` is a key, `V` a value, `N` an integer, `F` a fraction, `S` a duration, `T` a
+/// time. [`expand`] says what braces mean. Collections have [templates of their own](super::families). Here
+/// they only meet the other commands.
 pub(super) const SHAPES: &[&str] = &[
     "acl {whoami|whoami x|bogus}",
     "append K V",
@@ -195,7 +196,8 @@ pub(super) const SHAPES: &[&str] = &[
     "rpush K V {V}*",
     "rpushx K V {V}*",
     "sadd K V {V}*",
-    // A valid `COUNT` is high enough to return all keys in one call, because the two servers may split a scan differently.
+    // A valid `COUNT` is high enough to return all keys in one call, because the two servers may split a scan
+    // differently.
     "scan {0|x} {MATCH a*|MATCH *|TYPE string|TYPE list|TYPE hash|TYPE set|TYPE zset|TYPE stream|COUNT 1000|COUNT 0|COUNT x|BOGUS}*",
     "script {load return(1)|load return(|exists e0e1f9fabfc9d4800c877a703b823ac0578ff8db x|flush|flush sync|flush bogus|kill|help|bogus}",
     "select {0|0|1|15|16|-1|x}",
@@ -225,8 +227,8 @@ pub(super) const SHAPES: &[&str] = &[
     "hset-is-no-command N N",
 ];
 
-/// Templates that build longer lists than [`SHAPES`] do, and mix them with strings. `L` is one of a few keys with the same hash tag,
-/// `E` one of a few elements, and `I` a small index.
+/// Templates that build longer lists than [`SHAPES`] do, and mix them with strings. `L` is one of a few keys
+/// with the same hash tag, `E` one of a few elements, and `I` a small index.
 const LIST_SHAPES: &[&str] = &[
     "{lpush|rpush} L E E {E}*",
     "{lpush|rpush} L E E {E}*",
@@ -289,7 +291,8 @@ fn split_outside(text: &str, mark: u8) -> Option<(&str, &str)> {
     Some((&text[..at], &text[at + 1..]))
 }
 
-/// Passes the words of a template to `take`. `{a|b}` is one of the choices, `{a|b}?` is one or none, and `{a|b}*` is up to three.
+/// Passes the words of a template to `take`. `{a|b}` is one of the choices, `{a|b}?` is one or none, and
+/// `{a|b}*` is up to three.
 pub(super) fn expand(random: &mut Random, shape: &str, take: &mut dyn FnMut(&mut Random, &str)) {
     let mut rest = shape;
     while !rest.is_empty() {
