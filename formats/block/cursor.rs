@@ -53,14 +53,11 @@ impl BlockCursor {
 
     fn load(&mut self, handle: Handle, direction: Direction) -> Result<()> {
         self.foresight.loads(&handle.range());
-        let keep = self.options.fill_cache
-            && (self.foresight.shall_keep() || self.table.loader.source().keeps_scans());
-        let options = self.options.with_fill_cache(keep);
         let access = match self.ahead.as_mut().filter(|_| direction == Direction::Forwards) {
             Some(ahead) => Access::Sequential(ahead),
             None => Access::Cursor(&mut self.foresight),
         };
-        self.body = self.table.loader.body(handle, &options, access)?;
+        self.body = self.table.loader.body(handle, &self.options, access)?;
         self.at = handle.offset;
         Ok(())
     }

@@ -20,7 +20,7 @@
 
 use crate::dict::prefetch_front;
 use crate::handle::Handle;
-use esker_table::codec::compression::{MAX_PLAIN_LEN, TAG_NONE};
+use esker_table::codec::compression::{MAX_PLAIN_LEN, TAG_NONE, TAG_ZSTD};
 use esker_table::layout::readahead::{Foresight, Readahead};
 use esker_table::layout::stored;
 use esker_table::layout::verified::Verified;
@@ -34,6 +34,12 @@ pub(crate) enum Access<'a> {
     Cursor(&'a mut Foresight),
     /// All blocks from front to back. The loader does not use the cache for them.
     Sequential(&'a mut Readahead),
+}
+
+impl Access<'_> {
+    fn is_long_scan(&self) -> bool {
+        matches!(self, Access::Cursor(foresight) if !foresight.shall_keep())
+    }
 }
 
 /// Loads the blocks of one table.
@@ -171,8 +177,10 @@ impl BlockLoader {
             && let Some(block) = self.source.cached_block(handle.offset)
         {
             return match block {
-                CachedBlock::Decoded(_) => Ok(block),
-                CachedBlock::Compressed(stored) => self.decode_if_roomy(handle, stored, options),
+                CachedBlock::Compressed(stored) if !access.is_long_scan() => {
+                    self.decode_if_roomy(handle, stored, options)
+                }
+                _ => Ok(block),
             };
         }
         self.fetch(handle, options, access, uses_cache)
@@ -209,12 +217,14 @@ impl BlockLoader {
             return Ok(block);
         }
         let by_position = is_larger_than_memory || !self.source.is_mapped();
+        let is_long_scan = access.is_long_scan();
         let stored =
             if by_position { self.read(handle, access)? } else { self.view(handle, options, access)? };
         let is_compressed = stored::tag(&stored) != Some(TAG_NONE);
         // An uncompressed block in the memory map needs no caching.
         let may_keep = uses_cache && options.fill_cache && (by_position || is_compressed);
         let keep = may_keep
+            && (!is_long_scan || self.is_kept_by_scans(&stored))
             && if is_larger_than_memory { self.source.wants_too(handle.offset) } else { self.source.wants() };
         let block = if is_compressed && (is_larger_than_memory || !keep) {
             CachedBlock::Compressed(stored)
@@ -225,6 +235,15 @@ impl BlockLoader {
             self.source.insert_block(handle.offset, block.clone());
         }
         Ok(block)
+    }
+
+    /// A long scan takes only free room in the cache, and only for blocks that cost much to load again: a
+    /// system call, or zstd.
+    fn is_kept_by_scans(&self, stored: &[u8]) -> bool {
+        if stored::tag(stored) == Some(TAG_ZSTD) && !self.source.prefers_positions() {
+            return self.source.has_room();
+        }
+        self.source.keeps_scans()
     }
 
     /// The stored block in the map, verified.

@@ -324,7 +324,13 @@ impl BlockSource {
     /// room](BlockCache::has_room).
     #[inline]
     pub fn keeps_scans(&self) -> bool {
-        !self.is_mapped && self.cache.as_ref().is_some_and(|cache| cache.has_room())
+        !self.is_mapped && self.has_room()
+    }
+
+    /// Whether there is a cache that [has room](BlockCache::has_room).
+    #[inline]
+    pub fn has_room(&self) -> bool {
+        self.cache.as_ref().is_some_and(|cache| cache.has_room())
     }
 
     /// Whether the cache would keep a block that the page cache holds as well: see [`BlockCache::wants_too`].

@@ -98,6 +98,21 @@ fn a_long_scan_leaves_the_cache_to_others() {
 }
 
 #[test]
+fn repeated_scans_decode_zstd_once_while_the_cache_has_room() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = KeyspaceOptions::new().compression(ByLevel::all(Compression::Zstd(1)));
+    let db = Db::builder().memory_budget(64 << 20).keyspace_defaults(options).open(dir.path()).unwrap();
+    fill(&db);
+    db.compact(..).unwrap();
+    let [first, second] = [(); 2].map(|()| {
+        assert_eq!(db.range(..).count(), PAIRS as usize);
+        db.stats().cache_misses
+    });
+    assert!(first > 500, "{first}");
+    assert_eq!(second, first);
+}
+
+#[test]
 fn a_keyspace_of_plain_tables_answers_and_needs_no_cache() {
     let dir = tempfile::tempdir().unwrap();
     let options = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
