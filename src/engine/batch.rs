@@ -41,6 +41,9 @@ pub(crate) const MAX_TIME_HEADER_LEN: usize = 1 + varint::MAX_LEN;
 /// The maximum length of the fields before an op's key: the kind, the keyspace and the key length.
 const MAX_OP_HEADER_LEN: usize = 1 + 5 + 3;
 
+/// A larger capacity is only a hint, so that no number fails the allocation.
+const MAX_RESERVED: usize = 64 << 20;
+
 /// Puts and deletes that are written atomically, in the order in which they were added.
 ///
 /// Later operations win over earlier ones. If any operation exceeds a limit, the write of the batch fails,
@@ -76,6 +79,12 @@ impl WriteBatch {
     /// An empty batch.
     pub fn new() -> WriteBatch {
         WriteBatch::default()
+    }
+
+    /// An empty batch with room for this many bytes. An operation takes about four beside its key and its
+    /// value.
+    pub fn with_capacity(bytes: usize) -> WriteBatch {
+        WriteBatch { ops: Vec::with_capacity(bytes.min(MAX_RESERVED)), ..WriteBatch::default() }
     }
 
     /// Sets `key` to `value` in the default keyspace.

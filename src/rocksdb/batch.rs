@@ -8,6 +8,9 @@ use esker_table::codec::varint::{self, Reader};
 
 const HEADER: usize = 12;
 
+/// Most batches never outgrow this, and glibc still takes it from the thread's own cache.
+const FIRST_CAPACITY: usize = 1024;
+
 /// What an operation does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write {
@@ -67,7 +70,7 @@ pub struct Batch {
 
 impl Default for Batch {
     fn default() -> Batch {
-        Batch::with_capacity(256)
+        Batch::with_capacity(FIRST_CAPACITY)
     }
 }
 

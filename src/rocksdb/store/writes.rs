@@ -76,7 +76,9 @@ impl Store {
     }
 
     fn translate(&self, batch: &Batch, skips_missing: bool) -> Result<WriteBatch> {
-        let (families, mut out) = (self.families(), WriteBatch::new());
+        let families = self.families();
+        // The engine names the default family too, in one byte.
+        let mut out = WriteBatch::with_capacity(batch.data().len() + batch.count() as usize);
         batch.each(|Op { write, family, key, value }| {
             let Some(family) = families.get(&family) else {
                 let missing = || {

@@ -59,7 +59,8 @@ pub struct Transaction {
     writes: Arc<Mutex<IndexedBatch>>,
     /// In the order in which they were first tracked, which is the order of their locks.
     tracked: Vec<Tracked>,
-    /// Whether the lock on each tracked key is exclusive, by family.
+    /// Whether the lock on each tracked key is exclusive, by family. It lacks the keys that only
+    /// `track_write` has added.
     is_exclusive: BTreeMap<FamilyId, BTreeMap<Slice, bool>>,
     /// The number of tracked keys at each savepoint.
     savepoints: Vec<usize>,
@@ -148,7 +149,7 @@ impl Transaction {
             return Err(locking_store::no_ranges());
         }
         family.stored(write, key, value)?;
-        self.track(family, key, true)?;
+        self.track_write(family, key)?;
         let (mut writes, limit) = (lock(&self.writes), self.options.max_write_batch_size);
         if limit > 0 && writes.batch.data().len() + key.len() + value.len() + RECORD_OVERHEAD > limit {
             return Err(
@@ -176,6 +177,17 @@ impl Transaction {
     /// A copy of its writes.
     pub fn batch(&self) -> Batch {
         Batch::from_data(lock(&self.writes).batch.data())
+    }
+
+    /// With a snapshot and no locks, a key that is tracked twice is only checked twice. That costs less than
+    /// an index of the keys, and the list grows no faster than the batch.
+    fn track_write(&mut self, family: &Family, key: &[u8]) -> Result<()> {
+        let (None, Some(snapshot)) = (&self.locking, self.snapshot()) else {
+            return self.track(family, key, true);
+        };
+        let since = Some(snapshot.seqno());
+        self.tracked.push(Tracked { family: FamilyId(family.id()), key: key.into(), since });
+        Ok(())
     }
 
     fn track(&mut self, family: &Family, key: &[u8], exclusive: bool) -> Result<()> {

@@ -78,7 +78,7 @@ impl World {
 }
 
 fn batch(edits: &Edits<'_>, how: How) -> Result<WriteBatch> {
-    let mut batch = WriteBatch::new();
+    let mut batch = call!(WriteBatch::with_capacity(64));
     call!(WriteBatch::clear(batch.put("must not be there", "")));
     for &(to, edit) in edits {
         match how.family {
