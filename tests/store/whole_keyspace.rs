@@ -1,6 +1,6 @@
-//! `iter`, `keys` and `clear`, in every scope.
+//! `iter` and `keys` in every scope, and `clear`.
 
-use esker::{Db, Durability, Keys, Keyspace, KeyspaceOptions, Readable, Result, Slice, Writable, WriteBatch};
+use esker::{Db, Keys, Keyspace, KeyspaceOptions, Readable, Result, Slice, Writable};
 
 /// The default keyspace has `a` in a table and `b` in memory. The other one has `x`.
 fn filled() -> (Db, Keyspace) {
@@ -60,23 +60,11 @@ fn the_keys_of_a_store_do_not_borrow_its_handle() {
 
 #[test]
 fn clear_empties_one_keyspace_and_spares_snapshots() {
-    let ways: [fn(&Db) -> Result<()>; 4] = [
-        |db| Keyspace::clear(db),
-        Writable::clear,
-        |db| db.transaction(|tx| tx.clear()),
-        |db| {
-            let mut batch = WriteBatch::new();
-            batch.keyspace(db).clear()?;
-            db.write(batch, Durability::Buffered)
-        },
-    ];
-    for clear in ways {
-        let (db, other) = filled();
-        let before = db.snapshot();
-        db.put([0xff_u8; 40], "last").unwrap();
-        clear(&db).unwrap();
-        check(&db, &[]);
-        check(&other, &[("x", "9")]);
-        check(&before, &[("a", "1"), ("b", "2")]);
-    }
+    let (db, other) = filled();
+    let before = db.snapshot();
+    db.put([0xff_u8; 40], "last").unwrap();
+    db.clear().unwrap();
+    check(&db, &[]);
+    check(&other, &[("x", "9")]);
+    check(&before, &[("a", "1"), ("b", "2")]);
 }

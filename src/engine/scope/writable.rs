@@ -40,11 +40,6 @@ pub trait Writable: Sealed {
     fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
         self.delete_range(Bounds::prefix(prefix.as_ref()))
     }
-
-    /// Deletes all keys of the keyspace, by one range delete. See [`Keyspace::clear`].
-    fn clear(&self) -> Result<()> {
-        self.delete_range(..)
-    }
 }
 
 /// Implements writes that take effect at once, with these options.

@@ -145,7 +145,6 @@ fn scoped(to: impl Writable, edit: &Edit, family: Family) -> Result<()> {
         }
         Edit::Merge(key, value) => call!(Writable::merge(&to, key, value)),
         Edit::Delete(key) => call!(Writable::delete(&to, key)),
-        Edit::DeleteRange(span) if *span == Span::ALL => call!(Writable::clear(&to)),
         Edit::DeleteRange(span) => call!(Writable::delete_range(&to, span.bounds())),
         Edit::DeletePrefix(prefix) => call!(Writable::delete_prefix(&to, prefix)),
     }
