@@ -48,7 +48,7 @@ impl OldBackup {
     pub(super) fn read(dir: &Path, id: u32) -> Result<OldBackup> {
         let path = dir.join("meta").join(id.to_string());
         let bytes = fs::read(&path).map_err(io(&path, "read"))?;
-        let text = String::from_utf8_lossy(&bytes);
+        let text = String::from_utf8(bytes).map_err(|_| damaged(&path, "it is no text"))?;
         let parse = || {
             // The lines that are numbers give the time, the sequence number and the count of files.
             let mut lines = text.lines();

@@ -48,6 +48,9 @@ const MAX_ERRORS: usize = 10;
 /// The option whose value has escapes, as the names of families do. Its delimiter may be any text.
 const ESCAPED: &str = "merge_operator";
 
+/// These allow one take-over, so they are not recorded.
+const CONSENTS: [&str; 2] = ["esker_accept_loss", "esker_take_over"];
+
 fn escape(text: &str) -> String {
     text.replace('\\', "\\\\").replace('\n', "\\n")
 }
@@ -132,7 +135,7 @@ impl OptionsFile {
             let _ = writeln!(text, "[{heading}]");
             for (name, value) in options.values() {
                 let value = if name == ESCAPED { &escape(value) } else { value };
-                if !name.starts_with("esker_") && !value.contains('\n') {
+                if !CONSENTS.contains(&name) && !value.contains('\n') {
                     let _ = writeln!(text, "{name}={value}");
                 }
             }

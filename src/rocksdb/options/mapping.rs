@@ -248,7 +248,7 @@ impl Options {
 
     fn compression_at(&self, level: usize) -> Compression {
         let (codec, effort) = self.codec_at(level);
-        let codec = if self.is_fifo() && level == 0 { self.fifo_codec() } else { codec };
+        let codec = if self.is_fifo() { self.fifo_codec() } else { codec };
         if codec == Some(NO_CODEC) {
             Compression::None
         } else if is_strong(codec) && Compression::Zstd(effort).is_available() {

@@ -109,7 +109,7 @@ impl Updates {
             if seqno > self.last {
                 (self.last, self.ids) = (self.db.seqno(), ids_of(&self.db));
             }
-            let mut batch = Batch::default();
+            let mut batch = Batch::with_capacity(0);
             for change in &changes {
                 // The family of a write may be dropped by now. It gets an id that no family has.
                 let family = self.ids.get(&*change.keyspace).copied().unwrap_or(u32::MAX);

@@ -207,7 +207,9 @@ fn a_damaged_backup_does_not_count_and_a_restored_one_has_its_options() {
 fn a_newer_damaged_backup_stops_no_purge() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("meta")).unwrap();
-    for (name, bytes) in [("meta/1", &b"1\n1\n0\n"[..]), ("meta/2", b"2\n2\n0\n"), ("meta/3", b"\xff")] {
+    for (name, bytes) in
+        [("meta/1", &b"1\n1\n0\n"[..]), ("meta/2", b"2\n2\n0\n"), ("meta/3", b"3\n3\n1\nshared/\xff.sst\n")]
+    {
         std::fs::write(dir.path().join(name), bytes).unwrap();
     }
     let backups = Backups::open(dir.path()).unwrap();
