@@ -10,8 +10,8 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-/// What is generated: the `.proto` file, the folder that holds it and takes the result, the package it declares, and whether the
-/// server's side is wanted besides the client's.
+/// What is generated: the `.proto` file, the folder that holds it and takes the result, the package it
+/// declares, and whether the server's side is wanted besides the client's.
 const SPECIFICATIONS: &[(&str, &str, &str, bool)] = &[
     ("esker.proto", "src/server/proto", "esker.v1", true),
     ("etcd.proto", "benches/cluster/load/proto", "etcdserverpb", false),
