@@ -113,6 +113,16 @@ fn repeated_scans_decode_zstd_once_while_the_cache_has_room() {
 }
 
 #[test]
+fn a_drop_gives_back_what_was_reserved_for_the_keyspace() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path()).unwrap();
+    let reserved = || dir.path().join("ESKER-RESERVE").metadata().unwrap().len();
+    db.create_keyspace("old", KeyspaceOptions::new()).unwrap().put("key", vec![0; 8 << 20]).unwrap();
+    db.drop_keyspace("old").unwrap();
+    assert!(reserved() < 4 << 20, "{}", reserved());
+}
+
+#[test]
 fn a_keyspace_of_plain_tables_answers_and_needs_no_cache() {
     let dir = tempfile::tempdir().unwrap();
     let options = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
