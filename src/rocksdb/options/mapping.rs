@@ -23,6 +23,11 @@ const ZSTD: u64 = 7;
 const MIN_BLOCK: u64 = 4 << 10;
 const MAX_BLOCK: u64 = 1 << 20;
 
+/// The multiple of its limit that a compressed FIFO family gets. Data of few letters can take twice as much
+/// with the engine's LZ4 as with RocksDB's fast codecs.
+const ZSTD_MARGIN: u64 = 2;
+const LZ4_MARGIN: u64 = 4;
+
 /// How often RocksDB shows a table to the compaction filter at least, by default.
 const FILTER_PERIOD: u64 = 30 * 24 * 3600;
 
@@ -205,10 +210,11 @@ impl Options {
         if !self.is_compressed_fifo() {
             return CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_add(max_bytes / 2) };
         }
-        // Also, LZ4 loses up to a third against Snappy, and each piece of a larger block may take as much as
-        // the whole.
+        // Also, another codec may lose against RocksDB's, and each piece of a larger block may take as much
+        // as the whole.
+        let margin = if self.compression_at(0) == Compression::Lz4 { LZ4_MARGIN } else { ZSTD_MARGIN };
         let pieces = self.block_size().div_ceil(MAX_BLOCK);
-        CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_mul(2 * pieces) }
+        CompactionStrategy::Fifo { max_bytes: max_bytes.saturating_mul(margin * pieces) }
     }
 
     fn strategy(&self) -> CompactionStrategy {
@@ -251,7 +257,7 @@ impl Options {
         let codec = if self.is_fifo() { self.fifo_codec() } else { codec };
         if codec == Some(NO_CODEC) {
             Compression::None
-        } else if is_strong(codec) && Compression::Zstd(effort).is_available() {
+        } else if (is_strong(codec) || self.is_fifo()) && Compression::Zstd(effort).is_available() {
             Compression::Zstd(effort)
         } else {
             Compression::Lz4
