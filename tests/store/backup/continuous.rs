@@ -37,6 +37,19 @@ fn every_commit_is_a_moment_that_can_be_restored() {
 }
 
 #[test]
+fn a_restore_to_a_time_lacks_a_mistake_in_the_same_millisecond() {
+    let backed = Backed::new(ContinuousOptions::new());
+    write_day(&backed.db, 1);
+    backed.wait();
+    let expected = contents(&backed.db);
+    backed.env.advance(Duration::from_millis(1));
+    let before = SystemTime::UNIX_EPOCH + Duration::from_micros(backed.env.now_millis() * 1000 + 300);
+    backed.db.delete_range(..).unwrap();
+    backed.wait();
+    assert!(backed.at(Until::Time(before)).unwrap() == expected);
+}
+
+#[test]
 fn a_restore_to_a_time_has_no_later_write_and_an_idle_store_sends_nothing() {
     let backed = Backed::new(ContinuousOptions::new());
     write_day(&backed.db, 1);

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::fs::LockMode;
 use crate::store::descent::Parent;
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 /// The moment at which a [restore](Backups::restore_until) ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,8 @@ pub enum Until {
     /// No write after this time, by the clock of the store. The writes of the last
     /// [interval](super::ContinuousOptions::interval) before it may be missing too, or those during eight
     /// requests if the backup was behind.
+    ///
+    /// A whole number of milliseconds, such as [`Restored::millis`], includes all of that millisecond.
     Time(SystemTime),
 }
 
@@ -51,7 +53,12 @@ impl Until {
             Until::Seqno(seqno) => Limit { seqno, ..none },
             Until::Time(time) => {
                 let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-                Limit { millis: since.as_millis().try_into().unwrap_or(u64::MAX), ..none }
+                let mut millis = since.as_millis().try_into().unwrap_or(u64::MAX);
+                // Stamps are rounded down, so one of this millisecond may be later than a time within it.
+                if since > Duration::from_millis(millis) {
+                    millis = millis.saturating_sub(1);
+                }
+                Limit { millis, ..none }
             }
         }
     }
