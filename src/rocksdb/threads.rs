@@ -9,7 +9,7 @@ use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex, Weak};
 
 /// A pool has a thread for compactions on each core, but no more than this unless a store asks for them.
-const MAX_MERGING: usize = 15;
+const MAX_COMPACTING: usize = 15;
 
 /// By their number of threads.
 type Pools = Mutex<BTreeMap<usize, Pool>>;
@@ -54,5 +54,5 @@ impl Threads {
 /// should leave a thread to the others.
 pub(crate) fn for_many_stores(count: usize) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    count.max(1 + cores.clamp(2, MAX_MERGING))
+    count.max(1 + cores.clamp(2, MAX_COMPACTING))
 }
