@@ -266,12 +266,12 @@ pub(crate) struct Table {
 
 #[derive(Args, Debug)]
 pub(crate) struct Plot {
-    /// Files that `run --out` has written. Equal measurements in several files count as rounds of one
-    /// campaign.
+    /// Files that `run --out` or `mixed --out` has written. Equal measurements in several files count as
+    /// rounds of one campaign.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// The directory for the plots: throughput.svg, latency.svg, with longfill over-time.svg, and with
-    /// --threads threads.svg.
+    /// The directory for the plots: throughput.svg, ratios.svg, latency.svg, with longfill over-time.svg, and
+    /// with --threads threads.svg.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: PathBuf,
 }

@@ -1,7 +1,7 @@
 //! [`Lines`]: reads and writes headers and measurements as lines of JSON.
 
 use crate::header::Header;
-use crate::measured::Measured;
+use crate::measured::{Measured, PatternRate};
 use crate::peer::Result;
 use serde::Serialize;
 use serde_json::Value;
@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Lines {
     pub(crate) headers: Vec<Header>,
     pub(crate) measured: Vec<Measured>,
+    pub(crate) patterns: Vec<PatternRate>,
 }
 
 impl Lines {
@@ -36,9 +37,12 @@ impl Lines {
 
     fn add(&mut self, line: &str) -> serde_json::Result<()> {
         let line: Value = serde_json::from_str(line)?;
-        match line.get("machine") {
-            Some(_) => self.headers.push(serde_json::from_value(line)?),
-            None => self.measured.push(serde_json::from_value(line)?),
+        if line.get("machine").is_some() {
+            self.headers.push(serde_json::from_value(line)?);
+        } else if line.get("pattern").is_some() {
+            self.patterns.push(serde_json::from_value(line)?);
+        } else {
+            self.measured.push(serde_json::from_value(line)?);
         }
         Ok(())
     }

@@ -94,7 +94,7 @@ fn run(run: &Run) -> Result<()> {
     }
     print!("{}", table::of(&[header], &outcome.measured));
     if let Some(dir) = &run.plots {
-        draw(&outcome.measured, dir)?;
+        save(plot::of(&outcome.measured, &[]), dir)?;
     }
     match outcome.failed {
         0 => Ok(()),
@@ -109,12 +109,13 @@ fn table(table: &Table) -> Result<()> {
 }
 
 fn plot(plot: &Plot) -> Result<()> {
-    draw(&Lines::read(&plot.files)?.measured, &plot.out)
+    let lines = Lines::read(&plot.files)?;
+    save(plot::of(&lines.measured, &lines.patterns), &plot.out)
 }
 
-fn draw(measured: &[measured::Measured], dir: &std::path::Path) -> Result<()> {
+fn save(plots: Vec<(&str, String)>, dir: &std::path::Path) -> Result<()> {
     std::fs::create_dir_all(dir)?;
-    for (name, svg) in plot::of(measured) {
+    for (name, svg) in plots {
         let file = dir.join(name);
         std::fs::write(&file, svg)?;
         println!("{}", file.display());

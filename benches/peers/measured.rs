@@ -85,3 +85,11 @@ impl Measured {
         self.operations + paced
     }
 }
+
+/// What a plot needs from a line of `mixed --out`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct PatternRate {
+    pub(crate) pattern: String,
+    pub(crate) peer: PeerName,
+    pub(crate) steps_per_s: Option<f64>,
+}

@@ -110,7 +110,12 @@ pub(crate) fn run(mixed: &Mixed) -> Result<()> {
             for &peer in mixed.peers.iter().cycle().skip(round).take(mixed.peers.len()) {
                 eprintln!("round {} of {}: {} on {}", round + 1, mixed.rounds, pattern.name(), peer.name());
                 let trial: Trial = rerun(peer, &["--child-pattern", &pattern.name()])?;
-                out.write(&serde_json::json!({ "pattern": pattern.name(), "peer": peer, "trial": trial }))?;
+                out.write(&serde_json::json!({
+                    "pattern": pattern.name(),
+                    "peer": peer,
+                    "steps_per_s": trial.rate(),
+                    "trial": trial,
+                }))?;
                 trials.push(((pattern, peer), trial));
             }
         }

@@ -37,6 +37,11 @@ impl Axis {
         Axis { low, high, is_log: true, step: 1.0, from, to }
     }
 
+    /// From `low` to `high`, with each mark at twice the one before.
+    pub(super) fn doubling(low: f64, high: f64, from: f64, to: f64) -> Axis {
+        Axis { low: low.log10(), high: high.log10(), is_log: true, step: 2f64.log10(), from, to }
+    }
+
     /// The position of a number. Numbers outside of the range are at the edge.
     pub(super) fn at(&self, figure: f64) -> f64 {
         let figure = match self.is_log {

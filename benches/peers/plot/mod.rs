@@ -6,6 +6,7 @@
 //! | [`axis`] | positions of numbers |
 //! | [`legend`] | the colour of each peer |
 //! | [`throughput`] | operations per second |
+//! | [`ratios`] | the same, as ratios of Esker to each other store |
 //! | [`latency`] | quantiles |
 //! | [`time`] | `longfill` second by second |
 //! | [`threads`] | operations per second, by the number of threads |
@@ -15,13 +16,14 @@
 mod axis;
 mod latency;
 mod legend;
+mod ratios;
 mod svg;
 mod threads;
 mod throughput;
 mod time;
 
 use crate::cells::{Group, groups};
-use crate::measured::Measured;
+use crate::measured::{Measured, PatternRate};
 use crate::peer::PeerName;
 use svg::Svg;
 
@@ -29,7 +31,7 @@ use svg::Svg;
 type Panel = fn(&mut Svg, &Group<'_>);
 
 /// The plots by file name. Empty plots are omitted.
-pub(crate) fn of(measured: &[Measured]) -> Vec<(&'static str, String)> {
+pub(crate) fn of(measured: &[Measured], patterns: &[PatternRate]) -> Vec<(&'static str, String)> {
     let stores: Vec<Measured> = measured.iter().filter(|one| one.peer != PeerName::Array).cloned().collect();
     let groups = groups(&stores);
     let plots: [(&str, Panel); 3] = [
@@ -42,7 +44,9 @@ pub(crate) fn of(measured: &[Measured]) -> Vec<(&'static str, String)> {
         groups.iter().for_each(|group| panel(&mut svg, group));
         svg.finish().map(|svg| (name, svg))
     });
-    drawn.chain(threads::plot(&groups).map(|svg| ("threads.svg", svg))).collect()
+    let ratios = ratios::plot(&groups, patterns).map(|svg| ("ratios.svg", svg));
+    let threads = threads::plot(&groups).map(|svg| ("threads.svg", svg));
+    drawn.chain(ratios).chain(threads).collect()
 }
 
 #[cfg(test)]
@@ -71,27 +75,28 @@ mod tests {
     #[test]
     fn plots_are_well_formed_and_have_every_peer() {
         let measured = example::measured();
-        let plots = of(&measured);
+        let plots = of(&measured, &[]);
         let files: Vec<&str> = plots.iter().map(|(name, _)| *name).collect();
-        assert_eq!(files, ["throughput.svg", "latency.svg", "over-time.svg"]);
+        assert_eq!(files, ["throughput.svg", "latency.svg", "over-time.svg", "ratios.svg"]);
         for (name, svg) in &plots {
             check_tags(svg);
             assert!(svg.starts_with("<svg ") && svg.contains("fill=\"#ffffff\""), "{name}");
-            for peer in ["esker", "rocksdb", "fjall", "lmdb", "redb"] {
+            assert_eq!(svg.contains(">esker</text>"), *name != "ratios.svg", "{name}");
+            for peer in ["rocksdb", "fjall", "lmdb", "redb"] {
                 assert!(svg.contains(&format!(">{peer}</text>")), "{name} has no {peer}");
             }
             assert!(!svg.contains(">array<") && !svg.contains("NaN") && !svg.contains("inf"), "{name}");
         }
-        assert_eq!(of(&measured), plots);
+        assert_eq!(of(&measured, &[]), plots);
     }
 
     #[test]
     fn what_was_not_measured_is_not_drawn() {
-        assert!(of(&[]).is_empty());
+        assert!(of(&[], &[]).is_empty());
         let reads: Vec<Measured> =
             example::measured().into_iter().filter(|one| one.workload == Workload::Readrandom).collect();
-        let files: Vec<&str> = of(&reads).iter().map(|(name, _)| *name).collect();
-        assert_eq!(files, ["throughput.svg", "latency.svg"]);
+        let files: Vec<&str> = of(&reads, &[]).iter().map(|(name, _)| *name).collect();
+        assert_eq!(files, ["throughput.svg", "latency.svg", "ratios.svg"]);
     }
 
     #[test]
@@ -103,7 +108,7 @@ mod tests {
             one.kept = Some(0.5);
             one.series.truncate(1);
         }
-        for (name, svg) in of(&all) {
+        for (name, svg) in of(&all, &[]) {
             check_tags(&svg);
             assert!(!svg.contains("NaN") && !svg.contains("inf"), "{name}");
         }
@@ -114,7 +119,7 @@ mod tests {
         let mut reads = example::measured();
         reads.retain(|one| one.workload == Workload::Readrandom && one.peer != PeerName::Array);
         let on = |threads| reads.iter().map(move |one| Measured { threads: Some(threads), ..one.clone() });
-        let (name, svg) = of(&Vec::from_iter([1, 2, 64].into_iter().flat_map(on))).pop().unwrap();
+        let (name, svg) = of(&Vec::from_iter([1, 2, 64].into_iter().flat_map(on)), &[]).pop().unwrap();
         check_tags(&svg);
         assert_eq!(
             (name, svg.matches("<circle").count()),
