@@ -63,11 +63,35 @@ impl Db {
     }
 }
 
-/// # Set options and open a store
+/// # Open or create a store
 impl Builder {
     /// The defaults; the same as [`Db::builder`].
     pub fn new() -> Builder {
         Builder::default()
+    }
+
+    /// Opens the store in this directory.
+    ///
+    /// # Errors
+    /// `Locked` if the store is already open, in this process or another. `NoStore` if there is none and it
+    /// may not be created. `NotEmpty` if the path is a file, if the directory holds something else, or if it
+    /// holds a store although [`error_if_exists`](Builder::error_if_exists) is set. `Corruption` or
+    /// `MissingFile` if the store is damaged. `Unsupported` if it needs a newer version or an unknown table
+    /// format. `Invalid` if an option is not valid, or if the options lack the fold or collector that a
+    /// keyspace was written with. `WrongKey` if the [key](Builder::encryption_key) is wrong or missing. `Io`
+    /// if the operating system fails.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, Error};
+    /// let missing = dir.path().join("missing");
+    /// let refused = Db::builder().create_if_missing(false).open(&missing);
+    /// assert!(matches!(refused, Err(Error::NoStore { .. })));
+    /// let db = Db::builder().memory_budget(64 << 20).open(&missing)?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn open(self, path: impl AsRef<Path>) -> Result<Db> {
+        Db::open_with(self.settings, self.pool, path.as_ref(), None)
     }
 
     /// Whether to create a store if there is none. Default true.
@@ -114,6 +138,18 @@ impl Builder {
         self
     }
 
+    /// What to do if the end of the log is damaged. Default [`Recovery::TolerateTornTail`].
+    pub fn recovery(mut self, recovery: Recovery) -> Self {
+        self.settings.recovery = recovery;
+        self
+    }
+}
+
+/// # Limit memory
+///
+/// Set [`memory_budget`](Builder::memory_budget). For many stores in one process, use a
+/// [`pool`](Builder::pool).
+impl Builder {
     /// The memory budget in bytes. Memtables get at most half of it. The block cache gets a quarter, plus the
     /// unused part of the memtables' half. Compaction and open tables get the rest. Memory maps of files
     /// belong to the operating system and do not count. A commit above half of the budget is [a large
@@ -121,120 +157,6 @@ impl Builder {
     #[doc(alias("block_cache", "cache_size"))]
     pub fn memory_budget(mut self, bytes: usize) -> Self {
         self.settings.memory_budget = bytes;
-        self
-    }
-
-    /// Keeps all memtables together near this many bytes, if that is less than half of the
-    /// [budget](Builder::memory_budget). Use it for a large cache beside small memtables. It counts as at
-    /// least half of [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
-    #[doc(alias = "write_buffer_size")]
-    pub fn max_memtable_bytes(mut self, bytes: usize) -> Self {
-        self.settings.max_memtable_bytes = bytes;
-        self
-    }
-
-    /// Flushes the memtables that keep more than about this many bytes of the log on disk, which an opening
-    /// after a crash must read. At most and by default the [budget](Builder::memory_budget), and at least
-    /// [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
-    #[doc(alias("wal", "max_total_wal_size"))]
-    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
-        self.settings.max_log_bytes = bytes;
-        self
-    }
-
-    /// Lets the store keep its blocks in this cache, and not in its own or its pool's. The
-    /// [budget](Builder::memory_budget) then limits only memtables, batches and compactions.
-    pub fn cache(mut self, cache: &Cache) -> Self {
-        self.settings.cache = Some(cache.clone());
-        self
-    }
-
-    /// Lets the store's compactions share a limit with those of other stores. By default it has [its
-    /// own](Db::set_compaction_rate).
-    pub fn compaction_rate(mut self, limit: &RateLimit) -> Self {
-        self.settings.compaction_rate = Some(limit.clone());
-        self
-    }
-
-    /// Whether the store holds a [reserve](crate#a-full-disk) of disk space. Turn it off if the file system
-    /// has more room than it reports, as ext4 has for root. The store then writes until the disk refuses, and
-    /// may have no room left to compact. Default `true`.
-    pub fn reserve_space(mut self, yes: bool) -> Self {
-        self.settings.reserve_space = yes;
-        self
-    }
-
-    /// The durability of [`put`](crate::Keyspace::put) and other writes that do not specify one. Default
-    /// [`Durability::Buffered`], which keyspaces without a log always use.
-    pub fn durability(mut self, durability: Durability) -> Self {
-        self.settings.durability = durability;
-        self
-    }
-
-    /// How tables are read and the log is written. Default [`TableIo::Mmap`].
-    pub fn table_io(mut self, table_io: TableIo) -> Self {
-        self.settings.table_io = table_io;
-        self
-    }
-
-    /// Whether reads of single blocks poll the device instead of sleeping until it answers (Linux only). On
-    /// virtual machines with a fast disk, this makes lookups in a store larger than memory up to a third
-    /// faster, for twice the processor time. At most half of the processors poll, and no read polls for
-    /// longer than 0.2 ms. Default false.
-    pub fn poll_reads(mut self, yes: bool) -> Self {
-        self.settings.poll_reads = yes;
-        self
-    }
-
-    /// What to do if the end of the log is damaged. Default [`Recovery::TolerateTornTail`].
-    pub fn recovery(mut self, recovery: Recovery) -> Self {
-        self.settings.recovery = recovery;
-        self
-    }
-
-    /// Adds a table format to the built-in ones. Tables of this format can then be read, and
-    /// [`KeyspaceOptions::format`] can name it. A store does not open if it has a table of an unknown format.
-    /// The format may take the name of any built-in one but `block` and `plain`.
-    pub fn table_format(mut self, format: Arc<dyn TableFormat>) -> Self {
-        self.settings.formats.push(format);
-        self
-    }
-
-    /// Adds a listener for the engine's events.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, stats::Event};
-    /// use std::sync::Arc;
-    /// let listener = |event: &Event| {
-    ///     if let Event::ReadOnly { reason } = event {
-    ///         eprintln!("no more writes: {reason}");
-    ///     }
-    /// };
-    /// let db = Db::builder().listener(Arc::new(listener)).open(dir.path())?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn listener(mut self, listener: Arc<dyn EventListener>) -> Self {
-        self.settings.listeners.push(listener);
-        self
-    }
-
-    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter
-    /// of [`max_log_bytes`](Builder::max_log_bytes), but at least 1 MiB and at most 64 MiB.
-    pub fn segment_bytes(mut self, bytes: u64) -> Self {
-        self.settings.segment_bytes = Some(bytes);
-        self
-    }
-
-    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only
-    /// flushes and the others compact. If the system supports it, all of them then run at a lower priority
-    /// than the program's own threads, and the compaction threads at the lowest. By default one thread
-    /// compacts for each core that the process may use, and for each 32 MiB of the
-    /// [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction is divided among those
-    /// that are free, but takes all cores only if writers wait for it. A flush starts up to this number of
-    /// threads for itself, if one cannot keep up with the writers, or if the program has called `flush`.
-    pub fn background_threads(mut self, threads: usize) -> Self {
-        self.settings.background_threads = Some(threads);
         self
     }
 
@@ -254,31 +176,92 @@ impl Builder {
         self
     }
 
-    /// Sets the default options for all keyspaces, including those that are created while the store is open.
-    /// The defaults do not apply to a keyspace that gets [its own options](Builder::keyspace_options) from
-    /// this builder. An option that was ever set explicitly for a keyspace overrides its default. The store
-    /// records the defaults. They stay in effect until the store is opened with other defaults, or with
-    /// options for that keyspace. A keyspace takes no default that conflicts with its own options, such as a
-    /// time to live if it has a fold.
-    ///
-    /// A time to live or a FIFO limit that the store already has as a default does not spread to a keyspace
-    /// that was created without it, for example by another program.
-    /// [`set_options`](crate::Keyspace::set_options) gives it to that keyspace. The store records defaults
-    /// only in the keyspaces that took them. If none has, they count as new, and spread.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, KeyspaceOptions, options::ByLevel};
-    /// let plain = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
-    /// Db::builder().keyspace_defaults(plain).open(dir.path())?.close()?;
-    /// assert_eq!(Db::open(dir.path())?.options().to_string(), "format plain");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn keyspace_defaults(mut self, options: KeyspaceOptions) -> Self {
-        self.settings.keyspace_defaults = options;
+    /// Lets the store keep its blocks in this cache, and not in its own or its pool's. The
+    /// [budget](Builder::memory_budget) then limits only memtables, batches and compactions.
+    pub fn cache(mut self, cache: &Cache) -> Self {
+        self.settings.cache = Some(cache.clone());
         self
     }
 
+    /// Keeps all memtables together near this many bytes, if that is less than half of the
+    /// [budget](Builder::memory_budget). Use it for a large cache beside small memtables. It counts as at
+    /// least half of [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    #[doc(alias = "write_buffer_size")]
+    pub fn max_memtable_bytes(mut self, bytes: usize) -> Self {
+        self.settings.max_memtable_bytes = bytes;
+        self
+    }
+}
+
+/// # Set durability, and how files are used
+///
+/// Most programs set only [`durability`](Builder::durability).
+impl Builder {
+    /// The durability of [`put`](crate::Keyspace::put) and other writes that do not specify one. Default
+    /// [`Durability::Buffered`], which keyspaces without a log always use.
+    pub fn durability(mut self, durability: Durability) -> Self {
+        self.settings.durability = durability;
+        self
+    }
+
+    /// Flushes the memtables that keep more than about this many bytes of the log on disk, which an opening
+    /// after a crash must read. At most and by default the [budget](Builder::memory_budget), and at least
+    /// [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    #[doc(alias("wal", "max_total_wal_size"))]
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.settings.max_log_bytes = bytes;
+        self
+    }
+
+    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter
+    /// of [`max_log_bytes`](Builder::max_log_bytes), but at least 1 MiB and at most 64 MiB.
+    pub fn segment_bytes(mut self, bytes: u64) -> Self {
+        self.settings.segment_bytes = Some(bytes);
+        self
+    }
+
+    /// Whether the store holds a [reserve](crate#a-full-disk) of disk space. Turn it off if the file system
+    /// has more room than it reports, as ext4 has for root. The store then writes until the disk refuses, and
+    /// may have no room left to compact. Default `true`.
+    pub fn reserve_space(mut self, yes: bool) -> Self {
+        self.settings.reserve_space = yes;
+        self
+    }
+
+    /// How tables are read and the log is written. Default [`TableIo::Mmap`].
+    pub fn table_io(mut self, table_io: TableIo) -> Self {
+        self.settings.table_io = table_io;
+        self
+    }
+
+    /// Whether reads of single blocks poll the device instead of sleeping until it answers (Linux only). On
+    /// virtual machines with a fast disk, this makes lookups in a store larger than memory up to a third
+    /// faster, for twice the processor time. At most half of the processors poll, and no read polls for
+    /// longer than 0.2 ms. Default false.
+    pub fn poll_reads(mut self, yes: bool) -> Self {
+        self.settings.poll_reads = yes;
+        self
+    }
+
+    /// Adds a table format to the built-in ones. Tables of this format can then be read, and
+    /// [`KeyspaceOptions::format`] can name it. A store does not open if it has a table of an unknown format.
+    /// The format may take the name of any built-in one but `block` and `plain`.
+    pub fn table_format(mut self, format: Arc<dyn TableFormat>) -> Self {
+        self.settings.formats.push(format);
+        self
+    }
+
+    /// The environment: files, clock and background work. Default [`LocalEnv`](crate::LocalEnv).
+    pub fn env(mut self, env: Arc<dyn Env>) -> Self {
+        self.settings.env = env;
+        self
+    }
+}
+
+/// # Set the options of keyspaces
+///
+/// Use [`keyspace_options`](Builder::keyspace_options) for each keyspace that needs any.
+impl Builder {
     /// Sets options for the keyspace `name`. Pass its hooks, which the store cannot record, and any options
     /// that you want to change. Other options that were set for this keyspace keep their values. Its recorded
     /// [defaults](Builder::keyspace_defaults) are dropped. This does not create the keyspace, but applies if
@@ -304,18 +287,28 @@ impl Builder {
         self
     }
 
-    /// Whether an option that [`set_options`](crate::Keyspace::set_options) has changed in an earlier run
-    /// still wins over the same [`keyspace_options`](Builder::keyspace_options) as then. Default true. With
-    /// `false`, those hold from the start, also if they delete more.
-    pub fn keep_changed_options(mut self, yes: bool) -> Self {
-        self.settings.keep_changed_options = yes;
-        self
-    }
-
-    /// Opens the keyspace `name` with its compactions [paused](crate::Keyspace::pause_compaction), if it
-    /// exists.
-    pub fn pause_compaction(mut self, name: impl Into<String>) -> Self {
-        self.settings.paused.push(name.into());
+    /// Sets the default options for all keyspaces, including those that are created while the store is open.
+    /// The defaults do not apply to a keyspace that gets [its own options](Builder::keyspace_options) from
+    /// this builder. An option that was ever set explicitly for a keyspace overrides its default. The store
+    /// records the defaults. They stay in effect until the store is opened with other defaults, or with
+    /// options for that keyspace. A keyspace takes no default that conflicts with its own options, such as a
+    /// time to live if it has a fold.
+    ///
+    /// A time to live or a FIFO limit that the store already has as a default does not spread to a keyspace
+    /// that was created without it, for example by another program.
+    /// [`set_options`](crate::Keyspace::set_options) gives it to that keyspace. The store records defaults
+    /// only in the keyspaces that took them. If none has, they count as new, and spread.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, KeyspaceOptions, options::ByLevel};
+    /// let plain = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
+    /// Db::builder().keyspace_defaults(plain).open(dir.path())?.close()?;
+    /// assert_eq!(Db::open(dir.path())?.options().to_string(), "format plain");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keyspace_defaults(mut self, options: KeyspaceOptions) -> Self {
+        self.settings.keyspace_defaults = options;
         self
     }
 
@@ -364,34 +357,60 @@ impl Builder {
         self
     }
 
-    /// The environment: files, clock and background work. Default [`LocalEnv`](crate::LocalEnv).
-    pub fn env(mut self, env: Arc<dyn Env>) -> Self {
-        self.settings.env = env;
+    /// Whether an option that [`set_options`](crate::Keyspace::set_options) has changed in an earlier run
+    /// still wins over the same [`keyspace_options`](Builder::keyspace_options) as then. Default true. With
+    /// `false`, those hold from the start, also if they delete more.
+    pub fn keep_changed_options(mut self, yes: bool) -> Self {
+        self.settings.keep_changed_options = yes;
+        self
+    }
+}
+
+/// # Limit and watch background work
+impl Builder {
+    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only
+    /// flushes and the others compact. If the system supports it, all of them then run at a lower priority
+    /// than the program's own threads, and the compaction threads at the lowest. By default one thread
+    /// compacts for each core that the process may use, and for each 32 MiB of the
+    /// [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction is divided among those
+    /// that are free, but takes all cores only if writers wait for it. A flush starts up to this number of
+    /// threads for itself, if one cannot keep up with the writers, or if the program has called `flush`.
+    pub fn background_threads(mut self, threads: usize) -> Self {
+        self.settings.background_threads = Some(threads);
         self
     }
 
-    /// Opens the store in this directory.
-    ///
-    /// # Errors
-    /// `Locked` if the store is already open, in this process or another. `NoStore` if there is none and it
-    /// may not be created. `NotEmpty` if the path is a file, if the directory holds something else, or if it
-    /// holds a store although [`error_if_exists`](Builder::error_if_exists) is set. `Corruption` or
-    /// `MissingFile` if the store is damaged. `Unsupported` if it needs a newer version or an unknown table
-    /// format. `Invalid` if an option is not valid, or if the options lack the fold or collector that a
-    /// keyspace was written with. `WrongKey` if the [key](Builder::encryption_key) is wrong or missing. `Io`
-    /// if the operating system fails.
+    /// Lets the store's compactions share a limit with those of other stores. By default it has [its
+    /// own](Db::set_compaction_rate).
+    pub fn compaction_rate(mut self, limit: &RateLimit) -> Self {
+        self.settings.compaction_rate = Some(limit.clone());
+        self
+    }
+
+    /// Opens the keyspace `name` with its compactions [paused](crate::Keyspace::pause_compaction), if it
+    /// exists.
+    pub fn pause_compaction(mut self, name: impl Into<String>) -> Self {
+        self.settings.paused.push(name.into());
+        self
+    }
+
+    /// Adds a listener for the engine's events.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, Error};
-    /// let missing = dir.path().join("missing");
-    /// let refused = Db::builder().create_if_missing(false).open(&missing);
-    /// assert!(matches!(refused, Err(Error::NoStore { .. })));
-    /// let db = Db::builder().memory_budget(64 << 20).open(&missing)?;
+    /// use esker::{Db, stats::Event};
+    /// use std::sync::Arc;
+    /// let listener = |event: &Event| {
+    ///     if let Event::ReadOnly { reason } = event {
+    ///         eprintln!("no more writes: {reason}");
+    ///     }
+    /// };
+    /// let db = Db::builder().listener(Arc::new(listener)).open(dir.path())?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn open(self, path: impl AsRef<Path>) -> Result<Db> {
-        Db::open_with(self.settings, self.pool, path.as_ref(), None)
+    pub fn listener(mut self, listener: Arc<dyn EventListener>) -> Self {
+        self.settings.listeners.push(listener);
+        self
     }
 }
 

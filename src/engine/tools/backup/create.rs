@@ -78,7 +78,10 @@ impl Db {
         let core = self.core();
         backup(core, to.into(), &core.store.dir, !core.read_only, None)
     }
+}
 
+/// # For layers: back up the store of another process
+impl Db {
     /// Like [`backup`](Db::backup), but records the generation as a backup of the store in `origin`. `self`
     /// must be open read-only. It must be either `origin` itself, perhaps as a [reader](Db::open_reader), or
     /// a checkpoint of `origin` that was never opened for writing. Either way, you can back up a store that
