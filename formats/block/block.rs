@@ -309,7 +309,7 @@ impl<'a> Block<'a> {
 
     /// An upper bound for the total length of the keys of any `entries` entries.
     #[inline]
-    pub(crate) fn most_key_bytes(&self, entries: usize) -> usize {
+    pub(crate) fn max_key_bytes(&self, entries: usize) -> usize {
         let shared = if self.layout.has_shared { usize::from(u8::MAX) } else { 0 };
         let tails = self.layout.values_at - self.layout.tails_at;
         entries.saturating_mul(self.prefix.len() + HEAD + shared).saturating_add(tails)

@@ -117,7 +117,7 @@ impl<'a> DataBlock<'a> {
     pub(crate) fn fitting_backwards(&self, to: usize, limit: usize) -> Result<usize> {
         match &self.layout {
             // Most blocks have short keys, so it is rarely necessary to add up their lengths.
-            Arranged::Columns(block) if block.most_key_bytes(to - limit) > MAX_RUN_KEYS => {
+            Arranged::Columns(block) if block.max_key_bytes(to - limit) > MAX_RUN_KEYS => {
                 self.ok(block.fitting_backwards(to, limit, MAX_RUN_KEYS))
             }
             Arranged::Columns(_) => Ok(limit),

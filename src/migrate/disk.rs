@@ -120,7 +120,8 @@ impl Disk {
     /// Removes a file or a whole directory, if it exists.
     pub(crate) fn remove(&self, path: &Path) -> Result<()> {
         let env = self.env();
-        match if self.is_dir(path)? { env.remove_dir_all(path) } else { env.remove_file(path) } {
+        let removed = if self.is_dir(path)? { env.remove_dir_all(path) } else { env.remove_file(path) };
+        match removed {
             Err(error) if error.kind() == NotFound => Ok(()),
             removed => removed.map_err(io(path, "remove")),
         }

@@ -160,10 +160,13 @@ impl Iter {
     pub fn step(&mut self, forward: bool) {
         match (&mut self.cursor, &self.rules) {
             _ if !self.is_valid => {}
-            (Some(cursor), None) => match if forward { cursor.next() } else { cursor.prev() } {
-                Ok(is_valid) => self.is_valid = is_valid,
-                Err(error) => self.arrive(Err(self.family.failure(error))),
-            },
+            (Some(cursor), None) => {
+                let moved = if forward { cursor.next() } else { cursor.prev() };
+                match moved {
+                    Ok(is_valid) => self.is_valid = is_valid,
+                    Err(error) => self.arrive(Err(self.family.failure(error))),
+                }
+            }
             _ => {
                 let moved = self.step_by_rules(forward);
                 self.arrive(moved);

@@ -89,7 +89,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (
         "src/engine/keyspaces",
-        "activity claims estimates final_sizes least_end old_tables old_versions pace unreadable_tables < backlog < state < map",
+        "activity claims estimates final_sizes min_end old_tables old_versions pace unreadable_tables < backlog < state < map",
     ),
     (
         "src/engine/manifest",

@@ -292,7 +292,7 @@ fn blocks_lie_within_pages_if_that_is_wanted() {
 fn what_is_copied_lies_within_pages() {
     let lz4 = WriteOptions::default().with_compression(Compression::Lz4);
     let fit_pages = lz4.clone().with_fit_pages(true);
-    for (from, least_copied) in [(lz4, 100), (fit_pages.clone(), 600)] {
+    for (from, min_copied) in [(lz4, 100), (fit_pages.clone(), 600)] {
         let source = table_of(&[100], &from);
         let reader = BlockFormat::new().open(BlockSource::from_memory(&source[..])).unwrap();
         let out = Shared::default();
@@ -319,7 +319,7 @@ fn what_is_copied_lies_within_pages() {
         let reader = BlockFormat::new().open(BlockSource::from_memory(&file[..])).unwrap();
         reader.verify().unwrap();
         assert_eq!(reader.properties().entries, 20_000);
-        assert!(copied >= least_copied, "{copied} blocks were copied");
+        assert!(copied >= min_copied, "{copied} blocks were copied");
         let most = blocks(&source).len() * 5 / 4;
         assert!(blocks(&file).len() <= most, "{} blocks", blocks(&file).len());
         let (across, _) = in_pages(&file);

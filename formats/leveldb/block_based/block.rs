@@ -25,7 +25,7 @@ const UNKNOWN: usize = 1 << 30;
 
 /// The most bytes that the whole keys of a block of `len` bytes may have. Without a limit, they could grow
 /// with the square of `len`.
-pub(super) fn most_key_bytes(len: usize) -> usize {
+pub(super) fn max_key_bytes(len: usize) -> usize {
     len.saturating_mul(256).saturating_add(1 << 20).min(1 << 31)
 }
 
@@ -120,7 +120,7 @@ impl<'a> Block<'a> {
     /// # Errors
     /// `Corruption`.
     pub fn pairs(&self) -> Result<Vec<(Vec<u8>, Range<usize>)>> {
-        let (mut pairs, mut key, mut left) = (Vec::new(), Vec::new(), most_key_bytes(self.bytes.len()));
+        let (mut pairs, mut key, mut left) = (Vec::new(), Vec::new(), max_key_bytes(self.bytes.len()));
         for number in 0..self.intervals() {
             let mut interval = self.interval(number)?;
             while let Some(entry) = interval.next()? {

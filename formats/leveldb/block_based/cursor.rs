@@ -1,7 +1,7 @@
 //! [`Cursor`]: ordered iteration. Entries can only be decoded forwards from a restart, so the cursor decodes
 //! a *piece*, one or a few whole intervals of a block, and takes its runs from that in either direction.
 
-use super::block::{Block, most_key_bytes};
+use super::block::{Block, max_key_bytes};
 use super::table::{IndexPlace, Table, check_lengths};
 use esker_table::layout::position::Position;
 use esker_table::layout::readahead::{Foresight, Readahead};
@@ -76,7 +76,7 @@ impl Cursor {
         self.keys.clear();
         self.intervals = first..first;
         let Some((place, bytes, intervals)) = &self.block else { return Ok(()) };
-        let (block, most) = (Block::parse(bytes, place.handle.offset)?, most_key_bytes(bytes.len()));
+        let (block, most) = (Block::parse(bytes, place.handle.offset)?, max_key_bytes(bytes.len()));
         while self.intervals.end < *intervals
             && (self.intervals.is_empty() || self.items.len() < want.min(PIECE))
         {

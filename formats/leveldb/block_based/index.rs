@@ -8,7 +8,7 @@
 //! This form is only in memory. It is a [`Slice`], so that the block cache can hold the partitions of a large
 //! index.
 
-use super::block::{Block, most_key_bytes};
+use super::block::{Block, max_key_bytes};
 use super::file::{BlockFile, Handle, u32_at};
 use esker_table::codec::varint::Reader;
 use esker_table::{Result, SeqNo, Slice};
@@ -124,7 +124,7 @@ fn unpack(file: &BlockFile, entries: &[u8], shape: IndexShape) -> Option<Slice> 
             file.split(&key).map(|(user_key, trailer)| (user_key, trailer.seqno()))?
         };
         keys.extend_from_slice(user_key);
-        let end = Some(keys.len()).filter(|&end| end <= most_key_bytes(entries.len()))? as u64;
+        let end = Some(keys.len()).filter(|&end| end <= max_key_bytes(entries.len()))? as u64;
         records.extend(
             [handle.offset, u64::from(handle.len) | end << 32, seqno].map(u64::to_le_bytes).as_flattened(),
         );

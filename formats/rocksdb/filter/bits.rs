@@ -60,16 +60,16 @@ fn newer_bloom(bits: &[u8], count: u8, hash: u64) -> Option<bool> {
 /// The first blocks may have one column less.
 fn ribbon(bits: &[u8], seed: u8, blocks: usize, hash: u64) -> Option<bool> {
     let words = bits.as_chunks::<16>().0;
-    let most_columns = Some(words.len().div_ceil(blocks.max(1)))
+    let max_columns = Some(words.len().div_ceil(blocks.max(1)))
         .filter(|columns| blocks >= 2 && (1..=32).contains(columns))?;
-    let narrow_blocks = most_columns * blocks - words.len();
+    let narrow_blocks = max_columns * blocks - words.len();
     let seed = u64::from(seed).wrapping_mul(0xc782_19a2_3eea_dd03);
     let hash = (hash ^ (seed ^ (seed & 0xf0f0_f0f0_f0f0_f0f0) >> 4) & 0xffff_ffff)
         .wrapping_mul(0x6193_d459_236a_3a0d);
     let start = ((u128::from(hash) * (blocks as u128 * 128 - 127)) >> 64) as usize;
     let (block, shift) = (start / 128, (start % 128) as u32);
     let (first, columns) =
-        (block * most_columns - block.min(narrow_blocks), most_columns - usize::from(block < narrow_blocks));
+        (block * max_columns - block.min(narrow_blocks), max_columns - usize::from(block < narrow_blocks));
     let mixed = hash.wrapping_mul(0xc28f_8282_2b65_0bed);
     let coefficients = u128::from(mixed) << 64 | u128::from(mixed ^ 0xc367_844a_6e52_731d) | 1;
     let word = |at: usize| words.get(at).copied().map(u128::from_le_bytes);

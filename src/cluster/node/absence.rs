@@ -30,7 +30,7 @@ pub(super) struct Absence {
     epoch: u64,
     /// Requests of members with an older epoch are refused. This is the last epoch that all members had,
     /// except absent ones. A node does not know that epoch after a start, and takes its own.
-    pub(super) least_epoch: u64,
+    pub(super) min_epoch: u64,
 }
 
 impl Absence {
@@ -70,6 +70,6 @@ impl Absence {
     /// Whether `node` may use a ring that this node has left behind.
     pub(super) fn is_behind(&self, node: NodeId, view: &ClusterView) -> bool {
         let epoch = view.members.get(&node).and_then(|member| member.epoch);
-        node != view.me && epoch.unwrap_or(0) < self.least_epoch
+        node != view.me && epoch.unwrap_or(0) < self.min_epoch
     }
 }

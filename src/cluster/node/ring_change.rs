@@ -73,7 +73,7 @@ impl RingChange {
         let all_know = all_know_but(&BTreeSet::new());
         view.is_agreed |= all_know || may_skip && all_know_but(&view.absent);
         if view.is_agreed && view.ring.is_some() {
-            cluster.absence.least_epoch = view.epoch;
+            cluster.absence.min_epoch = view.epoch;
         }
         if view.is_agreed {
             view.forget_former();

@@ -85,7 +85,7 @@ impl Node {
             replica.ready |= !self.identity.store_is_old;
         }
         if cluster.peers.list.is_none() {
-            cluster.absence.least_epoch = if state.ring.is_some() { state.epoch } else { 0 };
+            cluster.absence.min_epoch = if state.ring.is_some() { state.epoch } else { 0 };
             let config = GossipConfig {
                 interval: cluster.config.gossip_interval,
                 suspect_after: cluster.config.suspect_after,

@@ -77,7 +77,7 @@ impl SpilledKeyspace {
         let open = self.range_deletes.iter().filter(|(_, end, _)| end.is_empty());
         let Some(starts) = open.map(|(start, ..)| len_after(start)).max() else { return Ok(Vec::new()) };
         let own = self.spills.iter().map(|spill| len_after(&spill.meta().largest));
-        let stored = self.run.keyspace.least_end.note_stored(&self.run.keyspace.read_state());
+        let stored = self.run.keyspace.min_end.note_stored(&self.run.keyspace.read_state());
         let len = own.fold(starts.max(stored), usize::max);
         if len > MAX_KEY_LEN {
             return Err(Error::invalid(

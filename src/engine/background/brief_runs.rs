@@ -49,7 +49,7 @@ pub(crate) fn catch_up_before_close(core: &Core) {
             && bytes < MAX_BYTES
         {
             bytes += pick.choice.tables().map(|table| table.size_with_values()).sum::<u64>();
-            let threads = pick.choice.most_threads().min(core.committer.workers.load().compaction_threads());
+            let threads = pick.choice.max_threads().min(core.committer.workers.load().compaction_threads());
             let done = tolerate(keyspace, || run_within_space(core, keyspace, pick, threads).map(|()| true));
             if !matches!(done, Ok(true)) {
                 return;

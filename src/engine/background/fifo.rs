@@ -14,7 +14,7 @@ use super::new_tables::{discard, job_context, replace_tables};
 use super::run::{serve_others, tell_compacted};
 use super::told_job::ToldJob;
 use crate::compaction::picker::by_age;
-use crate::compaction::picker::fifo::{counted_bytes, least_bytes};
+use crate::compaction::picker::fifo::{counted_bytes, min_bytes};
 use crate::compaction::{JobContext, Measured, Pick, Reason, Report, Trim};
 use crate::error::{Error, Result};
 use crate::event::Event;
@@ -191,7 +191,7 @@ impl Trimmer<'_> {
 
     /// If a trim would leave too little, returns how many entries it would remove.
     fn too_many(&self, mut trim: Trim, tables: &[AddedFile]) -> Result<Option<u64>> {
-        let least = least_bytes(self.max_bytes);
+        let least = min_bytes(self.max_bytes);
         let affected = tables.iter().map(|table| self.final_size_of(table)).sum();
         let mut left = self.final_size.saturating_sub(affected);
         let mut removed = 0;

@@ -325,7 +325,7 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
         id: flush.keyspace.id,
         flushed_seqno: Some(flush.seqno()),
         bypassed_seqno: flush.sealed.iter().filter_map(|sealed| sealed.last_unlogged).max(),
-        least_end: flush.keyspace.least_end.to_record(&flush.keyspace.read_state()),
+        min_end: flush.keyspace.min_end.to_record(&flush.keyspace.read_state()),
         added: flush.added.clone(),
         ages: ttl::ages_up_to(core, flush.keyspace, flush.seqno()),
         ..KeyspaceEdit::default()

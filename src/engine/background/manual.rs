@@ -123,7 +123,7 @@ fn step(core: &Core, keyspace: &Arc<KeyspaceState>, plan: &mut ManualPlan) -> Re
         let is_busy = expects_runs(core, keyspace);
         // One step follows the other at once. So the compactions that writers need would never find a free
         // thread.
-        let wanted = if is_busy || core.is_limited_in_pool() { 1 } else { pick.choice.most_threads() };
+        let wanted = if is_busy || core.is_limited_in_pool() { 1 } else { pick.choice.max_threads() };
         let taken = core.committer.workers.take(Lane::Manual, wanted, is_busy);
         run_within_space(core, keyspace, pick, taken.threads)?;
     }

@@ -135,7 +135,7 @@ impl Scheduler<'_> {
 
     /// One compaction takes all cores only if writers wait for it.
     fn threads_for(&self, keyspace: &KeyspaceState, pick: &Pick) -> usize {
-        let most = pick.choice.most_threads();
+        let most = pick.choice.max_threads();
         if keyspace.backlog.slows_writers() {
             most
         } else {

@@ -49,7 +49,7 @@ struct Outcome {
     peak_disk: f64,
     /// The runs that a get meets during the load, and at rest.
     mean_runs: f64,
-    most_runs: usize,
+    max_runs: usize,
     runs_at_rest: f64,
     /// The mean during the load.
     busy_threads: f64,
@@ -125,7 +125,7 @@ impl Simulation {
             self.start_jobs();
             let runs = self.runs_met(flush);
             self.outcome.mean_runs += runs as f64 / flushes as f64;
-            self.outcome.most_runs = self.outcome.most_runs.max(runs);
+            self.outcome.max_runs = self.outcome.max_runs.max(runs);
         }
         self.outcome.load_seconds = self.now;
         self.outcome.busy_threads /= self.now;
@@ -209,7 +209,7 @@ impl Simulation {
             let most = self.sketch.with_context(|context| largest_compaction(&self.sketch.version, context));
             self.outcome.sliced += u64::from(compaction.bytes() > most);
             self.outcome.largest_compaction = self.outcome.largest_compaction.max(compaction.bytes());
-            let threads = self.load.take(choice.lane(), choice.most_threads(), self.sketch.expects_runs);
+            let threads = self.load.take(choice.lane(), choice.max_threads(), self.sketch.expects_runs);
             let bytes = compaction.bytes() as f64;
 
             self.sketch.running.push(Region::of(&choice));

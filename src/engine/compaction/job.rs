@@ -55,7 +55,7 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
     let borders = subcompaction_borders(
         context.tables,
         compaction,
-        context.threads.min(compaction.most_subcompactions()),
+        context.threads.min(compaction.max_subcompactions()),
     );
     let subcompaction = |index: usize| Subcompaction {
         context,
@@ -70,7 +70,7 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
     let (mut files, mut collected, mut all_samples) = (context.new_files(), Vec::new(), Vec::new());
     let mut all = Report { bytes_read: compaction.bytes(), ..Report::default() };
     for Outcome { written, report, samples } in
-        side_by_side(context.env.background(), "esker-merge", &subcompactions, Subcompaction::run)?
+        side_by_side(context.env.background(), "esker-compact", &subcompactions, Subcompaction::run)?
     {
         files.append(written.files);
         collected.extend(written.collected);

@@ -28,9 +28,9 @@ const AMPLE_SHARE: usize = 32;
 #[derive(Debug)]
 pub struct TableQuota {
     /// The limit for each of `resident`, `tables` and `descriptors`.
-    most_open: usize,
+    max_open: usize,
     /// The limit for each of `held_maps` and `held_descriptors`.
-    most_held: usize,
+    max_held: usize,
     resident: Permits,
     tables: Lru,
     descriptors: Lru,
@@ -47,11 +47,11 @@ struct Lineage {
 }
 
 impl TableQuota {
-    pub(super) fn new(most_open: usize, most_held: usize) -> Arc<TableQuota> {
+    pub(super) fn new(max_open: usize, max_held: usize) -> Arc<TableQuota> {
         let (resident, tables, descriptors, held_maps, held_descriptors) = Default::default();
         Arc::new(TableQuota {
-            most_open,
-            most_held,
+            max_open,
+            max_held,
             resident,
             tables,
             descriptors,
@@ -82,22 +82,22 @@ impl TableQuota {
 
     /// Allows a table to stay open, and to be mapped. The advice for its data splits the map in two.
     pub(crate) fn resident(&self) -> Option<Permit> {
-        self.resident.take(self.most_open)
+        self.resident.take(self.max_open)
     }
 
     /// Allows a map that keeps a file readable.
     pub(super) fn held_map(&self) -> Option<Permit> {
-        self.held_maps.take(self.most_held)
+        self.held_maps.take(self.max_held)
     }
 
     /// Allows a descriptor that keeps a file readable.
     pub(crate) fn held_descriptor(&self, file_limit: Option<u64>) -> Option<Permit> {
-        self.held_descriptors.take(self.most_held.min(files(file_limit) / 2))
+        self.held_descriptors.take(self.max_held.min(files(file_limit) / 2))
     }
 
     /// Keeps a table open until it is evicted.
     pub(crate) fn cache_table<T: Send + Sync + 'static>(&self, place: &Arc<Evictable<T>>, table: Arc<T>) {
-        self.tables.insert(place, table, self.most_open);
+        self.tables.insert(place, table, self.max_open);
     }
 
     /// Keeps a file open until it is evicted.
@@ -109,7 +109,7 @@ impl TableQuota {
     ) {
         let files = files(file_limit);
         let share = (files / 4).min(USUAL_DESCRIPTORS).max(files / AMPLE_SHARE);
-        self.descriptors.insert(place, file, self.most_open.min(share));
+        self.descriptors.insert(place, file, self.max_open.min(share));
     }
 }
 

@@ -5,7 +5,7 @@ use super::backlog::Backlog;
 use super::claims::Claims;
 use super::estimates::Estimates;
 use super::final_sizes::FinalSizes;
-use super::least_end::LeastEnd;
+use super::min_end::MinEnd;
 use super::old_tables::OldTables;
 use super::old_versions::OldVersions;
 use super::unreadable_tables::UnreadableTables;
@@ -135,7 +135,7 @@ pub(crate) struct KeyspaceState {
     /// The bytes above its FIFO limit that the last trim has had to leave.
     pub(crate) kept_excess: AtomicU64,
     pub(crate) final_sizes: FinalSizes,
-    pub(crate) least_end: LeastEnd,
+    pub(crate) min_end: MinEnd,
     pub(crate) backlog: Backlog,
     pub(crate) estimates: Estimates,
     pub(crate) old_versions: OldVersions,
@@ -216,7 +216,7 @@ impl KeyspaceState {
             purge_at: std::sync::Mutex::default(),
             kept_excess: AtomicU64::new(0),
             final_sizes: FinalSizes::default(),
-            least_end: LeastEnd::default(),
+            min_end: MinEnd::default(),
             read: Pinned::new(read),
             gaps,
             flushing: std::sync::Mutex::new(()),
@@ -473,7 +473,7 @@ impl KeyspaceState {
         let previous = self.read_state();
         let views = previous.views_for(&version);
         let mut layers = lock(&self.layers);
-        self.least_end.note_stored(&self.read_state());
+        self.min_end.note_stored(&self.read_state());
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
         self.kept_excess.store(0, Ordering::Relaxed);
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);

@@ -70,7 +70,7 @@ pub(crate) struct KeyspaceEdit {
     pub(crate) bypassed_seqno: Option<SeqNo>,
     /// This many 0xff bytes lie after every key that the log has had for the keyspace. Left out if one is
     /// enough.
-    pub(crate) least_end: Option<u64>,
+    pub(crate) min_end: Option<u64>,
     /// Pairs of level and file number. A file that is removed and added in the same edit moves.
     pub(crate) removed: Vec<(usize, u64)>,
     pub(crate) added: Vec<AddedFile>,
@@ -186,7 +186,7 @@ impl KeyspaceEdit {
         if let Some(seqno) = self.bypassed_seqno {
             line(format!("keyspace {id}: log bypassed at sequence number {seqno}"));
         }
-        if let Some(len) = self.least_end {
+        if let Some(len) = self.min_end {
             line(format!("keyspace {id}: all keys so far are below {len} bytes of 0xff"));
         }
         if !self.ages.is_empty() {

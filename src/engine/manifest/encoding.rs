@@ -185,7 +185,7 @@ fn encode_keyspace(edit: &KeyspaceEdit, out: &mut Vec<u8>) {
     put_flag(out, keyspace_tag::DROPPED, edit.dropped);
     put_number(out, keyspace_tag::FLUSHED, edit.flushed_seqno);
     put_number(out, keyspace_tag::BYPASSED, edit.bypassed_seqno);
-    put_number(out, keyspace_tag::MIN_END, edit.least_end);
+    put_number(out, keyspace_tag::MIN_END, edit.min_end);
     if !edit.ages.is_empty() {
         put_numbers(
             out,
@@ -214,7 +214,7 @@ fn decode_keyspace(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<KeyspaceEdit,
             keyspace_tag::RECORD => fields.once(&mut edit.record, decode_record(value)?)?,
             keyspace_tag::DROPPED => fields.flag(&mut edit.dropped, true, value)?,
             keyspace_tag::BYPASSED => fields.once(&mut edit.bypassed_seqno, number(value)?)?,
-            keyspace_tag::MIN_END => fields.once(&mut edit.least_end, number(value)?)?,
+            keyspace_tag::MIN_END => fields.once(&mut edit.min_end, number(value)?)?,
             keyspace_tag::FLUSHED => fields.once(&mut edit.flushed_seqno, number(value)?)?,
             keyspace_tag::REMOVED => {
                 let removed =

@@ -24,8 +24,8 @@ pub(crate) struct KeyspaceState {
     pub(crate) flushed_seqno: SeqNo,
     /// The sequence number of the last change that has reached the tables without a record in the log, or 0.
     pub(crate) bypassed_seqno: SeqNo,
-    /// See [`KeyspaceEdit::least_end`].
-    pub(crate) least_end: Option<u64>,
+    /// See [`KeyspaceEdit::min_end`].
+    pub(crate) min_end: Option<u64>,
     /// The ages of its entries.
     pub(crate) ages: Ages,
 }
@@ -148,8 +148,8 @@ impl StoreState {
             _ => edit.ages.clone(),
         };
         let bypassed_seqno = edit.bypassed_seqno.unwrap_or(0).max(existing.map_or(0, |k| k.bypassed_seqno));
-        let least_end = edit.least_end.max(existing.and_then(|k| k.least_end));
-        Ok(Some(KeyspaceState { record, version, flushed_seqno, bypassed_seqno, least_end, ages }))
+        let min_end = edit.min_end.max(existing.and_then(|k| k.min_end));
+        Ok(Some(KeyspaceState { record, version, flushed_seqno, bypassed_seqno, min_end, ages }))
     }
 
     /// Checks that no two keyspaces have the same name. Looks only at names in the edit.
@@ -270,7 +270,7 @@ impl StoreState {
             bypassed_seqno: Some(keyspace.bypassed_seqno).filter(|&seqno| seqno > 0),
             added: as_added(&keyspace.version).collect(),
             ages: keyspace.ages.clone(),
-            least_end: keyspace.least_end,
+            min_end: keyspace.min_end,
             ..KeyspaceEdit::default()
         });
         VersionEdit {

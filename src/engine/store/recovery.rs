@@ -242,7 +242,7 @@ impl Recovered {
             }
             let Some(keyspace) = self.keyspaces.get_mut(&op.keyspace) else { continue };
             if seqno <= keyspace.flushed_seqno {
-                keyspace.state.least_end.note_key(op.key);
+                keyspace.state.min_end.note_key(op.key);
                 continue;
             }
             self.needs_mark |= op.needs_mark();
@@ -299,7 +299,7 @@ impl Budget {
 impl RecoveredKeyspace {
     fn new(state: KeyspaceState, recorded: &RecordedKeyspace) -> RecoveredKeyspace {
         state.note_unlogged(recorded.bypassed_seqno);
-        state.least_end.note_recorded(recorded.least_end);
+        state.min_end.note_recorded(recorded.min_end);
         RecoveredKeyspace {
             state: Arc::new(state),
             flushed_seqno: recorded.flushed_seqno,

@@ -179,8 +179,8 @@ impl Reserve {
         let largest = runs().map(|run| run.tables.extremes().max_size).max().unwrap_or(0);
         let largest_values = value_tables().map(|table| table.size).max().unwrap_or(0);
         self.table_bytes.store(versions.iter().map(|version| version.bytes()).sum(), Relaxed);
-        let most_runs = versions.iter().map(|version| version.runs().count() as u64).max().unwrap_or(0);
-        let for_pieces = if largest == 0 { 0 } else { (most_runs.min(MAX_RUNS) + MORE_PIECES) * BLOCK };
+        let max_runs = versions.iter().map(|version| version.runs().count() as u64).max().unwrap_or(0);
+        let for_pieces = if largest == 0 { 0 } else { (max_runs.min(MAX_RUNS) + MORE_PIECES) * BLOCK };
         self.compaction_bytes.store(largest + largest_values + for_pieces, Relaxed);
         let key_bytes = |run: &SortedRun| run.tables.first().map_or(0, |table| table.largest.len() as u64);
         let deletes = |run: &SortedRun| {

@@ -61,7 +61,7 @@ struct Shared {
     /// Made by the first get in a store that is larger than memory.
     pairs: OnceLock<PairCache>,
     /// The capacity at the start, which is the largest.
-    most_bytes: u64,
+    max_bytes: u64,
     division: Mutex<Division>,
 }
 
@@ -128,7 +128,7 @@ impl CachedBlocks {
             blocks: sharded(bytes, items, ByBytes),
             seen: AdmissionFilter::new(bytes / BYTES_PER_OFFER),
             pairs: OnceLock::new(),
-            most_bytes: bytes,
+            max_bytes: bytes,
             division: Mutex::new(Division { total: bytes, blocks: bytes, pairs: 0, credit: 0 }),
         };
         CachedBlocks::of_store(Arc::new(shared), 0, metrics)
@@ -184,7 +184,7 @@ impl CachedBlocks {
         if options.verify == Verify::Always {
             return table.get(key, options);
         }
-        let pairs = self.shared.pairs.get_or_init(|| PairCache::new(self.shared.most_bytes));
+        let pairs = self.shared.pairs.get_or_init(|| PairCache::new(self.shared.max_bytes));
         let id = PairId::new(self.store, table.meta(), key);
         if let Some(answer) = pairs.get(&id, key.user_key) {
             add(self.metrics.pair_hits.mine(), 1);

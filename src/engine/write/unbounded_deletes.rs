@@ -25,7 +25,7 @@ impl Committer {
                 state
                     .active
                     .get(&op.keyspace)
-                    .map_or(0, |one| one.keyspace.least_end.note_stored(&one.keyspace.read_state()))
+                    .map_or(0, |one| one.keyspace.min_end.note_stored(&one.keyspace.read_state()))
             };
             let len = lens.entry(op.keyspace).or_insert_with(stored);
             *len = len_after(op.key).max(*len);

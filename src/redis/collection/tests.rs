@@ -211,7 +211,7 @@ fn deep_trees_with_patches_are_like_a_map() {
             let max_pair_bytes = [2 << 10, 6 << 10][seed as usize % 2];
             Home { max_pair_bytes, ..home(&disk, Layout { may_patch, ..TIGHT }) }
         };
-        let (mut hash, mut most_patched) = (Collection::new(Kind::Hash, small(true)), 0);
+        let (mut hash, mut max_patched) = (Collection::new(Kind::Hash, small(true)), 0);
         for step in 0..24_000usize {
             // Two stretches mostly remove. The second leaves few entries.
             let removes = if matches!(step / 4000, 2 | 5) { below(8) > 0 } else { below(8) == 0 };
@@ -231,7 +231,7 @@ fn deep_trees_with_patches_are_like_a_map() {
                 let found = entries(&hash.main, rank..rank + 150, step % 80 == 0);
                 assert_eq!(rank, model.range(..key).count(), "seed {seed}");
                 assert!(found.iter().map(|(key, value)| (key, value)).eq(expected), "seed {seed}");
-                most_patched = most_patched.max(disk.patched_pages());
+                max_patched = max_patched.max(disk.patched_pages());
             }
             if step % 3 == 0 {
                 // For a while, a node is unsure of the other nodes' releases.
@@ -242,7 +242,7 @@ fn deep_trees_with_patches_are_like_a_map() {
                 };
             }
         }
-        assert!(most_patched > 3, "seed {seed}");
+        assert!(max_patched > 3, "seed {seed}");
         assert_eq!(entries(&hash.main, 0..usize::MAX, true), Vec::from_iter(model));
         hash.main.remove_range(0..usize::MAX).unwrap();
         assert_eq!((header_of(&disk, hash), disk.stored_bytes()), (None, 0));

@@ -118,7 +118,8 @@ pub(super) fn state(r: &mut Reader<'_>) -> Option<ClusterState> {
     // Esker 0.1.0 supports at most one ring and no resize. Anything more is sent only to nodes that support
     // it.
     let parts = r.u8()?;
-    match if parts & RESIZE == 0 { parts } else { parts & !(RESIZE | NEXT_MODE) } {
+    let other_parts = if parts & RESIZE == 0 { parts } else { parts & !(RESIZE | NEXT_MODE) };
+    match other_parts {
         0 => {}
         1 => state.ring = Some(ring(r)?),
         2 => (state.ring, state.other_ring) = (Some(ring(r)?), Some(ring(r)?)),

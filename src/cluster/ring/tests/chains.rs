@@ -1,7 +1,7 @@
 //! Rules 3 and 4: balance and little movement, while members join, leave and change their weights.
 
 use super::cluster::{Cluster, Draw};
-use super::least::least_moved;
+use super::least::min_moved;
 use super::reference::best_shares;
 use super::rows;
 use crate::ring::{Partition, Ring};
@@ -72,7 +72,7 @@ fn walk(sum: &mut Sum, mut cluster: Cluster, draw: &mut Draw, most: usize, seed:
         sum.grown += grown;
         if moved * 20 > grown * 21 {
             sum.forced += 1;
-            let least = least_moved(&previous, &cluster.members, cluster.replicas, FORCED_SLACK);
+            let least = min_moved(&previous, &cluster.members, cluster.replicas, FORCED_SLACK);
             assert!(i64::from(moved) * 20 <= least * 21, "{what}: moved {moved}, not {least}");
         }
         assert_eq!(cluster.ring(PARTITIONS, Some(&ring)), ring, "an unchanged cluster moves nothing");
@@ -165,7 +165,7 @@ fn a_higher_replication_factor_keeps_existing_replicas() {
         rows::check(&three, 3);
         check_shares(&three, "a third replica");
         let (moved, grown) = movement(&two, &three);
-        let least = least_moved(&two, &cluster.members, 3, 0.05);
+        let least = min_moved(&two, &cluster.members, 3, 0.05);
         assert!(
             i64::from(moved) * 20 <= i64::from(grown).max(least) * 21,
             "seed {seed}: {moved} for {grown}"

@@ -91,7 +91,7 @@ impl Network {
 
 /// Returns the smallest number of replicas that must move when a ring of `members` replaces `previous`. Each
 /// member may miss its best share by the fraction `slack`, or by one place if that is more.
-pub(super) fn least_moved(previous: &Ring, members: &[RingMember], replicas: usize, slack: f64) -> i64 {
+pub(super) fn min_moved(previous: &Ring, members: &[RingMember], replicas: usize, slack: f64) -> i64 {
     let partitions = previous.partitions();
     let n = replicas.min(members.len());
     let tree = zones_by_dc(members);

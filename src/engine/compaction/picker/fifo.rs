@@ -2,7 +2,7 @@
 //! size is too large. Expired entries must not push out living ones, so tables of which much has expired are
 //! [rewritten](entry_expiry) first.
 //!
-//! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit
+//! A table is dropped only if nothing older stays, and if [enough](min_bytes) stays. Otherwise the limit
 //! needs a [trim](crate::compaction::Trim), which removes single entries.
 
 use super::value_gc::ValueGc;
@@ -50,7 +50,7 @@ pub(crate) fn counted_bytes(version: &Version) -> u64 {
 }
 
 /// The limit never takes a keyspace below this size: three quarters of it.
-pub(crate) fn least_bytes(max_bytes: u64) -> u64 {
+pub(crate) fn min_bytes(max_bytes: u64) -> u64 {
     max_bytes - max_bytes / 4
 }
 
@@ -72,7 +72,7 @@ pub(super) fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pic
     for (index, table) in tables.iter().enumerate() {
         left = left.saturating_sub(size_of(table));
         newest = newest.max(table.max_seqno);
-        if left < least_bytes(max_bytes) {
+        if left < min_bytes(max_bytes) {
             break;
         }
         if tables.get(index + 1).is_none_or(|next| next.min_seqno >= newest) {

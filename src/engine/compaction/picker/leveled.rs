@@ -94,8 +94,8 @@ impl<'a> Leveled<'a> {
     /// Whether any stack may be urgent enough to get a thread. That is quicker to tell than what the stacks
     /// are.
     pub(super) fn may_get_thread(&self) -> bool {
-        let most_runs = self.version.levels[1..].iter().map(|level| level.runs.len()).max().unwrap_or(0);
-        self.context.has_thread_for(most_runs as f64 / full_depth(self.ratio) as f64)
+        let max_runs = self.version.levels[1..].iter().map(|level| level.runs.len()).max().unwrap_or(0);
+        self.context.has_thread_for(max_runs as f64 / full_depth(self.ratio) as f64)
     }
 
     /// One byte in this many may be dead. Twice as much may be dead while more runs are expected, which saves

@@ -337,7 +337,7 @@ impl Compaction {
     }
 
     /// The most threads that the compaction can keep busy. Each should write at least two tables.
-    pub(crate) fn most_subcompactions(&self) -> usize {
+    pub(crate) fn max_subcompactions(&self) -> usize {
         (self.bytes() / self.table_bytes / 2).max(1) as usize
     }
 
@@ -466,8 +466,8 @@ impl Choice {
     }
 
     /// The most threads that the choice can keep busy.
-    pub(crate) fn most_threads(&self) -> usize {
-        if let Choice::Compact(compaction) = self { compaction.most_subcompactions() } else { 1 }
+    pub(crate) fn max_threads(&self) -> usize {
+        if let Choice::Compact(compaction) = self { compaction.max_subcompactions() } else { 1 }
     }
 
     pub(crate) fn inputs(&self) -> &[InputRun] {

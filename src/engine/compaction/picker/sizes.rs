@@ -44,9 +44,9 @@ pub(super) fn table_bytes(level_bytes: u64, version: &Version, context: &PickCon
         _ => (TIERED_TABLE_BYTES, TIERED_TABLE_BYTES),
     };
     let Totals { bytes, entries, .. } = version.totals();
-    let most_keys = context.memtable_bytes * 3 / 2 / context.compaction_threads / MEMORY_A_KEY;
+    let max_keys = context.memtable_bytes * 3 / 2 / context.compaction_threads / MEMORY_A_KEY;
     let most = named.saturating_mul(MAX_GROWTH).min(context.memtable_bytes * MAX_MEMTABLES_A_TABLE);
-    let most = most.min(most_keys.saturating_mul(bytes / entries.max(1)));
+    let most = most.min(max_keys.saturating_mul(bytes / entries.max(1)));
     (level_bytes / MANY_TABLES).min(most).max(usual).max(1)
 }
 

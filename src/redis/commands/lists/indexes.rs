@@ -45,7 +45,8 @@ pub(super) fn lrange(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 pub(super) fn lindex(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let list = context.view(args.get(1), Kind::List)?;
     // As in Redis, a wrong index is an error only if the key exists.
-    match if list.is_empty() { None } else { position(&list, integer(args.get(2))?) } {
+    let found = if list.is_empty() { None } else { position(&list, integer(args.get(2))?) };
+    match found {
         Some(at) => write_elements(&list, at..at + 1, false, &mut context.reply)?,
         None => context.reply.null(),
     }

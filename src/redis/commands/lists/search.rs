@@ -17,13 +17,12 @@ fn search(
     mut found: impl FnMut(usize) -> Result<bool, ErrorReply>,
 ) -> Result<(), ErrorReply> {
     let mut positions = within.clone();
-    list.main.visit(within, from == End::Tail, &mut |_, element| match if from == End::Head {
-        positions.next()
-    } else {
-        positions.next_back()
-    } {
-        Some(at) if element == wanted => found(at),
-        _ => Ok(true),
+    list.main.visit(within, from == End::Tail, &mut |_, element| {
+        let position = if from == End::Head { positions.next() } else { positions.next_back() };
+        match position {
+            Some(at) if element == wanted => found(at),
+            _ => Ok(true),
+        }
     })
 }
 

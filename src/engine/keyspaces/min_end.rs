@@ -1,4 +1,4 @@
-//! [`LeastEnd`]: where a range delete must end to cover all keys of a keyspace.
+//! [`MinEnd`]: where a range delete must end to cover all keys of a keyspace.
 
 use crate::read::ReadState;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// removed such a key while the log still holds it. A feed or a repair would keep that key, if a later range
 /// delete ended before it.
 #[derive(Debug, Default)]
-pub(crate) struct LeastEnd(AtomicUsize);
+pub(crate) struct MinEnd(AtomicUsize);
 
-impl LeastEnd {
+impl MinEnd {
     pub(crate) fn note_key(&self, key: &[u8]) {
         self.raise(len_after(key));
     }
