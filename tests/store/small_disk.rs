@@ -121,6 +121,18 @@ fn the_error_names_what_keeps_deleted_pairs_and_nothing_is_rewritten_for_it() {
 }
 
 #[test]
+fn the_error_says_how_much_log_its_readers_keep() {
+    let env = disk_of(DISK);
+    let db = on(&env).open("/db").unwrap();
+    db.keep_changes("reader").unwrap();
+    fill(&db);
+    let error = db.put("more", noise(0, 500_000)).unwrap_err().to_string();
+    let kept = env.files().into_iter().filter(|(path, _)| path.contains("kept-log"));
+    let kib = kept.map(|(_, len)| len).sum::<u64>() >> 10;
+    assert!(error.contains(&format!("a subscription or a feed keeps {kib} KiB of log")), "{kib}: {error}");
+}
+
+#[test]
 fn expired_entries_make_room_before_half_of_a_table_has_expired() {
     let env = disk_of(DISK);
     let db = on(&env).open("/db").unwrap();

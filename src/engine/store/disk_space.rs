@@ -100,15 +100,19 @@ impl Core {
             parts.push("an open range or cursor keeps old tables".to_owned());
         }
         if self.snapshots.count() > 0 {
-            parts.push(format!("snapshots or transactions that keep old values: {}", self.snapshots.count()));
+            let count = self.snapshots.count();
+            parts.push(format!(
+                "snapshots or transactions that keep old values: {count} (a refused transaction counts \
+                 itself)"
+            ));
         }
         let versions = Vec::from_iter(keyspaces.iter().map(|keyspace| keyspace.version()));
         let oldest = versions.iter().filter_map(|version| version.runs().last()?.tables.first());
         if oldest.take(LOOKED_AT).any(|table| env.is_linked(&FileName::Table(table.number).path(dir))) {
             parts.push("a checkpoint or another hard link keeps tables".to_owned());
         }
-        if let Ok(segments @ 1..) = env.read_dir(&dir.join(KEPT_LOG)).map(|names| names.len()) {
-            parts.push(format!("segments that wait for a subscription, a feed or a backup: {segments}"));
+        if let kept @ 1.. = self.kept_log_size() {
+            parts.push(format!("a continuous backup, a subscription or a feed keeps {} of log", size(kept)));
         }
         if let Some(paused) =
             keyspaces.iter().filter(|one| one.is_paused()).max_by_key(|one| one.version().bytes())
@@ -121,6 +125,13 @@ impl Core {
             parts.push(format!("`{}` is FIFO, and frees only whole tables", fifo.name()));
         }
         parts.join("; ")
+    }
+
+    /// The bytes of the files that only readers of the log need.
+    fn kept_log_size(&self) -> u64 {
+        let (env, folder) = (&self.store.env, self.store.dir.join(KEPT_LOG));
+        let names = env.read_dir(&folder).unwrap_or_default();
+        names.iter().filter_map(|name| env.file_len(&folder.join(name)).ok()).sum()
     }
 
     /// The earlier versions of a keyspace that readers hold for more than a moment.

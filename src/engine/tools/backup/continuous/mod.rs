@@ -45,6 +45,8 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 /// A running [continuous backup](Db::back_up_continuously). It ends when this is dropped, or when the store
 /// is closed. Neither waits for the last writes: call [`finish`](ContinuousBackup::finish) for that. A drop
 /// before the close saves the unsent log in the store, and the next backup to the same place sends it.
+/// What the disk has no room for is given up: those writes arrive with the next generation, and no restore
+/// reaches a moment among them.
 #[must_use = "the backup ends when this is dropped"]
 pub struct ContinuousBackup {
     signals: Arc<Signals>,
