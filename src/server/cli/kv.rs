@@ -159,12 +159,22 @@ pub(crate) struct DeleteRange {
 
 impl DeleteRange {
     pub(crate) fn run(&self) -> RunResult {
+        let (from, end) = self.bounds()?;
+        let range = (Bound::Included(from), end);
+        self.target.write(false, |keyspace, batch| {
+            if keyspace.range(range.clone()).keys().next().is_none() {
+                say("the range has no keys; write keys as `esker scan` prints them");
+            }
+            keyspace.delete_range_to(batch, range);
+        })
+    }
+
+    /// The first key, and the end.
+    fn bounds(&self) -> Result<(Vec<u8>, Bound<Vec<u8>>), Failure> {
         let bytes = |text: &Option<Text>| text.as_ref().map(Text::bytes).transpose();
         if let Some(prefix) = bytes(&self.prefix)? {
             let end = after_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
-            return self.target.write(false, |keyspace, batch| {
-                keyspace.delete_range_to(batch, (Bound::Included(prefix), end));
-            });
+            return Ok((prefix, end));
         }
         let (from, to) = (bytes(&self.from)?.unwrap_or_default(), bytes(&self.to)?.unwrap_or_default());
         if from > to {
@@ -174,9 +184,7 @@ impl DeleteRange {
                 escaped(&to)
             )));
         }
-        self.target.write(false, |keyspace, batch| {
-            keyspace.delete_range_to(batch, from..to);
-        })
+        Ok((from, Bound::Excluded(to)))
     }
 }
 

@@ -41,7 +41,9 @@ fn arguments_and_output_are_escaped_unless_raw() {
 fn a_range_is_deleted_from_inclusive_to_exclusive() {
     let scratch = Scratch::with_pairs(b"a\t1\nb\t2\nc\t3\nd\t4\n");
     let db = &scratch.db();
-    esker(&["delete-range", "--db", db, "b", "d"]).text(0);
+    let deleted = esker(&["delete-range", "--db", db, "b", "d"]);
+    assert_eq!((deleted.text(0), deleted.err.as_str()), ("", ""));
+    assert!(esker(&["delete-range", "--db", db, "0", "5000"]).sentence(0).contains("has no keys"));
     assert_eq!(esker(&["scan", "--db", db]).text(0), "a\t1\nd\t4\n");
     esker(&["delete-range", "--db", db, "a", "a"]).text(0);
     assert_eq!(esker(&["scan", "--db", db]).text(0), "a\t1\nd\t4\n");
