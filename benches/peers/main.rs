@@ -104,6 +104,9 @@ fn run(run: &Run) -> Result<()> {
 
 fn table(table: &Table) -> Result<()> {
     let lines = Lines::read(&table.files)?;
+    if !lines.patterns.is_empty() {
+        return Err("`table` takes the files of `run`; give those of `mixed` to `plot`".into());
+    }
     print!("{}", table::of(&lines.headers, &lines.measured));
     Ok(())
 }

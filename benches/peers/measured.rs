@@ -89,6 +89,8 @@ impl Measured {
 /// What a plot needs from a line of `mixed --out`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct PatternRate {
+    /// Only runs with equal conditions can be compared.
+    pub(crate) conditions: String,
     pub(crate) pattern: String,
     pub(crate) peer: PeerName,
     pub(crate) steps_per_s: Option<f64>,

@@ -71,6 +71,17 @@ pub(crate) struct Mixed {
 }
 
 impl Mixed {
+    fn conditions(&self) -> String {
+        let mut words = format!("{} rows, {} s, budget of {} MiB", self.rows, self.seconds, self.budget);
+        if let Some(limit) = self.memory_limit {
+            words += &format!(" in {limit} MiB");
+        }
+        if !self.rate.is_empty() {
+            words += ", paced";
+        }
+        words
+    }
+
     fn rate_of(&self, pattern: Pattern) -> Option<u32> {
         let mut rates = self.patterns.iter().zip(self.rate.iter().cycle());
         rates.find(|(of, _)| **of == pattern).map(|(_, &rate)| rate)
@@ -111,6 +122,7 @@ pub(crate) fn run(mixed: &Mixed) -> Result<()> {
                 eprintln!("round {} of {}: {} on {}", round + 1, mixed.rounds, pattern.name(), peer.name());
                 let trial: Trial = rerun(peer, &["--child-pattern", &pattern.name()])?;
                 out.write(&serde_json::json!({
+                    "conditions": mixed.conditions(),
                     "pattern": pattern.name(),
                     "peer": peer,
                     "steps_per_s": trial.rate(),

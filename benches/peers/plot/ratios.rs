@@ -33,7 +33,9 @@ struct Row {
 /// `None` unless Esker and another store have run the same work.
 pub(super) fn plot(groups: &[Group<'_>], patterns: &[PatternRate]) -> Option<String> {
     let mut panels = Vec::from_iter(groups.iter().map(Panel::of_group));
-    panels.push(Panel::of_patterns(patterns));
+    for conditions in BTreeSet::from_iter(patterns.iter().map(|one| &one.conditions)) {
+        panels.push(Panel::of_patterns(patterns, conditions));
+    }
     panels.retain(|panel| panel.rows.iter().flat_map(|row| &row.ratios).any(Option::is_some));
     if panels.is_empty() {
         return None;
@@ -41,7 +43,7 @@ pub(super) fn plot(groups: &[Group<'_>], patterns: &[PatternRate]) -> Option<Str
     let others = BTreeSet::from_iter(panels.iter().flat_map(|panel| panel.others.clone()));
     let mut svg = Svg::new();
     let what = "Right of the dark line, Esker is faster. A ratio beyond the axis lies at its end.";
-    heading(&mut svg, "Esker's speed divided by that of", what, &Vec::from_iter(others));
+    heading(&mut svg, "Esker's speed divided by that of each other store", what, &Vec::from_iter(others));
     for pair in panels.chunks(2) {
         let top = svg.bottom;
         for (panel, left) in pair.iter().zip([MARGIN, WIDTH / 2.0 + MARGIN]) {
@@ -68,7 +70,8 @@ impl Panel {
         Panel { title: group.to_string(), others, rows }
     }
 
-    fn of_patterns(rates: &[PatternRate]) -> Panel {
+    fn of_patterns(all: &[PatternRate], conditions: &str) -> Panel {
+        let rates = Vec::from_iter(all.iter().filter(|one| one.conditions == conditions));
         let peers = BTreeSet::from_iter(rates.iter().map(|one| one.peer));
         let others = Vec::from_iter(peers.into_iter().filter(|peer| !peer.is_own()));
         let mut rows = Vec::new();
@@ -78,7 +81,7 @@ impl Panel {
                 median(rounds.filter_map(|one| one.steps_per_s))
             }));
         }
-        Panel { title: "mixed use: seeks, overwrites and deletes at once".to_owned(), others, rows }
+        Panel { title: format!("mixed use, {conditions}"), others, rows }
     }
 
     fn draw(&self, svg: &mut Svg, left: f64, top: f64) {
@@ -122,7 +125,8 @@ mod tests {
             ("index", PeerName::Lmdb, 800.0),
             ("posts", PeerName::Lmdb, 5.0),
         ];
-        let rates = rates.map(|(pattern, peer, rate)| PatternRate {
+        let mut rates = rates.map(|(pattern, peer, rate)| PatternRate {
+            conditions: "in memory".to_owned(),
             pattern: pattern.to_owned(),
             peer,
             steps_per_s: Some(rate),
@@ -130,6 +134,7 @@ mod tests {
         let svg = plot(&[], &rates).unwrap();
         assert_eq!(svg.matches("<circle").count(), 1);
         assert!(svg.contains(">0.75<") && svg.contains(">0.25×<") && svg.contains(">16×<"), "{svg}");
-        assert_eq!(plot(&[], &rates[..3]), None);
+        rates[3].conditions = "beyond memory".to_owned();
+        assert_eq!(plot(&[], &rates), None);
     }
 }
