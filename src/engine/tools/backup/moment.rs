@@ -192,7 +192,8 @@ impl Backups {
             }
             None if is_encrypted && !route.chunks.is_empty() => {
                 let what = format!(
-                    "encrypted writes follow generation {number}; restore that alone by its number, or give its key"
+                    "encrypted writes follow generation {number}, and a restore by its number omits them; \
+                     for the whole store, give its key"
                 );
                 return Err(Error::WrongKey { path: self.storage.place.path.clone(), what });
             }
