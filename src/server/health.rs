@@ -21,6 +21,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const STOPPED: &str = "the node is stopped; start it again";
 
+/// The engine's own advice for a failed store does not know that other nodes have copies.
+const MEMBER_REMEDY: &str = ". If its disk is lost and other nodes have its keys, stop this node instead, and \
+                             start it with an empty directory and `join`";
+
+const READ_ONLY: &str = "read_only";
 const STOPPED_COMMANDS: &str = "needs_linearizable";
 
 /// A continuous backup that is further behind is a problem, even if nothing fails.
@@ -37,6 +42,8 @@ const KNOWS_COLLECTIONS: u64 = 64;
 const READS_RECEIPTS: u64 = 128;
 /// Its clients send commands that need a linearizable keyspace.
 const NEEDS_CONSENSUS: u64 = 256;
+/// Its store takes no writes. The node itself learns that only from a refused write, which may never come.
+const IS_READ_ONLY: u64 = 512;
 
 /// The problems of a server that the other members repeat: the bit, and the kind, severity and text that they
 /// give it.
@@ -124,8 +131,13 @@ fn own_problems(server: &Server) -> Vec<Problem> {
     let restore = unfinished_restore(&server.config.data);
     problems.extend(restore.map(|text| Problem::new("restore_unfinished", Severity::NotReady, text)));
     let stats = server.db.stats();
-    let read_only = why_no_writes(&stats).map(|why| format!("the store takes no writes: {why}"));
-    problems.extend(read_only.map(|text| Problem::new("read_only", Severity::NotReady, text)));
+    if let Some(why) = why_no_writes(&stats) {
+        let mut text = format!("the store takes no writes: {why}");
+        if !stats.is_disk_full && !server.node.view().is_alone() {
+            text += MEMBER_REMEDY;
+        }
+        problems.push(Problem::new(READ_ONLY, Severity::NotReady, text));
+    }
     let usage =
         server.served_db().memory_usage().filter(|_| server.config.maxmemory_policy == esker::Eviction::None);
     if usage.is_some_and(|usage| usage.used_bytes > usage.max_bytes / 10 * 9) {
@@ -199,18 +211,15 @@ fn stopped_commands(server: &Server) -> Option<Problem> {
 
 /// The bits that tell other members of this server's `problems` and options.
 fn announcement(server: &Server, problems: &[Problem]) -> u64 {
-    let shared = SHARED.iter().filter(|(_, kind, ..)| problems.iter().any(|problem| problem.kind == *kind));
+    let has = |kind: &str| problems.iter().any(|problem| problem.kind == kind);
+    let shared = SHARED.iter().filter(|(_, kind, ..)| has(kind));
     let password = if server.access.unauthenticated_user().is_none() { HAS_PASSWORD } else { 0 };
-    let needs_consensus =
-        if problems.iter().any(|problem| problem.kind == STOPPED_COMMANDS) { NEEDS_CONSENSUS } else { 0 };
+    let needs_consensus = if has(STOPPED_COMMANDS) { NEEDS_CONSENSUS } else { 0 };
+    let read_only = if has(READ_ONLY) { IS_READ_ONLY } else { 0 };
+    let flags = ANNOUNCES | KNOWS_COLLECTIONS | READS_RECEIPTS | needs_consensus | password | read_only;
     let hashes =
         (0..).zip(OPTIONS).map(|(at, (_, value))| xxh3_64(value(&server.config).as_bytes()) & hash_mask(at));
-    shared
-        .map(|(bit, ..)| *bit)
-        .chain(hashes)
-        .fold(ANNOUNCES | KNOWS_COLLECTIONS | READS_RECEIPTS | needs_consensus | password, |all, bits| {
-            all | bits
-        })
+    shared.map(|(bit, ..)| *bit).chain(hashes).fold(flags, |all, bits| all | bits)
 }
 
 /// The bits of an announcement that hold the hash of `OPTIONS[at]`.
@@ -229,6 +238,10 @@ fn problems_of(member: NodeId, theirs: u64, mine: u64) -> Vec<Problem> {
             Problem::new(kind, *severity, format!("node {member} {what}: its status says what to do"))
         })
         .collect();
+    if theirs & IS_READ_ONLY != 0 {
+        let text = format!("node {member} takes no writes: its status says what to do");
+        problems.push(Problem::new("node_read_only", Severity::UnsafeToStop, text));
+    }
     if theirs & !mine & NEEDS_CONSENSUS != 0 {
         let text = format!(
             "clients of node {member} use {ATOMIC_COMMANDS}, which fail on several nodes: {TO_LINEARIZABLE}"

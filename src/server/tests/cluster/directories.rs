@@ -35,6 +35,21 @@ fn an_emptied_directory_is_rebuilt() {
 }
 
 #[test]
+fn no_node_is_safe_to_stop_while_an_idle_member_has_lost_its_directory() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[2].connect().unwrap().say("SET k v").unwrap().text(), "OK");
+    cluster.nodes[0].until("be safe to stop", |node| http(node, "/safe-to-stop").0 == 200);
+    std::fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
+    cluster.nodes[0].until("refuse", |node| http(node, "/safe-to-stop").1.contains("takes no writes"));
+    assert_eq!(http(&cluster.nodes[0], "/readyz").0, 200);
+    assert!(http(&cluster.nodes[2], "/status").1.contains("start it with an empty directory"));
+
+    cluster.nodes[2].kill();
+    cluster.restart(2);
+    cluster.nodes[0].until("be safe to stop", |node| http(node, "/safe-to-stop").0 == 200);
+}
+
+#[test]
 fn a_lost_disk_is_fetched_once_and_arrives_as_tables() {
     const KEYS: u64 = 400;
     const BYTES: u64 = KEYS * 10_000;
