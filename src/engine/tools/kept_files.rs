@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 #[must_use = "the store removes files again when this is dropped"]
 pub struct KeptFiles(Db);
 
-/// # For layers: keep files
+/// # For layers: keep and remove files
 impl Db {
     /// Stops the removal of replaced tables and of old log segments, so the directory only grows. To copy a
     /// whole store, use [`checkpoint`](Db::checkpoint): the MANIFEST and the log still change.
@@ -23,6 +23,15 @@ impl Db {
         // Waits for a removal that has begun.
         core.remove_replaced();
         KeptFiles(self.clone())
+    }
+
+    /// Removes the files of replaced and dropped tables now, instead of in the background. Those that a
+    /// reader or [`keep_files`](Db::keep_files) holds stay. Does nothing if the store takes no writes.
+    pub fn remove_unused_tables(&self) {
+        let core = self.core();
+        if core.store.health.check_writable().is_ok() {
+            core.remove_replaced();
+        }
     }
 }
 

@@ -113,7 +113,7 @@ impl Store {
     /// Drops a family with its data.
     pub fn drop_family(&self, family: &Family) -> Result<()> {
         self.check_writable()?;
-        let _one = lock(&self.definitions);
+        let one = lock(&self.definitions);
         // A later family may have the same name.
         if !self.families().contains_key(&family.id()) {
             return Err(
@@ -123,6 +123,9 @@ impl Store {
         self.db.drop_keyspace(family.name())?;
         self.families.write().unwrap_or_else(PoisonError::into_inner).remove(&family.id());
         self.record_options();
+        drop(one);
+        // RocksDB removes the files in the caller's thread too, and programs then measure the directory.
+        self.db.remove_unused_tables();
         Ok(())
     }
 

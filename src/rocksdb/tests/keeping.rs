@@ -260,3 +260,21 @@ fn a_file_overlaps_all_between_its_first_and_its_last_key() {
         Ok(())
     );
 }
+
+#[test]
+fn the_tables_of_a_family_are_gone_when_its_drop_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    let tables = || {
+        let files = dir.path().read_dir().unwrap().map(|file| file.unwrap().path());
+        files.filter(|file| file.extension().is_some_and(|kind| kind == "sst")).count()
+    };
+    for _ in 0..20 {
+        let family = store.create_family("brief", &Options::default(), 0).unwrap();
+        store.put(&WriteOptions::default(), &family, b"key", &[0; 1 << 20]).unwrap();
+        store.flush(&family).unwrap();
+        assert!(tables() > 0);
+        store.drop_family(&family).unwrap();
+        assert_eq!(tables(), 0);
+    }
+}

@@ -122,6 +122,7 @@ impl World {
         if self.held.files.take().is_none() {
             self.held.files = Some(call!(Db::keep_files(self.db()?)));
         }
+        call!(Db::remove_unused_tables(self.db()?));
         Ok(())
     }
 
