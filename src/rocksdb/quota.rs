@@ -121,20 +121,22 @@ impl Quota {
         lock(&self.0.stores).iter().any(|db| db.strong_count() > 0)
     }
 
-    /// The object of this type and key that its stores hold, or else a new one. A forked child shares nothing
-    /// with its parent.
+    /// The object of this type and key that its stores hold.
+    pub(crate) fn held<T: Any + Send + Sync>(&self, key: &[usize]) -> Option<Arc<T>> {
+        find(&mut lock(&self.0.made), key)
+    }
+
+    /// The same, or else a new one.
     pub(crate) fn share<T: Any + Send + Sync>(
         &self,
         key: &[usize],
-        make: impl FnOnce() -> esker::Result<T>,
+        make: impl FnOnce() -> esker::Result<Arc<T>>,
     ) -> Result<Arc<T>> {
         let mut made = lock(&self.0.made);
-        made.retain(|one| !one.origin.is_inherited() && one.object.strong_count() > 0);
-        let mut fitting = made.iter().filter(|one| one.key == key);
-        if let Some(held) = fitting.find_map(|one| one.object.upgrade()?.downcast().ok()) {
+        if let Some(held) = find(&mut made, key) {
             return Ok(held);
         }
-        let new = Arc::new(make()?);
+        let new = make()?;
         made.push(Made { origin: Origin::default(), key: key.to_vec(), object: Arc::<T>::downgrade(&new) });
         Ok(new)
     }
@@ -144,4 +146,11 @@ impl Quota {
         stores.retain(|db| db.strong_count() > 0);
         stores.push(Arc::downgrade(db));
     }
+}
+
+/// Also forgets the objects that are gone. A forked child shares nothing with its parent.
+fn find<T: Any + Send + Sync>(made: &mut Vec<Made>, key: &[usize]) -> Option<Arc<T>> {
+    made.retain(|one| !one.origin.is_inherited() && one.object.strong_count() > 0);
+    let mut fitting = made.iter().filter(|one| one.key == key);
+    fitting.find_map(|one| one.object.upgrade()?.downcast().ok())
 }

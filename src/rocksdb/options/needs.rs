@@ -33,6 +33,14 @@ pub(crate) struct Needs<'a> {
     threads: usize,
     /// The block caches of the families, by their ids.
     caches: Vec<Quota>,
+    /// The row cache, unless it is one of those.
+    row_cache: Option<&'a Quota>,
+}
+
+/// A cache of the engine, in the place of one or more of RocksDB's.
+struct JoinedCache {
+    cache: Cache,
+    bytes: usize,
 }
 
 fn number(options: &Options, name: &str) -> u64 {
@@ -77,6 +85,7 @@ impl<'a> Needs<'a> {
             cached: possible(cached),
             threads: threads.max(number(options, "max_background_jobs")).clamp(2, 16) as usize,
             caches,
+            row_cache: rows,
         }
     }
 
@@ -99,11 +108,9 @@ impl<'a> Needs<'a> {
             .keep_changed_options(false)
             .allow_other_files(true);
         let mut shares: Vec<Share> = Vec::new();
-        if let Some(first) = self.caches.first() {
-            let all = Vec::from_iter(self.caches.iter().chain(&self.options.row_cache).map(Quota::id));
-            let cache = first.share(&all, || Ok(Cache::new(self.cached)))?;
-            builder = builder.cache(&cache);
-            shares.push(cache);
+        if let Some(joined) = self.cache()? {
+            builder = builder.cache(&joined.cache);
+            shares.push(joined);
         }
         let Some(threads) = threads else { return Ok((builder, shares)) };
         if let Some(limit) = self.rate_limit()? {
@@ -117,12 +124,39 @@ impl<'a> Needs<'a> {
         Ok((builder, shares))
     }
 
+    /// A store has one cache, and each of RocksDB's must count only once among all stores. So the store joins
+    /// those that are not in use, or takes the largest that is, whichever gives it more.
+    fn cache(&self) -> Result<Option<Arc<JoinedCache>>> {
+        let mut bytes = self.cached;
+        let mut unused = Vec::new();
+        let mut used: Vec<Arc<JoinedCache>> = Vec::new();
+        for quota in self.caches.iter().chain(self.row_cache) {
+            if let Some(joined) = quota.held(&[]) {
+                bytes = bytes.saturating_sub(quota.bytes());
+                used.push(joined);
+            } else {
+                unused.push(quota);
+            }
+        }
+        let largest_used = used.into_iter().max_by_key(|joined| joined.bytes);
+        if largest_used.as_ref().is_some_and(|joined| joined.bytes >= bytes) {
+            return Ok(largest_used);
+        }
+        // Of the stores that open at the same time, the first to share it makes the cache.
+        let Some(largest) = unused.iter().max_by_key(|quota| quota.bytes()) else { return Ok(largest_used) };
+        let joined = largest.share(&[], || Ok(Arc::new(JoinedCache { cache: Cache::new(bytes), bytes })))?;
+        for quota in unused {
+            quota.share(&[], || Ok(joined.clone()))?;
+        }
+        Ok(Some(joined))
+    }
+
     fn rate_limit(&self) -> Result<Option<Arc<RateLimit>>> {
         let by_name = || Quota::new(possible(number(self.options, "rate_limiter_bytes_per_sec")));
         let limiter = self.options.rate_limiter.clone().unwrap_or_else(by_name);
         match limiter.bytes() as u64 {
             0 => Ok(None),
-            rate => limiter.share(&[], || RateLimit::new(rate.max(MIN_RATE))).map(Some),
+            rate => limiter.share(&[], || RateLimit::new(rate.max(MIN_RATE)).map(Arc::new)).map(Some),
         }
     }
 
@@ -132,13 +166,13 @@ impl<'a> Needs<'a> {
             self.options.write_buffer_manager.as_ref().filter(|manager| manager.bytes() > 0)
         {
             let bytes = possible(manager.bytes() as u64);
-            return manager.share(&[], || Pool::of_memtables(bytes, count)).map(Some);
+            return manager.share(&[], || Pool::of_memtables(bytes, count).map(Arc::new)).map(Some);
         }
         // A program with one cache may have thousands of stores. Those with equal needs share their
         // memtables.
         if let Some(cache) = self.caches.iter().find(|cache| cache.has_stores()) {
             let bytes = self.memtables.min(self.budget / 2);
-            return cache.share(&[bytes, count], || Pool::of_memtables(bytes, count)).map(Some);
+            return cache.share(&[bytes, count], || Pool::of_memtables(bytes, count).map(Arc::new)).map(Some);
         }
         Ok(threads.pool(self.threads)?.map(Arc::new))
     }

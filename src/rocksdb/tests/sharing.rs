@@ -57,6 +57,26 @@ fn stores_have_one_cache_and_their_own_budgets_in_any_order() {
 }
 
 #[test]
+fn a_cache_counts_once_beside_other_caches_of_its_stores() {
+    const MIB: u64 = 1 << 20;
+    // The sizes of the row caches that each store has of its own, and the capacities that follow.
+    for (rows, expected) in [([1, 1, 0], [9, 9, 9]), ([0, 1, 16], [8, 8, 16]), ([16, 1, 0], [24, 24, 24])] {
+        let (dir, shared) = (tempfile::tempdir().unwrap(), options("block_cache=8M"));
+        let stores = [0, 1, 2].map(|number| {
+            let mut own = shared.clone();
+            own.row_cache = (rows[number] > 0).then(|| Quota::new(rows[number] << 20));
+            open(&dir.path().join(number.to_string()), &own)
+        });
+        assert_eq!(stores.each_ref().map(|store| store.stats().cache_capacity / MIB), expected);
+        fill_two_tables(&stores[0], 100);
+        for _ in 0..10 {
+            stores[0].get(&ReadOptions::default(), stores[0].default_family(), &[0; 4]).unwrap().unwrap();
+        }
+        assert!(stores[1].stats().cache_bytes > 0);
+    }
+}
+
+#[test]
 fn a_write_buffer_manager_holds_for_its_first_store_too() {
     let (dir, mut shared, manager) = (tempfile::tempdir().unwrap(), options(""), Quota::new(2 << 20));
     shared.write_buffer_manager = Some(manager.clone());
