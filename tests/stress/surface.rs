@@ -35,7 +35,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
         "Builder ContinuousOptions KeyspaceOptions ReadOptions RepairOptions TransactionOptions WriteBatch",
         "new",
     ),
-    ("Backups", "generation numbers open open_in open_node verify with_spool"),
+    ("Backups", "complete generation numbers open open_in open_node verify with_spool"),
     ("Changes", "next_async next_timeout position"),
     ("Commit", "poll seqno"),
     ("BackupPlace", "directory on_progress"),

@@ -93,21 +93,25 @@ impl Backups {
         Ok(id)
     }
 
-    /// The backups whose descriptions can be read, oldest first.
+    /// The backups whose files all exist and have their lengths, oldest first.
     pub fn list(&self) -> Vec<BackupInfo> {
-        let info = |id: u32| {
-            if id <= self.base {
-                return OldBackup::read(&self.dir, id).ok().map(|old| old.info());
-            }
-            let one = self.generations().ok()?.generation((id - self.base).into()).ok()?;
+        let old_ids = OldBackup::ids(&self.dir).unwrap_or_default();
+        let old = old_ids.into_iter().filter_map(|id| OldBackup::read(&self.dir, id).ok()?.info());
+        old.chain(self.list_generations().unwrap_or_default()).collect()
+    }
+
+    fn list_generations(&self) -> Result<Vec<BackupInfo>> {
+        let generations = self.generations()?;
+        let info = |number: u64| {
+            let one = generations.generation(number).ok()?;
             Some(BackupInfo {
-                id,
+                id: self.base + number as u32,
                 seconds: one.created_millis / 1000,
                 bytes: one.bytes,
                 files: one.files as u32,
             })
         };
-        self.ids().unwrap_or_default().into_iter().filter_map(info).collect()
+        Ok(generations.complete()?.into_iter().filter_map(info).collect())
     }
 
     /// Reads all files of a backup, and compares their checksums.

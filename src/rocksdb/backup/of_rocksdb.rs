@@ -16,8 +16,14 @@ use std::sync::Arc;
 pub(super) struct OldBackup {
     id: u32,
     seconds: u64,
-    /// The path and the checksum of each.
-    files: Vec<(PathBuf, Option<u32>)>,
+    files: Vec<ListedFile>,
+}
+
+/// A line of `meta/ID`. Older versions record less.
+struct ListedFile {
+    path: PathBuf,
+    checksum: Option<u32>,
+    len: Option<u64>,
 }
 
 pub(super) fn io(path: &Path, action: &'static str) -> impl Fn(io::Error) -> Error {
@@ -57,9 +63,12 @@ impl OldBackup {
                 let words = Vec::from_iter(lines.next()?.split(' '));
                 let name = Path::new(words[0]);
                 let is_inside = name.components().all(|part| matches!(part, Component::Normal(_)));
-                let checksum =
-                    words.windows(2).find(|pair| pair[0] == "crc32").and_then(|pair| pair[1].parse().ok());
-                is_inside.then(|| (dir.join(name), checksum))
+                let field = |name| words.windows(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+                is_inside.then(|| ListedFile {
+                    path: dir.join(name),
+                    checksum: field("crc32").and_then(|text| text.parse().ok()),
+                    len: field("size").and_then(|text| text.parse().ok()),
+                })
             };
             Some(OldBackup {
                 id,
@@ -70,17 +79,21 @@ impl OldBackup {
         parse().ok_or_else(|| damaged(&path, "it is no whole list of a backup's files"))
     }
 
-    pub(super) fn info(&self) -> BackupInfo {
-        let bytes =
-            self.files.iter().filter_map(|(path, _)| path.metadata().ok()).map(|file| file.len()).sum();
-        BackupInfo { id: self.id, seconds: self.seconds, bytes, files: self.files.len() as u32 }
+    /// `None` if a file is missing or has the wrong length.
+    pub(super) fn info(&self) -> Option<BackupInfo> {
+        let len_of = |file: &ListedFile| {
+            let len = file.path.metadata().ok()?.len();
+            file.len.is_none_or(|listed| listed == len).then_some(len)
+        };
+        let bytes = self.files.iter().map(len_of).sum::<Option<u64>>()?;
+        Some(BackupInfo { id: self.id, seconds: self.seconds, bytes, files: self.files.len() as u32 })
     }
 
     /// Reads and checks all files, and copies them durably into `to`, if that is given.
     pub(super) fn copy(&self, to: Option<&Path>) -> Result<()> {
         to.map_or(Ok(()), |to| fs::create_dir(to).map_err(io(to, "create")))?;
         let mut buffer = vec![0; 1 << 20];
-        for (path, checksum) in &self.files {
+        for ListedFile { path, checksum, .. } in &self.files {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             let name = name
                 .split_once('_')
@@ -111,7 +124,8 @@ impl OldBackup {
             .map(|other| OldBackup::read(dir, other))
             .filter(|other| !matches!(other, Err(Error::Corruption { .. })));
         let others = others.collect::<Result<Vec<_>>>()?;
-        let needed: HashSet<_> = others.iter().flat_map(|other| &other.files).map(|(path, _)| path).collect();
+        let needed: HashSet<_> =
+            others.iter().flat_map(|other| &other.files).map(|file| &file.path).collect();
         let (files, meta) =
             (OldBackup::read(dir, id).map(|own| own.files).unwrap_or_default(), dir.join("meta"));
         fs::remove_file(meta.join(id.to_string()))
@@ -120,8 +134,8 @@ impl OldBackup {
         // The backup is gone now. What stays of it only takes space.
         files
             .iter()
-            .filter(|(path, _)| !needed.contains(path))
-            .for_each(|(path, _)| _ = fs::remove_file(path));
+            .filter(|file| !needed.contains(&file.path))
+            .for_each(|file| _ = fs::remove_file(&file.path));
         let _ = fs::remove_dir(dir.join("private").join(id.to_string()));
         Ok(())
     }

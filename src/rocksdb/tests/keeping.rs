@@ -218,6 +218,46 @@ fn a_newer_damaged_backup_stops_no_purge() {
 }
 
 #[test]
+fn a_backup_of_rocksdb_that_lacks_a_file_pushes_out_no_whole_one() {
+    for line in ["shared/missing.sst crc32 0", "shared/cut.sst crc32 0 size 9"] {
+        let dir = tempfile::tempdir().unwrap();
+        ["meta", "shared"].iter().for_each(|name| std::fs::create_dir(dir.path().join(name)).unwrap());
+        for (name, text) in [
+            ("shared/cut.sst", ""),
+            ("shared/whole.sst", "abc"),
+            ("meta/1", "1\n1\n1\nshared/whole.sst size 3\n"),
+            ("meta/2", &format!("2\n2\n1\n{line}\n")),
+        ] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        let backups = Backups::open(dir.path()).unwrap();
+        backups.purge(1).unwrap();
+        assert_eq!(Vec::from_iter(backups.list().iter().map(|info| info.id)), [1], "{line}");
+    }
+}
+
+#[test]
+fn a_backup_of_esker_that_lacks_a_file_pushes_out_no_whole_one() {
+    for is_cut in [false, true] {
+        let root = tempfile::tempdir().unwrap();
+        let store = open(&root.path().join("store"), "");
+        let backups = Backups::open(&root.path().join("backups")).unwrap();
+        backups.add(&store, true).unwrap();
+        put(&store, b"key", b"");
+        backups.add(&store, true).unwrap();
+        let files = root.path().join("backups/esker-after-0/files").read_dir().unwrap();
+        let table = files.flatten().find(|file| file.file_name().to_string_lossy().contains(".sst")).unwrap();
+        std::fs::remove_file(table.path()).unwrap();
+        if is_cut {
+            std::fs::write(table.path(), "").unwrap();
+        }
+        backups.purge(1).unwrap();
+        assert_eq!(Vec::from_iter(backups.list().iter().map(|info| info.id)), [1]);
+        backups.verify(1).unwrap();
+    }
+}
+
+#[test]
 fn no_backup_is_made_if_its_options_cannot_be_written() {
     let root = tempfile::tempdir().unwrap();
     let store = open(&root.path().join("store"), FIFO);

@@ -96,6 +96,25 @@ impl Backups {
         Ok(check)
     }
 
+    /// The numbers of the generations whose files all exist and have their lengths, ascending. This is much
+    /// quicker than [`verify`](Backups::verify), because it reads only catalogs. It finds no changed byte,
+    /// and does not check the writes after a continued generation.
+    ///
+    /// # Errors
+    /// `Io`. A generation with a catalog that this version cannot read is left out.
+    pub fn complete(&self) -> Result<Vec<u64>> {
+        let pool = self.pool();
+        let numbers = self.numbers()?;
+        let listing = pool.list()?;
+        let mut present = BTreeMap::new();
+        let mut is_present = |file: &Stored| {
+            *present.entry(file.clone()).or_insert_with(|| pool.check_len(&listing, file).is_ok())
+        };
+        let is_complete =
+            |&number: &u64| self.catalog(number).is_ok_and(|catalog| catalog.pieces().all(&mut is_present));
+        Ok(numbers.into_iter().filter(is_complete).collect())
+    }
+
     /// Failed attempts and removals leave log behind too. That does not count once a history has passed it.
     fn orphaned_log(&self) -> Result<Option<RestoreWarning>> {
         let lineage = Lineage::read(self)?;
