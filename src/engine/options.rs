@@ -170,6 +170,9 @@ pub struct FifoTables {
     pub small_runs: usize,
     /// A run is small if it has fewer bytes than this.
     pub small_bytes: u64,
+    /// Whether small runs stay as they are unless a compaction may make room: until the keyspace has half of
+    /// its limit, and while its keys only ascend.
+    pub only_for_room: bool,
 }
 
 /// An option with one value for each LSM level. The last value applies to all deeper levels.

@@ -309,7 +309,12 @@ impl KeyspaceChoice {
             set!(KeyspaceOptions, KeyspaceOptions::new(), keep_unreadable(self.keep_unreadable));
         // Half of the keyspaces. The model does not know when tables were written, so they get no age.
         if self.filter == 10 {
-            let rules = FifoTables { max_age: None, small_runs: 3, small_bytes: 16 * self.block as u64 };
+            let rules = FifoTables {
+                max_age: None,
+                small_runs: 3,
+                small_bytes: 16 * self.block as u64,
+                only_for_room: self.collector,
+            };
             options = set!(KeyspaceOptions, options, fifo_tables(rules));
         }
         if self.collector {

@@ -146,12 +146,19 @@ impl Options {
         if self.pauses_compaction() {
             return FifoTables::default();
         }
-        // RocksDB compacts tables of up to about 1.5 write buffers.
-        let buffers = if self.flag("allow_compaction") { 2 } else { 0 };
+        let max_age = self.seconds("ttl").filter(|&seconds| seconds > 0).map(Duration::from_secs);
+        let buffer = self.number("write_buffer_size").unwrap_or(0);
+        if !self.flag("allow_compaction") {
+            // RocksDB flushes a key at most once for each write buffer. The engine's memtables are smaller,
+            // so its runs would fill the limit with more overwritten values.
+            return FifoTables { max_age, small_runs: 0, small_bytes: buffer, only_for_room: true };
+        }
         FifoTables {
-            max_age: self.seconds("ttl").filter(|&seconds| seconds > 0).map(Duration::from_secs),
+            max_age,
             small_runs: self.number("level0_file_num_compaction_trigger").unwrap_or(0) as usize,
-            small_bytes: self.number("write_buffer_size").unwrap_or(0).saturating_mul(buffers),
+            // RocksDB compacts tables of up to about 1.5 write buffers.
+            small_bytes: buffer.saturating_mul(2),
+            only_for_room: false,
         }
     }
 

@@ -143,8 +143,10 @@ fn the_ttl_of_fifo_drops_only_whole_tables() {
 }
 
 #[test]
-fn with_allow_compaction_overwritten_values_push_out_nothing() {
-    for (text, expected) in [("", 10..=14), ("allow_compaction=true", PAIRS..=PAIRS)] {
+fn overwritten_values_push_out_pairs_only_if_they_fill_write_buffers() {
+    for (text, expected) in
+        [("write_buffer_size=10k", 10..=14), ("", PAIRS..=PAIRS), ("allow_compaction=true", PAIRS..=PAIRS)]
+    {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path(), &format!("{FIFO}; {text}"));
         for key in 0..PAIRS {

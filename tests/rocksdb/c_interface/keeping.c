@@ -2,7 +2,7 @@
 
 #include "program.h"
 
-enum { STORES = 8, FLUSHES = 32, FLUSH_BYTES = 64 << 10, LONGEST = 4000 };
+enum { STORES = 8, FLUSHES = 32, FLUSH_BYTES = 64 << 10, LONGEST = 4000, OVERWRITES = 50000 };
 
 #define DRAW(...) (const char *[]){__VA_ARGS__}[dice(sizeof((const char *[]){__VA_ARGS__}) / sizeof(char *))]
 
@@ -27,11 +27,16 @@ static void draw_options(char *text) {
                       "block_based_table_factory={block_size=2M};"));
 }
 
+static void flush_and_wait(rocksdb_t *db) {
+    rocksdb_wait_for_compact_options_t *waiting = rocksdb_wait_for_compact_options_create();
+    rocksdb_wait_for_compact_options_set_flush(waiting, 1);
+    MUST(rocksdb_wait_for_compact(db, waiting, &error));
+    rocksdb_wait_for_compact_options_destroy(waiting);
+}
+
 // The values have so many different letters, and repeat with a period. So many neighbours have the same value.
 static void fill(rocksdb_t *db, int len, int letters, int period, int neighbours) {
     rocksdb_writeoptions_t *writing = rocksdb_writeoptions_create();
-    rocksdb_wait_for_compact_options_t *waiting = rocksdb_wait_for_compact_options_create();
-    rocksdb_wait_for_compact_options_set_flush(waiting, 1);
     char key[17], value[LONGEST];
     // Each flush overwrites the keys of this many bytes.
     int hot = dice(2) * FLUSH_BYTES * 3 / 4;
@@ -43,7 +48,7 @@ static void fill(rocksdb_t *db, int len, int letters, int period, int neighbours
             MUST(rocksdb_put(db, writing, key, sprintf(key, "%016d", bytes < hot ? -bytes : number), value, len, &error));
             number++;
         }
-        MUST(rocksdb_wait_for_compact(db, waiting, &error));
+        flush_and_wait(db);
     }
 }
 
@@ -58,7 +63,32 @@ static int count(rocksdb_t *db) {
     return pairs;
 }
 
+// Each engine flushes when it likes. Most puts overwrite a few keys, and only a flush drops the earlier values.
+static void count_pairs_beside_overwrites(void) {
+    char text[600], key[17], value[1000];
+    strcpy(text, "compaction_style=kCompactionStyleFIFO;write_buffer_size=4M;block_based_table_factory={no_block_cache=true};");
+    strcat(text, DRAW("compaction_options_fifo={max_table_files_size=1M};", "compaction_options_fifo={max_table_files_size=2M};"));
+    strcat(text, DRAW("", "compression=kNoCompression;", "compression=kZSTD;"));
+    strcat(text, DRAW("", "max_total_wal_size=4M;"));
+    rocksdb_options_t *options = rocksdb_options_create();
+    MUST(rocksdb_get_options_from_string(usual_options(), text, options, &error));
+    rocksdb_t *db = open_store("overwritten", options);
+    rocksdb_writeoptions_t *writing = rocksdb_writeoptions_create();
+    int hot = 100 + dice(200);
+    for (int number = 0; number < OVERWRITES; number++) {
+        for (size_t at = 0; at < sizeof value; at++) {
+            value[at] = dice(256);
+        }
+        int len = sprintf(key, "%016d", number % 100 == 0 ? number : -1 - (int)dice(hot));
+        MUST(rocksdb_put(db, writing, key, len, value, sizeof value, &error));
+    }
+    flush_and_wait(db);
+    printf("%d beside %d overwritten keys: %s\n", count(db), hot, text);
+    rocksdb_close(db);
+}
+
 void count_kept_pairs(void) {
+    count_pairs_beside_overwrites();
     for (char dir[] = "a"; dir[0] < 'a' + STORES; dir[0]++) {
         char text[600];
         draw_options(text);

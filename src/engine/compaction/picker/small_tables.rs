@@ -4,7 +4,7 @@
 //! No table is joined with others that have less than its size together. So an entry is rewritten only when
 //! its table doubles.
 
-use super::{Choice, Compaction, InputRun, Pick, PickContext, Reason, by_age, sizes};
+use super::{Choice, Compaction, InputRun, Pick, PickContext, Reason, TableSpan, by_age, sizes};
 use crate::manifest::{FileMeta, SortedRun, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
@@ -89,11 +89,22 @@ pub(super) fn pick_by_rules(version: &Version, context: &PickContext<'_>) -> Opt
     let count = rules.small_runs.clamp(MIN_JOINED, MAX_JOINED);
     let full = rules.small_bytes.saturating_mul(count as u64);
     // Joins that are slower than flushes must not put off the limit for ever.
-    let is_behind = version.totals().bytes_with_values().saturating_sub(max_bytes) > max_bytes.max(full);
+    let bytes = version.totals().bytes_with_values();
+    let is_behind = bytes.saturating_sub(max_bytes) > max_bytes.max(full);
     if is_behind || context.is_disk_full {
         return None;
     }
-    join_runs(&version.levels[0].runs, context, full, count)
+    let runs = &version.levels[0].runs;
+    if rules.only_for_room && (bytes < max_bytes / 2 || ascend(runs)) {
+        return None;
+    }
+    join_runs(runs, context, full, count)
+}
+
+/// Whether each run lies after all older ones, so that none has an overwritten value.
+fn ascend(newest_first: &[SortedRun]) -> bool {
+    let spans = newest_first.iter().filter_map(|run| TableSpan::of(&run.tables));
+    spans.is_sorted_by(|newer, older| newer.start >= older.end)
 }
 
 fn join_runs(runs: &[SortedRun], context: &PickContext<'_>, full: u64, count: usize) -> Option<Pick> {
