@@ -116,7 +116,10 @@ impl OptionsFile {
                 // itself.
             } else if let Some((name, value)) = line.split_once('=') {
                 let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
-                let value = if name.trim() == ESCAPED { &unescape(value) } else { value };
+                // RocksDB escapes paths too. Only Esker's files have an identity.
+                let is_escaped =
+                    name.trim() == ESCAPED || (name.trim() == "wal_dir" && file.identity.is_empty());
+                let value = if is_escaped { &unescape(value) } else { value };
                 if let Err(status) = options.set_checked(name.trim(), value.trim()) {
                     wrong(number, name.trim(), status);
                 }

@@ -175,10 +175,14 @@ impl Options {
         if name == "compaction_options_fifo" && number(value).is_some() {
             return self.set_checked("max_table_files_size", value);
         }
+        // The `ttl` in the group of FIFO is a leftover of RocksDB 5, and not the family's.
+        if name == "compaction_options_fifo.ttl" {
+            return Ok(());
+        }
         if GROUPS.contains(&name) {
-            let each =
-                |(name, value)| if GROUPS.contains(&name) { Ok(()) } else { self.set_checked(name, value) };
-            return pairs(value)?.into_iter().try_for_each(each);
+            let mut parts = pairs(value)?;
+            parts.retain(|(part, _)| !GROUPS.contains(part) && *part != "ttl");
+            return parts.into_iter().try_for_each(|(part, value)| self.set_checked(part, value));
         }
         if COMPRESSION_GROUPS.contains(&name) {
             self.set_known_parts(name, value);

@@ -35,7 +35,12 @@ impl Store {
         let names = Store::list_families(path, &Options::default()).map_err(|status| {
             if path.join("CURRENT").exists() { status } else { Code::NotFound.with(status.message) }
         })?;
-        let file = side_files::read_options(path);
+        let mut file = side_files::read_options(path);
+        // A take-over records only what an export needs. The opening that adds the rest may not have ended.
+        let old_store = path.join(esker_migrate::OLD_STORE);
+        if file.is_just_taken_over && old_store.exists() {
+            file = side_files::read_options(&old_store);
+        }
         let recorded = |name: &String| {
             file.families.iter().find(|(other, _)| other == name).map(|(_, options)| options.clone())
         };

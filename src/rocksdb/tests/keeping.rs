@@ -159,6 +159,44 @@ fn overwritten_values_push_out_pairs_only_if_they_fill_write_buffers() {
 }
 
 #[test]
+fn fifo_rewrites_no_table_if_that_can_make_no_room() {
+    for (text, is_ascending) in [("", true), ("max_table_files_size=1M", false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path(), &format!("{FIFO}; {text}"));
+        for key in 0..10 {
+            put(&store, &[if is_ascending { key } else { 0 }], &[key; 10 << 10]);
+            store.wait_for_compaction(true, None).unwrap();
+        }
+        assert_eq!(store.live_files(None).unwrap().len(), 10, "{text}");
+    }
+}
+
+#[test]
+fn the_old_ttl_among_the_options_of_fifo_has_no_effect() {
+    for text in ["compaction_options_fifo={ttl=60}", "compaction_options_fifo.ttl=60"] {
+        let options = Options::default().with_text(&format!("ttl=0; {text}")).unwrap();
+        assert_eq!(options.number("ttl"), Some(0), "{text}");
+    }
+}
+
+#[test]
+fn a_take_over_that_ends_before_its_opening_keeps_the_options() {
+    let root = tempfile::tempdir().unwrap();
+    let (dir, db) = (root.path().join("store"), esker::Db::in_memory().unwrap());
+    esker_migrate::export(&db, esker_migrate::Engine::RocksDb, &dir).unwrap();
+    let theirs = "[DBOptions]\nWAL_ttl_seconds=60\n[CFOptions \"default\"]\n\
+                  compaction_style=kCompactionStyleFIFO\ndisable_auto_compactions=true\n";
+    std::fs::write(dir.join("OPTIONS-000099"), theirs).unwrap();
+    esker_migrate::take_over(&dir, &Default::default(), esker::Db::builder()).unwrap();
+    let (store, families) = Store::latest_options(&dir).unwrap();
+    assert_eq!(store.number("WAL_ttl_seconds"), Some(60));
+    assert!(families[0].1.flag("disable_auto_compactions"));
+
+    drop(open(&dir, ""));
+    assert!(!Store::latest_options(&dir).unwrap().1[0].1.flag("disable_auto_compactions"));
+}
+
+#[test]
 fn a_filter_can_be_given_by_its_name() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path(), "compaction_filter={id=RemoveEmptyValueCompactionFilter;}");

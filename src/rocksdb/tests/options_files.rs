@@ -46,6 +46,17 @@ fn an_error_names_its_line() {
 }
 
 #[test]
+fn the_directory_of_logs_is_escaped_only_in_a_file_of_rocksdb() {
+    let (mut options, _) = load("[DBOptions]\nwal_dir=a\\:b\\\\c\ncreate_if_missing=true", false).unwrap();
+    assert_eq!(options.text("wal_dir"), Some(r"a:b\c"));
+
+    let dir = tempfile::tempdir().unwrap();
+    options.set("wal_dir", dir.path().join(r"b\c").display());
+    drop(Store::open(dir.path(), &options, &[("default", &options)], Access::Write).unwrap());
+    assert_eq!(Store::latest_options(dir.path()).unwrap().0.text("wal_dir"), options.text("wal_dir"));
+}
+
+#[test]
 fn a_delimiter_is_literal_in_a_string_and_escaped_in_a_file() {
     let joined =
         |options: &Options| options.merge_operator.as_ref().unwrap().merge(b"", None, &[b"a", b"b"]).unwrap();
