@@ -253,3 +253,41 @@ impl Attempt<'_> {
         })
     }
 }
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use crate::fs::Env;
+    use crate::random::Random;
+    use crate::sync::lock;
+    use crate::testing::SimEnv;
+    use crate::{Background, Db};
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    #[test]
+    fn no_write_is_refused_for_a_removed_segment_that_a_thread_is_about_to_close() {
+        const DISK: usize = 12 << 20;
+        const VALUE: usize = 4000;
+        for is_reported_late in [false, true] {
+            let env = SimEnv::new().with_background(Background::Stepped);
+            env.set_capacity(Some(DISK as u64));
+            if is_reported_late {
+                env.report_space_late();
+            }
+            let db = Db::builder().env(Arc::new(env.clone())).open("/store").unwrap();
+            let segment = lock(db.core().committer.log.writer.as_ref().unwrap()).segment.clone();
+            // Like a thread that loses its core while it trims the segment.
+            let holder = std::thread::spawn(move || {
+                while env.file_len(segment.path()).is_ok() {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+                std::thread::sleep(Duration::from_millis(300));
+            });
+            let mut random = Random::new(1);
+            let accepted = (0u32..).take_while(|row| db.put(row.to_be_bytes(), random.bytes(VALUE)).is_ok());
+            let bytes = accepted.count() * VALUE;
+            assert!(bytes > DISK / 3 * 2, "only {bytes} bytes fit (late: {is_reported_late})");
+            holder.join().unwrap();
+        }
+    }
+}

@@ -107,8 +107,7 @@ impl Env for LendingEnv {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.env.remove_file(path)?;
-        self.reserve.has_freed.store(true, Relaxed);
-        self.reserve.has_removed.store(true, Relaxed);
+        self.reserve.note_removal();
         Ok(())
     }
 

@@ -51,7 +51,7 @@ pub(crate) struct ReserveFile {
     /// Whether the store has freed space that the disk may not report yet.
     pub(crate) has_freed: AtomicBool,
     /// Whether it has removed a file since this one last asked for more than the disk reports.
-    pub(super) has_removed: AtomicBool,
+    has_removed: AtomicBool,
 }
 
 impl ReserveFile {
@@ -94,6 +94,12 @@ impl ReserveFile {
     /// The floor takes whole pieces. The rest of its last one cannot be lent, so no write may count on it.
     pub(crate) fn set_floor(&self, bytes: u64) {
         self.floor.store(round_up(bytes), Relaxed);
+    }
+
+    /// Takes note that a file of the store has given its space back.
+    pub(crate) fn note_removal(&self) {
+        self.has_freed.store(true, Relaxed);
+        self.has_removed.store(true, Relaxed);
     }
 
     pub(super) fn free(&self) -> Option<u64> {

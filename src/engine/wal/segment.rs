@@ -12,6 +12,7 @@ use crate::{Error, Result};
 use esker_table::footer::Features;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 
 /// How many bytes of zeros to preallocate after the records. The zeros are topped up when fewer than
 /// [`LITTLE_ROOM`] bytes remain. A record that overwrites zeros changes neither the file's length nor its
@@ -30,6 +31,8 @@ pub(crate) struct Segment {
     number: u64,
     path: PathBuf,
     file: Box<dyn WritableFile>,
+    /// Must follow `file`, so that it is dropped after the file is closed.
+    while_open: Arc<()>,
     key: Option<LogKey>,
     /// How many bytes were handed to the operating system, without those of a running lease.
     len: AtomicU64,
@@ -106,6 +109,7 @@ impl Segment {
             number,
             path,
             file,
+            while_open: Arc::default(),
             // A thread that trims or syncs the segment may hold it for longer than its file exists.
             key: key.map(LogKey::leave_to_file),
             len,
@@ -120,6 +124,11 @@ impl Segment {
     /// The number in the file's name.
     pub(crate) fn number(&self) -> u64 {
         self.number
+    }
+
+    /// Returns a reference that is dead once the file is closed.
+    pub(crate) fn watch_file(&self) -> Weak<()> {
+        Arc::downgrade(&self.while_open)
     }
 
     pub(crate) fn path(&self) -> &Path {

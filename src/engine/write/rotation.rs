@@ -65,6 +65,7 @@ impl Committer {
         };
         let closed = writer.switch_to(next);
         std_lock(&self.log.closed).insert(before, len);
+        self.log.open_files.add(&closed);
         self.log.current.store(number, Ordering::Relaxed);
         if let Some(offered) =
             lock(&self.state).log.value_segments.iter_mut().find(|one| one.number == before)
@@ -289,7 +290,12 @@ impl Committer {
         }
         let mut closed = std_lock(&self.log.closed);
         let needed = closed.split_off(&oldest);
-        std::mem::replace(&mut *closed, needed).into_keys().collect()
+        let forgotten = std::mem::replace(&mut *closed, needed);
+        drop(closed);
+        if !forgotten.is_empty() {
+            self.log.open_files.forget_closed();
+        }
+        forgotten.into_keys().collect()
     }
 
     /// The length of the log on disk, without the preallocated zeros of its last segment.

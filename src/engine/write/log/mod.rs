@@ -4,6 +4,7 @@
 mod buffer;
 mod lease;
 mod log_index;
+mod open_files;
 pub(crate) mod packing;
 mod requests;
 mod segments;

@@ -2,6 +2,7 @@
 
 use super::buffer::FIRST_BUFFER;
 use super::lease::Lease;
+use super::open_files::OpenFiles;
 use super::packing::Packing;
 use super::sync_turn::SyncTurn;
 use crate::options::TableIo;
@@ -31,6 +32,7 @@ pub(crate) struct Log {
     /// Closed segments whose files still have preallocated zeros after their records. No other lock is taken
     /// under this one.
     pub(crate) untrimmed: std::sync::Mutex<Vec<Arc<Segment>>>,
+    pub(crate) open_files: OpenFiles,
     pub(crate) io: TableIo,
     /// Whether the store keeps changes for a subscription. If so, new segments have a flag for this in their
     /// header, and flushes sync the log.
@@ -63,6 +65,7 @@ impl Log {
             wants_rotation: AtomicBool::new(true),
             closed: std::sync::Mutex::new(closed),
             untrimmed: std::sync::Mutex::default(),
+            open_files: OpenFiles::default(),
             io,
             keeps_changes: AtomicBool::new(false),
             is_bypassed: AtomicBool::new(false),
