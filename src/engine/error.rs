@@ -121,12 +121,12 @@ pub enum Error {
         /// Why the write would have to wait.
         what: &'static str,
     },
-    /// A key is longer than [`crate::MAX_KEY_LEN`].
+    /// A key is longer than [`MAX_KEY_LEN`](crate::MAX_KEY_LEN).
     KeyTooLong {
         /// Its length in bytes.
         len: usize,
     },
-    /// A value is longer than [`crate::MAX_VALUE_LEN`].
+    /// A value is longer than [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN).
     ValueTooLong {
         /// Its length in bytes.
         len: usize,

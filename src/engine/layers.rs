@@ -30,8 +30,9 @@ impl Db {
     /// work keep up.
     ///
     /// # Errors
-    /// None, unless the environment leaves background work to the caller ([`crate::Background::Stepped`]).
-    /// Then this call does a piece of that work instead of waiting, and returns its errors.
+    /// None, unless the environment leaves background work to the caller
+    /// ([`Background::Stepped`](crate::Background::Stepped)). Then this call does a piece of that work
+    /// instead of waiting, and returns its errors.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

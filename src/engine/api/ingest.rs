@@ -144,8 +144,8 @@ impl Keyspace {
     ///
     /// # Errors
     /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a
-    /// [`crate::Fold`], because the fold would not see these entries. After an error nothing was added. There
-    /// is one exception: if the MANIFEST could not be written, only the next opening shows whether the
+    /// [`Fold`](crate::Fold), because the fold would not see these entries. After an error nothing was added.
+    /// There is one exception: if the MANIFEST could not be written, only the next opening shows whether the
     /// entries were added.
     ///
     /// ```

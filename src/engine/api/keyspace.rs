@@ -22,8 +22,8 @@ use std::time::SystemTime;
 /// more methods, such as `len`, `delete_prefix` and `pop_first`. [`Typed`](crate::Typed) has the same for
 /// keys and values with types.
 ///
-/// Keys are byte strings of up to [`crate::MAX_KEY_LEN`] bytes, ordered bytewise. Values have up to
-/// [`crate::MAX_VALUE_LEN`] bytes.
+/// Keys are byte strings of up to [`MAX_KEY_LEN`](crate::MAX_KEY_LEN) bytes, ordered bytewise. Values have up
+/// to [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN) bytes.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;

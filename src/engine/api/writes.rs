@@ -84,7 +84,7 @@ impl Keyspace {
     /// all keys of the keyspace: a series of 0xff bytes.
     ///
     /// # Errors
-    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`crate::Fold`], unless the fold
+    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`Fold`](crate::Fold), unless the fold
     /// [allows](crate::Fold::allows_range_deletes) it.
     ///
     /// ```

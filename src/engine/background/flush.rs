@@ -143,8 +143,8 @@ pub(super) fn flush_in_passing(core: &Core, keyspaces: &[Arc<KeyspaceState>]) ->
     Ok(())
 }
 
-/// Removes the segments that no memtable needs, and returns when their space is free. A flush of nothing makes
-/// no edit, and the drop of a keyspace leaves the log alone.
+/// Removes the segments that no memtable needs. A flush of nothing makes no edit, and the drop of a keyspace
+/// leaves the log alone.
 pub(super) fn release_log(core: &Core) -> Result<()> {
     core.note_failure(core.committer.leave_idle_segment(true))?;
     let oldest = core.committer.oldest_needed_segment(&BTreeMap::new()).min(core.store.versions.newest_wal());
@@ -154,10 +154,6 @@ pub(super) fn release_log(core: &Core) -> Result<()> {
         core.log_and_apply(VersionEdit { oldest_wal: Some(oldest), ..VersionEdit::default() }, |_| ())?;
     }
     core.remove_old_segments();
-    if core.committer.log.open_files.wait_for_those_before(core.store.versions.oldest_wal()) {
-        // The disk's report may have been brought up to date while the file was still open.
-        core.reserve.file.note_removal();
-    }
     Ok(())
 }
 

@@ -57,16 +57,23 @@ impl<'a> Keepers<'a> {
     }
 }
 
-/// Removes the replaced tables, and measures the disk. If it is nearly full, first waits for the readers that
-/// end soon.
+/// Removes the replaced tables, and measures the disk. If it is nearly full, first waits for the threads that
+/// soon let go of such a table, or of a removed segment.
 pub(super) fn collect_freed(core: &Core, bytes: u64) -> Option<Space> {
     core.remove_replaced();
     let space = core.replenish(bytes)?;
-    let has_replaced = core.store.versions.with_state(|state| !state.obsolete.is_empty());
-    if space.is_enough_for(bytes) || !has_replaced || core.committer.workers.stepped {
+    if space.is_enough_for(bytes) {
         return Some(space);
     }
-    core.all_keyspaces().iter().for_each(|keyspace| keyspace.old_versions.wait_for_brief());
-    core.remove_replaced();
+    let log = &core.committer.log;
+    if let Some(oldest) = log.oldest_segment() {
+        // The disk's report may have been brought up to date while such a file was still open.
+        log.open_files.wait_for_those_before(oldest, || core.reserve.file.note_removal());
+    }
+    let has_replaced = core.store.versions.with_state(|state| !state.obsolete.is_empty());
+    if has_replaced && !core.committer.workers.stepped {
+        core.all_keyspaces().iter().for_each(|keyspace| keyspace.old_versions.wait_for_brief());
+        core.remove_replaced();
+    }
     core.replenish(bytes)
 }

@@ -229,8 +229,9 @@ pub enum LockMode {
 pub enum Background {
     /// On dedicated threads.
     Threads,
-    /// Only in calls of [`crate::Db::step_background`], and in writes that would otherwise have to wait for
-    /// background work. So the caller's threads do all the work, and the caller decides the order.
+    /// Only in calls of [`Db::step_background`](crate::Db::step_background), and in writes that would
+    /// otherwise have to wait for background work. So the caller's threads do all the work, and the caller
+    /// decides the order.
     Stepped,
 }
 

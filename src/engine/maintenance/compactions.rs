@@ -268,7 +268,7 @@ impl Db {
     }
 
     /// Does one piece of background work. Only needed if the environment leaves that work to the caller
-    /// ([`crate::Background::Stepped`]). Returns whether there was any.
+    /// ([`Background::Stepped`](crate::Background::Stepped)). Returns whether there was any.
     ///
     /// # Errors
     /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is

@@ -152,8 +152,9 @@ impl Committer {
         watches.iter().for_each(|watch| watch.wake());
         self.store.metrics.write.writes.add(u64::from(ops.count()));
         self.store.metrics.write.user_bytes.add(ops.byte_len() as u64);
-        if let Some(place) = &place {
-            self.note_filled(place);
+        // The place holds its segment, so it must not last through a sync and the callbacks of others.
+        if let Some(place) = place {
+            self.note_filled(&place);
             if options.durability == Durability::Buffered {
                 lsn = 0;
             }

@@ -8,8 +8,8 @@ use crate::wal::Segment;
 use std::sync::{Mutex, Weak};
 use std::time::{Duration, Instant};
 
-/// Each holder lets go after a call or two. The limit is for a listener that writes while its own thread is
-/// such a holder.
+/// Each holder lets go after a system call or two. If one of those hangs, a refusal is better than a writer
+/// that hangs too.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 const LOOK_EVERY: Duration = Duration::from_millis(1);
@@ -28,14 +28,19 @@ impl OpenFiles {
         std_lock(&self.0).retain(|(_, file)| file.strong_count() > 0);
     }
 
-    /// Waits until the files of the segments before `oldest` are closed. Returns whether any may have
-    /// outlived its removal.
-    pub(crate) fn wait_for_those_before(&self, oldest: u64) -> bool {
-        let files: Vec<_> = std_lock(&self.0).extract_if(.., |(number, _)| *number < oldest).collect();
+    /// If segments before `oldest` may have outlived their removal, waits until their files are closed, and
+    /// then calls `freed`. Other threads find those segments here until that has returned.
+    pub(crate) fn wait_for_those_before(&self, oldest: u64, freed: impl FnOnce()) {
+        let mut files = std_lock(&self.0).clone();
+        files.retain(|(number, _)| *number < oldest);
+        if files.is_empty() {
+            return;
+        }
         let began = Instant::now();
         while files.iter().any(|(_, file)| file.strong_count() > 0) && began.elapsed() < PATIENCE {
             std::thread::sleep(LOOK_EVERY);
         }
-        !files.is_empty()
+        freed();
+        std_lock(&self.0).retain(|(number, _)| *number >= oldest);
     }
 }
