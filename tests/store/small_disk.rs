@@ -259,3 +259,18 @@ fn openings_do_not_wear_down_a_reserve_whose_spare_part_deletes_have_taken() {
     }
     db.delete_range(..).and_then(|()| db.compact(..)).unwrap();
 }
+
+#[test]
+fn a_store_begins_at_the_mount_point_of_a_new_disk_but_not_among_other_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let (recovered, notes) = (dir.path().join("lost+found/#12"), dir.path().join("notes"));
+    std::fs::create_dir_all(&recovered).unwrap();
+    std::fs::write(&notes, "mine").unwrap();
+    let refused = Db::open(dir.path()).unwrap_err();
+    assert!(matches!(refused, Error::NotEmpty { .. }) && refused.to_string().contains("notes"), "{refused}");
+
+    std::fs::remove_file(notes).unwrap();
+    Db::open(dir.path()).unwrap().put("key", "value").unwrap();
+    assert_eq!(Db::open(dir.path()).unwrap().get("key").unwrap().unwrap(), "value");
+    assert!(recovered.exists());
+}

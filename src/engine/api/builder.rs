@@ -107,7 +107,8 @@ impl Builder {
     }
 
     /// Whether a store may be created in a directory that holds other files. That of another engine is
-    /// refused all the same. Default false, which catches a mistyped path.
+    /// refused all the same, and `lost+found` is always allowed. Default false, which catches a mistyped
+    /// path.
     pub fn allow_other_files(mut self, yes: bool) -> Self {
         self.settings.allow_other_files = yes;
         self

@@ -16,7 +16,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Three kinds of key protect each other. `FORMAT.md` in this directory specifies the bytes.
+//! Three kinds of key protect each other. `src/engine/encryption/FORMAT.md` in the sources has the bytes.
 //!
 //! ```text
 //!   master key ──wraps──► data keys, in the file KEYS ──derive, with a random salt──► one key for each file

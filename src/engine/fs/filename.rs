@@ -26,6 +26,9 @@
 
 use std::path::{Path, PathBuf};
 
+/// The folder that a new file system has. A directory with nothing else counts as empty.
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
+
 pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const CURRENT: &str = "CURRENT";
 /// The directory where repair puts replaced files.

@@ -13,7 +13,7 @@
 //! 5. Another engine's: typical names, or the magic number of a table.
 
 use super::Env;
-use super::filename::{FileName, is_side_file};
+use super::filename::{FileName, LOST_AND_FOUND, is_side_file};
 use crate::error::{Error, Result};
 use esker_table::Slice;
 use esker_table::codec::checksum::crc32c;
@@ -149,7 +149,7 @@ fn owner<'a>(env: &dyn Env, dir: &Path, names: &'a [String]) -> Result<Owner<'a>
         FileName::parse(name).is_none()
             && !is_side_file(name)
             && !name.starts_with("unfinished-")
-            && *name != "lost+found"
+            && *name != LOST_AND_FOUND
     };
     let stranger = names.iter().find(is_strange).filter(|_| files.iter().any(|file| file.number().is_some()));
     let found = by_content.or(named.map(Owner::Other)).or(stranger.map(|name| Owner::Unknown(name)));

@@ -25,7 +25,7 @@ use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::event::Events;
-use crate::fs::filename::FileName;
+use crate::fs::filename::{FileName, LOST_AND_FOUND};
 use crate::fs::{DirLock, Env, LendingEnv, LockMode, MIN_FLOOR, ReserveFile, foreign};
 use crate::image::Image;
 use crate::key_file;
@@ -143,7 +143,7 @@ fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
         return Err(Error::NoStore { path: dir.to_owned() });
     }
     // Files from a crash during creation do not prevent another attempt.
-    for name in names.iter().filter(|_| !settings.allow_other_files) {
+    for name in names.iter().filter(|name| !settings.allow_other_files && *name != LOST_AND_FOUND) {
         if FileName::parse(name).is_none() && !key_file::is_of_esker(env, dir, name)? {
             let what =
                 format!("it is no Esker store and not empty (it holds `{name}`); choose an empty directory");

@@ -40,7 +40,7 @@ const MARK: &str = "ESKER-BACKUPS";
 ///     db.put("day", day)?;
 ///     db.backup(&path)?;
 /// }
-/// let backups = esker::Backups::open(&path)?;
+/// let backups = esker::tools::Backups::open(&path)?;
 /// assert!(backups.verify(None)?.is_intact());
 /// assert_eq!(backups.keep_newest(2)?, [1]);
 /// assert_eq!(backups.numbers()?, [2, 3]);

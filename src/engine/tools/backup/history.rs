@@ -48,7 +48,7 @@ impl Backups {
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let path = |name| dir.path().join(name);
-    /// use esker::{Backups, Db, tools::Until};
+    /// use esker::{Db, tools::{Backups, Until}};
     /// let db = Db::open(path("store"))?;
     /// db.put("order", "paid")?;
     /// db.backup(path("backups"))?;

@@ -192,8 +192,8 @@ impl Backups {
             }
             None if is_encrypted && !route.chunks.is_empty() => {
                 let what = format!(
-                    "encrypted writes follow generation {number}, and a restore by its number omits them; \
-                     for the whole store, give its key"
+                    "the writes after generation {number} are encrypted; to restore the store beyond that \
+                     generation, give its key"
                 );
                 return Err(Error::WrongKey { path: self.storage.place.path.clone(), what });
             }

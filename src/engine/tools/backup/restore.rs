@@ -12,7 +12,7 @@ use super::catalog::Files;
 use super::digest::Content;
 use super::pool::{Pool, Stored, is_file_name};
 use crate::error::{Error, Result};
-use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK, STORE_ORIGIN};
+use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK, LOST_AND_FOUND, STORE_ORIGIN};
 use crate::fs::{self, Env, LockMode, foreign};
 use crate::manifest::Bypassed;
 use crate::store::descent::Parent;
@@ -33,15 +33,14 @@ pub(super) enum Ending<'a> {
     Replay(Replay<'a>),
 }
 
-/// Lists the names in `dir`, except `lost+found`, which a new file system has. Creates the directory if it is
-/// missing.
+/// Lists the names in `dir`, except [`LOST_AND_FOUND`]. Creates the directory if it is missing.
 pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     match env.read_dir(dir) {
         Ok(names) => {
             // Sync the parent: a process may have been killed just after it created the directory. Errors are
             // ignored, because an unreadable parent means that somebody else created the directory.
             let _ = dir.parent().map(|parent| env.sync_dir(parent));
-            Ok(names.into_iter().filter(|name| name != "lost+found").collect())
+            Ok(names.into_iter().filter(|name| name != LOST_AND_FOUND).collect())
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => create_dir(env, dir).map(|()| Vec::new()),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
