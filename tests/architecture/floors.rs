@@ -147,7 +147,7 @@ const FLOORS: &[(&str, &str)] = &[
         "limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \
          rotation seal submitted sync_thread unbounded_deletes validation watching < awaiting",
     ),
-    ("src/engine/write/log", "lease log_index packing requests sync_turn < buffer < segments"),
+    ("src/engine/write/log", "lease log_index open_files packing requests sync_turn < buffer < segments"),
     (
         "src/cluster",
         "component id random tree window < bytes < causality ring < config consensus membership < store < request \
