@@ -1,6 +1,6 @@
 """Measures the crate rocksdb on Esker beside Esker's own interface and the real RocksDB, with benches/peers.
 
-The defaults are those of "All workloads" in docs/performance.md. Other options, such as --cache, go to `esker-peers child`.
+The data is that of "All workloads" in docs/performance.md. Other options, such as --cache, go to `esker-peers child`.
 ROCKSDB_LIB_DIR names a built RocksDB. Rates are medians, in operations a second.
 """
 

@@ -14,7 +14,7 @@ use crate::store::{DataSize, KeyspaceDefinition, KeyspaceId, Store, StoreFailure
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for
-/// all nodes: 7 to 14 MB a second. `docs/performance.md` has the command.
+/// all nodes: 7 to 14 MB a second. `benches/cluster/costs.py trial` measures it.
 pub const BYTES_PER_SECOND: u64 = 10 << 20;
 
 /// The assumed number of records that nodes copy in a second. In the same measurement, they copied 64,000

@@ -52,8 +52,8 @@ impl Db {
     /// Like [`ingest_files`](Keyspace::ingest_files), for several keyspaces in one atomic step. Their files
     /// are read side by side.
     ///
-    /// The files of a keyspace may overlap. They are then merged, and of equal keys the later file wins. So a
-    /// program can sort a large load in pieces, and add all of them at once.
+    /// The files of a keyspace may overlap. They are then combined, and of equal keys the later file wins. So
+    /// a program can sort a large load in pieces, and add all of them at once.
     ///
     /// # Errors
     /// Those of [`ingest_files`](Keyspace::ingest_files). `Invalid` if a keyspace is named twice or is of
