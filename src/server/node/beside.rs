@@ -30,14 +30,16 @@ static BACKGROUND: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     Some(runtime)
 });
 
-/// Only on Linux does nice(2) leave the other threads alone.
+#[cfg(target_os = "linux")]
 fn lower_priority() {
     /// That of the engine's compactions.
     const NICENESS: i32 = 6;
-    if cfg!(target_os = "linux") {
-        let _ = rustix::process::nice(NICENESS);
-    }
+    let _ = rustix::process::nice(NICENESS);
 }
+
+/// Only on Linux does nice(2) leave the other threads alone.
+#[cfg(not(target_os = "linux"))]
+fn lower_priority() {}
 
 /// Runs a bounded number of jobs at a time.
 pub(super) struct Beside {
