@@ -376,7 +376,7 @@ mod tests {
     use super::super::scheduler::compact_once;
     use super::*;
     use crate::fs::filename::FileName;
-    use crate::testing::SimEnv;
+    use crate::fs::simulated::SimEnv;
     use crate::{CompactionStrategy, Db, KeyspaceOptions};
 
     #[test]

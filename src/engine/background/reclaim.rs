@@ -257,9 +257,9 @@ impl Attempt<'_> {
 #[cfg(all(test, not(loom)))]
 mod tests {
     use crate::fs::Env;
+    use crate::fs::simulated::SimEnv;
     use crate::random::Random;
     use crate::sync::lock;
-    use crate::testing::SimEnv;
     use crate::{Background, Db};
     use std::sync::Arc;
     use std::time::Duration;
