@@ -2,6 +2,7 @@
 
 use super::backed::{Backed, PATIENCE};
 use super::{builder, files};
+use crate::noise;
 use esker::Background;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{ContinuousOptions, RestoreWarning, Until};
@@ -48,6 +49,26 @@ fn damage_to_unsent_log_leaves_a_gap_of_which_restores_warn() {
     second.put("f").unwrap();
     assert_eq!(second.report(moments[3]).unwrap().warnings, [RestoreWarning::Gap { first: 3, last: 6 }]);
     assert!(second.backups().verify(None).unwrap().is_intact());
+}
+
+#[test]
+fn sent_log_is_freed_without_a_further_write() {
+    for weather in [Weather::Calm, Weather::Away] {
+        let backed = Backed::new(ContinuousOptions::new());
+        backed.bucket.set_weather(weather);
+        // It fills a segment, so the flush begins the next.
+        backed.db.put("a", noise(0, 8000)).unwrap();
+        assert_eq!(backed.backup.wait(PATIENCE).is_ok(), weather == Weather::Calm);
+        backed.db.flush().unwrap();
+        backed.bucket.set_weather(Weather::Calm);
+        backed.wait();
+        assert_eq!(files(&backed.env, "/store/kept-log/", ".wal"), [""; 0]);
+
+        // The archive goes on in the new segment.
+        backed.put("b").unwrap();
+        assert_eq!(backed.at(Until::End).unwrap().len(), 2);
+        assert_eq!(backed.backups().numbers().unwrap().len(), 1);
+    }
 }
 
 #[test]

@@ -118,7 +118,7 @@ impl Backups {
     /// # let patience = std::time::Duration::from_secs(600);
     /// let db = Db::open(path("store"))?;
     /// let backup = db.back_up_continuously(path("backups"), ContinuousOptions::new())?;
-    /// backup.wait(patience)?;
+    /// backup.wait(patience)?; // No restore reaches a moment before the first generation.
     /// db.put("order", "paid")?;
     /// let before_the_mistake = Until::Seqno(db.seqno());
     /// db.delete("order")?;

@@ -28,6 +28,8 @@ pub(super) struct Tail {
     log: Follower,
     /// The first write that is not read yet.
     next: SeqNo,
+    /// The end of the log at the last call of [`Tail::add_sync_point`].
+    end: Anchor,
     /// The keys and the keyspaces when the archive began.
     keys: Keys,
     keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
@@ -74,6 +76,7 @@ impl Tail {
             hold,
             log,
             next,
+            end: anchor,
             keys,
             keyspaces,
             option_changes,
@@ -106,6 +109,8 @@ impl Tail {
             committer.sync_under_locks(lsn)?;
             self.sync_points.push_back(SyncPoint { end, last, millis });
         }
+        self.end = Anchor { since: last + 1, segment: end.0 };
+        self.move_hold();
         Ok(Some(last))
     }
 
@@ -192,7 +197,12 @@ impl Tail {
         !std_lock(&self.core.retention).feeds.contains_key(&self.hold)
     }
 
-    fn move_hold(&self) {
+    /// Lets the store remove the segments that are read.
+    fn move_hold(&mut self) {
+        // The reader leaves a segment only for a later commit. On a full disk none comes until it has left.
+        if self.next == self.end.since && self.log.segment() < self.end.segment {
+            self.log = self.core.store.follow_log(self.end.segment);
+        }
         let mut retention = std_lock(&self.core.retention);
         if let Some(hold) = retention.feeds.get_mut(&self.hold) {
             hold.anchor = Some(Anchor { since: self.next, segment: self.log.segment() });
