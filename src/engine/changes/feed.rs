@@ -31,8 +31,9 @@ use std::time::{Duration, Instant};
 /// only a [`Buffered`](Changes::durability) feed returns the writes that were never synced.
 ///
 /// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so
-/// drop a feed that you do not read. A store with a [size limit](crate::Builder::in_memory_limited) keeps
-/// only so much log, and then ends the feed with [`Error::ChangesGone`].
+/// drop a feed that you do not read. A feed that waits keeps the last segment that it has read, until a write
+/// or its timeout wakes it. A store with a [size limit](crate::Builder::in_memory_limited) keeps only so much
+/// log, and then ends the feed with [`Error::ChangesGone`].
 ///
 /// On a [reader](Db::open_reader), a feed ends where the reader is, and goes on after it has caught up. The
 /// writer does not know of such a feed, so it needs a [subscription](Db::keep_changes) that the writer
@@ -309,6 +310,7 @@ impl Changes {
                 return Ok(Some(batch));
             }
             if self.next > last {
+                self.leave_closed_segment();
                 return Ok(None);
             }
             let progress = match self.caught_up_watch().cloned() {
@@ -465,6 +467,20 @@ impl Changes {
         };
         (self.next, self.position) = (next, next);
         Ok(change.map(|change| ChangeBatch { changes: vec![change], next }))
+    }
+
+    /// Moves to the current segment, if the feed has read everything. Otherwise only a later commit would
+    /// take it there, and on a full disk none may come until it has left.
+    fn leave_closed_segment(&mut self) {
+        if self.core.read_only || self.held.is_none_or(|held| held >= self.core.committer.current_segment()) {
+            return;
+        }
+        let core = self.core.clone();
+        let Ok(now) = self.lock_kept(&core).map(|retention| retention.now(&core.committer)) else { return };
+        if self.next == now.since {
+            self.log = follower_at(&core, now);
+            self.release_log();
+        }
     }
 
     /// Lets the store remove the segments that this feed has finished reading.

@@ -220,6 +220,11 @@ impl Committer {
         Ok(())
     }
 
+    /// The number of the segment whose file is being written. Takes no lock.
+    pub(crate) fn current_segment(&self) -> u64 {
+        self.log.current.load(Ordering::Relaxed)
+    }
+
     /// Returns the end of the log, as a log position, a segment number and an offset in that segment.
     pub(crate) fn log_end(&self) -> (Lsn, u64, u64) {
         let state = lock(&self.state);

@@ -86,6 +86,23 @@ fn an_open_feed_keeps_what_it_has_not_read_and_no_more() {
 }
 
 #[test]
+fn a_feed_that_has_read_everything_frees_the_log_without_a_further_write() {
+    for durability in [Durability::Synced, Durability::Buffered] {
+        let env = SimEnv::new();
+        let db = open(&env);
+        let mut feed = db.changes(1).unwrap().durability(durability);
+        // It fills a segment, so the flush begins the next.
+        db.put("long", crate::noise(0, 8000)).unwrap();
+        assert_eq!(lines(&mut feed).len(), 1);
+        db.flush().unwrap();
+        assert!(feed.try_next().unwrap().is_none());
+        assert_eq!(kept(&env), [""; 0]);
+        db.put("k", "v").unwrap();
+        assert_eq!(lines(&mut feed), ["2 default k=v"]);
+    }
+}
+
+#[test]
 fn only_a_buffered_feed_sees_writes_that_a_power_loss_takes_back() {
     for (durability, survives) in [(Durability::Synced, true), (Durability::Buffered, false)] {
         let env = SimEnv::new();
