@@ -220,6 +220,7 @@ impl Sequence {
         self.pair.note(client, "", std::slice::from_ref(&request));
         if !forms::is_random(&request) {
             let [redis, esker] = self.pair.connections(client).map(|server| scan(server, request.clone()));
+            let redis = if request[0] == b"zscan" { with_unsigned_zeros(redis) } else { redis };
             let odd = redis.symmetric_difference(&esker).next().map(|item| show(&item.concat()));
             return odd.map_or(Ok(()), |odd| Err(format!("only one server's scan has {odd}")));
         }
@@ -250,6 +251,17 @@ fn scan(server: &mut Connection, mut request: Request) -> BTreeSet<Request> {
             return found;
         }
     }
+}
+
+/// Applies the [exception](super::exceptions) for a score of `-0` to the members and scores of a scan.
+fn with_unsigned_zeros(items: BTreeSet<Request>) -> BTreeSet<Request> {
+    let unsigned = |mut item: Request| {
+        if let Some(score) = item.get_mut(1).filter(|score| *score == b"$2\r\n-0\r\n") {
+            *score = b"$1\r\n0\r\n".to_vec();
+        }
+        item
+    };
+    items.into_iter().map(unsigned).collect()
 }
 
 /// Whether Redis could have given Esker's reply. After `SPOP`, makes Redis lose the same members as Esker.

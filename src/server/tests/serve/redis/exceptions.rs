@@ -108,6 +108,28 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
+        what: "`entries-added` of `XINFO STREAM` stops at the largest integer.",
+        why: "In Redis it overflows, and turns negative.",
+        applies: |name, request, redis, esker| {
+            let is_added = |before: &[u8], _, _| content(before) == b"entries-added";
+            let is_estimate = |before: &[u8], _, _| content(before).starts_with(b"radix-tree");
+            let mut added = Vec::new();
+            let [redis, esker] = [redis, esker]
+                .map(|reply| without(&without(reply, is_added, &mut added), is_estimate, &mut Vec::new()));
+            name == "xinfo" && matches!(added[..], [..0, i64::MAX]) && same(request, &redis, &esker, PATIENCE)
+        },
+    },
+    Exception {
+        what: "`LPOS` with `RANK -9223372036854775808` finds nothing.",
+        why: "No list has so many matches. In Redis 7.0 the rank overflows, and counts as -1.",
+        applies: |name, request, _, esker| {
+            let rank = request.windows(2).rfind(|pair| pair[0].eq_ignore_ascii_case(b"rank"));
+            name == "lpos"
+                && rank.is_some_and(|pair| pair[1] == b"-9223372036854775808")
+                && [&b"$-1\r\n"[..], b"_\r\n", b"*0\r\n"].contains(&esker)
+        },
+    },
+    Exception {
         what: "`RANDOMKEY` returns some keys more often than others.",
         why: "It returns the key that follows a random place in the order of keys.",
         applies: |name, _, redis, esker| name == "randomkey" && redis.len() > 5 && esker.len() > 5,
