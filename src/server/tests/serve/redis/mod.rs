@@ -31,6 +31,10 @@ use std::collections::BTreeSet;
 /// The number of requests in a sequence.
 const LENGTH: usize = 60;
 
+/// A cluster is replaced after so many sequences. Each scans all keys, and passes the tombstones of the
+/// earlier ones.
+const ROUNDS_A_CLUSTER: u64 = 200;
+
 fn rounds() -> u64 {
     std::env::var("ESKER_REDIS_ROUNDS").map_or(by_depth(8, 40), |rounds| rounds.parse().unwrap())
 }
@@ -134,11 +138,15 @@ fn collections_get_the_same_replies_from_a_lone_node() {
 #[test]
 fn collections_get_the_same_replies_from_a_linearizable_cluster() {
     let Some(redis) = redis() else { return };
-    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let nodes = linearizable(&dirs);
-    let two_of_them = |seed: u64| [0, 1].map(|at| &nodes[(seed as usize + at) % 3]);
-    compare(2 * rounds()..3 * rounds(), |seed| collections::sequence(&redis, two_of_them(seed), seed));
-    compare_lists(two_of_them(0), &redis, rounds()..rounds() + rounds() / 4);
+    for first in (0..rounds()).step_by(ROUNDS_A_CLUSTER as usize) {
+        let end = rounds().min(first + ROUNDS_A_CLUSTER);
+        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let nodes = linearizable(&dirs);
+        let two_of_them = |seed: u64| [0, 1].map(|at| &nodes[(seed as usize + at) % 3]);
+        let seeds = 2 * rounds() + first..2 * rounds() + end;
+        compare(seeds, |seed| collections::sequence(&redis, two_of_them(seed), seed));
+        compare_lists(two_of_them(0), &redis, rounds() + first / 4..rounds() + end / 4);
+    }
 }
 
 fn linearizable(dirs: &[tempfile::TempDir; 3]) -> [Server; 3] {
