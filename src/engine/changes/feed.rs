@@ -16,6 +16,7 @@ use crate::sync::std_lock;
 use crate::wal::Follower;
 use crate::watches::Watch;
 use crate::write::Commit;
+use crate::write::committer::Committer;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,9 +32,8 @@ use std::time::{Duration, Instant};
 /// only a [`Buffered`](Changes::durability) feed returns the writes that were never synced.
 ///
 /// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so
-/// drop a feed that you do not read. A feed that waits keeps the last segment that it has read, until a write
-/// or its timeout wakes it. A store with a [size limit](crate::Builder::in_memory_limited) keeps only so much
-/// log, and then ends the feed with [`Error::ChangesGone`].
+/// drop a feed that you do not read. A store with a [size limit](crate::Builder::in_memory_limited) keeps
+/// only so much log, and then ends the feed with [`Error::ChangesGone`].
 ///
 /// On a [reader](Db::open_reader), a feed ends where the reader is, and goes on after it has caught up. The
 /// writer does not know of such a feed, so it needs a [subscription](Db::keep_changes) that the writer
@@ -229,20 +229,21 @@ impl Changes {
 
     async fn wait_async(&mut self) -> Result<Option<ChangeBatch>> {
         let (core, id) = (self.core.clone(), self.id);
-        let (committer, is_closed) = (&core.committer, || core.store.health.check_open().is_err());
-        let until_visible = |seqno| {
+        let committer = &core.committer;
+        let until_visible = |seqno, segment| {
             poll_fn(move |task| {
                 committer.store.health.origin.check()?;
-                committer.publish.poll_for(seqno, (id, task.waker()), is_closed).map(Ok::<(), Error>)
+                let is_over = || must_wake(committer, segment);
+                committer.publish.poll_for(seqno, (id, task.waker()), is_over).map(Ok::<(), Error>)
             })
         };
         loop {
-            let visible = committer.visible();
+            let (segment, visible) = (committer.current_segment(), committer.visible());
             if let Some(batch) = self.read(visible, false)? {
                 return Ok(Some(batch));
             }
             if !self.has_unread() {
-                until_visible(visible + 1).await?;
+                until_visible(visible + 1, Some(segment)).await?;
                 continue;
             }
             let (_, end, seqno, logged) = committer.log_end_and_seqnos();
@@ -251,7 +252,7 @@ impl Changes {
                 // the error.
                 return self.try_next();
             }
-            until_visible(seqno).await?;
+            until_visible(seqno, None).await?;
             self.frontier = Frontier { end, seqno, logged };
         }
     }
@@ -266,6 +267,7 @@ impl Changes {
 
     fn wait(&mut self, deadline: Option<Instant>) -> Result<Option<ChangeBatch>> {
         loop {
+            let segment = self.core.committer.current_segment();
             let batch = self.try_next()?;
             if batch.is_some()
                 || self.core.read_only
@@ -273,13 +275,13 @@ impl Changes {
             {
                 return Ok(batch);
             }
-            let (committer, health) = (&self.core.committer, &self.core.store.health);
+            let committer = &self.core.committer;
             let awaited = match self.caught_up_watch() {
                 Some(watch) => committer.wait_for_match(watch, deadline),
                 None => Some(self.next),
             };
             if let Some(seqno) = awaited {
-                committer.publish.wait_for(seqno, deadline, || health.check_open().is_err());
+                committer.publish.wait_for(seqno, deadline, || must_wake(committer, Some(segment)));
             }
         }
     }
@@ -513,6 +515,13 @@ pub(super) enum Progress {
     Skipped,
     /// Nothing is left before the feed's frontier.
     AtFrontier,
+}
+
+/// Whether a feed stops waiting although it has no write: the store is closed, or the log has left `segment`,
+/// which the feed may hold.
+fn must_wake(committer: &Committer, segment: Option<u64>) -> bool {
+    committer.store.health.check_open().is_err()
+        || segment.is_some_and(|segment| segment != committer.current_segment())
 }
 
 /// Returns a reader that begins at `anchor`, or shortly before it.

@@ -267,12 +267,18 @@ impl Core {
         if *log_readers > 0 {
             return;
         }
-        let mut retention = std_lock(&self.retention);
+        let (mut retention, mut is_any_kept) = (std_lock(&self.retention), false);
         for number in self.committer.forget_segments_before(self.store.versions.oldest_wal()) {
-            if !retention.retire(&self.store, number) && self.remove_file(FileName::Wal(number)) == Some(true)
-            {
+            if retention.retire(&self.store, number) {
+                is_any_kept = true;
+            } else if self.remove_file(FileName::Wal(number)) == Some(true) {
                 self.store.events.emit(&Event::LogSegmentRemoved { number });
             }
+        }
+        drop((retention, log_readers));
+        // A sleeping feed leaves its segment only when it wakes. On a full disk, no write may come before.
+        if is_any_kept {
+            self.committer.wake_feeds();
         }
     }
 

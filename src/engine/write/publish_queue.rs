@@ -164,6 +164,13 @@ impl PublishQueue {
         tasks.into_values().for_each(Waker::wake);
     }
 
+    /// Wakes the threads of feeds, so that they check their conditions again. Returns the tasks of feeds.
+    pub(super) fn wake_readers(&self) -> Vec<Waker> {
+        let sleepers = lock(&self.sleepers);
+        self.published.notify_all();
+        sleepers.tasks.values().cloned().collect()
+    }
+
     /// Like [`wait_for`](PublishQueue::wait_for), for the task of a feed.
     pub(crate) fn poll_for(
         &self,

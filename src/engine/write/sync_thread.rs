@@ -8,6 +8,7 @@ use crate::options::Durability;
 use crate::sync::{Ordering, lock, wait};
 use crate::workers::Duty;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::task::Waker;
 
 impl Committer {
     pub(super) fn has_reached(&self, awaited: Awaited) -> bool {
@@ -29,10 +30,25 @@ impl Committer {
         if lsn > *wanted {
             *wanted = lsn;
             drop(state);
-            self.requests.changed.notify_one();
-            if self.workers.are_shared {
-                self.workers.wake_for(Duty::Sync);
-            }
+            self.wake_sync_thread();
+        }
+    }
+
+    /// Wakes the feeds that sleep. The caller may hold locks, so the sync thread wakes their tasks: that may
+    /// run any code.
+    pub(crate) fn wake_feeds(&self) {
+        let tasks = self.publish.wake_readers();
+        if !tasks.is_empty() {
+            let at_once = Awaited { lsn: 0, durability: Durability::Buffered };
+            self.requests.push(at_once, Box::new(move |_| tasks.into_iter().for_each(Waker::wake)));
+            self.wake_sync_thread();
+        }
+    }
+
+    fn wake_sync_thread(&self) {
+        self.requests.changed.notify_one();
+        if self.workers.are_shared {
+            self.workers.wake_for(Duty::Sync);
         }
     }
 

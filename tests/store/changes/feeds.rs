@@ -1,9 +1,11 @@
 //! What a feed gives, when it waits, and when it ends.
 
 use super::{builder, fill, kept, lines, open};
+use esker::changes::{ChangeBatch, Changes};
 use esker::testing::{CrashMode, Op, SimEnv};
 use esker::{ChangeKind, Db, Durability, Error, KeyspaceOptions, WriteBatch, WriteOptions};
-use std::time::Duration;
+use esker_tests::block_on;
+use std::time::{Duration, Instant};
 
 #[test]
 fn every_sequence_number_is_accounted_for() {
@@ -99,6 +101,31 @@ fn a_feed_that_has_read_everything_frees_the_log_without_a_further_write() {
         assert_eq!(kept(&env), [""; 0]);
         db.put("k", "v").unwrap();
         assert_eq!(lines(&mut feed), ["2 default k=v"]);
+    }
+}
+
+#[test]
+fn a_flush_wakes_a_sleeping_feed_so_that_it_frees_the_log() {
+    let ways: [fn(&mut Changes) -> Option<esker::Result<ChangeBatch>>; 2] =
+        [Iterator::next, |feed| block_on(feed.next_async())];
+    for next in ways {
+        let env = SimEnv::new();
+        let db = open(&env);
+        let mut feed = db.changes(1).unwrap();
+        db.put("long", crate::noise(0, 8000)).unwrap();
+        assert_eq!(lines(&mut feed).len(), 1);
+        let sleeper = std::thread::spawn(move || next(&mut feed));
+        // A feed that is not asleep yet would pass without being woken.
+        std::thread::sleep(Duration::from_millis(100));
+        db.flush().unwrap();
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !kept(&env).is_empty() {
+            assert!(Instant::now() < deadline, "the feed keeps {:?}", kept(&env));
+            db.step_background().unwrap();
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        db.close().unwrap();
+        assert!(sleeper.join().unwrap().is_none());
     }
 }
 
