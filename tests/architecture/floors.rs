@@ -116,8 +116,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
     (
         "src/engine/store",
-        "store_id < openings < backup_lag descent directory marks reserve settings surveys < recorded \
-         < recovery < reader < core < disk_space ttl < catch_up < open",
+        "store_id < openings < backup_lag descent directory marks reserve settings surveys unnumbered \
+         < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
     ),
     (
         "src/engine/tables",

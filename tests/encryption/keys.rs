@@ -260,6 +260,23 @@ fn a_continuous_backup_stays_encrypted_and_follows_a_change() {
 }
 
 #[test]
+fn the_unsent_writes_before_a_change_keep_their_moments_under_the_old_key() {
+    let (env, patience) = (SimEnv::new(), std::time::Duration::MAX);
+    let db = builder(&env).encryption_key(KEY).open(DIR).unwrap();
+    let backup = db.back_up_continuously("backups", ContinuousOptions::new()).unwrap();
+    backup.wait(patience).unwrap();
+    fill(&db);
+    let filled = Until::Seqno(db.seqno());
+    db.clear().and_then(|()| db.change_key(OTHER_KEY)).and_then(|()| backup.finish(patience)).unwrap();
+
+    let backups = Backups::open_in(Arc::new(env.clone()), "backups").unwrap();
+    let restored = backups.restore_until(None, filled, builder(&env).encryption_key(KEY), "restored");
+    assert_eq!(restored.unwrap().warnings, []);
+    check(&builder(&env).encryption_key(KEY).open("restored").unwrap());
+    assert_eq!(revealing(&env), [""; 0]);
+}
+
+#[test]
 fn only_a_change_gives_a_store_another_of_several_keys() {
     let env = filled(Some(KEY));
     builder(&env).encryption_key(KEY).open(DIR).unwrap().change_key(OTHER_KEY).unwrap();

@@ -91,6 +91,7 @@ impl Db {
             }
         }
         let _ddl = std_lock(&core.locks.ddl);
+        core.unnumbered.announce();
         core.store.health.check_writable()?;
         is_new()?;
         let id = core.store.versions.new_keyspace_id();
@@ -183,6 +184,7 @@ impl Db {
         }
         let (before, options) = keyspace.record_and_options();
         recorded::check_new_name(&core.settings, &core.formats, &before, to)?;
+        core.unnumbered.announce();
         // Held to the end, so that no feed begins meanwhile.
         let retention = std_lock(&core.retention);
         core.store.health.check_writable()?;
@@ -314,15 +316,18 @@ impl Keyspace {
         let (before, current) = state.record_and_options();
         let (record, in_force) = recorded::change(&core.formats, &before, &current, &options)?;
         if record != *before {
+            core.unnumbered.announce();
             core.store.health.check_writable()?;
             let edit =
                 KeyspaceEdit { id: self.state.id, record: Some(record.clone()), ..KeyspaceEdit::default() };
             if in_force.ttl == current.ttl {
-                core.log_and_apply(VersionEdit::of(edit), |_| ())?;
+                let lifetimes_changed_after =
+                    (!record.has_same_lifetime(&before)).then(|| core.committer.visible());
+                core.log_and_apply(VersionEdit { lifetimes_changed_after, ..VersionEdit::of(edit) }, |_| ())?;
             } else {
                 ttl::change_ttl(core, &self.state, in_force.ttl_millis(), edit)?;
             }
-            core.option_changes.fetch_add(1, Ordering::SeqCst);
+            core.unnumbered.option_changes.fetch_add(1, Ordering::SeqCst);
         } else if in_force.has_same_unrecorded(&current) {
             return Ok(());
         }

@@ -35,6 +35,7 @@ fn replace_keyring(core: &Core, change: impl FnOnce(&Keyring) -> io::Result<Keyr
     let (_one_at_a_time, store) = (std_lock(&core.locks.keys), &core.store);
     let Some(old) = store.keys().keyring() else { return Ok(()) };
     let new = change(&old).map_err(|error| Error::io(&store.dir, "wrap the keys of", error))?;
+    core.unnumbered.announce();
     // After a close, another process may have the directory.
     let _open = std_lock(&core.locks.closing);
     store.health.check_writable()?;

@@ -4,7 +4,7 @@
 
 use super::ages::{AgeSample, Ages};
 use super::file_meta::FileMeta;
-use crate::options::Chosen;
+use crate::options::{Chosen, CompactionStrategy};
 use esker_table::SeqNo;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -38,6 +38,17 @@ pub(crate) struct KeyspaceRecord {
     /// Whether the format is `dict` unless one was chosen. Older keyspaces keep `block`, which older versions
     /// can read.
     pub(crate) prefers_dict: bool,
+}
+
+impl KeyspaceRecord {
+    /// Whether both have the same time to live and the same FIFO limit: the options that remove entries.
+    pub(crate) fn has_same_lifetime(&self, other: &KeyspaceRecord) -> bool {
+        let lifetime = |KeyspaceRecord { own, inherited, .. }: &KeyspaceRecord| {
+            let is_fifo = |strategy: &_| matches!(strategy, CompactionStrategy::Fifo { .. });
+            (own.ttl.or(inherited.ttl).flatten(), own.compaction.or(inherited.compaction).filter(is_fifo))
+        };
+        lifetime(self) == lifetime(other)
+    }
 }
 
 /// A table that the edit adds, with its level and run. A value table is in no level, and both numbers are 0.
@@ -93,6 +104,8 @@ pub(crate) struct VersionEdit {
     pub(crate) closed_wal: Option<(u64, u64)>,
     /// The number of the last repair; see [`super::StoreState::repaired`].
     pub(crate) repaired: Option<u64>,
+    /// See [`StoreState::lifetimes_changed_after`](super::StoreState::lifetimes_changed_after).
+    pub(crate) lifetimes_changed_after: Option<SeqNo>,
     /// All keyspace ids below this are used.
     pub(crate) next_keyspace: Option<KeyspaceId>,
     /// Tables that are in no version but may still be on disk. Recovery would otherwise take such a file as
@@ -128,6 +141,7 @@ impl VersionEdit {
             ("newest WAL", self.newest_wal),
             ("next keyspace", self.next_keyspace.map(u64::from)),
             ("repaired", self.repaired),
+            ("lifetimes changed after", self.lifetimes_changed_after),
         ];
         let said: Vec<String> =
             numbers.iter().filter_map(|(name, n)| n.map(|n| format!("{name} {n}"))).collect();

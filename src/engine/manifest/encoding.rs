@@ -27,6 +27,7 @@ mod tag {
     pub(super) const KEYSPACE: u64 = 7;
     pub(super) const CLOSED_WAL: u64 = super::IGNORABLE | 8;
     pub(super) const REPAIRED: u64 = super::IGNORABLE | 9;
+    pub(super) const LIFETIMES_CHANGED: u64 = super::IGNORABLE | 10;
 }
 
 mod keyspace_tag {
@@ -135,6 +136,7 @@ impl VersionEdit {
         put_number(out, tag::NEWEST_WAL, self.newest_wal);
         put_number(out, tag::NEXT_KEYSPACE, self.next_keyspace.map(u64::from));
         put_number(out, tag::REPAIRED, self.repaired);
+        put_number(out, tag::LIFETIMES_CHANGED, self.lifetimes_changed_after);
         if let Some((number, len)) = self.closed_wal {
             put_numbers(out, tag::CLOSED_WAL, [number, len]);
         }
@@ -160,6 +162,7 @@ impl VersionEdit {
                 tag::NEWEST_WAL => fields.once(&mut edit.newest_wal, number(value)?)?,
                 tag::NEXT_KEYSPACE => fields.once(&mut edit.next_keyspace, number_u32(value)?)?,
                 tag::REPAIRED => fields.once(&mut edit.repaired, number(value)?)?,
+                tag::LIFETIMES_CHANGED => fields.once(&mut edit.lifetimes_changed_after, number(value)?)?,
                 tag::CLOSED_WAL => {
                     fields.once(&mut edit.closed_wal, pair(value).ok_or_else(|| fields.cut_off())?)?
                 }

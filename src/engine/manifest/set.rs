@@ -252,6 +252,12 @@ impl VersionSet {
         state.keyspaces.entry(id).and_modify(|keyspace| keyspace.ages = ages);
     }
 
+    /// Like [`change_record`](VersionSet::change_record), for [`StoreState::lifetimes_changed_after`].
+    pub(crate) fn change_lifetimes_after(&self, seqno: u64) {
+        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
+        std_lock(&self.state).lifetimes_changed_after = seqno;
+    }
+
     /// Switches to a new MANIFEST, so that the loaded one is never appended to. Called after recovery has
     /// read everything else. Edits are accepted from here on.
     ///

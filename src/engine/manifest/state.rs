@@ -47,6 +47,9 @@ pub(crate) struct StoreState {
     /// The number of the last repair. Each repair has a larger number than those before it. 0 if the store
     /// was never repaired.
     pub(crate) repaired: u64,
+    /// The last write before the latest change of a [lifetime](KeyspaceRecord::has_same_lifetime), or 0. Such
+    /// a change can remove entries, but has no sequence number. So a restore to this one has two results.
+    pub(crate) lifetimes_changed_after: SeqNo,
     /// All keyspace ids below this are used.
     pub(crate) next_keyspace: KeyspaceId,
     /// Tables that no version names but that may still be on disk.
@@ -200,6 +203,7 @@ impl StoreState {
         self.closed_wal =
             edit.closed_wal.or(self.closed_wal).filter(|&(number, _)| number >= self.oldest_wal);
         self.repaired = self.repaired.max(edit.repaired.unwrap_or(0));
+        self.lifetimes_changed_after = edit.lifetimes_changed_after.unwrap_or(self.lifetimes_changed_after);
         self.next_keyspace = self.next_keyspace.max(edit.next_keyspace.unwrap_or(0));
         self.obsolete.extend(&edit.obsolete);
         let kept: BTreeSet<u64> = edit.added().map(|a| a.meta.number).collect();
@@ -280,6 +284,7 @@ impl StoreState {
             newest_wal: Some(self.newest_wal),
             closed_wal: self.closed_wal,
             repaired: (self.repaired > 0).then_some(self.repaired),
+            lifetimes_changed_after: Some(self.lifetimes_changed_after).filter(|&seqno| seqno > 0),
             next_keyspace: Some(self.next_keyspace),
             obsolete: self.obsolete.iter().copied().collect(),
             keyspaces: keyspaces.collect(),

@@ -8,6 +8,7 @@ use super::recovery::{Recovered, RecoveryReport};
 use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::surveys::{Survey, Surveys};
+use super::unnumbered::Unnumbered;
 use crate::compaction::RateLimit;
 use crate::context::StoreContext;
 use crate::error::{Error, Result};
@@ -26,7 +27,7 @@ use crate::write::committer::Committer;
 use esker_table::SeqNo;
 use std::fmt;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
@@ -55,9 +56,7 @@ pub(crate) struct Core {
     pub(crate) retention: Mutex<Retention>,
     /// Of the continuous backup, while one runs.
     pub(crate) backup_lag: Mutex<Weak<Mutex<BackupLag>>>,
-    /// How often the recorded options of a keyspace have changed. Such a change has no sequence number, and
-    /// may be undone.
-    pub(crate) option_changes: AtomicU64,
+    pub(crate) unnumbered: Unnumbered,
     pub(crate) directory: Directory,
     /// Set if the store is read beside its writer.
     pub(crate) reader: Option<Box<Reader>>,

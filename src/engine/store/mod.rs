@@ -18,6 +18,7 @@ mod settings;
 pub(crate) mod store_id;
 mod surveys;
 pub(crate) mod ttl;
+mod unnumbered;
 
 pub(crate) use self::core::Core;
 pub(crate) use backup_lag::BackupLag;
@@ -29,6 +30,7 @@ pub(crate) use recovery::known_log;
 pub(crate) use reserve::{Promise, Space};
 pub use settings::MIN_MEMORY_BUDGET;
 pub(crate) use settings::{KeyOwner, Settings, Shared, SharedMemory, check_formats};
+pub(crate) use unnumbered::Archiver;
 
 /// The name of the keyspace that every store has.
 pub const DEFAULT_KEYSPACE_NAME: &str = "default";

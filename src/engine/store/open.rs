@@ -19,6 +19,7 @@ use super::reader::Reader;
 use super::recovery::{Recovered, recovery_report};
 use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
+use super::unnumbered::Unnumbered;
 use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
@@ -229,7 +230,7 @@ fn assemble(
         compaction_rate: settings.compaction_rate.clone().unwrap_or_default(),
         retention: Mutex::new(retention),
         backup_lag: Mutex::default(),
-        option_changes: AtomicU64::new(0),
+        unnumbered: Unnumbered::default(),
         directory: Directory::new(lock),
         reader,
         settings,
@@ -348,6 +349,9 @@ fn make_writable(
     let keys = &set.keys;
     key_file::save(env, dir, keys)?;
     wal::settle(wal::LogFiles { env, dir, keys }, replay)?;
+    if recovered.has_new_lifetimes {
+        set.change_lifetimes_after(recovered.last_seqno);
+    }
     set.start_writing()?;
     let number = set.new_file_number();
     let features =

@@ -86,6 +86,8 @@ pub(crate) struct Recovered {
     /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for
     /// them.
     pub(super) has_times: bool,
+    /// Whether this opening changes the [lifetime](KeyspaceRecord::has_same_lifetime) in any keyspace.
+    pub(super) has_new_lifetimes: bool,
     limits: WriteLimits,
     /// How far the log is replayed.
     progress: wal::Progress,
@@ -125,6 +127,7 @@ impl Recovered {
             last_seqno: 0,
             needs_mark: false,
             has_times: false,
+            has_new_lifetimes: false,
             limits: settings.limits(),
             progress: wal::Progress::default(),
             bytes: 0,
@@ -159,6 +162,7 @@ impl Recovered {
             let (record, options) = recorded::reopen(settings, registry, &keyspace.record, &defaults)?;
             if !settings.read_only && record != keyspace.record {
                 set.change_record(id, record.clone());
+                self.has_new_lifetimes |= !record.has_same_lifetime(&keyspace.record);
             }
             let KeyspaceRecord { own, inherited, .. } = &keyspace.record;
             let gets_ttl = options.ttl.is_some() && own.ttl.or(inherited.ttl).flatten().is_none();

@@ -114,8 +114,11 @@ pub(crate) fn change_ttl(
     core.sync_log()?;
     let newest = core.committer.visible();
     let record = |ages| {
-        let edit = VersionEdit::of(KeyspaceEdit { ages, ..edit });
-        core.log_and_apply(VersionEdit { last_seqno: Some(newest), ..edit }, |_| ())
+        let (edit, newest) = (VersionEdit::of(KeyspaceEdit { ages, ..edit }), Some(newest));
+        core.log_and_apply(
+            VersionEdit { last_seqno: newest, lifetimes_changed_after: newest, ..edit },
+            |_| (),
+        )
     };
     keyspace.ttl_buckets.change_ttl(ttl, newest, || core.store.env.now_millis(), record)?;
     keyspace.show_ttl_buckets();

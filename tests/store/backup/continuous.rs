@@ -80,13 +80,14 @@ fn whatever_the_log_does_not_show_brings_a_generation() {
     let backed = Backed::new(ContinuousOptions::new());
     let db = &backed.db;
     let create = |name| db.keyspace_or_create(name, KeyspaceOptions::new());
-    let changes: [&dyn Fn() -> esker::Result<()>; 7] = [
+    let changes: [&dyn Fn() -> esker::Result<()>; 8] = [
         &|| db.ingest(|writer| writer.put("ingested", "1")).map(drop),
         &|| db.transaction(|tx| (0..100u8).try_for_each(|key| tx.put([key], [key; 10_000]))),
         &|| db.with(WriteOptions::new(Durability::Buffered).unlogged(true)).put("unlogged", "1"),
         &|| create("new")?.put("k", "v"),
         &|| db.rename_keyspace("new", "renamed"),
         &|| create("brief")?.put("k", "v").and_then(|()| db.drop_keyspace("brief")),
+        &|| create("renamed")?.set_options(KeyspaceOptions::new().ttl(HOUR)),
         &|| db.drop_keyspace("renamed"),
     ];
     for (number, change) in (1u8..).zip(changes) {
@@ -96,8 +97,7 @@ fn whatever_the_log_does_not_show_brings_a_generation() {
         backed.wait();
         assert_eq!(backed.backups().numbers().unwrap().len(), usize::from(number) + 1);
         assert!(backed.at(Until::End).unwrap() == contents(db), "{number}");
-        // The last writes before a new name have no place in any archive.
-        assert!([4, 5].contains(&number) || backed.at(Until::Seqno(seqno)).unwrap() == before, "{number}");
+        assert!(backed.at(Until::Seqno(seqno)).unwrap() == before, "{number}");
     }
 }
 

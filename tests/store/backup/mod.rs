@@ -7,6 +7,7 @@ mod crashes;
 mod generations;
 mod histories;
 mod identities;
+mod lifetimes;
 mod losses;
 mod outages;
 mod pruning;

@@ -68,6 +68,7 @@ fn everything() -> VersionEdit {
         newest_wal: Some(11),
         closed_wal: Some((9, 4711)),
         repaired: Some(300),
+        lifetimes_changed_after: Some(41),
         next_keyspace: Some(4),
         obsolete: vec![1, 128, 16384],
         keyspaces: vec![

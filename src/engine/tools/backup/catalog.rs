@@ -87,6 +87,7 @@ pub(super) struct Head {
     pub(super) is_partial: bool,
     pub(super) state: String,
     pub(super) archive: Option<u128>,
+    pub(super) has_new_lifetimes: bool,
 }
 
 /// A generation and its files.
@@ -96,6 +97,8 @@ pub(super) struct Catalog {
     pub(super) identity: Option<Identity>,
     /// The [archive](super::archive) that has the writes after it.
     pub(super) archive: Option<u128>,
+    /// Whether a time to live or a FIFO limit was changed after its last write.
+    pub(super) has_new_lifetimes: bool,
     /// The stores by node. The only one in the generation of a store has the name [`NO_NODE`].
     pub(super) stores: BTreeMap<String, Files>,
 }
@@ -144,8 +147,8 @@ fn archive_line(archive: u128) -> String {
 
 impl Catalog {
     pub(super) fn new(head: Head, stores: BTreeMap<String, Files>) -> Catalog {
-        let Head { number, created_millis, seqno, store, identity, parent, is_partial, state, archive } =
-            head;
+        let Head { number, created_millis, seqno, store, identity, parent, is_partial, state, .. } = head;
+        let Head { archive, has_new_lifetimes, .. } = head;
         let pieces = || stores.values().flat_map(Files::values).flatten();
         let generation = Generation {
             number,
@@ -163,7 +166,7 @@ impl Catalog {
             bytes: pieces().fold(0u64, |sum, piece| sum.saturating_add(piece.len)),
             warnings: Vec::new(),
         };
-        Catalog { generation, identity, archive, stores }
+        Catalog { generation, identity, archive, has_new_lifetimes, stores }
     }
 
     /// All files of the pool that the generation needs.
@@ -199,7 +202,7 @@ impl Catalog {
 
     /// The oldest version that has its lines and files. Earlier releases would take those for damage.
     fn format(&self) -> TextFormat {
-        let version = if self.generation.parent.is_some() {
+        let version = if self.generation.parent.is_some() || self.has_new_lifetimes {
             4
         } else if self.generation.is_encrypted || self.archive.is_some() {
             3
@@ -215,6 +218,9 @@ impl Catalog {
         lines.extend(self.identity.map(|identity| format!("identity {}", identity.encode())));
         lines.extend(self.archive.map(archive_line));
         lines.extend(self.generation.parent.map(|parent| format!("parent {}", parent.encode())));
+        if self.has_new_lifetimes {
+            lines.push("lifetimes changed".to_owned());
+        }
         if !self.stores.contains_key(NO_NODE) {
             lines.push(format!("cluster {} {state}", u8::from(*is_partial)));
         }
@@ -250,6 +256,7 @@ impl Reading {
             "identity" => head.identity = Some(Identity::decode(rest)?),
             "trail" => head.archive = Some(u128::from_str_radix(rest, 16).ok()?),
             "parent" => head.parent = Some(Parent::decode(rest)?),
+            "lifetimes" if rest == "changed" => head.has_new_lifetimes = true,
             "cluster" => {
                 let ([is_partial], state) = numbers(rest)?;
                 (head.is_partial, head.state) = (is_partial != 0, state.to_owned());

@@ -158,7 +158,10 @@ pub(super) fn backup(
     let scratch = MemoryEnv::within(core.store.env.clone());
     let (files, room_checked_in) = Default::default();
     let mut run = Run { core, env, new: &new, continued, scratch, known, found, files, room_checked_in };
-    let Captured { seqno, millis: created_millis, .. } = run.copy_store()?;
+    let Captured { seqno, millis: created_millis, state, .. } = run.copy_store()?;
+    let has_new_lifetimes = seqno > 0 && state.lifetimes_changed_after == seqno;
+    // It keeps replaced tables on the disk.
+    drop(state);
     let store = absolute(env, origin)?.to_string_lossy().into_owned();
     let head = Head {
         number: new.number,
@@ -168,6 +171,7 @@ pub(super) fn backup(
         identity,
         parent,
         archive,
+        has_new_lifetimes,
         ..Head::default()
     };
     let report = new.complete(&mut Catalog::new(head, [(NO_NODE.to_owned(), run.files)].into()))?;

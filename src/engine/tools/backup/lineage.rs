@@ -147,9 +147,9 @@ impl Lineage {
 }
 
 /// `None` for a cluster.
-fn entry_of(Catalog { generation, identity, archive, stores }: Catalog) -> Option<Entry> {
+fn entry_of(Catalog { generation, identity, archive, has_new_lifetimes, stores }: Catalog) -> Option<Entry> {
     let count = identity.map_or(0, |identity| identity.count);
-    stores.contains_key(NO_NODE).then_some(Entry { generation, count, archive })
+    stores.contains_key(NO_NODE).then_some(Entry { generation, count, archive, has_new_lifetimes })
 }
 
 /// Without an identity, only the path tells stores apart.

@@ -22,6 +22,9 @@ pub enum Until {
     /// The last write that the backups have.
     End,
     /// No write after this sequence number. A commit comes whole or not at all.
+    ///
+    /// Changes of keyspaces, options and keys have no number. The result has those before the next write,
+    /// and [warns](RestoreWarning::LifetimesChanged) of one that can remove entries.
     Seqno(u64),
     /// No write after this time, by the clock of the store. The writes of the last
     /// [interval](super::ContinuousOptions::interval) before it may be missing too, or those during eight

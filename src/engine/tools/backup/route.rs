@@ -48,6 +48,9 @@ impl Route {
             Start::History(number) => search.along(search.index_of(number)?)?,
             Start::Generation(number) => search.after_generation(number)?,
         };
+        let timelines = search.lineage.timelines.iter();
+        let number = route.generation.number;
+        route.warnings.extend(timelines.filter_map(|one| one.doubt_lifetimes(number, limit.seqno)));
         let unreadable = search.lineage.unreadable.keys();
         route.warnings.extend(unreadable.map(|&generation| RestoreWarning::Unreadable { generation }));
         Ok(route)

@@ -16,6 +16,8 @@ pub(super) struct Entry {
     /// clock.
     pub(super) count: u64,
     pub(super) archive: Option<u128>,
+    /// Whether a time to live or a FIFO limit was changed after its last write.
+    pub(super) has_new_lifetimes: bool,
 }
 
 /// A generation, or the commits of a chunk.
@@ -166,6 +168,17 @@ impl Timeline {
                 .iter()
                 .rfind(|entry| entry.archive == Some(archive) && entry.generation.seqno < state.last),
         }
+    }
+
+    /// Tells if a restore from the generation `number` to the write `seqno` has a change of lifetimes from
+    /// after that write. The sequence number cannot say whether that is wanted.
+    pub(super) fn doubt_lifetimes(&self, number: u64, seqno: SeqNo) -> Option<RestoreWarning> {
+        let has_change = |entry: &Entry| entry.has_new_lifetimes && entry.generation.seqno == seqno;
+        self.entries.iter().find(|entry| entry.generation.number == number && has_change(entry))?;
+        let states = self.points.values().filter(|point| (point.first..=point.last).contains(&seqno));
+        let bases = states.filter_map(|point| self.base_of(&Point { last: seqno, ..*point }));
+        let generation = bases.filter(|base| !has_change(base)).map(|base| base.generation.number).max();
+        Some(RestoreWarning::LifetimesChanged { seqno, generation })
     }
 
     /// Says why `state` may not be what the store had at the time of the limit.

@@ -61,6 +61,15 @@ pub enum RestoreWarning {
     },
     /// A key was given, but the store was not encrypted at that moment. It opens without the key.
     NotEncrypted,
+    /// A time to live or a FIFO limit was changed between the chosen write and the next. The store has the
+    /// new one, and may lack entries that the old one kept.
+    LifetimesChanged {
+        /// That write.
+        seqno: u64,
+        /// A restore that begins with this generation, and ends at that write, gives the state before the
+        /// change. `None` if the backups lack that state.
+        generation: Option<u64>,
+    },
 }
 
 impl fmt::Display for RestoreWarning {
@@ -106,6 +115,17 @@ impl fmt::Display for RestoreWarning {
             RestoreWarning::NotEncrypted => f.write_str(
                 "the store was not encrypted at that moment; open it without a key, or run `esker encrypt`",
             ),
+            RestoreWarning::LifetimesChanged { seqno, generation } => {
+                write!(
+                    f,
+                    "a time to live or a FIFO limit was changed after the write {seqno}, and the store has the \
+                     new one; for the old one, "
+                )?;
+                match generation {
+                    Some(number) => write!(f, "restore with `--generation {number} --until-seqno {seqno}`"),
+                    None => f.write_str("choose an earlier write"),
+                }
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::backlog::Backlog;
 use super::options::ContinuousOptions;
 use super::signals::Signals;
-use crate::store::{BackupLag, Core};
+use crate::store::{Archiver, BackupLag, Core};
 use crate::sync::std_lock;
 use crate::tools::backup::identity::IdentityFile;
 use crate::tools::backup::storage::Storage;
@@ -50,5 +50,12 @@ impl Job {
         while self.signals.sleep(self.after_interval(), u64::MAX, || false) {
             std_lock(&self.backlog).tend();
         }
+    }
+}
+
+impl Archiver for Job {
+    fn add_sync_point(&self) {
+        // The next round meets the same error, and reports it.
+        let _ = std_lock(&self.backlog).add_sync_point();
     }
 }

@@ -102,6 +102,7 @@ impl Db {
             turn: Mutex::default(),
             lag: Arc::downgrade(&lag),
         });
+        core.unnumbered.set_archiver(Arc::<Job>::downgrade(&job));
         let shipper = Shipper::new(job.clone());
         let mut stepped = None;
         if env.background() == Background::Stepped {

@@ -61,7 +61,7 @@ fn keyspaces(core: &Core) -> BTreeMap<KeyspaceId, KeyspaceRecord> {
 impl Tail {
     /// Begins an archive after the last write. Its first generation must be made after this call.
     pub(super) fn begin(core: &Arc<Core>, max_kept_bytes: u64) -> Tail {
-        let option_changes = core.option_changes.load(SeqCst);
+        let option_changes = core.unnumbered.option_changes.load(SeqCst);
         let (keys, keyspaces) = (core.store.keys().frozen(), keyspaces(core));
         let mut retention = std_lock(&core.retention);
         let anchor = retention.now(&core.committer);
@@ -152,7 +152,7 @@ impl Tail {
         let has_other_keyspaces =
             keyspaces(&self.core).iter().any(|(id, now)| self.keyspaces.get(id) != Some(now));
         // A time to live that was shorter for a moment has ended entries for good.
-        let had_other_options = self.core.option_changes.load(SeqCst) != self.option_changes;
+        let had_other_options = self.core.unnumbered.option_changes.load(SeqCst) != self.option_changes;
         has_other_keyspaces || had_other_options || wrapped(&self.keys) != wrapped(self.core.store.keys())
     }
 

@@ -1,0 +1,82 @@
+//! Restores to the last write before a change of a time to live or a FIFO limit.
+
+use super::backed::{Backed, HOUR, PATIENCE};
+use super::{builder, contents};
+use esker::KeyspaceOptions;
+use esker::options::{ByLevel, CompactionStrategy};
+use esker::tools::{ContinuousOptions, RestoreWarning, Until};
+use std::time::Duration;
+
+fn brief() -> KeyspaceOptions {
+    KeyspaceOptions::new().ttl(Duration::from_millis(1))
+}
+
+fn change(backed: Backed, options: KeyspaceOptions) -> Backed {
+    backed.db.keyspace_or_create("default", options).unwrap();
+    backed
+}
+
+/// Ends the backup and the store. Opens the store with `options` while no backup runs, and then starts both.
+fn restart(Backed { env, db, bucket, backup }: Backed, options: KeyspaceOptions) -> Backed {
+    backup.finish(PATIENCE).and_then(|()| db.close()).unwrap();
+    builder(&env).keyspace_options("default", options).open("store").unwrap().close().unwrap();
+    Backed::start(env, &bucket, ContinuousOptions::new())
+}
+
+fn warnings(backed: &Backed, until: Until) -> Vec<RestoreWarning> {
+    backed.report(until).unwrap().warnings
+}
+
+#[test]
+fn the_warning_names_the_generation_that_has_the_state_before_the_change() {
+    let changes: [fn(Backed) -> Backed; 4] = [
+        |backed| change(backed, brief()),
+        |backed| {
+            change(backed, KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 1 << 20 }))
+        },
+        |backed| change(change(backed, brief()), KeyspaceOptions::new().ttl(HOUR)),
+        |backed| restart(backed, brief()),
+    ];
+    for change in changes {
+        let backed = Backed::new(ContinuousOptions::new());
+        backed.put("sent").and_then(|()| backed.db.put("unsent", "v")).unwrap();
+        let before = contents(&backed.db);
+        let backed = change(backed);
+        backed.wait();
+        backed.put("later").unwrap();
+
+        let changed = [RestoreWarning::LifetimesChanged { seqno: 2, generation: Some(1) }];
+        assert_eq!(warnings(&backed, Until::Seqno(2)), changed);
+        for until in [Until::Seqno(1), Until::Seqno(3), Until::End] {
+            assert_eq!(warnings(&backed, until), []);
+        }
+        let from = |generation, to| {
+            let builder = builder(&backed.env);
+            backed.backups().restore_until(Some(generation), Until::Seqno(2), builder, to).unwrap().warnings
+        };
+        assert_eq!((from(1, "old"), from(2, "new")), (vec![], changed.to_vec()));
+        assert_eq!(contents(&builder(&backed.env).open("old").unwrap()), before);
+    }
+}
+
+#[test]
+fn a_restore_warns_also_if_the_state_before_the_change_is_missing() {
+    let backed = Backed::new(ContinuousOptions::new());
+    backed.db.ingest(|writer| writer.put("k", "v")).unwrap();
+    let (seqno, backed) = (backed.db.seqno(), change(backed, brief()));
+    backed.wait();
+    let changed = [RestoreWarning::LifetimesChanged { seqno, generation: None }];
+    assert_eq!(warnings(&backed, Until::Seqno(seqno)), changed);
+}
+
+#[test]
+fn other_options_new_keyspaces_and_restarts_give_no_warning() {
+    let backed = change(Backed::new(ContinuousOptions::new()), KeyspaceOptions::new().ttl(HOUR));
+    backed.put("k").unwrap();
+    backed.db.create_keyspace("cache", brief()).unwrap();
+    let backed = change(backed, KeyspaceOptions::new().format(ByLevel::all("plain".to_owned())));
+    let backed = restart(backed, KeyspaceOptions::new().ttl(HOUR));
+    backed.wait();
+    let restored = backed.report(Until::Seqno(1)).unwrap();
+    assert_eq!((restored.generation.seqno, restored.warnings), (1, vec![]));
+}
