@@ -127,6 +127,8 @@ impl Committer {
                     if self.requests.wait_to_retry() {
                         return;
                     }
+                    // The task of a feed may free the space that is needed.
+                    self.notify_done();
                     let _ = self.resume();
                 }
                 if self.store.health.has_ended() {

@@ -135,7 +135,7 @@ fn every_cut_is_an_error_or_fewer_fields() {
             Err(other) => panic!("cut at {cut}: {other:?}"),
         }
     }
-    assert_eq!(whole, 11, "eleven fields, and so as many cuts before the end of one");
+    assert_eq!(whole, 12, "twelve fields, and so as many cuts before the end of one");
 }
 
 #[test]

@@ -67,7 +67,7 @@ pub enum RestoreWarning {
         /// That write.
         seqno: u64,
         /// A restore that begins with this generation, and ends at that write, gives the state before the
-        /// change. `None` if the backups lack that state.
+        /// change. `None` if its history lacks that state.
         generation: Option<u64>,
     },
 }
@@ -123,7 +123,7 @@ impl fmt::Display for RestoreWarning {
                 )?;
                 match generation {
                     Some(number) => write!(f, "restore with `--generation {number} --until-seqno {seqno}`"),
-                    None => f.write_str("choose an earlier write"),
+                    None => f.write_str("choose an earlier write, or the history that this one came from"),
                 }
             }
         }
