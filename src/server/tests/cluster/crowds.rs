@@ -27,8 +27,8 @@ use tonic::transport::{Channel, Endpoint};
 /// The longest wait of a client in a crowd.
 const CROWD_PATIENCE: Duration = Duration::from_secs(300);
 
-/// The runtime's pool of threads, with room for those of the store.
-const MAX_THREADS: usize = 300;
+/// The runtime's pool of 292 threads and two for each worker, with room for those of the store.
+const MAX_THREADS: usize = 310;
 
 /// With this limit on pairs, an element of [`ELEMENT_BYTES`] needs a page.
 const FLAGS: [&str; 6] = [
