@@ -2,10 +2,25 @@
 
 use super::{builder, fill, kept, lines, open};
 use esker::changes::{ChangeBatch, Changes};
-use esker::testing::{CrashMode, Op, SimEnv};
-use esker::{ChangeKind, Db, Durability, Error, KeyspaceOptions, WriteBatch, WriteOptions};
+use esker::testing::{CrashMode, Fault, Op, SimEnv};
+use esker::{Background, ChangeKind, Db, Durability, Error, KeyspaceOptions, WriteBatch, WriteOptions};
 use esker_tests::block_on;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[track_caller]
+fn wait_until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "it does not happen");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
 
 #[test]
 fn every_sequence_number_is_accounted_for() {
@@ -118,15 +133,38 @@ fn a_flush_wakes_a_sleeping_feed_so_that_it_frees_the_log() {
         // A feed that is not asleep yet would pass without being woken.
         std::thread::sleep(Duration::from_millis(100));
         db.flush().unwrap();
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !kept(&env).is_empty() {
-            assert!(Instant::now() < deadline, "the feed keeps {:?}", kept(&env));
-            db.step_background().unwrap();
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        wait_until(|| db.step_background().is_ok() && kept(&env).is_empty());
         db.close().unwrap();
         assert!(sleeper.join().unwrap().is_none());
     }
+}
+
+#[test]
+fn the_task_of_a_feed_is_woken_also_while_the_log_is_out_of_space() {
+    struct Tell(Sender<()>);
+    impl Wake for Tell {
+        fn wake(self: Arc<Self>) {
+            let _ = self.0.send(());
+        }
+    }
+    let env = SimEnv::new().with_background(Background::Threads);
+    let db = builder(&env).reserve_space(false).open("store").unwrap();
+    let (_unread, files) = (db.changes(1).unwrap(), db.keep_files());
+    fill(&db, 100);
+    env.fail_from(env.calls(), Fault::NoSpace);
+    assert!(db.put("k", "v").and_then(|()| db.sync()).unwrap_err().is_out_of_space());
+    drop(files);
+    // The sync thread has begun its attempts to resume.
+    let calls = env.calls();
+    wait_until(|| env.calls() > calls);
+
+    let (tell, woken) = channel();
+    let mut feed = db.changes(db.seqno() + 1).unwrap();
+    let (mut next, waker) = (pin!(feed.next_async()), Waker::from(Arc::new(Tell(tell))));
+    assert!(next.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    // At its end, the store sets aside the segments that it has kept for `files`.
+    let _ = db.verify();
+    woken.recv_timeout(PATIENCE).unwrap();
 }
 
 #[test]
