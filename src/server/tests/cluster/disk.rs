@@ -1,6 +1,7 @@
 //! Tests of a node whose disk is full.
 
 use super::cluster::Cluster;
+use super::connection::Answer;
 use super::history::History;
 use super::load::Load;
 use super::process::Settings;
@@ -55,13 +56,15 @@ fn the_disk_of_one_node_is_full() {
     cluster.nodes[2].until("take no writes", |node| {
         // At ALL the write also needs this node's own replica, which has no space once the end of its log is
         // used up.
-        node.say(&format!("EK.SET probe {} LEVEL ALL", "x".repeat(60_000)))
-            .is_ok_and(|answer| matches!(answer, super::connection::Answer::Error(_)))
+        let answer = node.say(&format!("EK.SET probe {} LEVEL ALL", "x".repeat(60_000)));
+        let Ok(Answer::Error(why)) = answer else { return false };
+        println!("  {why}");
+        // A write may also fail while the node frees space, and the next one fits.
+        node.log().contains("no writes are taken here")
     });
     std::thread::sleep(Duration::from_secs(2));
     history.wait_for("add", 10);
     println!("  {}", cluster.nodes[2].last_words());
-    assert!(cluster.nodes[2].log().contains("no writes are taken here"), "{}", cluster.nodes[2].log());
     assert!(cluster.nodes[2].is_running(), "{}", cluster.nodes[2].log());
     std::fs::remove_file(small.filler()).unwrap();
     cluster.restart(2);
