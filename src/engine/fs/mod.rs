@@ -345,6 +345,15 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         self.truncate(path, self.file_len(path)?)
     }
 
+    /// Makes the content of a file durable that another process may still be writing. It must not change the
+    /// file, nor keep a failure from the next sync of that process. The default does nothing.
+    ///
+    /// # Errors
+    /// See [`create`](Env::create).
+    fn sync_beside_writer(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The length of a file in bytes.
     ///
     /// # Errors

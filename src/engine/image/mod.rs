@@ -173,6 +173,7 @@ impl Env for Image {
         fn remove_dir_all(path: &Path) -> io::Result<()>;
         fn remove_file(path: &Path) -> io::Result<()>;
         fn rename(from: &Path, to: &Path) -> io::Result<()>;
+        fn sync_beside_writer(path: &Path) -> io::Result<()>;
         fn sync_dir(path: &Path) -> io::Result<()>;
         fn lock(path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>>;
         fn now_millis() -> u64;

@@ -161,6 +161,7 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
 fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     let (_still, env, dir) = (core.hold_still(), core.store.env.as_ref(), &core.store.dir);
     let (state, keys) = (core.store.versions.state(), resting_keys(core)?);
+    sync_resting(core)?;
     for file in state.files() {
         link(env, &core.store.versions.path(file), &file.name().path(tmp), file.len())?;
     }
@@ -178,6 +179,18 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
             env.file_len(&from).map_err(|error| Error::io(&from, "look at", error))?,
         )
     })
+}
+
+/// Syncs the log and the MANIFEST of a store that is opened read-only. Its writer may not have done so. A
+/// backup with writes that a power loss then undoes would make the store look rolled back.
+pub(super) fn sync_resting(core: &Core) -> Result<()> {
+    let (env, dir) = (&*core.store.env, &core.store.dir);
+    let segments = crate::wal::list(env, dir)?.into_iter().map(FileName::Wal);
+    for name in segments.chain(manifest::read_current(env, dir)?.map(FileName::Manifest)) {
+        // The writer may have removed the file. A store whose device fails needs the copy all the more.
+        let _ = env.sync_beside_writer(&name.path(dir));
+    }
+    Ok(())
 }
 
 /// The keys for a copy of a store that is opened read-only: those of the files that it sees.

@@ -175,11 +175,9 @@ fn a_store_that_was_killed_is_backed_up_read_only() {
     let env = env.kill();
     env.start_trace();
     builder(&env).read_only(true).open("store").unwrap().backup("backups").unwrap();
-    assert!(
-        env.trace()
-            .iter()
-            .all(|call| !call.path.starts_with("store") || !call.op.changes() || call.op == Op::Lock)
-    );
+    assert!(env.trace().iter().all(|call| !call.path.starts_with("store")
+        || !call.op.changes()
+        || matches!(call.op, Op::Lock | Op::Sync)));
     assert!(restored(&env, None) == contents(&db));
 }
 

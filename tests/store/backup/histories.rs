@@ -2,9 +2,9 @@
 
 use super::backed::{Backed, HOUR};
 use super::{backups, builder};
-use esker::testing::SimEnv;
+use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{Backups, Bucket, ContinuousOptions, RestoreWarning, Until};
-use esker::{Db, Env, Error};
+use esker::{Db, Durability, Env, Error};
 use esker_tests::bucket::Weather;
 use std::sync::Arc;
 
@@ -96,6 +96,27 @@ fn a_disk_that_is_rolled_back_makes_a_rival_even_if_its_store_gets_further() {
     third.db.backup("elsewhere").unwrap();
     third.wait();
     assert!(third.db.seqno() == 6 && has_rivals(&third));
+}
+
+#[test]
+fn a_power_loss_after_a_backup_by_another_process_is_no_rollback() {
+    for is_by_checkpoint in [false, true] {
+        let env = SimEnv::new();
+        let db = builder(&env).durability(Durability::Buffered).open("store").unwrap();
+        db.put("unsynced", "v").unwrap();
+        let mut source = builder(&env).open_reader("store").unwrap();
+        if is_by_checkpoint {
+            source.checkpoint("checkpoint").unwrap();
+            source = builder(&env).read_only(true).open("checkpoint").unwrap();
+        }
+        assert_eq!(source.backup_for("store", "backups").unwrap().generation.seqno, 1);
+
+        let env = env.power_loss(CrashMode::LoseAll);
+        let db = builder(&env).open("store").unwrap();
+        assert!(db.contains_key("unsynced").unwrap());
+        db.put("later", "v").and_then(|()| db.backup("backups")).unwrap();
+        assert_eq!(backups(&env).restore(None, "restored").unwrap().seqno, 2);
+    }
 }
 
 #[test]

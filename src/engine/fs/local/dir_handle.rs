@@ -174,6 +174,12 @@ impl Env for DirHandleEnv {
         local_file::write_again(&self.open_file(path, OFlags::RDWR)?, from, end)
     }
 
+    fn sync_beside_writer(&self, path: &Path) -> io::Result<()> {
+        // Linux reports a failed write-back to each descriptor that was open then: see fsync(2). Other
+        // systems may report it only once.
+        self.open_file(path, OFlags::RDONLY)?.sync_data()
+    }
+
     fn file_len(&self, path: &Path) -> io::Result<u64> {
         let PathAt(dir, name) = self.0.path_at(path);
         Ok(rustix::fs::statat(dir, name, AtFlags::empty())?.st_size as u64)

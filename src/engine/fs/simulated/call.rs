@@ -38,7 +38,8 @@ pub enum Op {
     Lock,
     /// [`WritableFile::append`](crate::WritableFile::append).
     Append,
-    /// [`WritableFile::sync`](crate::WritableFile::sync).
+    /// [`WritableFile::sync`](crate::WritableFile::sync) or
+    /// [`Env::sync_beside_writer`](crate::Env::sync_beside_writer).
     Sync,
     /// [`WritableFile::reserve`](crate::WritableFile::reserve).
     Reserve,

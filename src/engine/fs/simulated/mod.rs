@@ -469,6 +469,10 @@ impl Env for SimEnv {
         self.change_durably(Op::WriteAgain, path, end, |file| file.write_again(place(from), place(end)))
     }
 
+    fn sync_beside_writer(&self, path: &Path) -> io::Result<()> {
+        self.look(Op::Sync, path, 0, |state| state.disk.file_at(path).map(disk::File::sync))
+    }
+
     fn file_len(&self, path: &Path) -> io::Result<u64> {
         self.look(Op::FileLen, path, 0, |state| {
             state.disk.file_at(path).map(|file| file.allocated.max(file.live.len() as u64))

@@ -27,7 +27,7 @@ use crate::manifest::{self, DataFile, StoreState};
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
 use crate::sync::std_lock;
-use crate::tools::checkpoint::{KeepLog, Moment, resting_keys};
+use crate::tools::checkpoint::{KeepLog, Moment, resting_keys, sync_resting};
 use crate::tools::verify::verify_log;
 use crate::wal;
 use esker_table::ByteSource;
@@ -374,6 +374,7 @@ impl Run<'_> {
     fn copy_resting_log(&mut self) -> Result<Captured> {
         let millis = self.env.now_millis();
         verify_log(self.core)?;
+        sync_resting(self.core)?;
         let (state, dir) = (self.core.store.versions.state(), &self.core.store.dir);
         for number in wal::list(self.env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal) {
             let name = FileName::Wal(number).to_string();
