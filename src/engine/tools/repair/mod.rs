@@ -150,6 +150,9 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     if repair.needed() {
         let first = repair.output.number();
         repair.run().inspect_err(|_| clear(&*env, dir, first))?;
+    } else {
+        // An earlier repair may have been killed before its CURRENT was durable.
+        env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
     }
     Ok(repair.report)
 }

@@ -617,6 +617,13 @@ fn a_repair_that_is_interrupted_can_be_repeated() {
                 assert!(read(&env) == expected, "{what}: {report}");
                 tried += 1;
             }
+            // After a kill, the second repair may find nothing to do. Its result must last all the same.
+            let env = store.env.kill();
+            run(&env).unwrap();
+            assert!(
+                read(&env.power_loss(CrashMode::LoseAll)) == expected,
+                "damage {damage}, killed at call {at}"
+            );
         }
     }
     println!("{tried} interrupted repairs");
