@@ -1,7 +1,6 @@
 //! What a feed gives, when it waits, and when it ends.
 
 use super::{builder, fill, kept, lines, open};
-use esker::changes::{ChangeBatch, Changes};
 use esker::testing::{CrashMode, Fault, Op, SimEnv};
 use esker::{Background, ChangeKind, Db, Durability, Error, KeyspaceOptions, WriteBatch, WriteOptions};
 use esker_tests::block_on;
@@ -121,15 +120,14 @@ fn a_feed_that_has_read_everything_frees_the_log_without_a_further_write() {
 
 #[test]
 fn a_flush_wakes_a_sleeping_feed_so_that_it_frees_the_log() {
-    let ways: [fn(&mut Changes) -> Option<esker::Result<ChangeBatch>>; 2] =
-        [Iterator::next, |feed| block_on(feed.next_async())];
-    for next in ways {
+    for is_async in [false, true] {
         let env = SimEnv::new();
         let db = open(&env);
         let mut feed = db.changes(1).unwrap();
         db.put("long", crate::noise(0, 8000)).unwrap();
         assert_eq!(lines(&mut feed).len(), 1);
-        let sleeper = std::thread::spawn(move || next(&mut feed));
+        let sleeper =
+            std::thread::spawn(move || if is_async { block_on(feed.next_async()) } else { feed.next() });
         // A feed that is not asleep yet would pass without being woken.
         std::thread::sleep(Duration::from_millis(100));
         db.flush().unwrap();
@@ -153,7 +151,6 @@ fn the_task_of_a_feed_is_woken_also_while_the_log_is_out_of_space() {
     fill(&db, 100);
     env.fail_from(env.calls(), Fault::NoSpace);
     assert!(db.put("k", "v").and_then(|()| db.sync()).unwrap_err().is_out_of_space());
-    drop(files);
     // The sync thread has begun its attempts to resume.
     let calls = env.calls();
     wait_until(|| env.calls() > calls);
@@ -162,7 +159,8 @@ fn the_task_of_a_feed_is_woken_also_while_the_log_is_out_of_space() {
     let mut feed = db.changes(db.seqno() + 1).unwrap();
     let (mut next, waker) = (pin!(feed.next_async()), Waker::from(Arc::new(Tell(tell))));
     assert!(next.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-    // At its end, the store sets aside the segments that it has kept for `files`.
+    drop(files);
+    // At the latest after this, the store sets aside the segments that it has kept for `files`.
     let _ = db.verify();
     woken.recv_timeout(PATIENCE).unwrap();
 }
