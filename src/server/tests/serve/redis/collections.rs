@@ -239,15 +239,20 @@ impl Sequence {
     }
 }
 
-/// All members that a scan finds, with their values. An error counts as a member.
-fn scan(server: &mut Connection, mut request: Request) -> BTreeSet<Request> {
-    let (mut found, width) = (BTreeSet::new(), if request[0] == b"sscan" { 1 } else { 2 });
+/// All keys or members that a scan finds, with their values. An error counts as a member.
+pub(super) fn scan(server: &mut Connection, mut request: Request) -> BTreeSet<Request> {
+    let (cursor_at, width) = match &request[0][..] {
+        b"scan" => (1, 1),
+        b"sscan" => (2, 1),
+        _ => (2, 2),
+    };
+    let mut found = BTreeSet::new();
     loop {
         let reply = server.ask(&request);
         let [cursor, items] = parts(&reply)[..] else { return BTreeSet::from([vec![reply]]) };
         found.extend(parts(items).chunks(width).map(|item| item.iter().map(|part| part.to_vec()).collect()));
-        request[2] = content(cursor).to_vec();
-        if request[2] == b"0" {
+        request[cursor_at] = content(cursor).to_vec();
+        if request[cursor_at] == b"0" {
             return found;
         }
     }

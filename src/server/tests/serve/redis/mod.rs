@@ -194,12 +194,17 @@ fn compare_lists(esker: [&Server; 2], redis: &Redis, seeds: impl Iterator<Item =
         let (mut random, mut pair) = (Random::new(seed), Pair::new(redis, esker, seed % 2 == 1));
         let mut requests = vec![(0, words("FLUSHALL"))];
         requests.extend((0..LENGTH).map(|_| (random.index(2), requests::list_request(&mut random))));
-        requests.extend(["DISCARD", "SCAN 0 TYPE list", "SCAN 0 TYPE string"].map(|line| (0, words(line))));
+        requests.push((0, words("DISCARD")));
         let difference = requests.iter().find_map(|(client, request)| pair.play(*client, request));
         if let Some(difference) =
             difference.or_else(|| requests::LIST_KEYS.iter().find_map(|key| pair.compare_key(key)))
         {
             panic!("{}", pair.report(seed, &difference));
+        }
+        // A call that passes many tombstones returns early, with a cursor.
+        for line in ["scan 0 TYPE list", "scan 0 TYPE string"] {
+            let [redis, esker] = pair.connections(0).map(|server| collections::scan(server, words(line)));
+            assert_eq!(redis, esker, "{}", pair.report(seed, line));
         }
     }
 }
