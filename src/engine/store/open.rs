@@ -349,7 +349,9 @@ fn make_writable(
     let keys = &set.keys;
     key_file::save(env, dir, keys)?;
     wal::settle(wal::LogFiles { env, dir, keys }, replay)?;
-    if recovered.has_new_lifetimes {
+    // A crash may have taken the last writes before such a change. Their numbers are used again.
+    let follows_lost_writes = set.with_state(|state| state.lifetimes_changed_after > recovered.last_seqno);
+    if recovered.has_new_lifetimes || follows_lost_writes {
         set.change_lifetimes_after(recovered.last_seqno);
     }
     set.start_writing()?;

@@ -51,7 +51,7 @@ impl Db {
     /// hard links if the file system supports them, so this takes little time and space. Reads continue, and
     /// writers pause only briefly. A [reader](Db::open_reader) copies the moment that it sees, as a crash
     /// would have left it: without unlogged writes that were not flushed, and without proof of where its log
-    /// ends.
+    /// ends. On Linux it also syncs the store's log.
     ///
     /// The copy is made next to `to`, under the same name with `.tmp` at the end, and renamed when it is
     /// complete. An interrupted checkpoint leaves the temporary directory behind. The next checkpoint to `to`

@@ -1,14 +1,21 @@
 //! Restores to the last write before a change of a time to live or a FIFO limit.
 
 use super::backed::{Backed, HOUR, PATIENCE};
+use super::buckets::opened;
 use super::{builder, contents};
 use esker::KeyspaceOptions;
 use esker::options::{ByLevel, CompactionStrategy};
+use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{ContinuousOptions, RestoreWarning, Until};
+use esker_tests::bucket::SimBucket;
 use std::time::Duration;
 
 fn brief() -> KeyspaceOptions {
     KeyspaceOptions::new().ttl(Duration::from_millis(1))
+}
+
+fn fifo() -> KeyspaceOptions {
+    KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 1 << 20 })
 }
 
 fn change(backed: Backed, options: KeyspaceOptions) -> Backed {
@@ -31,9 +38,7 @@ fn warnings(backed: &Backed, until: Until) -> Vec<RestoreWarning> {
 fn the_warning_names_the_generation_that_has_the_state_before_the_change() {
     let changes: [fn(Backed) -> Backed; 4] = [
         |backed| change(backed, brief()),
-        |backed| {
-            change(backed, KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 1 << 20 }))
-        },
+        |backed| change(backed, fifo()),
         |backed| change(change(backed, brief()), KeyspaceOptions::new().ttl(HOUR)),
         |backed| restart(backed, brief()),
     ];
@@ -67,6 +72,35 @@ fn a_restore_warns_also_if_the_state_before_the_change_is_missing() {
     backed.wait();
     let changed = [RestoreWarning::LifetimesChanged { seqno, generation: None }];
     assert_eq!(warnings(&backed, Until::Seqno(seqno)), changed);
+}
+
+#[test]
+fn a_restore_warns_also_if_a_power_loss_took_the_last_writes_before_the_change() {
+    for is_read_only in [false, true] {
+        let env = SimEnv::new();
+        let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
+        db.put("synced", "v").and_then(|()| db.sync()).unwrap();
+        db.backup(bucket.place()).unwrap();
+        db.put("lost", "v").unwrap();
+        db.keyspace_or_create("default", fifo()).unwrap();
+
+        let env = env.power_loss(CrashMode::LoseAll);
+        let db = builder(&env).read_only(is_read_only).open("store").unwrap();
+        assert_eq!(db.backup(bucket.place()).unwrap().generation.seqno, 1);
+        let warnings = |seqno, to| {
+            opened(&env, &bucket)
+                .restore_until(None, Until::Seqno(seqno), builder(&env), to)
+                .unwrap()
+                .warnings
+        };
+        assert_eq!(warnings(1, "one"), [RestoreWarning::LifetimesChanged { seqno: 1, generation: Some(1) }]);
+        if !is_read_only {
+            // This write takes the number of the lost one, and follows the change.
+            db.put("later", "v").unwrap();
+            assert_eq!(db.backup(bucket.place()).unwrap().generation.seqno, 2);
+            assert_eq!(warnings(2, "two"), []);
+        }
+    }
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl Db {
     /// Adds a generation to the [backups](crate::Backups) in `to`: a [bucket](BackupPlace), or a directory,
     /// which is created if it is missing. The generation captures the store's state at the start of the call,
     /// or the moment that a [reader](Db::open_reader) sees, and is durable when the call returns. Reads
-    /// continue, and writers pause only briefly.
+    /// continue, and writers pause only briefly. On Linux, a reader also syncs the store's log.
     ///
     /// Only the tables and the part of the log that the directory lacks are copied, and each is checked for
     /// damage. No file is linked, so damage to the store does not reach the backup. The store remembers its
@@ -159,7 +159,7 @@ pub(super) fn backup(
     let (files, room_checked_in) = Default::default();
     let mut run = Run { core, env, new: &new, continued, scratch, known, found, files, room_checked_in };
     let Captured { seqno, millis: created_millis, state, .. } = run.copy_store()?;
-    let has_new_lifetimes = seqno > 0 && state.lifetimes_changed_after == seqno;
+    let has_new_lifetimes = seqno > 0 && state.lifetimes_changed_after >= seqno;
     // It keeps replaced tables on the disk.
     drop(state);
     let store = absolute(env, origin)?.to_string_lossy().into_owned();
