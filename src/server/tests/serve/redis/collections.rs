@@ -127,12 +127,7 @@ impl Sequence {
                 self.send(client, &requests)
             }
             5..7 => self.script(client, many),
-            7..9 => {
-                self.play("watch $key")?;
-                let requests = self.draw(1);
-                self.send(1, &requests)?;
-                self.play("multi; ping; exec")
-            }
+            7..9 => self.watch(),
             9..12 if !self.family.followed.is_empty() => self.follow(client),
             12 if !self.is_cluster && many < 5 => {
                 let shape = self.random.pick(TRAVELS);
@@ -140,6 +135,22 @@ impl Sequence {
             }
             _ => self.draw(3).chunks(1).try_for_each(|request| self.send(client, request)),
         }
+    }
+
+    /// Runs a transaction that watches a key, while the other client sends something.
+    fn watch(&mut self) -> Outcome {
+        let watch = self.population.requests(&mut self.random, "watch $key").remove(0);
+        let exists = vec![b"EXISTS".to_vec(), watch[1].clone()];
+        let is_absent = |pair: &mut Pair| pair.redis[0].ask(&exists) == b":0\r\n";
+        self.send(0, &[watch])?;
+        let is_absent_on_cluster = self.is_cluster && is_absent(&mut self.pair);
+        let requests = self.draw(1);
+        self.send(1, &requests)?;
+        // A cluster does not notice a key that comes and goes: see `docs/server/redis.md`.
+        if is_absent_on_cluster && is_absent(&mut self.pair) {
+            self.pair.redis[0].ask(&words("UNWATCH"));
+        }
+        self.play("multi; ping; exec")
     }
 
     /// Returns the requests of `count` templates. Some are malformed.
