@@ -108,15 +108,15 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        what: "`entries-added` of `XINFO STREAM` stops at the largest integer.",
-        why: "In Redis it overflows, and turns negative.",
+        what: "`entries-added`, `entries-read` and the count of deliveries stop at the largest integer. `lag` follows from them.",
+        why: "In Redis they overflow, and turn negative.",
         applies: |name, request, redis, esker| {
-            let is_added = |before: &[u8], _, _| content(before) == b"entries-added";
-            let is_estimate = |before: &[u8], _, _| content(before).starts_with(b"radix-tree");
-            let mut added = Vec::new();
-            let [redis, esker] = [redis, esker]
-                .map(|reply| without(&without(reply, is_added, &mut added), is_estimate, &mut Vec::new()));
-            name == "xinfo" && matches!(added[..], [..0, i64::MAX]) && same(request, &redis, &esker, PATIENCE)
+            let [(redis, wrapped), (esker, stopped)] = [redis, esker].map(without_counters);
+            let has_overflowed = |(&wrapped, &stopped): (&i64, &i64)| wrapped < 0 && stopped == i64::MAX;
+            ["xinfo", "xpending"].contains(&name)
+                && wrapped != stopped
+                && wrapped.iter().zip(&stopped).all(|pair| pair.0 == pair.1 || has_overflowed(pair))
+                && same(request, &redis, &esker, PATIENCE)
         },
     },
     Exception {
@@ -135,6 +135,19 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         applies: |name, _, redis, esker| name == "randomkey" && redis.len() > 5 && esker.len() > 5,
     },
 ];
+
+/// Takes the counters out of a reply about a stream, and returns both. Drops `lag` and the estimates.
+fn without_counters(reply: &[u8]) -> (Vec<u8>, Vec<i64>) {
+    let is_counter = |before: &[u8], at: usize, count: usize| {
+        let ends_pending_entry = at + 1 == count && count <= 4;
+        content(before).starts_with(b"entries-") || ends_pending_entry
+    };
+    let is_dropped =
+        |before: &[u8], _, _| content(before) == b"lag" || content(before).starts_with(b"radix-tree");
+    let mut counters = Vec::new();
+    let rest = without(&without(reply, is_counter, &mut counters), is_dropped, &mut Vec::new());
+    (rest, counters)
+}
 
 fn replaced(mut bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
     let mut result = Vec::new();
