@@ -147,7 +147,7 @@ impl World {
                 became(
                     &tree.map,
                     &entries(handle.range(..))?,
-                    open.liberties_in(&handle)?,
+                    open.liberties_in(&handle, &self.watch)?,
                     &Gone::new(),
                     state.now,
                 ),

@@ -9,7 +9,9 @@ use crate::held::Liberties;
 use crate::model::{Gone, Map, became};
 use crate::tally::count;
 use esker::{Event, EventListener, Keyspace, Range, Slice};
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counts background work.
@@ -19,10 +21,38 @@ pub(super) struct Watch {
     stalls: AtomicU64,
     pub(super) flushes: AtomicU64,
     pub(super) compacted_bytes: AtomicU64,
+    joins: Mutex<Joins>,
+}
+
+/// The joins of small runs in L0. Under FIFO, they alone remove overwritten values.
+#[derive(Debug, Default)]
+struct Joins {
+    /// The input bytes of the running join of each keyspace.
+    running: BTreeMap<String, u64>,
+    /// The bytes that they have freed. A running join counts with all its input.
+    freed: u64,
+}
+
+impl Joins {
+    fn follow(&mut self, event: &Event) {
+        match event {
+            Event::CompactionBegin {
+                keyspace, output_level: 0, bytes, reason: "many small tables", ..
+            } => {
+                self.running.insert(keyspace.clone(), *bytes);
+                self.freed += bytes;
+            }
+            Event::CompactionEnd { keyspace, bytes, .. } => {
+                self.freed -= self.running.remove(keyspace).map_or(0, |input| input.min(*bytes));
+            }
+            _ => {}
+        }
+    }
 }
 
 impl EventListener for Watch {
     fn on_event(&self, event: &Event) {
+        self.joins.lock().unwrap().follow(event);
         match event {
             Event::FlushEnd { .. } => _ = self.flushes.fetch_add(1, Ordering::Relaxed),
             Event::CompactionEnd { bytes, .. } => {
@@ -55,12 +85,13 @@ pub(super) fn entries(range: Range) -> Check<Entries> {
 
 impl Open {
     /// How the store of `handle` may have changed the entries. A FIFO limit explains a loss only if three
-    /// quarters of it are still in use.
-    pub(super) fn liberties_in(&self, handle: &Keyspace) -> Check<Liberties> {
+    /// quarters of it are still in use, or were until a join freed them.
+    pub(super) fn liberties_in(&self, handle: &Keyspace, watch: &Watch) -> Check<Liberties> {
         let Some(limit) = self.least_limit else { return Ok(self.liberties) };
         // An entry that is too large to go is written anew, after older ones have gone.
         let saved = if self.is_recoded { self.largest_entry } else { 0 };
-        let is_used = table_bytes(handle)? + saved + TABLE_OVERHEAD >= limit / 4 * 3;
+        let bytes = table_bytes(handle)? + watch.joins.lock().unwrap().freed;
+        let is_used = bytes + saved + TABLE_OVERHEAD >= limit / 4 * 3;
         Ok(Liberties { evicts: is_used || self.shrinks, ..self.liberties })
     }
 }
@@ -91,7 +122,7 @@ impl World {
         if open.liberties.none() && dropped.is_none() {
             return Ok(());
         }
-        let (liberties, found) = (open.liberties_in(handle)?, entries(handle.range(..))?);
+        let (liberties, found) = (open.liberties_in(handle, &self.watch)?, entries(handle.range(..))?);
         let what =
             format!("keyspace {number} ({}, with {} bytes)", open.choice.compaction, table_bytes(handle)?);
         let map =

@@ -29,7 +29,10 @@ impl World {
             let name = open.new_name.as_ref().filter(|name| db.keyspace(name).is_ok()).unwrap_or(&tree.name);
             match db.keyspace(name) {
                 Ok(handle) => {
-                    contents.insert(number, (entries(handle.range(..))?, open.liberties_in(&handle)?));
+                    contents.insert(
+                        number,
+                        (entries(handle.range(..))?, open.liberties_in(&handle, &self.watch)?),
+                    );
                     names.insert(number, name.clone());
                 }
                 Err(Error::NoSuchKeyspace { .. }) if open.is_in_doubt => {}
