@@ -340,6 +340,10 @@ impl World {
             self.trace.note(now, || format!("machine {target} cannot be started: {why}"));
             if !self.machines[target].damaged_tables.is_empty() {
                 // The store needs the damaged part to open. An operator replaces the disk.
+                if self.healed {
+                    self.replace_disk(target);
+                    return self.start(target);
+                }
                 self.machines[target].spoiled = true;
                 let while_ = self.short_while();
                 self.after(while_, ScheduledEvent::FaultEnd(FaultEnd::Replace(target)));

@@ -114,3 +114,9 @@ fn a_replacement_ends_its_own_earlier_join() {
 fn deletes_are_settled_soon_after_a_table_is_replaced() {
     crate::all_pass_from(1_798_873_925_035, any_plan, 1, |_| true);
 }
+
+/// The record of clears is damaged, and the node is first started again when all faults have ended.
+#[test]
+fn a_node_that_cannot_open_after_the_faults_is_rebuilt() {
+    crate::all_pass_from(2_181_564_329, any_plan, 1, |_| true);
+}

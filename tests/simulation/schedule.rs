@@ -181,13 +181,9 @@ impl World {
                 }
                 continue;
             }
-            let replace = self.machines[id].spoiled;
             self.machines[id].forgets = false;
-            if replace {
-                self.machines[id].wipe(&mut self.random);
-                self.move_back(id);
-                self.lost(id, Loss::Directory);
-                self.synced.retain(|(machine, _), _| *machine != id);
+            if self.machines[id].spoiled {
+                self.replace_disk(id);
             }
             // After a disk failure a store is read-only until it is opened again. If the disk was only full,
             // the node stays read-only until `Event::Recovered`, which the simulation does not send.
@@ -213,6 +209,14 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Gives a machine of a healed cluster an empty disk.
+    pub(crate) fn replace_disk(&mut self, id: MachineId) {
+        self.machines[id].wipe(&mut self.random);
+        self.move_back(id);
+        self.lost(id, Loss::Directory);
+        self.forget_synced(id);
     }
 
     /// Whether a node belongs to no cluster, and every member has moved away from the addresses in its
