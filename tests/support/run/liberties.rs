@@ -52,7 +52,7 @@ impl Joins {
 
 impl EventListener for Watch {
     fn on_event(&self, event: &Event) {
-        self.joins.lock().unwrap().follow(event);
+        self.joins.lock().expect("no listener panics").follow(event);
         match event {
             Event::FlushEnd { .. } => _ = self.flushes.fetch_add(1, Ordering::Relaxed),
             Event::CompactionEnd { bytes, .. } => {
@@ -90,7 +90,7 @@ impl Open {
         let Some(limit) = self.least_limit else { return Ok(self.liberties) };
         // An entry that is too large to go is written anew, after older ones have gone.
         let saved = if self.is_recoded { self.largest_entry } else { 0 };
-        let bytes = table_bytes(handle)? + watch.joins.lock().unwrap().freed;
+        let bytes = table_bytes(handle)? + watch.joins.lock().expect("no listener panics").freed;
         let is_used = bytes + saved + TABLE_OVERHEAD >= limit / 4 * 3;
         Ok(Liberties { evicts: is_used || self.shrinks, ..self.liberties })
     }
