@@ -3,7 +3,7 @@
 //! Space is lent for one write at a time, and just before it. So other programs hardly ever see it free.
 
 use super::filename::{FileName, is_store_file};
-use super::reserve_file::ReserveFile;
+use super::reserve_file::{MIN_FLOOR, ReserveFile};
 use super::{Background, DirLock, Env, LockMode, TableQuota, WritableFile, lacks_space};
 use esker_table::ByteSource;
 use std::io;
@@ -17,6 +17,10 @@ use std::time::Duration;
 /// delete.
 const SMALL: u64 = 16 << 10;
 
+/// The loan for a name, if a small one was not enough. XFS makes none with less than about 200 KiB free.
+/// While another program writes, small steps never reach that, and hand it all of the reserve.
+const FOR_A_NAME: u64 = 256 << 10;
+
 /// The disk is nearly full with less free space than this, or than the reserve has.
 const LITTLE: u64 = 1 << 20;
 
@@ -29,13 +33,30 @@ pub(crate) struct LendingEnv {
 
 impl ReserveFile {
     /// Repeats `write` while it lacks space, and lends it `bytes` more each time.
-    fn repeat<T>(&self, bytes: u64, kept: u64, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn repeat<T>(&self, bytes: u64, mut kept: u64, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        let before = self.held();
         loop {
             match write() {
                 Err(error) if lacks_space(&error) && self.lend(bytes, kept) => {}
                 written => return written,
             }
+            // No write needs this much. So somebody else takes the loans, and would take the floor too.
+            if before.saturating_sub(self.held()) > bytes + MIN_FLOOR {
+                kept = self.floor();
+            }
         }
+    }
+
+    /// Runs a call that makes a name. That may need much more free space than it takes.
+    fn make_name<T>(&self, make: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        match make() {
+            Err(error) if lacks_space(&error) && self.lend(SMALL, 0) => {}
+            made => return made,
+        }
+        let before = self.held();
+        let made = self.repeat(FOR_A_NAME, 0, make);
+        self.grow_back(before);
+        made
     }
 
     /// What a write of user data must leave.
@@ -61,7 +82,7 @@ impl LendingEnv {
 
     /// Runs a call that makes the name `path`.
     fn name<T>(&self, path: &Path, make: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        if self.own_name(path).is_some() { self.reserve.repeat(SMALL, 0, make) } else { make() }
+        if self.own_name(path).is_some() { self.reserve.make_name(make) } else { make() }
     }
 
     fn borrower(&self, path: &Path, file: Box<dyn WritableFile>) -> Box<dyn WritableFile> {
@@ -224,5 +245,55 @@ impl WritableFile for Borrower {
 
     fn take_back(&self, end: u64) -> io::Result<()> {
         self.file.take_back(end)
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(loom))]
+mod tests {
+    use super::*;
+    use crate::fs::MIN_PIECE;
+    use crate::fs::simulated::SimEnv;
+
+    const HELD: u64 = 4 << 20;
+
+    /// Makes a name on a full disk, as XFS does. Before each attempt, another program takes up to `greed`
+    /// bytes. Returns the result, and what the reserve holds then.
+    fn make_name(held: u64, greed: u64) -> (io::Result<()>, u64) {
+        const NEEDED: u64 = 200 << 10;
+        let env = SimEnv::new();
+        env.set_capacity(Some(held));
+        let reserve = ReserveFile::new(Arc::new(env.clone()), Path::new("/"));
+        reserve.open();
+        assert!(reserve.grow(held, held));
+        let made = reserve.make_name(|| {
+            let left = reserve.free().unwrap().saturating_sub(greed);
+            env.set_capacity(Some(env.used_space() + left));
+            if left < NEEDED { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        });
+        (made, reserve.held())
+    }
+
+    #[test]
+    fn the_room_that_a_name_needs_is_taken_back_at_once() {
+        for before in [MIN_FLOOR, HELD] {
+            let (made, held) = make_name(before, 0);
+            made.unwrap();
+            assert_eq!(held, before - MIN_PIECE);
+        }
+    }
+
+    #[test]
+    fn a_program_that_writes_meanwhile_gets_little_of_the_reserve() {
+        let (made, held) = make_name(HELD, MIN_PIECE);
+        made.unwrap();
+        assert_eq!(held, HELD - 2 * MIN_PIECE);
+    }
+
+    #[test]
+    fn a_call_that_loses_all_of_its_loans_ends_at_the_floor() {
+        let (made, held) = make_name(HELD, u64::MAX);
+        assert!(made.is_err_and(|error| lacks_space(&error)));
+        assert_eq!(held, MIN_FLOOR);
     }
 }

@@ -106,6 +106,10 @@ impl ReserveFile {
         self.env.free_space(&self.dir)
     }
 
+    pub(super) fn held(&self) -> u64 {
+        std_lock(&self.len).unwrap_or(0)
+    }
+
     /// The free bytes of the disk and the bytes of the file, at one moment.
     pub(crate) fn free_and_held(&self) -> Option<(u64, u64)> {
         let len = std_lock(&self.len);
@@ -129,6 +133,13 @@ impl ReserveFile {
             *held = None;
         }
         !lacks_space(&error)
+    }
+
+    /// Takes back what is left of the loans since the file had `before` bytes.
+    pub(super) fn grow_back(&self, before: u64) {
+        let Some(len) = &mut *std_lock(&self.len) else { return };
+        let reported = len.saturating_add(self.free().unwrap_or(0)) / BLOCK * BLOCK;
+        let _ = self.grow_to(len, before.min(reported));
     }
 
     fn grow_to(&self, len: &mut u64, end: u64) -> io::Result<()> {
