@@ -9,6 +9,7 @@ use esker::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 const STORE: &str = "disk/store";
 
@@ -289,4 +290,38 @@ fn ingested_tables_keep_their_place_without_a_manifest() {
     }
     assert!(found == shown, "{report}");
     assert_eq!(report.tables_rewritten, 0, "{report}");
+}
+
+#[test]
+fn a_repair_without_a_manifest_names_the_keyspaces_whose_expired_entries_are_back() {
+    const LIFE: Duration = Duration::from_secs(3600);
+    let env = SimEnv::new();
+    let open = || Db::builder().env(Arc::new(env.clone())).open(STORE).unwrap();
+    let (db, expiring) = (open(), KeyspaceOptions::new().ttl(LIFE));
+    db.set_options(expiring.clone()).unwrap();
+    let logged = db.create_keyspace("logged", expiring.clone()).unwrap();
+    let flushed = db.create_keyspace("flushed", expiring).unwrap();
+    let lasting = db.create_keyspace("lasting", KeyspaceOptions::new()).unwrap();
+    for keyspace in [&flushed, &lasting] {
+        keyspace.put("key", "value").unwrap();
+        keyspace.flush().unwrap();
+    }
+    db.put("key", "value").unwrap();
+    logged.put("key", "value").unwrap();
+    env.advance(2 * LIFE);
+    assert_eq!(flushed.get("key").unwrap(), None);
+    db.close().unwrap();
+
+    let report = without_manifest(&env);
+    let is_named = |name: &str| {
+        report.notes.iter().any(|note| note.contains(&format!("`{name}`")) && note.contains("may be back"))
+    };
+    for name in ["default", "recovered-1", "flushed"] {
+        assert!(is_named(name), "{name}: {report}");
+    }
+    assert!(!is_named("lasting"), "{report}");
+    assert!(report.to_string().contains("later changes are lost"), "{report}");
+    let flushed = open().keyspace("flushed").unwrap();
+    env.advance(2 * LIFE);
+    assert_eq!(flushed.get("key").unwrap(), None, "it keeps its time to live");
 }

@@ -103,6 +103,8 @@ impl RepairOptions {
 
 /// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An
 /// intact store is not changed. If deletes were lost, the entries that they deleted may be visible again.
+/// Without the MANIFEST, so may expired entries, and a keyspace has only the options that its tables record.
+/// [`RepairReport::notes`] says so.
 ///
 /// # Errors
 /// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is

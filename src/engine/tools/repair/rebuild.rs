@@ -17,6 +17,14 @@ use std::sync::Arc;
 /// The keyspace that every store has.
 const DEFAULT: (KeyspaceId, &str) = (0, "default");
 
+/// The note for a keyspace whose record is neither in a MANIFEST nor in a table.
+fn options_are_lost(name: &str) -> String {
+    format!(
+        "if `{name}` had a time to live, types or a merge operator, they are lost, and expired entries may \
+         be back; see `set_options` and `Typed::assume`"
+    )
+}
+
 fn overlap(a: &FileMeta, b: &FileMeta) -> bool {
     !a.ends_before(&b.smallest) && !b.ends_before(&a.smallest)
 }
@@ -203,6 +211,13 @@ impl Repair<'_> {
         }
         for (&id, record) in &records {
             let numbers = by_keyspace.remove(&id).unwrap_or_default();
+            if record.own.ttl.or(record.inherited.ttl).flatten().is_some() {
+                self.report.notes.push(format!(
+                    "the ages of the entries of `{}` are lost; expired ones may be back for one more time \
+                     to live",
+                    record.name
+                ));
+            }
             edit.keyspaces.push(self.place(id, record, &numbers, losses)?);
         }
         let kept: BTreeSet<u64> = edit.added().map(|added| added.meta.number).collect();
@@ -264,15 +279,24 @@ impl Repair<'_> {
                 records.insert(stamp.id, stamp.record);
             }
         }
+        if records.len() > self.known.keyspaces.len() {
+            self.report.notes.push(
+                "keyspaces have the names and options that their tables record; later changes are lost, \
+                 such as a new time to live"
+                    .to_owned(),
+            );
+        }
         let log = KeyspaceRecord { log: true, ..KeyspaceRecord::default() };
-        records
-            .entry(DEFAULT.0)
-            .or_insert_with(|| KeyspaceRecord { name: DEFAULT.1.to_owned(), ..log.clone() });
+        records.entry(DEFAULT.0).or_insert_with(|| {
+            self.report.notes.push(options_are_lost(DEFAULT.1));
+            KeyspaceRecord { name: DEFAULT.1.to_owned(), ..log.clone() }
+        });
         let in_log = self.log.keyspaces.iter().filter(|&&id| id <= HIGHEST_ID);
         for &id in in_log.filter(|&&id| !self.known.is_dropped(id)) {
             records.entry(id).or_insert_with(|| {
                 let name = format!("recovered-{id}");
                 self.report.notes.push(format!("the name of keyspace {id} is lost; it is `{name}` now"));
+                self.report.notes.push(options_are_lost(&name));
                 KeyspaceRecord { name, ..log.clone() }
             });
         }
@@ -283,6 +307,7 @@ impl Repair<'_> {
         if homeless {
             let id = records.keys().max().map_or(1, |id| id + 1).max(self.known.next_keyspace);
             self.report.notes.push("tables that do not say their keyspace are in `recovered` now; several keyspaces may be mixed there, and deleted pairs may be back".to_owned());
+            self.report.notes.push(options_are_lost("recovered"));
             records.insert(id, KeyspaceRecord { name: "recovered".to_owned(), ..log });
         }
         // If two keyspaces have the same name, the older one was dropped and its name was used again.
