@@ -5,6 +5,7 @@ use super::connection::Answer;
 use super::history::History;
 use super::load::Load;
 use super::process::Settings;
+use esker::random::Random;
 use esker_test_depth::skip;
 use std::fs::File;
 use std::io::Write as _;
@@ -53,7 +54,13 @@ fn the_disk_of_one_node_is_full() {
     let load = Load::start(&cluster, &history, 4);
     std::thread::sleep(Duration::from_secs(1));
     small.fill();
+    let (mut healthy, mut random) = (cluster.nodes[0].connect().unwrap(), Random::new(1));
     cluster.nodes[2].until("take no writes", |node| {
+        // Overwrites alone may fit for ever into the space that the node had, so the data must grow.
+        for _ in 0..100 {
+            let key = format!("row{}", random.below(u64::MAX));
+            healthy.ask(&[b"SET", key.as_bytes(), &random.bytes(8000)]).unwrap();
+        }
         // At ALL the write also needs this node's own replica, which has no space once the end of its log is
         // used up.
         let answer = node.say(&format!("EK.SET probe {} LEVEL ALL", "x".repeat(60_000)));
