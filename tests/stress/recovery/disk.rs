@@ -67,7 +67,8 @@ impl Disk {
         let files = env.create_dir_all(&dir).and_then(|()| env.read_dir(&dir));
         let Ok(file) = files.and_then(|files| env.create(&dir.join(files.len().to_string()))) else { return };
         // Root could also take the blocks that ext4 reserves. What a store frees would then refill those.
-        let has_room = || env.free_space(&dir).is_some_and(|free| free > 0);
+        let is_ext4 = self.root.join("lost+found").exists();
+        let has_room = || !is_ext4 || env.free_space(&dir).is_some_and(|free| free > 0);
         for len in [1 << 20, 4096, 4096] {
             while has_room() && file.append(&vec![1; len]).is_ok() {}
             let _ = file.sync();
