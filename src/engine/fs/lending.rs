@@ -34,14 +34,19 @@ pub(crate) struct LendingEnv {
 impl ReserveFile {
     /// Repeats `write` while it lacks space, and lends it `bytes` more each time.
     fn repeat<T>(&self, bytes: u64, mut kept: u64, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        let before = self.held();
+        // Only the loans of this call count. A flush may borrow much more meanwhile.
+        let mut lent = 0;
         loop {
-            match write() {
-                Err(error) if lacks_space(&error) && self.lend(bytes, kept) => {}
+            let error = match write() {
+                Err(error) if lacks_space(&error) => error,
                 written => return written,
+            };
+            match self.lend(bytes, kept) {
+                0 => return Err(error),
+                loan => lent += loan,
             }
             // No write needs this much. So somebody else takes the loans, and would take the floor too.
-            if before.saturating_sub(self.held()) > bytes + MIN_FLOOR {
+            if lent > bytes + MIN_FLOOR {
                 kept = self.floor();
             }
         }
@@ -50,7 +55,7 @@ impl ReserveFile {
     /// Runs a call that makes a name. That may need much more free space than it takes.
     fn make_name<T>(&self, make: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match make() {
-            Err(error) if lacks_space(&error) && self.lend(SMALL, 0) => {}
+            Err(error) if lacks_space(&error) && self.lend(SMALL, 0) > 0 => {}
             made => return made,
         }
         let before = self.held();
@@ -203,7 +208,7 @@ impl Borrower {
             Content::Table => self.reserve.kept_from(self.table_bytes.load(Relaxed)),
             Content::State => 0,
         };
-        if lacks_space(&error) && self.file.appends_again() && self.reserve.lend(len, kept) {
+        if lacks_space(&error) && self.file.appends_again() && self.reserve.lend(len, kept) > 0 {
             self.reserve.repeat(len, kept, || self.file.append(bytes))
         } else {
             Err(error)
@@ -254,18 +259,25 @@ mod tests {
     use super::*;
     use crate::fs::MIN_PIECE;
     use crate::fs::simulated::SimEnv;
+    use std::cell::Cell;
 
     const HELD: u64 = 4 << 20;
 
-    /// Makes a name on a full disk, as XFS does. Before each attempt, another program takes up to `greed`
-    /// bytes. Returns the result, and what the reserve holds then.
-    fn make_name(held: u64, greed: u64) -> (io::Result<()>, u64) {
-        const NEEDED: u64 = 200 << 10;
+    /// A reserve that has all of a disk of `held` bytes.
+    fn full_disk(held: u64) -> (SimEnv, Arc<ReserveFile>) {
         let env = SimEnv::new();
         env.set_capacity(Some(held));
         let reserve = ReserveFile::new(Arc::new(env.clone()), Path::new("/"));
         reserve.open();
         assert!(reserve.grow(held, held));
+        (env, reserve)
+    }
+
+    /// Makes a name on a full disk, as XFS does. Before each attempt, another program takes up to `greed`
+    /// bytes. Returns the result, and what the reserve holds then.
+    fn make_name(held: u64, greed: u64) -> (io::Result<()>, u64) {
+        const NEEDED: u64 = 200 << 10;
+        let (env, reserve) = full_disk(held);
         let made = reserve.make_name(|| {
             let left = reserve.free().unwrap().saturating_sub(greed);
             env.set_capacity(Some(env.used_space() + left));
@@ -295,5 +307,19 @@ mod tests {
         let (made, held) = make_name(HELD, u64::MAX);
         assert!(made.is_err_and(|error| lacks_space(&error)));
         assert_eq!(held, MIN_FLOOR);
+    }
+
+    #[test]
+    fn what_a_flush_borrows_meanwhile_does_not_keep_a_small_write_from_the_floor() {
+        let (_env, reserve) = full_disk(HELD);
+        let attempts = Cell::new(0);
+        let written = reserve.repeat(SMALL, 0, || {
+            // The flush takes all that is above the floor, and the first loan of the write.
+            reserve.lend(HELD, reserve.floor());
+            attempts.set(attempts.get() + 1);
+            if attempts.get() <= 2 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        });
+        written.unwrap();
+        assert_eq!(reserve.held(), MIN_FLOOR - 2 * MIN_PIECE);
     }
 }

@@ -157,23 +157,22 @@ impl ReserveFile {
         self.cut(|_| round_up(wanted));
     }
 
-    /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are whole pieces. Returns whether it
-    /// has freed any.
-    pub(super) fn lend(&self, bytes: u64, kept: u64) -> bool {
+    /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are whole pieces. Returns how many
+    /// it has freed.
+    pub(super) fn lend(&self, bytes: u64, kept: u64) -> u64 {
         self.allowed.store(0, Relaxed);
         self.cut(|len| round_down(len.saturating_sub(bytes)).max(kept))
     }
 
-    fn cut(&self, to: impl FnOnce(u64) -> u64) -> bool {
-        let Some(len) = &mut *std_lock(&self.len) else { return false };
+    fn cut(&self, to: impl FnOnce(u64) -> u64) -> u64 {
+        let Some(len) = &mut *std_lock(&self.len) else { return 0 };
         let shorter = to(*len);
         debug_assert_eq!(shorter, round_down(shorter), "half a piece frees nothing");
         if shorter >= *len || self.set_len(shorter).is_err() {
-            return false;
+            return 0;
         }
-        *len = shorter;
         self.has_freed.store(true, Relaxed);
-        true
+        std::mem::replace(len, shorter) - shorter
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
