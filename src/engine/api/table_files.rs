@@ -36,7 +36,7 @@ fn lost_meaning(properties: &Properties, to: &KeyspaceRecord) -> Option<String> 
         );
     }
     let from = Stamp::of(properties)?.record;
-    if from.own.ttl.or(from.inherited.ttl).flatten().is_some() {
+    if from.ttl().is_some() {
         return Some(
             "its keyspace has a time to live, and only its store knows which entries have expired".to_owned(),
         );

@@ -8,6 +8,7 @@ use crate::options::{Chosen, CompactionStrategy};
 use esker_table::SeqNo;
 use std::fmt::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The number of a keyspace. It is never used again after the keyspace is dropped.
 pub(crate) type KeyspaceId = u32;
@@ -43,11 +44,18 @@ pub(crate) struct KeyspaceRecord {
 impl KeyspaceRecord {
     /// Whether both have the same time to live and the same FIFO limit: the options that remove entries.
     pub(crate) fn has_same_lifetime(&self, other: &KeyspaceRecord) -> bool {
-        let lifetime = |KeyspaceRecord { own, inherited, .. }: &KeyspaceRecord| {
-            let is_fifo = |strategy: &_| matches!(strategy, CompactionStrategy::Fifo { .. });
-            (own.ttl.or(inherited.ttl).flatten(), own.compaction.or(inherited.compaction).filter(is_fifo))
-        };
-        lifetime(self) == lifetime(other)
+        self.ttl() == other.ttl() && self.fifo_limit() == other.fifo_limit()
+    }
+
+    pub(crate) fn ttl(&self) -> Option<Duration> {
+        self.own.ttl.or(self.inherited.ttl).flatten()
+    }
+
+    pub(crate) fn fifo_limit(&self) -> Option<u64> {
+        match self.own.compaction.or(self.inherited.compaction) {
+            Some(CompactionStrategy::Fifo { max_bytes }) => Some(max_bytes),
+            _ => None,
+        }
     }
 }
 

@@ -10,9 +10,7 @@ use crate::event::Events;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::keyspaces::{KeyspaceState, Keyspaces, Sealed};
-use crate::manifest::{
-    Ages, KeyspaceId, KeyspaceRecord, LoadReport, RecordedKeyspace, StoreState, VersionSet,
-};
+use crate::manifest::{Ages, KeyspaceId, LoadReport, RecordedKeyspace, StoreState, VersionSet};
 use crate::memtable::{Memtable, entry_bound};
 use crate::metrics;
 use crate::read::ReadState;
@@ -86,7 +84,7 @@ pub(crate) struct Recovered {
     /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for
     /// them.
     pub(super) has_times: bool,
-    /// Whether this opening changes the [lifetime](KeyspaceRecord::has_same_lifetime) in any keyspace.
+    /// Whether this opening changes the time to live or the FIFO limit of any keyspace.
     pub(super) has_new_lifetimes: bool,
     limits: WriteLimits,
     /// How far the log is replayed.
@@ -164,8 +162,7 @@ impl Recovered {
                 set.change_record(id, record.clone());
                 self.has_new_lifetimes |= !record.has_same_lifetime(&keyspace.record);
             }
-            let KeyspaceRecord { own, inherited, .. } = &keyspace.record;
-            let gets_ttl = options.ttl.is_some() && own.ttl.or(inherited.ttl).flatten().is_none();
+            let gets_ttl = options.ttl.is_some() && keyspace.record.ttl().is_none();
             let mem = Arc::new(Memtable::new(self.limits.memtable_capacity(0)));
             let (version, ages) = (keyspace.version.clone(), keyspace.ages.clone());
             let state = KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages);

@@ -22,6 +22,9 @@ pub(super) struct Knowledge {
     /// The complete state, if the MANIFEST could be read without a gap.
     pub(super) state: Option<StoreState>,
     pub(super) keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
+    /// The next file number when each of these records was written. Tables with lower numbers know of no
+    /// later one.
+    pub(super) recorded_at: BTreeMap<KeyspaceId, u64>,
     dropped: BTreeSet<KeyspaceId>,
     pub(super) bypassed: Bypassed,
     /// Tables that were added and not removed, according to the readable edits.
@@ -152,6 +155,7 @@ impl Knowledge {
             self.next_keyspace = self.next_keyspace.max(id + 1);
             if let Some(record) = keyspace.record {
                 self.keyspaces.insert(id, record);
+                self.recorded_at.insert(id, edit.next_file.unwrap_or(0));
             }
             if keyspace.dropped {
                 self.keyspaces.remove(&id);

@@ -16,6 +16,7 @@
 mod knowledge;
 mod log;
 mod rebuild;
+mod records;
 mod report;
 
 pub use report::{DamagedLog, RepairReport};
@@ -103,7 +104,8 @@ impl RepairOptions {
 
 /// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An
 /// intact store is not changed. If deletes were lost, the entries that they deleted may be visible again.
-/// Without the MANIFEST, so may expired entries, and a keyspace has only the options that its tables record.
+/// If the MANIFEST is lost or damaged, so may expired entries, and a keyspace may lose changes of its
+/// options. If it is unclear which time to live or FIFO limit was the last, it gets the one that keeps more.
 /// [`RepairReport::notes`] says so.
 ///
 /// # Errors

@@ -7,23 +7,12 @@ use crate::fs::filename::FileName;
 use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
 };
-use crate::salvage::{Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream, clip};
+use crate::salvage::{Candidate, DamagedTable, Entry, Merge, Rewrite, Stream, clip};
 use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Fragments, RangeTombstone, SeqNo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The keyspace that every store has.
-const DEFAULT: (KeyspaceId, &str) = (0, "default");
-
-/// The note for a keyspace whose record is neither in a MANIFEST nor in a table.
-fn options_are_lost(name: &str) -> String {
-    format!(
-        "if `{name}` had a time to live, types or a merge operator, they are lost, and expired entries may \
-         be back; see `set_options` and `Typed::assume`"
-    )
-}
 
 fn overlap(a: &FileMeta, b: &FileMeta) -> bool {
     !a.ends_before(&b.smallest) && !b.ends_before(&a.smallest)
@@ -211,13 +200,6 @@ impl Repair<'_> {
         }
         for (&id, record) in &records {
             let numbers = by_keyspace.remove(&id).unwrap_or_default();
-            if record.own.ttl.or(record.inherited.ttl).flatten().is_some() {
-                self.report.notes.push(format!(
-                    "the ages of the entries of `{}` are lost; expired ones may be back for one more time \
-                     to live",
-                    record.name
-                ));
-            }
             edit.keyspaces.push(self.place(id, record, &numbers, losses)?);
         }
         let kept: BTreeSet<u64> = edit.added().map(|added| added.meta.number).collect();
@@ -266,63 +248,6 @@ impl Repair<'_> {
             }
             newest = newest.max(self.candidates[&number].seqnos().1);
         }
-    }
-
-    /// Collects the keyspaces from what is left of the MANIFEST, from the tables and from the log.
-    fn records(&mut self) -> BTreeMap<KeyspaceId, KeyspaceRecord> {
-        let mut records = self.known.keyspaces.clone();
-        let mut stamps: Vec<_> =
-            self.candidates.values().filter_map(|c| Some((c.seqnos().1, c.stamp()?))).collect();
-        stamps.sort_by_key(|(seqno, _)| *seqno);
-        for (_, stamp) in stamps {
-            if !self.known.keyspaces.contains_key(&stamp.id) && !self.known.is_dropped(stamp.id) {
-                records.insert(stamp.id, stamp.record);
-            }
-        }
-        if records.len() > self.known.keyspaces.len() {
-            self.report.notes.push(
-                "keyspaces have the names and options that their tables record; later changes are lost, \
-                 such as a new time to live"
-                    .to_owned(),
-            );
-        }
-        let log = KeyspaceRecord { log: true, ..KeyspaceRecord::default() };
-        records.entry(DEFAULT.0).or_insert_with(|| {
-            self.report.notes.push(options_are_lost(DEFAULT.1));
-            KeyspaceRecord { name: DEFAULT.1.to_owned(), ..log.clone() }
-        });
-        let in_log = self.log.keyspaces.iter().filter(|&&id| id <= HIGHEST_ID);
-        for &id in in_log.filter(|&&id| !self.known.is_dropped(id)) {
-            records.entry(id).or_insert_with(|| {
-                let name = format!("recovered-{id}");
-                self.report.notes.push(format!("the name of keyspace {id} is lost; it is `{name}` now"));
-                self.report.notes.push(options_are_lost(&name));
-                KeyspaceRecord { name, ..log.clone() }
-            });
-        }
-        let homeless = self
-            .candidates
-            .values()
-            .any(|c| c.reader.is_some() && c.stamp().is_none() && !self.known.tables.contains_key(&c.number));
-        if homeless {
-            let id = records.keys().max().map_or(1, |id| id + 1).max(self.known.next_keyspace);
-            self.report.notes.push("tables that do not say their keyspace are in `recovered` now; several keyspaces may be mixed there, and deleted pairs may be back".to_owned());
-            self.report.notes.push(options_are_lost("recovered"));
-            records.insert(id, KeyspaceRecord { name: "recovered".to_owned(), ..log });
-        }
-        // If two keyspaces have the same name, the older one was dropped and its name was used again.
-        let mut names = BTreeSet::new();
-        for (id, record) in records.iter_mut().rev() {
-            if !names.insert(record.name.clone()) {
-                let name = format!("{}-{id}", record.name);
-                self.report
-                    .notes
-                    .push(format!("there are two keyspaces `{}`; the older is `{name}` now", record.name));
-                record.name.clone_from(&name);
-                names.insert(name);
-            }
-        }
-        records
     }
 
     fn keyspace_of(
