@@ -48,13 +48,28 @@ impl Service {
         Ok(())
     }
 
+    /// Whether the backup has failed for a file that an interrupted removal may still delete.
+    fn needs_condemned_file(&self) -> bool {
+        let Some(error) = self.machine.db.stats().backup.and_then(|backup| backup.error) else {
+            return false;
+        };
+        let notices = self.bucket.objects("busy/removal-");
+        notices.values().any(|names| String::from_utf8_lossy(names).lines().any(|name| error.contains(name)))
+    }
+
     /// In calm weather, the backup gets all writes. Returns the identity of the store.
     pub(super) fn check_resumes(&mut self) -> Check<Option<u128>> {
         self.story += "; calm";
         self.bucket.set_weather(Weather::Calm);
         self.write()?;
         // The first wait may meet an attempt that has begun in the old weather.
-        let has_resumed = self.try_wait()? || (self.has_threads() && self.try_wait()?);
+        let mut has_resumed = self.try_wait()? || (self.has_threads() && self.try_wait()?);
+        // Only a store that went back, or began empty, can need a file that was no longer needed.
+        if !has_resumed && self.has_forks && self.needs_condemned_file() {
+            self.story += "; the notice of a removal expires";
+            self.pass(HOUR + HOUR / 60);
+            has_resumed = self.try_wait()?;
+        }
         ensure!(has_resumed, "shipping does not resume: {:?}", self.machine.db.stats().backup);
         let file = String::from_utf8(self.machine.env.read_file(format!("{STORE}/STORE-ID"))?)?;
         let id = file.lines().find_map(|line| line.strip_prefix("store ")?.rsplit(' ').next());
