@@ -120,3 +120,9 @@ fn deletes_are_settled_soon_after_a_table_is_replaced() {
 fn a_node_that_cannot_open_after_the_faults_is_rebuilt() {
     crate::all_pass_from(2_181_564_329, any_plan, 1, |_| true);
 }
+
+/// A cut-off leader defines a keyspace, and begins a rebuild. The next leader lacks that keyspace.
+#[test]
+fn a_rebuild_does_not_wait_for_a_keyspace_that_was_never_decided() {
+    crate::all_pass_from(3_381_138_972, any_plan, 1, |_| true);
+}

@@ -50,7 +50,7 @@ impl Copying {
             return false;
         }
         self.repair = None;
-        self.rebuild.take_if(|rebuild| rebuild.is_of_gained() || rebuild.needs_other_sources(view));
+        self.rebuild.take_if(|rebuild| rebuild.is_of_gained() || rebuild.is_outdated(view));
         let joins = view.joining == Some(view.me);
         if joins && self.rebuild.is_none() && !view.is_agreed {
             // Start copying only once all members know the state. From then on, this node receives every new
@@ -131,7 +131,7 @@ impl Copying {
             self.rebuild.take_if(|rebuild| rebuild.is_of_gained());
             return;
         };
-        self.rebuild.take_if(|rebuild| rebuild.is_of_gained() && rebuild.needs_other_sources(view));
+        self.rebuild.take_if(|rebuild| rebuild.is_of_gained() && rebuild.is_outdated(view));
         let is_first = self.rebuild.is_none();
         // Start copying only once all members know the state. From then on, this node receives every new
         // write to these partitions.

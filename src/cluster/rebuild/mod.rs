@@ -194,9 +194,15 @@ impl Rebuild {
         Rebuild { keyspaces, is_of_gained: false, rest, ..first }
     }
 
-    /// Whether to begin again with other sources: a source of gained leaves cannot send them, and the members
-    /// have changed since it was chosen. Or a member may now have the records that were damaged.
-    pub(crate) fn needs_other_sources(&self, view: &ClusterView) -> bool {
+    /// Whether the rebuild must begin again.
+    pub(crate) fn is_outdated(&self, view: &ClusterView) -> bool {
+        // A new leader's state may lack a keyspace that no majority had stored.
+        self.keyspaces.iter().any(|id| view.keyspace(*id).is_none()) || self.needs_other_sources(view)
+    }
+
+    /// Whether a source of gained leaves cannot send them, and the members have changed since it was chosen.
+    /// Or a member may now have the records that were damaged.
+    fn needs_other_sources(&self, view: &ClusterView) -> bool {
         let unread = || self.sources.iter().filter(|(_, source)| source.gained.is_some() && !source.done);
         let is_gone = |node: &NodeId| !view.members.contains_key(node);
         unread().map(|(node, _)| node).chain(self.rest.keys()).any(is_gone)
@@ -254,7 +260,7 @@ impl Rebuild {
         self.throttle.tick(clients, config.copy_pause.saturating_mul(copies), out.now.monotonic);
         self.buffer_bytes = config.copy_buffer_bytes;
         if !self.is_of_gained && self.keyspaces.len() < view.keyspaces.len() {
-            // Keyspaces are only ever added. The sources must be read for the new ones too.
+            // New keyspaces come last. The sources must be read for them too.
             self.keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
             self.sources.values_mut().for_each(|source| source.done = false);
         }
