@@ -56,7 +56,7 @@ use address_changes::AddressChanges;
 use bootstrap::Bootstrap;
 use growth::Blocked;
 use kept::keep_with;
-use leadership::Leadership;
+use leadership::{Leadership, TERM};
 use next_epoch::next_epoch;
 use state_change::{StateChange, digest_of, first_state};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -450,11 +450,14 @@ impl Formation {
     fn undecided_in(&self, next: &ClusterState) -> BTreeSet<KeyspaceId> {
         let known = self.state.as_ref().filter(|state| state.ring.is_some());
         // A member that has lost its directory may get its first state from a leader that was replaced. A
-        // keyspace has the number of the epoch that defines it.
+        // keyspace has the number of the epoch that defines it. The first epoch of a term may carry the last
+        // keyspace over from an epoch that no majority has stored.
         let is_first = known.is_none() && next.ring.is_some();
+        let last = next.keyspaces.last().map(|keyspace| keyspace.id).filter(|id| *id != DEFAULT_KEYSPACE);
+        let doubtful = last.filter(|id| u64::from(id.0) == next.epoch || next.epoch.is_multiple_of(TERM));
         let is_undecided = |id: &KeyspaceId| {
             let is_new = known.is_some_and(|state| state.keyspaces.iter().all(|keyspace| keyspace.id != *id));
-            is_new || (is_first && u64::from(id.0) == next.epoch) || self.undecided.contains(id)
+            is_new || (is_first && doubtful == Some(*id)) || self.undecided.contains(id)
         };
         next.keyspaces.iter().map(|keyspace| keyspace.id).filter(is_undecided).collect_tree()
     }
@@ -558,5 +561,26 @@ impl Formation {
         self.on_stored_by(me, state.epoch, self.knows_promises());
         self.broadcast(me, out);
         Some(StateUpdate::Changed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shrinking::tests::state;
+    use super::*;
+    use crate::store::KeyspaceDefinition;
+
+    #[test]
+    fn a_first_state_may_carry_an_undecided_keyspace_into_a_new_term() {
+        let undecided = |state: &ClusterState| Vec::from_iter(Formation::default().undecided_in(state));
+        for (epoch, is_undecided) in [(7, true), (8, false), (TERM, true), (TERM + 1, false)] {
+            let mut first = ClusterState { epoch, ..state(5) };
+            assert_eq!(undecided(&first), [], "every cluster has the default keyspace");
+            for id in [6, 7].map(KeyspaceId) {
+                let name = format!("keyspace-{id}");
+                first.keyspaces.push(KeyspaceDefinition { id, name, ..first.keyspaces[0].clone() });
+            }
+            assert_eq!(undecided(&first), Vec::from_iter(is_undecided.then_some(KeyspaceId(7))), "{epoch}");
+        }
     }
 }
