@@ -436,7 +436,7 @@ impl Formation {
             return self.blocked.note(&change, self.epoch(), known);
         };
         let promise = self.promise_after(&change, mine);
-        let undecided = self.undecided_in(&next).len().min(usize::from(u8::MAX)) as u8;
+        let undecided = self.undecided_in(&next, promise).len().min(usize::from(u8::MAX)) as u8;
         let bytes = keep_with(&next, self.confirmed, Decisions { promise, undecided });
         let me = self.assigned.map_or(mine.id, |(node, _)| node);
         let (keyspaces, gained) = (next.keyspaces.clone(), next.gained_since(self.state.as_ref(), me));
@@ -446,15 +446,18 @@ impl Formation {
         self.pending = Some(PendingChange { ticket, change, state: next, promise, losses });
     }
 
-    /// The keyspaces of the next state that a majority may not have stored.
-    fn undecided_in(&self, next: &ClusterState) -> BTreeSet<KeyspaceId> {
+    /// The keyspaces of the next state that a majority may not have stored. `promise` is stored with it.
+    fn undecided_in(&self, next: &ClusterState, promise: Promise) -> BTreeSet<KeyspaceId> {
         let known = self.state.as_ref().filter(|state| state.ring.is_some());
         // A member that has lost its directory may get its first state from a leader that was replaced. A
-        // keyspace has the number of the epoch that defines it. The first epoch of a term may carry the last
-        // keyspace over from an epoch that no majority has stored.
+        // keyspace has the number of the epoch that defines it.
         let is_first = known.is_none() && next.ring.is_some();
+        // The first epoch of a term may carry the last keyspace over from an epoch that no majority has
+        // stored. But a new member gets no state before that is decided.
+        let joins = !promise.is_forgetful && self.assigned.is_some_and(|(me, _)| next.joining() == Some(me));
+        let may_carry = next.epoch.is_multiple_of(TERM) && !joins;
         let last = next.keyspaces.last().map(|keyspace| keyspace.id).filter(|id| *id != DEFAULT_KEYSPACE);
-        let doubtful = last.filter(|id| u64::from(id.0) == next.epoch || next.epoch.is_multiple_of(TERM));
+        let doubtful = last.filter(|id| u64::from(id.0) == next.epoch || may_carry);
         let is_undecided = |id: &KeyspaceId| {
             let is_new = known.is_some_and(|state| state.keyspaces.iter().all(|keyspace| keyspace.id != *id));
             is_new || (is_first && doubtful == Some(*id)) || self.undecided.contains(id)
@@ -522,7 +525,7 @@ impl Formation {
         self.digest = digest_of(&state);
         let sealed_now = state.ring.is_some() && !self.is_sealed();
         self.address_changes.drop_done(&state);
-        self.undecided = self.undecided_in(&state);
+        self.undecided = self.undecided_in(&state, promise);
         if self.state.as_ref().is_none_or(|before| before.epoch != state.epoch) {
             self.stored_by.clear();
             self.accepted_by.clear();
@@ -572,7 +575,9 @@ mod tests {
 
     #[test]
     fn a_first_state_may_carry_an_undecided_keyspace_into_a_new_term() {
-        let undecided = |state: &ClusterState| Vec::from_iter(Formation::default().undecided_in(state));
+        let undecided = |state: &ClusterState| {
+            Vec::from_iter(Formation::default().undecided_in(state, Promise::default()))
+        };
         for (epoch, is_undecided) in [(7, true), (8, false), (TERM, true), (TERM + 1, false)] {
             let mut first = ClusterState { epoch, ..state(5) };
             assert_eq!(undecided(&first), [], "every cluster has the default keyspace");
@@ -581,6 +586,18 @@ mod tests {
                 first.keyspaces.push(KeyspaceDefinition { id, name, ..first.keyspaces[0].clone() });
             }
             assert_eq!(undecided(&first), Vec::from_iter(is_undecided.then_some(KeyspaceId(7))), "{epoch}");
+        }
+    }
+
+    #[test]
+    fn a_new_member_doubts_no_old_keyspace_unless_it_has_lost_its_directory() {
+        let mut first = ClusterState { epoch: TERM, ring: state(4).ring, ..state(5) };
+        let (id, name) = (KeyspaceId(7), "old".to_owned());
+        first.keyspaces.push(KeyspaceDefinition { id, name, ..first.keyspaces[0].clone() });
+        let joiner = Formation { assigned: Some((NodeId(5), 1)), ..Formation::default() };
+        for is_forgetful in [false, true] {
+            let undecided = joiner.undecided_in(&first, Promise { epoch: 0, is_forgetful });
+            assert_eq!(undecided.contains(&id), is_forgetful);
         }
     }
 }
