@@ -78,8 +78,15 @@ async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {
             "the node has a plain keyspace `{name}`, which would hide the restored one; start it with an empty directory"
         ));
     }
+    if !server.node.view().lists(name) {
+        return Ok(false);
+    }
     let keyspace = keyspace(server, name);
-    let Some(id) = keyspace.id() else { return Ok(false) };
+    let id = keyspace.id().ok_or_else(|| {
+        format!(
+            "cannot tell whether `{name}` is empty: a majority of the members has not confirmed it; try again"
+        )
+    })?;
     let mut position = Some(Vec::new());
     while let Some(from) = position {
         match keyspace.scan(id, from, SCANNED, Level::Quorum).await {

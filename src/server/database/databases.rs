@@ -51,7 +51,7 @@ pub(crate) struct Database {
 impl Database {
     /// Whether the database is *absent*: its keyspace does not exist yet, and the first write will create it.
     fn is_absent(&self) -> bool {
-        self.on_demand && self.replicated.id().is_none()
+        self.on_demand && !self.replicated.node.view().lists(&self.name)
     }
 
     /// Whether `SELECT` accepts the database: the configuration names it, its keyspace exists, or this node

@@ -32,7 +32,7 @@ impl Kind {
         let members = view.state.as_ref().map_or(0, |state| state.members.len());
         let definition = view.keyspace(&database.name);
         let copies = match definition {
-            None if database.on_demand => return Kind::Absent,
+            None if database.on_demand && !view.lists(&database.name) => return Kind::Absent,
             Some(_) if view.is_alone() => Copies::Single,
             Some(definition) if definition.mode == ConflictMode::Linearizable && members > 1 => {
                 Copies::Linearizable

@@ -22,8 +22,17 @@ pub struct View {
 impl View {
     /// Returns the replicated keyspace `name`, once a majority of the members have stored its definition.
     pub fn keyspace(&self, name: &str) -> Option<&KeyspaceDefinition> {
-        let keyspace = self.state.as_ref()?.keyspaces.iter().find(|keyspace| keyspace.name == name);
-        keyspace.filter(|keyspace| !self.undecided.contains(&keyspace.id))
+        self.definition(name).filter(|keyspace| !self.undecided.contains(&keyspace.id))
+    }
+
+    /// Whether the state has the keyspace `name`, even if it cannot be used yet. Such a keyspace must not pass
+    /// for missing or empty: a node that has missed the decision cannot tell it from an old one with data.
+    pub(crate) fn lists(&self, name: &str) -> bool {
+        self.definition(name).is_some()
+    }
+
+    fn definition(&self, name: &str) -> Option<&KeyspaceDefinition> {
+        self.state.as_ref()?.keyspaces.iter().find(|keyspace| keyspace.name == name)
     }
 
     /// Whether this node's store has the only copy of all replicated keyspaces. That is so if the node is the

@@ -93,6 +93,9 @@ impl Clients {
         let view = self.node.view();
         let known = view.keyspace(name).map(|definition| definition.id);
         let keyspace = known.ok_or_else(|| match view.state {
+            Some(_) if view.lists(name) => Rejection::NotReady(format!(
+                "a majority of the members has not confirmed the keyspace `{name}` yet: ask again"
+            )),
             Some(_) => Rejection::Invalid(format!("there is no replicated keyspace `{name}`")),
             None => Rejection::NotReady("this node is not part of a cluster yet: ask again".to_owned()),
         })?;

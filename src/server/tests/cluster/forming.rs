@@ -1,10 +1,13 @@
-//! Tests of nodes that join during the first write, or come from another cluster.
+//! Tests of nodes that join during the first write or come from another cluster, and of new keyspaces.
 
 use super::cluster::{Cluster, http, info};
 use super::connection::Answer;
+use super::growing::wait_until_grown;
 use super::is_full;
 use super::process::{Addresses, PATIENCE, Process, Settings};
 use esker_test_depth::by_depth;
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 fn settings(cluster: &Cluster, name: &str) -> Settings {
@@ -150,4 +153,28 @@ fn a_new_node_takes_commands_as_soon_as_it_takes_connections() {
         .find_map(Result::ok)
         .unwrap();
     is_ok(connection.say("SET a 1"));
+}
+
+#[test]
+fn a_database_whose_keyspace_is_undecided_does_not_look_empty() {
+    let mut cluster = Cluster::start(1);
+    let mut client = cluster.nodes[0].connect().unwrap();
+    is_ok(client.say("SET key value"));
+    is_ok(client.say("SELECT 1"));
+    cluster.nodes.push(Process::start(settings(&cluster, "second")));
+    wait_until_grown(&mut cluster, 2);
+    assert_eq!(client.say("EXISTS key").unwrap().text(), "0");
+
+    // Only a restore creates such a keyspace on a cluster. Without the second node, it stays undecided.
+    cluster.nodes[1].kill();
+    let mut restore = TcpStream::connect(cluster.nodes[0].settings.addresses.http).unwrap();
+    write!(restore, "POST /restore/keyspace?name=default.1 HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    cluster.nodes[0]
+        .until("refuse reads", |_| client.say("EXISTS key").unwrap().to_string().contains("ask again later"));
+    is_ok(cluster.nodes[0].say("SELECT 1"));
+
+    cluster.nodes[1] = Process::start(cluster.nodes[1].settings.clone());
+    cluster.nodes[0]
+        .until("take writes", |_| client.say("SET key value").unwrap().to_string().contains("OK"));
+    assert_eq!(client.say("GET key").unwrap().text(), "value");
 }

@@ -1,10 +1,11 @@
 //! Tests that each kind of call ends with the gRPC status that `proto/esker.proto` specifies.
 
-use super::members::{Member, channel};
+use super::members::{Member, channel, three};
 use ::esker_server::rpc::proto::esker_client::EskerClient;
 use ::esker_server::rpc::proto::{GetRequest, Options, PutRequest, rejected, write_answer};
 use ::esker_server::rpc::{ClientDefaults, Memory};
 use bytes::{Buf as _, BufMut as _, Bytes};
+use esker_cluster::causality::ConflictMode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tempfile::TempDir;
@@ -130,4 +131,29 @@ async fn a_request_that_is_too_long_ends_as_promised() {
     let long = Bytes::from(vec![0; 66 << 20]);
     assert_eq!(code(&node.address, "/esker.v1.Esker/Put", vec![long]).await, Code::OutOfRange);
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undecided_keyspace_is_not_ready_and_only_a_missing_one_is_invalid() {
+    let scratch = TempDir::new().expect("a directory");
+    let mut members = three(&scratch).await;
+    members[0].put("key", "value").await;
+    let founder = members.remove(0);
+    for member in members {
+        member.until("be open", |status| status.open).await;
+        member.stop().await;
+    }
+    let epoch = founder.status().await.epoch;
+    founder.handle.define_keyspace("new", ConflictMode::Siblings, 3).await.expect("it is a member");
+    founder.until("store the definition", |status| status.epoch > epoch).await;
+
+    let mut client = EskerClient::new(channel(&founder.address).await);
+    for (keyspace, reason) in [("new", rejected::Reason::NotReady), ("missing", rejected::Reason::Invalid)] {
+        let put = PutRequest { keyspace: keyspace.to_owned(), ..PutRequest::default() };
+        let answer = client.put(put).await.expect("it is answered").into_inner();
+        let Some(write_answer::Outcome::Rejected(refused)) = answer.outcome else { panic!("{answer:?}") };
+        assert_eq!(refused.reason(), reason, "{refused:?}");
+    }
+    drop(client);
+    founder.stop().await;
 }
