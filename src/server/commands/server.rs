@@ -10,6 +10,7 @@ use esker_redis::{
     Args, CommandContext, CommandResult, Completion, ErrorReply, Session, check_flush, flush, integer, is,
     parse_integer,
 };
+use esker_replicated::responses::NO_KEYSPACE;
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,6 +28,9 @@ pub(super) fn flushall(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
         return Err(ErrorReply::new(format!(
             "NOPERM this user may not access the keyspace '{name}'; clear single ones with FLUSHDB"
         )));
+    }
+    if caller.server.databases.has_unreachable() {
+        return Err(NO_KEYSPACE);
     }
     let keyspaces = caller.keyspaces();
     flush(context, keyspaces)

@@ -222,6 +222,17 @@ impl Databases {
         all.filter(|(_, database)| !database.is_absent())
     }
 
+    /// Whether a database may have keys that this node cannot reach yet: the node is of no cluster, or the
+    /// keyspace is undecided.
+    pub(crate) fn has_unreachable(&self) -> bool {
+        self.existing().any(|(_, database)| {
+            let view = database.replicated.node.view();
+            let may_exist = view.state.is_none() || view.lists(&database.name);
+            let is_plain = matches!(database.keyspace(), ServedKeyspace::Plain(_));
+            !is_plain && may_exist && view.keyspace(&database.name).is_none()
+        })
+    }
+
     /// Lists the replicated keyspaces that are not linearizable, for a message. With `only_in_use`, just
     /// those whose clients need that.
     pub(crate) fn without_consensus(&self, only_in_use: bool) -> String {

@@ -165,13 +165,15 @@ fn a_database_whose_keyspace_is_undecided_does_not_look_empty() {
     wait_until_grown(&mut cluster, 2);
     assert_eq!(client.say("EXISTS key").unwrap().text(), "0");
 
-    // Only a restore creates such a keyspace on a cluster. Without the second node, it stays undecided.
+    // The first step of a restore defines the keyspace. Without the second node, it stays undecided.
     cluster.nodes[1].kill();
     let mut restore = TcpStream::connect(cluster.nodes[0].settings.addresses.http).unwrap();
     write!(restore, "POST /restore/keyspace?name=default.1 HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
     cluster.nodes[0]
         .until("refuse reads", |_| client.say("EXISTS key").unwrap().to_string().contains("ask again later"));
     is_ok(cluster.nodes[0].say("SELECT 1"));
+    let flushed = client.say("FLUSHALL").unwrap().to_string();
+    assert!(flushed.contains("ask again later"), "{flushed}");
 
     cluster.nodes[1] = Process::start(cluster.nodes[1].settings.clone());
     cluster.nodes[0]

@@ -144,7 +144,7 @@ async fn an_undecided_keyspace_is_not_ready_and_only_a_missing_one_is_invalid() 
         member.stop().await;
     }
     let epoch = founder.status().await.epoch;
-    founder.handle.define_keyspace("new", ConflictMode::Siblings, 3).await.expect("it is a member");
+    founder.handle.define_keyspace("new", ConflictMode::Causal, 3).await.expect("it is a member");
     founder.until("store the definition", |status| status.epoch > epoch).await;
 
     let mut client = EskerClient::new(channel(&founder.address).await);
