@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, http, info};
 use super::connection::Answer;
-use super::growing::wait_until_grown;
+use super::growing::{members, wait_until_grown};
 use super::is_full;
 use super::process::{Addresses, PATIENCE, Process, Settings};
 use esker_test_depth::by_depth;
@@ -163,10 +163,13 @@ fn a_database_whose_keyspace_is_undecided_does_not_look_empty() {
     is_ok(client.say("SELECT 1"));
     cluster.nodes.push(Process::start(settings(&cluster, "second")));
     wait_until_grown(&mut cluster, 2);
+    cluster.nodes[0].until("see the change end", |node| members(node).1);
     assert_eq!(client.say("EXISTS key").unwrap().text(), "0");
 
-    // The first step of a restore defines the keyspace. Without the second node, it stays undecided.
-    cluster.nodes[1].kill();
+    // The leader defines a keyspace only once it knows that a majority has its last state. A node that stops
+    // in order tells it so.
+    cluster.nodes[1].signal("TERM");
+    cluster.nodes[1].ends();
     let mut restore = TcpStream::connect(cluster.nodes[0].settings.addresses.http).unwrap();
     write!(restore, "POST /restore/keyspace?name=default.1 HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
     cluster.nodes[0]
