@@ -68,7 +68,8 @@ impl ReplicatedKeyspace {
     }
 
     /// Whether this node's store has every key, apart from writes that have not arrived yet. That is so if
-    /// each key has a replica on every member, and the store is not being rebuilt.
+    /// each key has a replica on every member, the store is not being rebuilt, and the keys of a lost member
+    /// are not still being copied.
     pub(crate) async fn has_every_key(&self) -> bool {
         if self.single_copy().is_some() {
             return true;
@@ -78,6 +79,7 @@ impl ReplicatedKeyspace {
             return false;
         };
         state.members.len() <= usize::from(keyspace.replicas)
+            && state.lost().is_none()
             && self.node.status().await.is_some_and(|status| status.ready)
     }
 

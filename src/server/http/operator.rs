@@ -24,7 +24,11 @@ pub(super) async fn replace(Call { server, query, .. }: Call) -> Result<String, 
         return Err(bad_request(why));
     }
     if let Some(other) = state.members.iter().find(|member| member.peer_address == address) {
-        return Err(conflict(format!("{address} is the address of the member {}", other.id)));
+        return Err(conflict(format!(
+            "{address} is the address of the member {}. {}",
+            other.id,
+            has_joined(id)
+        )));
     }
     let liveness = |status: &NodeStatus| status.members.iter().find(|m| m.id == id).map(|m| m.liveness);
     if liveness(&status(&server).await?) != Some(Liveness::Down) {
@@ -43,11 +47,18 @@ pub(super) async fn replace(Call { server, query, .. }: Call) -> Result<String, 
             "the place of {id} is kept for the node at {}: start it there, with an empty directory and `join`",
             after.unwrap_or_default()
         )),
-        _ => Err(conflict(
-            "no new node asks to join, or several do: start one with an empty directory and `join`, or name its peer address with \
-             --with. A majority of the members must be up",
-        )),
+        _ => Err(conflict(format!(
+            "no new node asks to join, or several do: name its peer address with --with, and then start it with an empty directory \
+             and `join`. A majority of the members must be up. {}",
+            has_joined(id)
+        ))),
     }
+}
+
+/// What to do if the node that should replace the member `id` was started first, and was taken as a further
+/// member.
+fn has_joined(id: NodeId) -> String {
+    format!("If the new node has joined already, remove the old one: `esker cluster forget {id}`")
 }
 
 /// Why a member that is not down cannot be replaced.

@@ -44,9 +44,9 @@ pub(crate) struct Move {
 
 /// Give the place of a member that is down for good to a new node.
 ///
-/// Start the new node with an empty directory and `join`, before or after this command. It copies the
-/// member's part of the data from the other nodes. The old member must not return. If it does, it is told to
-/// stop.
+/// Name the new node's address with --with, and then start it with an empty directory and `join`. It copies
+/// the member's part of the data from the other nodes. The old member must not return. If it does, it is told
+/// to stop. If the new node has joined already, use `forget` instead.
 #[derive(Args)]
 pub(crate) struct Replace {
     #[command(flatten)]

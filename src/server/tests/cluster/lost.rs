@@ -1,7 +1,7 @@
 //! Tests of members that are gone for good, and are not replaced.
 
 use super::cluster::{Cluster, esker_cluster, http, info};
-use super::growing::{own_id, while_writing};
+use super::growing::{members, own_id, while_writing};
 use super::process::Process;
 use std::process::Output;
 
@@ -42,5 +42,24 @@ fn the_others_go_on_without_a_lost_member_and_copy_what_it_had() {
         (0..written).all(|n| {
             node.say(&format!("GET missed-{n}")).is_ok_and(|value| value.text() == format!("value-{n}"))
         })
+    });
+}
+
+#[test]
+fn all_keys_are_counted_while_those_of_a_lost_member_are_copied() {
+    const KEYS: usize = 100;
+    let mut cluster = Cluster::start(4);
+    for n in 0..KEYS {
+        assert_eq!(cluster.nodes[0].say(&format!("SET key-{n} value")).unwrap().text(), "OK");
+    }
+    cluster.heal();
+    let id = own_id(&cluster.nodes[3]);
+    cluster.nodes.remove(3).kill();
+    cluster.nodes[0].until("forget it", |node| forget(node, &id).status.success());
+    // There are as many members as copies now, but no member has every key yet.
+    cluster.nodes[0].until("have all copies again", |node| {
+        let count = node.say("DBSIZE").unwrap().text();
+        assert!(count == KEYS.to_string() || count.starts_with("CLUSTERDOWN"), "{count}");
+        members(node).1 && count == KEYS.to_string()
     });
 }

@@ -81,3 +81,24 @@ fn another_node_shows_how_far_an_emptied_one_is() {
     cluster.restart(1);
     cluster.nodes[0].until("show none", |node| !status(node).contains("has copied"));
 }
+
+#[test]
+fn a_new_node_that_is_named_first_replaces_a_member_and_one_that_has_joined_is_told_the_way() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[0].say("SET missed-0 value-0").unwrap().text(), "OK");
+    cluster.heal();
+    let lost = own_id(&cluster.nodes[2]);
+    cluster.nodes[2].kill();
+    cluster.nodes[0].until("miss one", |node| info(node, "cluster_nodes_down").as_deref() == Some("1"));
+    let member = cluster.nodes[1].settings.addresses.peer.to_string();
+    let refused = replace(&cluster.nodes[0], &lost, &["--with", &member]);
+    assert!(text(&refused.stderr).contains(&format!("esker cluster forget {lost}")), "{refused:?}");
+
+    let settings = joins(&cluster, "new");
+    let named = replace(&cluster.nodes[0], &lost, &["--with", &settings.addresses.peer.to_string()]);
+    assert!(text(&named.stdout).contains("is kept for the node at"), "{named:?}");
+    cluster.nodes[2] = Process::start(settings);
+    cluster.nodes[2].until("have all data", |node| http(node, "/readyz").0 == 200);
+    assert_eq!(own_id(&cluster.nodes[2]), lost);
+    assert_eq!(own_keys(&cluster.nodes[2], 1), 1);
+}
