@@ -25,8 +25,8 @@ impl View {
         self.definition(name).filter(|keyspace| !self.undecided.contains(&keyspace.id))
     }
 
-    /// Whether the state has the keyspace `name`, even if it cannot be used yet. Such a keyspace must not pass
-    /// for missing or empty: a node that has missed the decision cannot tell it from an old one with data.
+    /// Whether the state has the keyspace `name`, even if it cannot be used yet. Such a keyspace must not
+    /// pass for missing or empty: it may have data, if this node has only missed the decision.
     pub(crate) fn lists(&self, name: &str) -> bool {
         self.definition(name).is_some()
     }
