@@ -302,7 +302,10 @@ fn is_drawn_from(server: &mut Connection, request: &Request, redis: &[u8], esker
         _ => ask("ZMSCORE", &members),
     };
     let is_there = |(value, item): (&&[u8], &[&[u8]])| {
-        !answers::is_nil(value) && item.get(1).is_none_or(|shown| content(value) == *shown)
+        // See the exception for a score of `-0`.
+        let is_signed_zero = request[0] == b"zrandmember" && content(value) == b"-0";
+        let expected = if is_signed_zero { b"0" } else { content(value) };
+        !answers::is_nil(value) && item.get(1).is_none_or(|shown| expected == *shown)
     };
     parts(&lookup).iter().zip(drawn.chunks(width)).all(is_there)
 }
