@@ -94,7 +94,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/manifest",
         "ages pointers < file_meta < data_file edit run_tables value_table < encoding version < stamp state < \
-         inventory replayed < log < bypassed < set",
+         inventory limits replayed < log < bypassed < set",
     ),
     (
         "src/engine/memtable",

@@ -4,4 +4,5 @@
 
 mod corruption;
 mod crash;
+mod limits;
 mod repair;

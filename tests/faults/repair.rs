@@ -11,11 +11,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-const STORE: &str = "disk/store";
+pub(crate) const STORE: &str = "disk/store";
 
 const KEYSPACES: [&str; 2] = ["default", "users"];
 
-const LIFE: Duration = Duration::from_secs(3600);
+pub(crate) const LIFE: Duration = Duration::from_secs(3600);
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -152,7 +152,7 @@ impl Life {
     }
 }
 
-fn repair(env: &SimEnv) -> Result<RepairReport, Error> {
+pub(crate) fn repair(env: &SimEnv) -> Result<RepairReport, Error> {
     esker::repair(STORE, RepairOptions::new().env(Arc::new(env.clone())))
 }
 
@@ -160,7 +160,7 @@ fn files(env: &SimEnv, wanted: impl Fn(&str) -> bool) -> Vec<(String, u64)> {
     env.files().into_iter().filter(|(path, _)| wanted(path)).collect()
 }
 
-fn remove(env: &SimEnv, path: &str) {
+pub(crate) fn remove(env: &SimEnv, path: &str) {
     esker::Env::remove_file(env, Path::new(path)).unwrap();
 }
 
@@ -244,7 +244,7 @@ fn a_store_in_use_is_refused() {
     assert!(repair(&env).unwrap().is_intact());
 }
 
-fn without_manifest(env: &SimEnv) -> RepairReport {
+pub(crate) fn without_manifest(env: &SimEnv) -> RepairReport {
     for (path, _) in files(env, |path| path.contains("MANIFEST") || path.ends_with("CURRENT")) {
         remove(env, &path);
     }
@@ -321,127 +321,22 @@ fn a_repair_without_a_manifest_names_the_keyspaces_whose_expired_entries_are_bac
         assert!(is_named(name), "{name}: {report}");
     }
     assert!(!is_named("lasting"), "{report}");
-    assert!(report.to_string().contains("may be lost, such as a new time to live"), "{report}");
+    assert!(report.to_string().contains("may be lost, such as a new name"), "{report}");
     let flushed = open().keyspace("flushed").unwrap();
     env.advance(2 * LIFE);
     assert_eq!(flushed.get("key").unwrap(), None, "it keeps its time to live");
 }
 
-fn open_plainly(env: &SimEnv) -> Db {
+pub(crate) fn open_plainly(env: &SimEnv) -> Db {
     Db::builder().env(Arc::new(env.clone())).open(STORE).unwrap()
 }
 
 /// Runs `change`. Returns the MANIFEST, and an offset within the edit of that change.
-fn edit_of(env: &SimEnv, change: impl FnOnce()) -> (String, u64) {
+pub(crate) fn edit_of(env: &SimEnv, change: impl FnOnce()) -> (String, u64) {
     let (path, before) = files(env, |path| path.contains("MANIFEST")).pop().unwrap();
     change();
     let after = env.read_file(&path).unwrap().len() as u64;
     (path, before.midpoint(after))
-}
-
-/// Pairs of options: the first removes the entries of [`write_rows`], and the second keeps them.
-fn limits() -> [(KeyspaceOptions, KeyspaceOptions); 4] {
-    let options = KeyspaceOptions::new;
-    let fifo = |max_bytes| options().compaction(CompactionStrategy::Fifo { max_bytes });
-    [
-        (options().ttl(LIFE), options().no_ttl()),
-        (options().ttl(LIFE), options().ttl(10 * LIFE)),
-        (fifo(1 << 20), fifo(1 << 30)),
-        (fifo(1 << 20), options().compaction(CompactionStrategy::default())),
-    ]
-}
-
-const ROWS: u32 = 3000;
-
-fn write_rows(db: &Db) {
-    let mut random = Random::new(1);
-    (0..ROWS).for_each(|row| db.put(row.to_be_bytes(), random.bytes(1000)).unwrap());
-    db.flush().unwrap();
-}
-
-/// The number of those rows that are left after twice their short life.
-fn rows_left(env: &SimEnv, db: &Db) -> u32 {
-    env.advance(2 * LIFE);
-    db.compact(..).unwrap();
-    (0..ROWS).map(|row| u32::from(db.contains_key(row.to_be_bytes()).unwrap())).sum()
-}
-
-#[test]
-fn a_limit_that_was_lifted_in_a_damaged_edit_does_not_come_back() {
-    for (narrow, wide) in limits() {
-        let env = SimEnv::new();
-        let db = open_plainly(&env);
-        db.set_options(narrow).unwrap();
-        let (manifest, edit) = edit_of(&env, || db.set_options(wide.clone()).unwrap());
-        write_rows(&db);
-        db.close().unwrap();
-        env.flip(manifest, edit, 1).unwrap();
-        let report = repair(&env).unwrap();
-        assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{wide}: {report}");
-        assert!(report.to_string().contains("the files of `default` disagree"), "{wide}: {report}");
-    }
-}
-
-#[test]
-fn a_limit_that_the_damaged_manifest_still_records_outranks_older_tables() {
-    let env = SimEnv::new();
-    let db = open_plainly(&env);
-    write_rows(&db);
-    db.set_options(KeyspaceOptions::new().ttl(LIFE)).unwrap();
-    let (manifest, edit) =
-        edit_of(&env, || drop(db.create_keyspace("other", KeyspaceOptions::new()).unwrap()));
-    db.close().unwrap();
-    env.flip(manifest, edit, 1).unwrap();
-    let report = repair(&env).unwrap();
-    assert!(!report.is_intact() && !report.to_string().contains("disagree"), "{report}");
-    assert_eq!(rows_left(&env, &open_plainly(&env)), 0, "{report}");
-}
-
-#[test]
-fn the_table_with_the_newest_entry_does_not_bring_back_a_shorter_time_to_live() {
-    let env = SimEnv::new();
-    let db = open_plainly(&env);
-    db.set_options(KeyspaceOptions::new().ttl(LIFE)).unwrap();
-    write_rows(&db);
-    db.compact(..).unwrap();
-    db.put("newest", "value").unwrap();
-    db.compact("newest"..).unwrap();
-    db.set_options(KeyspaceOptions::new().ttl(10 * LIFE)).unwrap();
-    // This rewrites the table of the rows, and leaves no newer entry in it.
-    db.delete([0, 0, 0, 1, 0]).unwrap();
-    db.compact(.."a").unwrap();
-    db.close().unwrap();
-    let report = without_manifest(&env);
-    assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{report}");
-    assert!(report.to_string().contains("the files of `default` disagree"), "{report}");
-}
-
-#[test]
-fn a_limit_of_the_builder_that_was_lifted_stays_lifted_beside_a_table_from_before_both() {
-    for (narrow, wide) in limits() {
-        for is_by_name in [false, true] {
-            let env = SimEnv::new();
-            let db = open_plainly(&env);
-            db.put("oldest", "value").unwrap();
-            db.flush().unwrap();
-            db.close().unwrap();
-            let open = || {
-                let builder = Db::builder().env(Arc::new(env.clone()));
-                let builder = if is_by_name {
-                    builder.keyspace_options("default", narrow.clone())
-                } else {
-                    builder.keyspace_defaults(narrow.clone())
-                };
-                builder.open(STORE).unwrap()
-            };
-            let db = open();
-            db.set_options(wide.clone()).unwrap();
-            write_rows(&db);
-            db.close().unwrap();
-            let report = without_manifest(&env);
-            assert_eq!(rows_left(&env, &open()), ROWS, "{wide}, by name: {is_by_name}: {report}");
-        }
-    }
 }
 
 #[test]

@@ -13,7 +13,7 @@
 //!   000021.spill      a part of a large commit that is being prepared
 //!   KEYS, KEYS.copy   the data keys, if the store is encrypted
 //!   CHANGES           the subscriptions to changes, if there are any
-//!   BYPASSED          where changes have bypassed the log, for a repair without the MANIFEST
+//!   BYPASSED          where changes have bypassed the log, and the limits: for a repair without the MANIFEST
 //!   kept-log/         segments that only readers of changes need
 //!   CHECKSUMS         the checksums of tables that a backup has read
 //!   ESKER-RESERVE     allocated space without data, for the way out of a full disk

@@ -3,9 +3,10 @@
 //! A change that bypasses the log may delete a key whose put is still in the log. Once a compaction has
 //! dropped both from the tables, only the MANIFEST knows that the put must not be replayed. A repair may have
 //! to do without the MANIFEST, so a small file repeats these facts. It is written after the edit, so it may
-//! lag behind but is never wrong.
+//! lag behind but is never wrong. The same file holds the copy of the [`Limits`].
 
 use super::edit::{KeyspaceId, VersionEdit};
+use super::limits::{Limits, Position};
 use super::log;
 use super::state::StoreState;
 use crate::encryption::Keys;
@@ -21,23 +22,27 @@ use std::path::Path;
 
 const FORMAT: TextFormat = TextFormat {
     name: "esker-bypassed",
-    version: 1,
+    version: 2,
     advice: "the next opening of the store writes it again",
 };
 
+/// A file without limits keeps the version that 0.1.3 can read.
+const FORMAT_WITHOUT_LIMITS: TextFormat = TextFormat { version: 1, ..FORMAT };
+
 /// The content of the file [`BYPASSED`].
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bypassed {
     seqnos: BTreeMap<KeyspaceId, SeqNo>,
     /// The ids of dropped keyspaces.
     dropped: Vec<Range<KeyspaceId>>,
+    pub(crate) limits: Limits,
 }
 
 impl Bypassed {
-    /// Takes the facts from `state`. No keyspace may be in the middle of its creation, because its id would
-    /// count as dropped.
-    fn of(state: &StoreState) -> Bypassed {
-        let mut bypassed = Bypassed::default();
+    /// Takes the facts from `state`, which MANIFEST `manifest` holds. No keyspace may be in the middle of its
+    /// creation, because its id would count as dropped.
+    fn of(state: &StoreState, manifest: u64) -> Bypassed {
+        let mut bypassed = Bypassed { limits: Limits::of(state, manifest), ..Bypassed::default() };
         let mut next = 0;
         for (&id, keyspace) in &state.keyspaces {
             if keyspace.bypassed_seqno > 0 {
@@ -50,9 +55,16 @@ impl Bypassed {
         bypassed
     }
 
-    /// Writes the file for a copy of a store, if it needs one. Returns whether it does.
-    pub(crate) fn write_for(state: &StoreState, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<bool> {
-        let content = Bypassed::of(state);
+    /// Writes the file for a copy of a store, whose MANIFEST has the number `manifest`. Returns whether the
+    /// copy needs the file.
+    pub(crate) fn write_for(
+        state: &StoreState,
+        manifest: u64,
+        env: &dyn Env,
+        dir: &Path,
+        keys: &Keys,
+    ) -> Result<bool> {
+        let content = Bypassed::of(state, manifest);
         if content == Bypassed::default() { Ok(false) } else { content.write(env, dir, keys).map(|()| true) }
     }
 
@@ -63,15 +75,15 @@ impl Bypassed {
         let source = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;
         match log::replay(source, &path, &Keys::NONE, number, Recovery::TolerateTornTail, &Default::default())
         {
-            Ok(loaded) => Bypassed::write_for(&loaded.state, env, dir, &Keys::NONE).map(drop),
+            Ok(loaded) => Bypassed::write_for(&loaded.state, number, env, dir, &Keys::NONE).map(drop),
             Err(error @ Error::Io { .. }) => Err(error),
             Err(_) => Ok(()),
         }
     }
 
-    /// Adds the facts of a durable edit. Returns whether it has any.
-    fn apply(&mut self, edit: &VersionEdit) -> bool {
-        let mut is_changed = false;
+    /// Adds the facts of a durable edit that ends at `end`. Returns whether it has any.
+    fn apply(&mut self, edit: &VersionEdit, end: Position) -> bool {
+        let mut is_changed = self.limits.apply(edit, end);
         for keyspace in &edit.keyspaces {
             if keyspace.dropped {
                 self.seqnos.remove(&keyspace.id);
@@ -115,23 +127,25 @@ impl Bypassed {
     /// An id above all that it names.
     pub(crate) fn next_keyspace(&self) -> KeyspaceId {
         let after_live = self.seqnos.keys().next_back().map_or(0, |id| id.saturating_add(1));
-        after_live.max(self.dropped.last().map_or(0, |range| range.end))
+        after_live.max(self.dropped.last().map_or(0, |range| range.end)).max(self.limits.next_keyspace())
     }
 
     /// Reads the file in `dir`. Without a file, nothing has bypassed the log.
     pub(crate) fn read(env: &dyn Env, dir: &Path, keys: &Keys) -> Result<Bypassed> {
         let mut bypassed = Bypassed::default();
-        FORMAT.read_encrypted(env, &dir.join(BYPASSED), keys, |word, rest| {
-            let ([id, number], _) = numbers(rest)?;
-            let id = KeyspaceId::try_from(id).ok()?;
-            match word {
-                "keyspace" => drop(bypassed.seqnos.insert(id, number)),
-                "dropped" => bypassed.add_dropped(id..number.try_into().ok()?),
-                _ => return None,
-            }
-            Some(())
-        })?;
+        FORMAT.read_encrypted(env, &dir.join(BYPASSED), keys, |word, rest| bypassed.read_line(word, rest))?;
         Ok(bypassed)
+    }
+
+    fn read_line(&mut self, word: &str, rest: &str) -> Option<()> {
+        match (word, numbers(rest)) {
+            ("keyspace", Some(([id, seqno], _))) => drop(self.seqnos.insert(id.try_into().ok()?, seqno)),
+            ("dropped", Some(([first, end], _))) => {
+                self.add_dropped(first.try_into().ok()?..end.try_into().ok()?)
+            }
+            _ => self.limits.read_line(word, rest)?,
+        }
+        Some(())
     }
 
     fn write(&self, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
@@ -140,7 +154,10 @@ impl Bypassed {
         }
         let seqnos = self.seqnos.iter().map(|(id, seqno)| format!("keyspace {id} {seqno}"));
         let dropped = self.dropped.iter().map(|ids| format!("dropped {} {}", ids.start, ids.end));
-        FORMAT.write(env, dir, BYPASSED, FORMAT.encrypted(keys, dir, seqnos.chain(dropped).collect())?)
+        let limits = self.limits.lines();
+        let format = if limits.is_empty() { FORMAT_WITHOUT_LIMITS } else { FORMAT };
+        let lines = seqnos.chain(dropped).chain(limits).collect();
+        format.write(env, dir, BYPASSED, format.encrypted(keys, dir, lines)?)
     }
 }
 
@@ -152,11 +169,23 @@ pub(super) struct BypassedFile {
 }
 
 impl BypassedFile {
-    /// The file may be missing, damaged, or behind after a crash. The first edit then writes it.
-    pub(super) fn open(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreState) -> BypassedFile {
-        let content = Bypassed::of(state);
-        let is_stale = !Bypassed::read(env, dir, keys).is_ok_and(|found| found == content);
-        BypassedFile { content, is_stale }
+    /// Called once MANIFEST `manifest` holds `state`. Writes the file if it is missing, damaged or behind.
+    ///
+    /// # Errors
+    /// `Io`. A full disk is an error only if `state` lifts a limit.
+    pub(super) fn open(
+        env: &dyn Env,
+        dir: &Path,
+        keys: &Keys,
+        state: &StoreState,
+        manifest: u64,
+    ) -> Result<BypassedFile> {
+        let (content, found) = (Bypassed::of(state, manifest), Bypassed::read(env, dir, keys).ok());
+        let lifts_limit = found.as_ref().is_some_and(|found| {
+            state.keyspaces.iter().any(|(&id, keyspace)| found.limits.are_lifted_by(id, &keyspace.record))
+        });
+        let mut file = BypassedFile { is_stale: found.as_ref() != Some(&content), content };
+        file.write_if_stale(env, dir, keys, lifts_limit).map(|()| file)
     }
 
     /// Writes the file anew, under the current key.
@@ -164,20 +193,37 @@ impl BypassedFile {
         self.content.write(env, dir, keys)
     }
 
-    /// Called after each durable edit, before the tables that it replaces can be removed.
+    /// Called after each durable edit, which ends at `end`, before anybody acts on it.
+    ///
+    /// # Errors
+    /// `Io`. A full disk is an error only if the edit lifts a limit. The edit is then left out, because
+    /// [`resume`](super::VersionSet::resume) undoes it.
     pub(super) fn update(
         &mut self,
         env: &dyn Env,
         dir: &Path,
         keys: &Keys,
         edit: &VersionEdit,
+        end: Position,
     ) -> Result<()> {
-        self.is_stale |= self.content.apply(edit);
+        let lifts_limit = edit.keyspaces.iter().any(|keyspace| {
+            keyspace.record.as_ref().is_some_and(|new| self.content.limits.are_lifted_by(keyspace.id, new))
+        });
+        let before = lifts_limit.then(|| self.content.clone());
+        self.is_stale |= self.content.apply(edit, end);
+        self.write_if_stale(env, dir, keys, lifts_limit).inspect_err(|_| {
+            if let Some(before) = before {
+                self.content = before;
+            }
+        })
+    }
+
+    fn write_if_stale(&mut self, env: &dyn Env, dir: &Path, keys: &Keys, lifts_limit: bool) -> Result<()> {
         if self.is_stale {
             match self.content.write(env, dir, keys) {
                 Ok(()) => self.is_stale = false,
                 // The edit may be the one that frees space. The next one tries again.
-                Err(error) if error.is_out_of_space() => {}
+                Err(error) if error.is_out_of_space() && !lifts_limit => {}
                 Err(error) => return Err(error),
             }
         }

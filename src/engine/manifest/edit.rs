@@ -47,6 +47,19 @@ impl KeyspaceRecord {
         self.ttl() == other.ttl() && self.fifo_limit() == other.fifo_limit()
     }
 
+    /// Its own options, the inherited ones, and the overruled ones.
+    pub(crate) fn choices(&self) -> [&Chosen; 3] {
+        [&self.own, &self.inherited, &self.overruled]
+    }
+
+    /// Takes the time to live and the compaction strategy from each of the choices of `other`.
+    pub(crate) fn take_limits(&mut self, other: &KeyspaceRecord) {
+        let choices = [&mut self.own, &mut self.inherited, &mut self.overruled];
+        for (chosen, other) in choices.into_iter().zip(other.choices()) {
+            (chosen.ttl, chosen.compaction) = (other.ttl, other.compaction);
+        }
+    }
+
     pub(crate) fn ttl(&self) -> Option<Duration> {
         self.own.ttl.or(self.inherited.ttl).flatten()
     }

@@ -496,7 +496,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-mod keyspace_options;
+pub(super) mod keyspace_options;
 
 #[cfg(test)]
 #[cfg(not(loom))]

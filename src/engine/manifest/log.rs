@@ -12,6 +12,7 @@
 use super::edit::VersionEdit;
 use super::encoding::DecodeError;
 use super::file_meta::Reclaim;
+use super::limits::Position;
 use super::replayed::Replayed;
 use super::state::StoreState;
 use crate::encryption::{Keys, PLAIN};
@@ -150,6 +151,11 @@ impl Manifest {
         manifest.snapshot_end = manifest.len;
         switch_current(env, dir)?;
         Ok(manifest)
+    }
+
+    /// The end of the last edit.
+    pub(super) fn end(&self) -> Position {
+        Position { manifest: self.number, offset: self.synced }
     }
 
     /// Whether a new MANIFEST must replace this one before `edit` is appended. That is so if the edits are

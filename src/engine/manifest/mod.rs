@@ -21,6 +21,7 @@ mod edit;
 mod encoding;
 mod file_meta;
 mod inventory;
+mod limits;
 mod log;
 mod pointers;
 mod replayed;

@@ -4,8 +4,8 @@
 //!   log_and_apply(edit)
 //!     1  check the edit against the state         nothing has happened yet
 //!     2  append it to the MANIFEST and sync       after a crash from here on, the next opening completes the edit
-//!     3  rename NNNNNN.sst.tmp to NNNNNN.sst      so a .sst that the MANIFEST does not know proves a lost edit
 //!        and update the file BYPASSED
+//!     3  rename NNNNNN.sst.tmp to NNNNNN.sst      so a .sst that the MANIFEST does not know proves a lost edit
 //!     4  install the new versions                 tables that no version names are removed after their last reader
 //! ```
 //!
@@ -19,7 +19,7 @@
 //! space, a new MANIFEST can [replace](VersionSet::resume) the uncertain one.
 
 use super::ages::Ages;
-use super::bypassed::BypassedFile;
+use super::bypassed::{Bypassed, BypassedFile};
 use super::data_file::DataFile;
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, Reclaim};
@@ -134,7 +134,8 @@ impl VersionSet {
         let mut state = StoreState::default();
         state.apply(&first).map_err(|what| Error::invalid("version edit", what))?;
         let manifest = Manifest::create(&*env, dir, keys, FIRST_MANIFEST, 0, &state.snapshot(), false)?;
-        Ok(VersionSet::new(env, dir, keys, Log::Open(manifest), state))
+        let bypassed = Mutex::new(BypassedFile::open(&*env, dir, keys, &state, FIRST_MANIFEST)?);
+        Ok(VersionSet { bypassed, ..VersionSet::new(env, dir, keys, Log::Open(manifest), state) })
     }
 
     fn new(env: Arc<dyn Env>, dir: &Path, keys: &Keys, log: Log, state: StoreState) -> VersionSet {
@@ -177,6 +178,14 @@ impl VersionSet {
                 what: "it uses a feature that this version cannot write; open the store read-only, or with a newer Esker"
                     .to_owned(),
             });
+        }
+        // Only a writer removes entries. Beside a reader, the file may be newer than what was loaded.
+        if !read_only
+            && let Ok(bypassed) = Bypassed::read(&*env, dir, keys)
+            && bypassed.limits.prove_lost_edit(loaded.number, loaded.offset)
+        {
+            let what = "it has lost an edit that changed a time to live or a FIFO limit; run `esker repair`";
+            return Err(Error::corruption(&loaded.path, loaded.offset, what));
         }
         VersionSet::from_loaded(env, dir, keys, loaded, reclaim)
     }
@@ -266,10 +275,13 @@ impl VersionSet {
     pub(crate) fn start_writing(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::Loaded(number, _) = *log else { return Ok(()) };
-        *std_lock(&self.bypassed) = BypassedFile::open(&*self.env, &self.dir, &self.keys, &self.state());
-        let manifest =
-            self.rewrite(number, false).inspect_err(|error| *log = Log::Failed(error.to_string()))?;
-        self.finish_renames().inspect_err(|error| *log = Log::Failed(error.to_string()))?;
+        let started = self.rewrite(number, false).and_then(|manifest| {
+            self.finish_renames()?;
+            *std_lock(&self.bypassed) =
+                BypassedFile::open(&*self.env, &self.dir, &self.keys, &self.state(), manifest.number)?;
+            Ok(manifest)
+        });
+        let manifest = started.inspect_err(|error| *log = Log::Failed(error.to_string()))?;
         *log = Log::Open(manifest);
         Ok(())
     }
@@ -336,9 +348,7 @@ impl VersionSet {
             return Err(error);
         }
         let published = unpublished.iter().try_for_each(|&file| publish(&*self.env, &self.dir, file));
-        published
-            .and_then(|()| std_lock(&self.bypassed).update(&*self.env, &self.dir, &self.keys, &edit))
-            .inspect_err(|error| *log = Log::Failed(error.to_string()))?;
+        published.inspect_err(|error| *log = Log::Failed(error.to_string()))?;
         let versions: Vec<_> =
             checked.iter().filter_map(|(id, new)| Some((*id, Arc::clone(&new.as_ref()?.version)))).collect();
         std_lock(&self.state).take(&edit, checked);
@@ -358,6 +368,7 @@ impl VersionSet {
                 *manifest = self.rewrite(manifest.number, edit.has_options())?;
             }
             manifest.append(edit)?;
+            std_lock(&self.bypassed).update(&*self.env, &self.dir, &self.keys, edit, manifest.end())?;
         }
         Ok(())
     }
@@ -608,15 +619,15 @@ impl VersionSet {
 
 /// Writes a MANIFEST for `state`, and a CURRENT that names it. If there is a CURRENT already, it is replaced.
 /// This turns existing tables and log segments, which must be durable, into a store. The MANIFEST gets the
-/// number `state.next_file`, which no other file may have.
+/// number `state.next_file`, which no other file may have. Returns that number.
 ///
 /// # Errors
 /// `Io`.
-pub(crate) fn write_store(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreState) -> Result<()> {
+pub(crate) fn write_store(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreState) -> Result<u64> {
     let number = state.next_file.max(FIRST_MANIFEST);
     let mut snapshot = state.snapshot();
     snapshot.next_file = Some(number + 1);
-    Manifest::create(env, dir, keys, number, 0, &snapshot, false).map(drop)
+    Manifest::create(env, dir, keys, number, 0, &snapshot, false).map(|_| number)
 }
 
 /// Gives a file its final name. The rename need not be durable: the MANIFEST names the file, so the next

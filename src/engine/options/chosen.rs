@@ -55,6 +55,13 @@ impl Chosen {
         *self == Chosen::default()
     }
 
+    /// Returns only the options that remove entries: a time to live, and a FIFO limit.
+    pub(crate) fn limits(&self) -> Chosen {
+        let is_fifo = |compaction: &CompactionStrategy| matches!(compaction, CompactionStrategy::Fifo { .. });
+        let (ttl, compaction) = (self.ttl.filter(Option::is_some), self.compaction.filter(is_fifo));
+        Chosen { ttl, compaction, ..Chosen::default() }
+    }
+
     /// Returns these options, with each unset option taken from `older`.
     pub(crate) fn over(self, older: &Chosen) -> Chosen {
         Chosen {

@@ -152,8 +152,8 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     }
     std_lock(&core.retention).for_a_copy().write(env, tmp, &moment.keys)?;
     key_file::save(env, tmp, &moment.keys)?;
-    manifest::Bypassed::write_for(&moment.state, env, tmp, &moment.keys)?;
-    manifest::write_store(env, tmp, &moment.keys, &moment.state)
+    let current = manifest::write_store(env, tmp, &moment.keys, &moment.state)?;
+    manifest::Bypassed::write_for(&moment.state, current, env, tmp, &moment.keys).map(drop)
 }
 
 /// Copies a store that is opened read-only. Its MANIFEST may have fields that this version does not know, so
@@ -167,8 +167,8 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     }
     std_lock(&core.retention).for_a_copy().write(env, tmp, &keys)?;
     key_file::save(env, tmp, &keys)?;
-    manifest::Bypassed::write_for(&state, env, tmp, &keys)?;
     let current = manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
+    manifest::Bypassed::write_for(&state, current, env, tmp, &keys)?;
     let segments = crate::wal::list(env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal);
     segments.map(FileName::Wal).chain([FileName::Manifest(current), FileName::Current]).try_for_each(|name| {
         let from = name.path(dir);

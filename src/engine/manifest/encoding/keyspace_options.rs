@@ -22,7 +22,7 @@ mod strategy {
     pub(super) const FIFO: u64 = 2;
 }
 
-pub(super) fn encode(chosen: &Chosen) -> Vec<u8> {
+pub(crate) fn encode(chosen: &Chosen) -> Vec<u8> {
     let mut out = Vec::new();
     if let Some(format) = &chosen.format {
         let mut value = Vec::new();
@@ -61,7 +61,7 @@ pub(super) fn encode(chosen: &Chosen) -> Vec<u8> {
     out
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Chosen, DecodeError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Chosen, DecodeError> {
     let mut chosen = Chosen::default();
     let mut fields = Fields::new("keyspace options", bytes);
     while let Some((tag, value)) = fields.next()? {

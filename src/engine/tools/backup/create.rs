@@ -244,7 +244,7 @@ impl Run<'_> {
         let core = self.core;
         let captured = if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
         let Captured { state, keys, .. } = &captured;
-        self.add_side_files(state, keys)?;
+        self.add_side_files(keys)?;
         let files = Vec::from_iter(state.files());
         let added = self.new.backups.storage.for_each(&files, |&file| self.add_table(state, file))?;
         for (file @ DataFile::Table(table), pieces) in files.into_iter().zip(added) {
@@ -265,6 +265,12 @@ impl Run<'_> {
         for name in [FileName::Manifest(current).to_string(), CURRENT.to_owned()] {
             let pieces = self.add_whole(env, dir, &name)?;
             self.files.insert(name, pieces);
+        }
+        // A restore makes this file from the MANIFEST, unless it would need a key for that.
+        let dir = Path::new(DIRECTORY);
+        if keys.is_encrypted() && manifest::Bypassed::write_for(state, current, &self.scratch, dir, keys)? {
+            let pieces = self.add_whole(&self.scratch, dir, BYPASSED)?;
+            self.files.insert(BYPASSED.to_owned(), pieces);
         }
         debug_assert!(
             state.files().all(|file| self.files.contains_key(&file.name().to_string())),
@@ -315,16 +321,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn add_side_files(&mut self, state: &StoreState, keys: &Keys) -> Result<()> {
+    fn add_side_files(&mut self, keys: &Keys) -> Result<()> {
         let (ledger, dir) = (std_lock(&self.core.retention).for_a_copy(), Path::new(DIRECTORY));
         ledger.write(&self.scratch, dir, keys)?;
         key_file::save(&self.scratch, dir, keys)?;
         let key_files = KEY_FILES.into_iter().filter(|_| keys.is_encrypted());
-        // A restore makes this file from the MANIFEST, unless it would need a key for that.
-        let has_bypassed =
-            keys.is_encrypted() && manifest::Bypassed::write_for(state, &self.scratch, dir, keys)?;
-        let others = [ledger.has_file().then_some(CHANGES), has_bypassed.then_some(BYPASSED)];
-        for name in others.into_iter().flatten().chain(key_files) {
+        for name in ledger.has_file().then_some(CHANGES).into_iter().chain(key_files) {
             let pieces = self.add_whole(&self.scratch, dir, name)?;
             self.files.insert(name.to_owned(), pieces);
         }

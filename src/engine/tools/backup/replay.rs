@@ -97,7 +97,7 @@ impl Store<'_> {
         let mut output = Output::create(env, &path)?;
         output.append(&bytes).and_then(|()| output.sync())?;
         state.closed_wal = Some((state.newest_wal, bytes.len() as u64));
-        manifest::write_store(env, self.dir, &self.keys, &state).map(|()| state)
+        manifest::write_store(env, self.dir, &self.keys, &state).map(|_| state)
     }
 
     /// Moves the log to tables, and compacts those if that is due. Returns `false` if the builder lacks

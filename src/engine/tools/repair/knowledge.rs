@@ -27,6 +27,10 @@ pub(super) struct Knowledge {
     pub(super) recorded_at: BTreeMap<KeyspaceId, u64>,
     dropped: BTreeSet<KeyspaceId>,
     pub(super) bypassed: Bypassed,
+    /// Why the file of `bypassed` could not be read.
+    bypassed_error: Option<Error>,
+    /// The number of the MANIFEST that was in force, as far as CURRENT or the names of the files tell.
+    current: Option<u64>,
     /// Tables that were added and not removed, according to the readable edits.
     pub(super) tables: BTreeMap<u64, (KeyspaceId, Arc<FileMeta>)>,
     /// Tables that were removed.
@@ -53,7 +57,14 @@ impl Knowledge {
         names: &BTreeSet<FileName>,
     ) -> Result<Knowledge> {
         let mut known = Knowledge::default();
-        let problem = match manifest::read_current(env, dir) {
+        match Bypassed::read(env, dir, keys) {
+            Ok(bypassed) => known.bypassed = bypassed,
+            Err(error) => known.bypassed_error = Some(error),
+        }
+        let current = manifest::read_current(env, dir);
+        let newest = names.iter().rfind(|name| matches!(name, FileName::Manifest(_)));
+        known.current = current.as_ref().ok().copied().flatten().or(newest.and_then(|name| name.number()));
+        let problem = match current {
             Ok(Some(number)) if names.contains(&FileName::Manifest(number)) => {
                 return known.read_manifest(env, dir, keys, number).map(|_| known);
             }
@@ -63,7 +74,7 @@ impl Knowledge {
             Err(error) => return Err(error),
         };
         known.problems.push(problem);
-        if !names.iter().any(|name| matches!(name, FileName::Manifest(_))) {
+        if newest.is_none() {
             known.problems.push("there is no MANIFEST".to_owned());
         }
         for &name in names.iter().rev() {
@@ -78,14 +89,22 @@ impl Knowledge {
         Ok(known)
     }
 
-    /// Adds what the file of [`Bypassed`] says.
-    pub(super) fn read_bypassed(&mut self, env: &dyn Env, dir: &Path, keys: &Keys) -> Result<()> {
-        self.bypassed = Bypassed::read(env, dir, keys)?;
+    /// Adds what the file of [`Bypassed`] says. Fails if it could not be read.
+    pub(super) fn note_bypassed(&mut self) -> Result<()> {
+        if let Some(error) = self.bypassed_error.take() {
+            return Err(error);
+        }
         self.keyspaces.retain(|&id, _| !self.bypassed.is_dropped(id));
         self.tables.retain(|_, (id, _)| !self.bypassed.is_dropped(*id));
         self.last_seqno = self.last_seqno.max(self.bypassed.last_seqno());
         self.next_keyspace = self.next_keyspace.max(self.bypassed.next_keyspace()).min(HIGHEST_ID + 1);
         Ok(())
+    }
+
+    /// Whether the copy of the limits belongs to the last MANIFEST. A version of Esker that does not know the
+    /// copy may have written a later one.
+    pub(super) fn has_current_limits(&self) -> bool {
+        self.bypassed.limits.manifest() >= self.current
     }
 
     /// Leaves out the tables that are marked as replaced.
@@ -110,6 +129,11 @@ impl Knowledge {
         match manifest::replay(Arc::clone(&source), &path, keys, number, Recovery::TolerateTornTail, &reclaim)
         {
             Ok(loaded) if loaded.read_only => return Err(newer(&path)),
+            Ok(loaded) if self.bypassed.limits.prove_lost_edit(number, loaded.offset) => {
+                let name = FileName::Manifest(number);
+                self.problems
+                    .push(format!("{name} has lost an edit that changed a time to live or a FIFO limit"));
+            }
             Ok(loaded) if loaded.edits > 0 => self.state = Some(loaded.state),
             Ok(_) => self.problems.push(format!("{} is empty", FileName::Manifest(number))),
             Err(error) if error.is_corruption() => self.problems.push(error.to_string()),

@@ -105,8 +105,8 @@ impl RepairOptions {
 /// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An
 /// intact store is not changed. If deletes were lost, the entries that they deleted may be visible again.
 /// If the MANIFEST is lost or damaged, so may expired entries, and a keyspace may lose changes of its
-/// options. If it is unclear which time to live or FIFO limit was the last, it gets the one that keeps more.
-/// [`RepairReport::notes`] says so.
+/// options. Its time to live and its FIFO limit come from a second copy. If that is lost too, they are lifted
+/// until you set them again. [`RepairReport::notes`] says so.
 ///
 /// # Errors
 /// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is
@@ -242,7 +242,9 @@ impl<'a> Repair<'a> {
             names.iter().filter_map(|name| name.segment()).filter(|&number| number >= oldest).collect();
         let believed = trusted.as_ref().map_or(wal::Known::NOTHING, known_log);
         let log = OldLog::read(wal::LogFiles { env, dir, keys }, segments, &believed)?;
-        let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
+        // The copy of the limits may name a MANIFEST that is gone. The new one must not pass for it.
+        let numbers = names.iter().filter_map(|name| name.number()).chain(known.bypassed.limits.manifest());
+        let highest = numbers.max().unwrap_or(0);
         let next_file = trusted.as_ref().map_or(0, |state| state.next_file).max(highest + 1);
         let output = Output { env, dir, keys, next_file: AtomicU64::new(next_file) };
         let replaced = BTreeSet::new();
@@ -257,7 +259,7 @@ impl<'a> Repair<'a> {
         self.report.damaged_log = self.log.damage.clone();
         self.report.missing_log.extend(self.log.missing.clone());
         let Some(state) = &self.trusted else { return };
-        if self.log.last_used > state.newest_wal {
+        if self.has_lost_edit_for_log(state) {
             let name = FileName::Wal(self.log.last_used);
             self.report.manifest.push(format!(
                 "the MANIFEST has lost an edit: it does not know the segment {name} of the log, which is in use"
@@ -270,6 +272,11 @@ impl<'a> Repair<'a> {
                 self.report.missing_log.push(path);
             }
         }
+    }
+
+    /// Whether the log proves that the MANIFEST with this `state` has lost its end.
+    fn has_lost_edit_for_log(&self, state: &StoreState) -> bool {
+        self.log.last_used > state.newest_wal
     }
 
     /// Whether anything is wrong.

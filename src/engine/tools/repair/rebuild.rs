@@ -24,6 +24,11 @@ impl Repair<'_> {
     pub(super) fn in_place(&mut self, state: &StoreState) -> Result<VersionEdit> {
         let mut edit = state.snapshot();
         for keyspace in &mut edit.keyspaces {
+            if self.has_lost_edit_for_log(state)
+                && let Some(record) = &mut keyspace.record
+            {
+                self.settle_limits(keyspace.id, record, &[]);
+            }
             let record = keyspace.record.clone().unwrap_or_default();
             let mut files = std::mem::take(&mut keyspace.added);
             files.retain(|file| !file.meta.is_value_table());
@@ -178,7 +183,7 @@ impl Repair<'_> {
 
     /// Builds a state without a trusted MANIFEST.
     pub(super) fn rebuild(&mut self) -> Result<VersionEdit> {
-        match self.known.read_bypassed(self.output.env, self.output.dir, self.output.keys) {
+        match self.known.note_bypassed() {
             Err(error) if error.is_corruption() => {
                 self.report.notes.push(format!("deleted pairs may be back, because {error}"))
             }

@@ -1,11 +1,13 @@
 //! Finds the names and options of the keyspaces, if the MANIFEST cannot be trusted.
 //!
 //! Nothing says which table has the newest record: a compaction stamps its tables with the record from its
-//! start, however late it writes them. So where the choice could remove entries, the repair does not guess.
-//! It takes the options that keep the most.
+//! start, however late it writes them. And no table has a change that was made after it. So where the choice
+//! could remove entries, the repair does not guess. A time to live or a FIFO limit stays only if its copy in
+//! the file BYPASSED confirms it.
 
 use super::Repair;
 use crate::manifest::{KeyspaceId, KeyspaceRecord};
+use crate::options::Chosen;
 use crate::salvage::HIGHEST_ID;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,66 +17,93 @@ type Records = BTreeMap<KeyspaceId, KeyspaceRecord>;
 const DEFAULT: (KeyspaceId, &str) = (0, "default");
 
 const CHANGES_ARE_LOST: &str = "changes of keyspaces that only the MANIFEST recorded may be lost, such as a \
-    new time to live, and entries that had expired may be back; check the options before you run your \
+    new name, and entries that had expired may be back; check the options before you run your \
     program, and correct them with `set_options`";
 
 /// The note for a keyspace whose record is neither in a MANIFEST nor in a table.
 fn options_are_lost(name: &str) -> String {
     format!(
-        "if `{name}` had a time to live, types or a merge operator, they are lost, and expired entries may \
-         be back; see `set_options` and `Typed::assume`"
+        "the options of `{name}` are lost, such as its types or a merge operator, and expired entries may be \
+         back; see `set_options` and `Typed::assume`"
     )
 }
 
-/// Whether `limit` keeps more than `other`. `None` is no limit.
-fn keeps_more<T: Ord>(limit: Option<T>, other: Option<T>) -> bool {
-    other.is_some_and(|other| limit.is_none_or(|limit| limit > other))
+/// The record of a keyspace whose name is lost. The builder may have given that name options of its own, so
+/// the limits among its defaults must not apply.
+fn nameless(name: &str) -> KeyspaceRecord {
+    let own = Chosen { ttl: Some(None), compaction: Some(Default::default()), ..Chosen::default() };
+    KeyspaceRecord { name: name.to_owned(), log: true, own, ..KeyspaceRecord::default() }
 }
 
-/// Takes from `other`, which may be newer, whatever keeps more entries or is needed to read them. The wider
-/// limit becomes the keyspace's own, as by `set_options`, so that the next opening does not narrow it again.
-fn widen(record: &mut KeyspaceRecord, other: &KeyspaceRecord) {
-    if keeps_more(other.ttl(), record.ttl()) {
-        record.own.ttl = Some(other.ttl());
-        record.overruled.ttl = record.overruled.ttl.or(other.overruled.ttl);
+/// Lifts each limit that one of `sources` names, as `set_options` would: neither the defaults nor the
+/// builder's value bring it back. The newest source comes last. Returns the limits.
+fn lift_limits<'a>(record: &mut KeyspaceRecord, sources: impl Iterator<Item = &'a KeyspaceRecord>) -> Chosen {
+    let mut lifted = Chosen::default();
+    for source in sources {
+        // A builder's value is the overruled one if there is one, and else the keyspace's own.
+        let by_name = source.overruled.limits().over(&source.own.limits());
+        record.overruled = by_name.over(&record.overruled);
+        lifted = source.choices().into_iter().rfold(lifted, |older, chosen| chosen.limits().over(&older));
     }
-    if keeps_more(other.fifo_limit(), record.fifo_limit()) {
-        record.own.compaction = Some(other.own.compaction.or(other.inherited.compaction).unwrap_or_default());
-        record.overruled.compaction = record.overruled.compaction.or(other.overruled.compaction);
+    if lifted.ttl.is_some() {
+        record.own.ttl = Some(None);
     }
-    // An operator can be added, and never replaced.
-    if record.merge_operator.is_none() {
-        record.merge_operator.clone_from(&other.merge_operator);
+    if lifted.compaction.is_some() {
+        let strategy = record.own.compaction.or(record.inherited.compaction);
+        record.own.compaction = Some(strategy.filter(|_| record.fifo_limit().is_none()).unwrap_or_default());
     }
+    lifted
 }
 
 impl Repair<'_> {
     /// Collects the keyspaces from what is left of the MANIFEST, from the tables and from the log.
     pub(super) fn records(&mut self) -> Records {
         self.report.notes.push(CHANGES_ARE_LOST.to_owned());
-        let mut records = self.known.keyspaces.clone();
-        for (id, stamps) in self.later_stamps() {
+        let (mut records, stamps) = (self.known.keyspaces.clone(), self.later_stamps());
+        for (&id, stamps) in &stamps {
             let Some(newest) = stamps.last() else { continue };
             let record = records.entry(id).or_insert_with(|| newest.clone());
-            if stamps.iter().any(|stamp| !stamp.has_same_lifetime(record)) {
-                self.report.notes.push(format!(
-                    "the files of `{}` disagree on its time to live or FIFO limit; it has the one that keeps \
-                     more, so expired entries may be back; set the right one with `set_options`",
-                    record.name
-                ));
+            // An operator can be added, and never replaced.
+            if record.merge_operator.is_none() {
+                record.merge_operator = stamps.iter().find_map(|stamp| stamp.merge_operator.clone());
             }
-            stamps.iter().for_each(|stamp| widen(record, stamp));
         }
         self.add_unrecorded(&mut records);
         self.make_names_unique(&mut records);
-        for record in records.values().filter(|record| record.ttl().is_some()) {
+        for (&id, record) in &mut records {
+            self.settle_limits(id, record, stamps.get(&id).map_or(&[], Vec::as_slice));
+            if record.ttl().is_some() {
+                self.report.notes.push(format!(
+                    "the ages of the entries of `{}` are lost; expired ones may be back for one more time to \
+                     live; delete those that must not be seen",
+                    record.name
+                ));
+            }
+        }
+        records
+    }
+
+    /// Gives a record, which may have lost changes, the limits from their copy. Without that, lifts the
+    /// limits that the record or the later `stamps` name.
+    pub(super) fn settle_limits(
+        &mut self,
+        id: KeyspaceId,
+        record: &mut KeyspaceRecord,
+        stamps: &[KeyspaceRecord],
+    ) {
+        let copy = self.known.bypassed.limits.get(id);
+        if let Some(copy) = copy.filter(|_| self.known.has_current_limits()) {
+            return record.take_limits(copy);
+        }
+        let found = record.clone();
+        let lifted = lift_limits(record, [&found].into_iter().chain(stamps).chain(copy));
+        if !lifted.is_empty() {
             self.report.notes.push(format!(
-                "the ages of the entries of `{}` are lost; expired ones may be back for one more time to \
-                 live; delete those that must not be seen",
+                "`{}` once had the limit `{lifted}`, and no file shows that it still holds; it is lifted, also \
+                 if your builder gives it, and expired entries may be back; set it again with `set_options`",
                 record.name
             ));
         }
-        records
     }
 
     /// For each keyspace, the records in those of its tables that may know more than the MANIFEST. The one
@@ -96,10 +125,9 @@ impl Repair<'_> {
 
     /// Adds the keyspaces of which no record is left.
     fn add_unrecorded(&mut self, records: &mut Records) {
-        let log = KeyspaceRecord { log: true, ..KeyspaceRecord::default() };
         records.entry(DEFAULT.0).or_insert_with(|| {
             self.report.notes.push(options_are_lost(DEFAULT.1));
-            KeyspaceRecord { name: DEFAULT.1.to_owned(), ..log.clone() }
+            KeyspaceRecord { name: DEFAULT.1.to_owned(), log: true, ..KeyspaceRecord::default() }
         });
         let in_log = self.log.keyspaces.iter().filter(|&&id| id <= HIGHEST_ID);
         for &id in in_log.filter(|&&id| !self.known.is_dropped(id)) {
@@ -107,7 +135,7 @@ impl Repair<'_> {
                 let name = format!("recovered-{id}");
                 self.report.notes.push(format!("the name of keyspace {id} is lost; it is `{name}` now"));
                 self.report.notes.push(options_are_lost(&name));
-                KeyspaceRecord { name, ..log.clone() }
+                nameless(&name)
             });
         }
         let homeless = self
@@ -120,7 +148,7 @@ impl Repair<'_> {
                         be mixed there, and deleted pairs may be back";
             self.report.notes.push(note.to_owned());
             self.report.notes.push(options_are_lost("recovered"));
-            records.insert(id, KeyspaceRecord { name: "recovered".to_owned(), ..log });
+            records.insert(id, nameless("recovered"));
         }
     }
 

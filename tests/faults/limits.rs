@@ -1,0 +1,295 @@
+//! Damage to the MANIFEST never brings back a time to live or a FIFO limit that was lifted.
+
+use crate::repair::{LIFE, STORE, edit_of, open_plainly, remove, repair, without_manifest};
+use esker::random::Random;
+use esker::testing::{Fault, SimEnv};
+use esker::{Builder, CompactionStrategy, Db, Keyspace, KeyspaceOptions, RepairOptions};
+use std::sync::Arc;
+
+/// The file with the second copy of the limits.
+const COPY: &str = "disk/store/BYPASSED";
+
+/// Pairs of options: the first removes the entries of [`write_rows`], and the second keeps them.
+fn limits() -> [(KeyspaceOptions, KeyspaceOptions); 4] {
+    let options = KeyspaceOptions::new;
+    let fifo = |max_bytes| options().compaction(CompactionStrategy::Fifo { max_bytes });
+    [
+        (options().ttl(LIFE), options().no_ttl()),
+        (options().ttl(LIFE), options().ttl(10 * LIFE)),
+        (fifo(1 << 20), fifo(1 << 30)),
+        (fifo(1 << 20), options().compaction(CompactionStrategy::default())),
+    ]
+}
+
+const ROWS: u32 = 3000;
+
+fn put_rows(db: &Keyspace) {
+    let mut random = Random::new(1);
+    (0..ROWS).for_each(|row| db.put(row.to_be_bytes(), random.bytes(1000)).unwrap());
+}
+
+fn write_rows(db: &Db) {
+    put_rows(db);
+    db.flush().unwrap();
+}
+
+/// The number of those rows that are left after twice their short life.
+fn rows_left(env: &SimEnv, db: &Keyspace) -> u32 {
+    env.advance(2 * LIFE);
+    db.compact(..).unwrap();
+    (0..ROWS).map(|row| u32::from(db.contains_key(row.to_be_bytes()).unwrap())).sum()
+}
+
+/// How a program gives the default keyspace its limit.
+#[derive(Clone, Copy, Debug)]
+enum Given {
+    ByCall,
+    ByName,
+    AsDefault,
+}
+
+impl Given {
+    const ALL: [Given; 3] = [Given::ByCall, Given::ByName, Given::AsDefault];
+
+    fn builder(self, env: &SimEnv, limit: &KeyspaceOptions) -> Builder {
+        let builder = Db::builder().env(Arc::new(env.clone()));
+        match self {
+            Given::ByCall => builder,
+            Given::ByName => builder.keyspace_options("default", limit.clone()),
+            Given::AsDefault => builder.keyspace_defaults(limit.clone()),
+        }
+    }
+
+    fn create(self, env: &SimEnv, limit: &KeyspaceOptions) -> Db {
+        let db = self.builder(env, limit).open(STORE).unwrap();
+        if matches!(self, Given::ByCall) {
+            db.set_options(limit.clone()).unwrap();
+        }
+        db
+    }
+}
+
+/// What happens to the edit that lifts a limit.
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    Flipped,
+    /// The MANIFEST ends within it, as if the edit had never been finished.
+    Cut,
+    ManifestLost,
+    CopyLostToo,
+    CopyDamagedToo,
+}
+
+impl Damage {
+    const ALL: [Damage; 5] =
+        [Damage::Flipped, Damage::Cut, Damage::ManifestLost, Damage::CopyLostToo, Damage::CopyDamagedToo];
+
+    fn apply(self, env: &SimEnv, (manifest, edit): (String, u64)) {
+        match self {
+            Damage::Flipped => env.flip(manifest, edit, 1).unwrap(),
+            Damage::Cut => {
+                let bytes = env.read_file(&manifest).unwrap();
+                env.write_file(&manifest, &bytes[..edit as usize]).unwrap();
+            }
+            Damage::ManifestLost => remove(env, &manifest),
+            Damage::CopyLostToo => [&manifest, COPY].into_iter().for_each(|path| remove(env, path)),
+            Damage::CopyDamagedToo => {
+                env.flip(manifest, edit, 1).unwrap();
+                env.flip(COPY, 20, 1).unwrap();
+            }
+        }
+    }
+}
+
+/// No table knows of the change: the rows are in the log, and the only table is older.
+#[test]
+fn a_lifted_limit_does_not_come_back_after_any_damage_to_its_edit() {
+    for (narrow, wide) in limits() {
+        for (given, damage) in Given::ALL.into_iter().flat_map(|given| Damage::ALL.map(|d| (given, d))) {
+            let env = SimEnv::new();
+            let db = given.create(&env, &narrow);
+            db.put("oldest", "value").unwrap();
+            db.flush().unwrap();
+            put_rows(&db);
+            let edit = edit_of(&env, || db.set_options(wide.clone()).unwrap());
+            db.sync().unwrap();
+            let env = env.kill();
+            damage.apply(&env, edit);
+            let (case, open) =
+                (format!("{wide}, {given:?}, {damage:?}"), || given.builder(&env, &narrow).open(STORE));
+            assert!(open().is_err(), "{case}");
+            let report = repair(&env).unwrap();
+            assert_eq!(rows_left(&env, &open().unwrap()), ROWS, "{case}: {report}");
+            let is_guess = matches!(damage, Damage::CopyLostToo | Damage::CopyDamagedToo);
+            assert!(
+                !is_guess || report.to_string().contains("`default` once had the limit"),
+                "{case}: {report}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_limit_that_an_opening_has_lifted_does_not_come_back() {
+    for (narrow, wide) in limits() {
+        let env = SimEnv::new();
+        let db = Given::ByName.create(&env, &narrow);
+        db.put("oldest", "value").unwrap();
+        db.flush().unwrap();
+        db.close().unwrap();
+        let db = Given::ByName.create(&env, &wide);
+        put_rows(&db);
+        db.sync().unwrap();
+        let env = env.kill();
+        let report = without_manifest(&env);
+        assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{wide}: {report}");
+    }
+}
+
+#[test]
+fn a_limit_that_still_holds_survives_the_manifest_in_a_store_and_its_checkpoint() {
+    for ((narrow, _), given) in limits().into_iter().flat_map(|pair| Given::ALL.map(|g| (pair.clone(), g))) {
+        let env = SimEnv::new();
+        let db = given.create(&env, &narrow);
+        db.put("key", "value").unwrap();
+        db.checkpoint("disk/checkpoint").unwrap();
+        db.close().unwrap();
+        without_manifest(&env);
+        esker::repair("disk/checkpoint", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+        for dir in [STORE, "disk/checkpoint"] {
+            let db = Db::builder().env(Arc::new(env.clone())).open(dir).unwrap();
+            let options = db.options();
+            assert_eq!(
+                (options.ttl, options.compaction),
+                (narrow.ttl, narrow.compaction),
+                "{dir}, {given:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_limit_that_a_repair_has_lifted_holds_again_once_it_is_set() {
+    let (env, limit) = (SimEnv::new(), KeyspaceOptions::new().ttl(LIFE));
+    let db = Given::ByName.create(&env, &limit);
+    write_rows(&db);
+    db.close().unwrap();
+    remove(&env, COPY);
+    without_manifest(&env);
+    let db = Given::ByName.create(&env, &limit);
+    assert_eq!(rows_left(&env, &db), ROWS);
+    db.set_options(limit.clone()).unwrap();
+    db.close().unwrap();
+    assert_eq!(rows_left(&env, &Given::ByName.create(&env, &limit)), 0);
+}
+
+/// Versions before 0.1.3 leave the file as it is.
+#[test]
+fn a_copy_from_an_earlier_manifest_confirms_no_limit() {
+    let env = SimEnv::new();
+    let db = Given::ByCall.create(&env, &KeyspaceOptions::new().ttl(LIFE));
+    write_rows(&db);
+    db.close().unwrap();
+    let copy = env.read_file(COPY).unwrap();
+    let db = open_plainly(&env);
+    let (manifest, edit) = edit_of(&env, || db.set_options(KeyspaceOptions::new().no_ttl()).unwrap());
+    db.close().unwrap();
+    env.write_file(COPY, &copy).unwrap();
+    env.flip(manifest, edit, 1).unwrap();
+    let report = repair(&env).unwrap();
+    assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{report}");
+}
+
+#[test]
+fn a_lift_succeeds_on_a_full_disk_only_with_its_copy() {
+    let (mut refused, mut lifted) = (0, 0);
+    for call in 0..40 {
+        let env = SimEnv::new();
+        let db = Given::ByCall.create(&env, &KeyspaceOptions::new().ttl(LIFE));
+        write_rows(&db);
+        env.fail_from(env.calls() + call, Fault::NoSpace);
+        let is_lifted = db.set_options(KeyspaceOptions::new().no_ttl()).is_ok();
+        if is_lifted {
+            let env = env.kill();
+            let report = without_manifest(&env);
+            assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "call {call}: {report}");
+            lifted += 1;
+        } else {
+            assert_eq!(db.options().ttl, Some(LIFE), "call {call}");
+            refused += 1;
+        }
+    }
+    assert!(refused > 0 && lifted > 0, "{refused} refused, {lifted} lifted");
+}
+
+#[test]
+fn a_keyspace_whose_name_is_lost_does_not_get_the_limit_of_the_defaults() {
+    for (narrow, wide) in limits() {
+        let env = SimEnv::new();
+        let builder = |env: &SimEnv| {
+            let builder = Given::AsDefault.builder(env, &narrow);
+            builder.keyspace_options("default", wide.clone()).keyspace_options("kept", KeyspaceOptions::new())
+        };
+        let db = builder(&env).open(STORE).unwrap();
+        put_rows(&db.create_keyspace("kept", KeyspaceOptions::new()).unwrap());
+        db.sync().unwrap();
+        let env = env.kill();
+        let report = without_manifest(&env);
+        let recovered = builder(&env).open(STORE).unwrap().keyspace("recovered-1").unwrap();
+        assert_eq!(rows_left(&env, &recovered), ROWS, "{narrow}: {report}");
+    }
+}
+
+#[test]
+fn a_limit_that_the_damaged_manifest_still_records_outranks_older_tables() {
+    let env = SimEnv::new();
+    let db = open_plainly(&env);
+    write_rows(&db);
+    db.set_options(KeyspaceOptions::new().ttl(LIFE)).unwrap();
+    let (manifest, edit) =
+        edit_of(&env, || drop(db.create_keyspace("other", KeyspaceOptions::new()).unwrap()));
+    db.close().unwrap();
+    env.flip(manifest, edit, 1).unwrap();
+    let report = repair(&env).unwrap();
+    assert!(!report.is_intact() && !report.to_string().contains("is lifted"), "{report}");
+    assert_eq!(rows_left(&env, &open_plainly(&env)), 0, "{report}");
+}
+
+#[test]
+fn the_table_with_the_newest_entry_does_not_bring_back_a_shorter_time_to_live() {
+    let env = SimEnv::new();
+    let db = open_plainly(&env);
+    db.set_options(KeyspaceOptions::new().ttl(LIFE)).unwrap();
+    write_rows(&db);
+    db.compact(..).unwrap();
+    db.put("newest", "value").unwrap();
+    db.compact("newest"..).unwrap();
+    db.set_options(KeyspaceOptions::new().ttl(10 * LIFE)).unwrap();
+    // This rewrites the table of the rows, and leaves no newer entry in it.
+    db.delete([0, 0, 0, 1, 0]).unwrap();
+    db.compact(.."a").unwrap();
+    db.close().unwrap();
+    let report = without_manifest(&env);
+    assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{report}");
+}
+
+#[test]
+fn a_limit_of_the_builder_that_was_lifted_stays_lifted_beside_a_table_from_before_both() {
+    for (narrow, wide) in limits() {
+        for given in [Given::ByName, Given::AsDefault] {
+            let env = SimEnv::new();
+            let db = open_plainly(&env);
+            db.put("oldest", "value").unwrap();
+            db.flush().unwrap();
+            db.close().unwrap();
+            let open = || given.create(&env, &narrow);
+            let db = open();
+            db.set_options(wide.clone()).unwrap();
+            write_rows(&db);
+            db.close().unwrap();
+            remove(&env, COPY);
+            let report = without_manifest(&env);
+            assert_eq!(rows_left(&env, &open()), ROWS, "{wide}, {given:?}: {report}");
+        }
+    }
+}
