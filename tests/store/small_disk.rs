@@ -260,6 +260,30 @@ fn openings_do_not_wear_down_a_reserve_whose_spare_part_deletes_have_taken() {
     db.delete_range(..).and_then(|()| db.compact(..)).unwrap();
 }
 
+/// Each of these calls replaces a small file, or appends to the MANIFEST.
+#[test]
+fn calls_that_store_nothing_do_not_wear_down_the_reserve_while_others_take_all_free_space() {
+    let calls: [fn(&Db, u64) -> Result<(), Error>; 4] = [
+        |db, i| db.set_options(KeyspaceOptions::new().ttl(Duration::from_secs(3600 + i % 2))),
+        |db, _| db.create_keyspace("new", KeyspaceOptions::new()).and_then(|_| db.drop_keyspace("new")),
+        |db, _| db.rename_keyspace("old", "new").and_then(|()| db.rename_keyspace("new", "old")),
+        |db, i| db.keep_changes("reader").and_then(|_| db.limit_changes("reader", Some((1 << 30) + i))),
+    ];
+    for (case, call) in calls.into_iter().enumerate() {
+        let env = disk_of(1 << 40);
+        let db = on(&env).open("/db").unwrap();
+        db.create_keyspace("old", KeyspaceOptions::new()).unwrap();
+        (0..100).for_each(|i| db.put(key(i), noise(i, 2000)).unwrap());
+        for i in 0..1000 {
+            env.set_capacity(Some(env.used_space()));
+            call(&db, i).unwrap_or_else(|error| panic!("case {case}, call {i}: {error}"));
+        }
+        db.close().unwrap();
+        env.set_capacity(Some(env.used_space()));
+        assert_eq!(on(&env).open("/db").unwrap().len().unwrap(), 100, "case {case}");
+    }
+}
+
 #[test]
 fn a_store_begins_at_the_mount_point_of_a_new_disk_but_not_among_other_files() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,7 @@
 //! [`LendingEnv`]: lets the files of a store take space from its [`ReserveFile`] when the disk has none.
 //!
 //! Space is lent for one write at a time, and just before it. So other programs hardly ever see it free.
+//! What a replaced or removed file frees goes back to the reserve at once, until the loans are paid.
 
 use super::filename::{FileName, is_store_file};
 use super::reserve_file::{MIN_FLOOR, ReserveFile};
@@ -119,7 +120,10 @@ impl Env for LendingEnv {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.name(to, || self.env.rename(from, to))
+        self.name(to, || self.env.rename(from, to))?;
+        // The new file is complete, and the one that it replaces has freed its space.
+        self.reserve.take_back_loans();
+        Ok(())
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -134,6 +138,7 @@ impl Env for LendingEnv {
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.env.remove_file(path)?;
         self.reserve.note_removal();
+        self.reserve.take_back_loans();
         Ok(())
     }
 
@@ -208,11 +213,15 @@ impl Borrower {
             Content::Table => self.reserve.kept_from(self.table_bytes.load(Relaxed)),
             Content::State => 0,
         };
-        if lacks_space(&error) && self.file.appends_again() && self.reserve.lend(len, kept) > 0 {
-            self.reserve.repeat(len, kept, || self.file.append(bytes))
-        } else {
-            Err(error)
+        if !lacks_space(&error) || !self.file.appends_again() || self.reserve.lend(len, kept) == 0 {
+            return Err(error);
         }
+        let appended = self.reserve.repeat(len, kept, || self.file.append(bytes));
+        // The log and a table soon need the rest of their loan. The next edit may be hours away.
+        if self.content == Content::State {
+            self.reserve.take_back_loans();
+        }
+        appended
     }
 }
 

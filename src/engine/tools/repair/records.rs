@@ -100,7 +100,8 @@ impl Repair<'_> {
         if !lifted.is_empty() {
             self.report.notes.push(format!(
                 "`{}` once had the limit `{lifted}`, and no file shows that it still holds; it is lifted, also \
-                 if your builder gives it, and expired entries may be back; set it again with `set_options`",
+                 if your builder gives it, and expired entries may be back; if you still want the limit, set \
+                 it with `set_options`",
                 record.name
             ));
         }
