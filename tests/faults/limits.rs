@@ -118,6 +118,8 @@ fn a_lifted_limit_does_not_come_back_after_any_damage_to_its_edit() {
             let (case, open) =
                 (format!("{wide}, {given:?}, {damage:?}"), || given.builder(&env, &narrow).open(STORE));
             assert!(open().is_err(), "{case}");
+            // A checkpoint or a backup would keep the old limit, and lose the sign of damage.
+            assert!(given.builder(&env, &narrow).read_only(true).open(STORE).is_err(), "{case}");
             let report = repair(&env).unwrap();
             assert_eq!(rows_left(&env, &open().unwrap()), ROWS, "{case}: {report}");
             let is_guess = matches!(damage, Damage::CopyLostToo | Damage::CopyDamagedToo);
@@ -186,18 +188,28 @@ fn a_limit_that_a_repair_has_lifted_holds_again_once_it_is_set() {
 /// Versions before 0.1.3 leave the file as it is.
 #[test]
 fn a_copy_from_an_earlier_manifest_confirms_no_limit() {
-    let env = SimEnv::new();
-    let db = Given::ByCall.create(&env, &KeyspaceOptions::new().ttl(LIFE));
-    write_rows(&db);
-    db.close().unwrap();
-    let copy = env.read_file(COPY).unwrap();
-    let db = open_plainly(&env);
-    let (manifest, edit) = edit_of(&env, || db.set_options(KeyspaceOptions::new().no_ttl()).unwrap());
-    db.close().unwrap();
-    env.write_file(COPY, &copy).unwrap();
-    env.flip(manifest, edit, 1).unwrap();
-    let report = repair(&env).unwrap();
-    assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{report}");
+    for is_current_lost in [false, true] {
+        let env = SimEnv::new();
+        let db = Given::ByCall.create(&env, &KeyspaceOptions::new().ttl(LIFE));
+        write_rows(&db);
+        db.close().unwrap();
+        let copy = env.read_file(COPY).unwrap();
+        let db = open_plainly(&env);
+        let (manifest, edit) = edit_of(&env, || db.set_options(KeyspaceOptions::new().no_ttl()).unwrap());
+        if is_current_lost {
+            // Only a table can show the change then.
+            write_rows(&db);
+        }
+        db.close().unwrap();
+        env.write_file(COPY, &copy).unwrap();
+        if is_current_lost {
+            [&manifest, "disk/store/CURRENT"].into_iter().for_each(|path| remove(&env, path));
+        } else {
+            env.flip(manifest, edit, 1).unwrap();
+        }
+        let report = repair(&env).unwrap();
+        assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{report}");
+    }
 }
 
 #[test]
@@ -224,11 +236,12 @@ fn a_lift_succeeds_on_a_full_disk_only_with_its_copy() {
 
 #[test]
 fn a_keyspace_whose_name_is_lost_does_not_get_the_limit_of_the_defaults() {
-    for (narrow, wide) in limits() {
+    let own_options = || limits().map(|(_, wide)| wide).into_iter().chain([KeyspaceOptions::new()]);
+    for ((narrow, wide), own) in limits().iter().flat_map(|pair| own_options().map(move |own| (pair, own))) {
         let env = SimEnv::new();
         let builder = |env: &SimEnv| {
-            let builder = Given::AsDefault.builder(env, &narrow);
-            builder.keyspace_options("default", wide.clone()).keyspace_options("kept", KeyspaceOptions::new())
+            let builder = Given::AsDefault.builder(env, narrow);
+            builder.keyspace_options("default", wide.clone()).keyspace_options("kept", own.clone())
         };
         let db = builder(&env).open(STORE).unwrap();
         put_rows(&db.create_keyspace("kept", KeyspaceOptions::new()).unwrap());
@@ -236,7 +249,7 @@ fn a_keyspace_whose_name_is_lost_does_not_get_the_limit_of_the_defaults() {
         let env = env.kill();
         let report = without_manifest(&env);
         let recovered = builder(&env).open(STORE).unwrap().keyspace("recovered-1").unwrap();
-        assert_eq!(rows_left(&env, &recovered), ROWS, "{narrow}: {report}");
+        assert_eq!(rows_left(&env, &recovered), ROWS, "{narrow}, {own}: {report}");
     }
 }
 

@@ -74,7 +74,7 @@ impl Limits {
     }
 
     /// Whether the record `new` lifts or widens a limit of keyspace `id`.
-    pub(super) fn are_lifted_by(&self, id: KeyspaceId, new: &KeyspaceRecord) -> bool {
+    pub(crate) fn are_lifted_by(&self, id: KeyspaceId, new: &KeyspaceRecord) -> bool {
         self.records.get(&id).is_some_and(|old| {
             keeps_more(new.ttl(), old.ttl()) || keeps_more(new.fifo_limit(), old.fifo_limit())
         })

@@ -171,6 +171,8 @@ impl VersionSet {
         read_only: bool,
     ) -> Result<(VersionSet, LoadReport)> {
         let reclaim: Arc<Reclaim> = Arc::default();
+        // Read first, so that a writer in another process cannot make it newer than the loaded MANIFEST.
+        let limits = Bypassed::read(&*env, dir, keys).unwrap_or_default().limits;
         let loaded = log::load(&*env, dir, keys, recovery, &reclaim)?;
         if loaded.read_only && !read_only {
             return Err(Error::Unsupported {
@@ -179,11 +181,7 @@ impl VersionSet {
                     .to_owned(),
             });
         }
-        // Only a writer removes entries. Beside a reader, the file may be newer than what was loaded.
-        if !read_only
-            && let Ok(bypassed) = Bypassed::read(&*env, dir, keys)
-            && bypassed.limits.prove_lost_edit(loaded.number, loaded.offset)
-        {
+        if limits.prove_lost_edit(loaded.number, loaded.offset) {
             let what = "it has lost an edit that changed a time to live or a FIFO limit; run `esker repair`";
             return Err(Error::corruption(&loaded.path, loaded.offset, what));
         }

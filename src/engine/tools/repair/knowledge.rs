@@ -39,6 +39,12 @@ pub(super) struct Knowledge {
     pub(super) last_seqno: u64,
 }
 
+/// The record of a keyspace, as the table of this number has it.
+pub(super) struct Stamped {
+    pub(super) table: u64,
+    pub(super) record: KeyspaceRecord,
+}
+
 /// The error for a file that only a newer version can rewrite without losing something.
 pub(super) fn newer(path: &Path) -> Error {
     let what = "it uses a feature that this version cannot write; repair the store with a newer Esker";
@@ -101,10 +107,16 @@ impl Knowledge {
         Ok(())
     }
 
-    /// Whether the copy of the limits belongs to the last MANIFEST. A version of Esker that does not know the
-    /// copy may have written a later one.
-    pub(super) fn has_current_limits(&self) -> bool {
-        self.bypassed.limits.manifest() >= self.current
+    /// Whether the copy of the limits of keyspace `id` belongs to the last MANIFEST. A version of Esker that
+    /// does not know the copy may have written a later one. If no file names the last MANIFEST, only the
+    /// `stamps` of later tables can show that.
+    pub(super) fn has_current_limits(&self, id: KeyspaceId, stamps: &[Stamped]) -> bool {
+        let limits = &self.bypassed.limits;
+        if self.current.is_some() {
+            return limits.manifest() >= self.current;
+        }
+        let mut later = stamps.iter().filter(|stamp| Some(stamp.table) > limits.manifest());
+        !later.any(|stamp| limits.are_lifted_by(id, &stamp.record))
     }
 
     /// Leaves out the tables that are marked as replaced.

@@ -105,8 +105,8 @@ impl RepairOptions {
 /// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An
 /// intact store is not changed. If deletes were lost, the entries that they deleted may be visible again.
 /// If the MANIFEST is lost or damaged, so may expired entries, and a keyspace may lose changes of its
-/// options. Its time to live and its FIFO limit come from a second copy. If that is lost too, they are lifted
-/// until you set them again. [`RepairReport::notes`] says so.
+/// options. Its time to live and its FIFO limit come from a second copy. If that is lost too, each limit that
+/// a file still names is lifted until you set it again. [`RepairReport::notes`] says so.
 ///
 /// # Errors
 /// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is

@@ -6,6 +6,7 @@
 //! the file BYPASSED confirms it.
 
 use super::Repair;
+use super::knowledge::Stamped;
 use crate::manifest::{KeyspaceId, KeyspaceRecord};
 use crate::options::Chosen;
 use crate::salvage::HIGHEST_ID;
@@ -62,10 +63,10 @@ impl Repair<'_> {
         let (mut records, stamps) = (self.known.keyspaces.clone(), self.later_stamps());
         for (&id, stamps) in &stamps {
             let Some(newest) = stamps.last() else { continue };
-            let record = records.entry(id).or_insert_with(|| newest.clone());
+            let record = records.entry(id).or_insert_with(|| newest.record.clone());
             // An operator can be added, and never replaced.
             if record.merge_operator.is_none() {
-                record.merge_operator = stamps.iter().find_map(|stamp| stamp.merge_operator.clone());
+                record.merge_operator = stamps.iter().find_map(|stamp| stamp.record.merge_operator.clone());
             }
         }
         self.add_unrecorded(&mut records);
@@ -85,17 +86,20 @@ impl Repair<'_> {
 
     /// Gives a record, which may have lost changes, the limits from their copy. Without that, lifts the
     /// limits that the record or the later `stamps` name.
-    pub(super) fn settle_limits(
-        &mut self,
-        id: KeyspaceId,
-        record: &mut KeyspaceRecord,
-        stamps: &[KeyspaceRecord],
-    ) {
-        let copy = self.known.bypassed.limits.get(id);
-        if let Some(copy) = copy.filter(|_| self.known.has_current_limits()) {
-            return record.take_limits(copy);
+    pub(super) fn settle_limits(&mut self, id: KeyspaceId, record: &mut KeyspaceRecord, stamps: &[Stamped]) {
+        let (copy, found) = (self.known.bypassed.limits.get(id), record.clone());
+        if let Some(copy) = copy.filter(|_| self.known.has_current_limits(id, stamps)) {
+            record.take_limits(copy);
+            // Where the copy is silent, a keyspace without a name must stay safe from the defaults.
+            if copy.own.ttl.or(copy.inherited.ttl).is_none() {
+                record.own.ttl = found.own.ttl;
+            }
+            if copy.own.compaction.or(copy.inherited.compaction).is_none() {
+                record.own.compaction = found.own.compaction;
+            }
+            return;
         }
-        let found = record.clone();
+        let stamps = stamps.iter().map(|stamp| &stamp.record);
         let lifted = lift_limits(record, [&found].into_iter().chain(stamps).chain(copy));
         if !lifted.is_empty() {
             self.report.notes.push(format!(
@@ -109,7 +113,7 @@ impl Repair<'_> {
 
     /// For each keyspace, the records in those of its tables that may know more than the MANIFEST. The one
     /// from the table with the newest entry comes last.
-    fn later_stamps(&self) -> BTreeMap<KeyspaceId, Vec<KeyspaceRecord>> {
+    fn later_stamps(&self) -> BTreeMap<KeyspaceId, Vec<Stamped>> {
         let mut tables: Vec<_> = self.candidates.values().collect();
         tables.sort_by_key(|table| table.seqnos().1);
         let mut stamps: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -118,7 +122,10 @@ impl Repair<'_> {
                 && !self.known.is_dropped(stamp.id)
                 && self.known.recorded_at.get(&stamp.id).is_none_or(|&first| table.number >= first)
             {
-                stamps.entry(stamp.id).or_default().push(stamp.record);
+                stamps
+                    .entry(stamp.id)
+                    .or_default()
+                    .push(Stamped { table: table.number, record: stamp.record });
             }
         }
         stamps
