@@ -171,6 +171,21 @@ fn a_limit_that_still_holds_survives_the_manifest_in_a_store_and_its_checkpoint(
 }
 
 #[test]
+fn a_limit_that_was_narrowed_after_the_last_table_survives_the_manifest() {
+    for (narrow, wide) in limits() {
+        let env = SimEnv::new();
+        let db = Given::ByCall.create(&env, &wide);
+        write_rows(&db);
+        db.set_options(narrow.clone()).unwrap();
+        let env = env.kill();
+        let report = without_manifest(&env);
+        let db = open_plainly(&env);
+        let options = db.options();
+        assert_eq!((options.ttl, options.compaction), (narrow.ttl, narrow.compaction), "{report}");
+    }
+}
+
+#[test]
 fn a_limit_that_a_repair_has_lifted_holds_again_once_it_is_set() {
     let (env, limit) = (SimEnv::new(), KeyspaceOptions::new().ttl(LIFE));
     let db = Given::ByName.create(&env, &limit);

@@ -13,7 +13,7 @@ mod frozen;
 pub(crate) use capture::Listing;
 
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, FileName, KEY_FILES};
+use crate::fs::filename::{BYPASSED, CHANGES, FileName, KEY_FILES};
 use crate::fs::{Background, DirLock, Env, HeldFile, LockMode, Opened, TableQuota, WritableFile};
 use crate::options::TableIo;
 use crate::sync::std_lock;
@@ -118,7 +118,7 @@ impl Image {
 }
 
 fn is_changing(name: &str) -> bool {
-    name == CHANGES
+    [BYPASSED, CHANGES].contains(&name)
         || KEY_FILES.contains(&name)
         || matches!(FileName::parse(name), Some(FileName::Current | FileName::Manifest(_) | FileName::Wal(_)))
 }

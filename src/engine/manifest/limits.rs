@@ -33,6 +33,8 @@ pub(crate) struct Limits {
     records: BTreeMap<KeyspaceId, KeyspaceRecord>,
     /// Where the MANIFEST has these limits. `None` if it has had none since the store was opened.
     as_of: Option<Position>,
+    /// The next file number at that place.
+    next_file: u64,
 }
 
 /// Whether `limit` keeps more than `other`. `None` is no limit.
@@ -55,8 +57,10 @@ impl Limits {
             .iter()
             .filter_map(|(&id, keyspace)| Some((id, limits_of(&keyspace.record)?)))
             .collect();
-        let as_of = (!records.is_empty()).then_some(Position::start_of(manifest));
-        Limits { records, as_of }
+        if records.is_empty() {
+            return Limits::default();
+        }
+        Limits { records, as_of: Some(Position::start_of(manifest)), next_file: state.next_file }
     }
 
     /// Takes the limits of a durable edit that ends at `end`. Returns whether anything has changed.
@@ -69,6 +73,7 @@ impl Limits {
         }
         if is_changed {
             self.as_of = Some(end);
+            self.next_file = edit.next_file.unwrap_or(self.next_file);
         }
         is_changed
     }
@@ -83,6 +88,11 @@ impl Limits {
     /// The number of the MANIFEST that these limits belong to.
     pub(crate) fn manifest(&self) -> Option<u64> {
         self.as_of.map(|as_of| as_of.manifest)
+    }
+
+    /// Whether the table of this number was begun before these limits were recorded.
+    pub(crate) fn are_newer_than(&self, table: u64) -> bool {
+        table < self.next_file
     }
 
     /// Whether MANIFEST `manifest`, whose intact records end at `offset`, has lost the edit with these
@@ -103,7 +113,7 @@ impl Limits {
 
     /// Returns the lines for the file. Neighbours with the same limits share one.
     pub(super) fn lines(&self) -> Vec<String> {
-        let as_of = self.as_of.map(|Position { manifest, offset }| format!("manifest {manifest} {offset}"));
+        let as_of = self.as_of.map(|at| format!("manifest {} {} {}", at.manifest, at.offset, self.next_file));
         let records: Vec<_> = self.records.iter().collect();
         let limits = records.chunk_by(|a, b| a.1 == b.1).map(|same| {
             let choices = same[0].1.choices().map(|chosen| hex::encode(&keyspace_options::encode(chosen)));
@@ -117,8 +127,9 @@ impl Limits {
     pub(super) fn read_line(&mut self, word: &str, rest: &str) -> Option<()> {
         match word {
             "manifest" => {
-                let ([manifest, offset], _) = numbers(rest)?;
+                let ([manifest, offset, next_file], _) = numbers(rest)?;
                 self.as_of = Some(Position { manifest, offset });
+                self.next_file = next_file;
             }
             "limits" => {
                 let (choices, ids) = rest.split_once(' ')?;

@@ -115,7 +115,7 @@ impl Knowledge {
         if self.current.is_some() {
             return limits.manifest() >= self.current;
         }
-        let mut later = stamps.iter().filter(|stamp| Some(stamp.table) > limits.manifest());
+        let mut later = stamps.iter().filter(|stamp| !limits.are_newer_than(stamp.table));
         !later.any(|stamp| limits.are_lifted_by(id, &stamp.record))
     }
 

@@ -92,10 +92,10 @@ impl Repair<'_> {
             record.take_limits(copy);
             // Where the copy is silent, a keyspace without a name must stay safe from the defaults.
             if copy.own.ttl.or(copy.inherited.ttl).is_none() {
-                record.own.ttl = found.own.ttl;
+                record.own.ttl = found.own.ttl.filter(Option::is_none);
             }
             if copy.own.compaction.or(copy.inherited.compaction).is_none() {
-                record.own.compaction = found.own.compaction;
+                record.own.compaction = found.own.compaction.filter(|_| found.fifo_limit().is_none());
             }
             return;
         }
