@@ -263,7 +263,8 @@ fn openings_do_not_wear_down_a_reserve_whose_spare_part_deletes_have_taken() {
 /// Each of these calls replaces a small file, or appends to the MANIFEST.
 #[test]
 fn calls_that_store_nothing_do_not_wear_down_the_reserve_while_others_take_all_free_space() {
-    let calls: [fn(&Db, u64) -> Result<(), Error>; 4] = [
+    type Call = fn(&Db, u64) -> Result<(), Error>;
+    let calls: [Call; 4] = [
         |db, i| db.set_options(KeyspaceOptions::new().ttl(Duration::from_secs(3600 + i % 2))),
         |db, _| db.create_keyspace("new", KeyspaceOptions::new()).and_then(|_| db.drop_keyspace("new")),
         |db, _| db.rename_keyspace("old", "new").and_then(|()| db.rename_keyspace("new", "old")),
