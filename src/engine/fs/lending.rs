@@ -1,7 +1,6 @@
 //! [`LendingEnv`]: lets the files of a store take space from its [`ReserveFile`] when the disk has none.
 //!
 //! Space is lent for one write at a time, and just before it. So other programs hardly ever see it free.
-//! What a replaced or removed file frees goes back to the reserve at once, until the loans are paid.
 
 use super::filename::{FileName, is_store_file};
 use super::reserve_file::{MIN_FLOOR, ReserveFile};
@@ -92,13 +91,16 @@ impl LendingEnv {
     }
 
     fn borrower(&self, path: &Path, file: Box<dyn WritableFile>) -> Box<dyn WritableFile> {
-        let Some(name) = self.own_name(path) else { return file };
-        let content = match FileName::parse(name) {
-            Some(FileName::Wal(_)) => Content::Log,
-            Some(FileName::Table(_) | FileName::TableTmp(_) | FileName::Spill(_)) => Content::Table,
-            _ => Content::State,
-        };
+        let Some(content) = self.own_name(path).map(Content::of) else { return file };
         Box::new(Borrower { file, content, table_bytes: AtomicU64::new(0), reserve: self.reserve.clone() })
+    }
+
+    /// Called when the file at `path` was replaced or removed. For a table or a log, the store itself
+    /// replenishes the reserve.
+    fn take_freed_space(&self, path: &Path) {
+        if self.own_name(path).map(Content::of) == Some(Content::State) {
+            self.reserve.take_back_loans();
+        }
     }
 }
 
@@ -121,8 +123,7 @@ impl Env for LendingEnv {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.name(to, || self.env.rename(from, to))?;
-        // The new file is complete, and the one that it replaces has freed its space.
-        self.reserve.take_back_loans();
+        self.take_freed_space(to);
         Ok(())
     }
 
@@ -138,7 +139,7 @@ impl Env for LendingEnv {
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.env.remove_file(path)?;
         self.reserve.note_removal();
-        self.reserve.take_back_loans();
+        self.take_freed_space(path);
         Ok(())
     }
 
@@ -182,6 +183,16 @@ enum Content {
     Table,
     /// The MANIFEST, and whatever else an opening may have to write.
     State,
+}
+
+impl Content {
+    fn of(name: &str) -> Content {
+        match FileName::parse(name) {
+            Some(FileName::Wal(_)) => Content::Log,
+            Some(FileName::Table(_) | FileName::TableTmp(_) | FileName::Spill(_)) => Content::Table,
+            _ => Content::State,
+        }
+    }
 }
 
 /// A file that gets loans.

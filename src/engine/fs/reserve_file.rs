@@ -45,9 +45,9 @@ pub(crate) struct ReserveFile {
     /// The length of the file. `None` while this process must leave it alone, or if the environment cannot
     /// allocate.
     len: Mutex<Option<u64>>,
-    /// The length that the file had before the loans that are not paid back yet. Changed under `len`.
-    before_loans: AtomicU64,
     floor: AtomicU64,
+    /// The length that the store last wanted it to have.
+    pub(crate) wanted: AtomicU64,
     /// Writers need not look at the disk until the memtables have taken this many bytes. A loan ends that.
     pub(crate) allowed: AtomicU64,
     /// Whether the store has freed space that the disk may not report yet.
@@ -64,8 +64,8 @@ impl ReserveFile {
             dir: dir.to_owned(),
             path: dir.join(RESERVE),
             len: Mutex::new(None),
-            before_loans: AtomicU64::new(0),
             floor: AtomicU64::new(MIN_FLOOR),
+            wanted: AtomicU64::new(0),
             allowed: AtomicU64::new(0),
             has_freed: AtomicBool::new(true),
             has_removed: AtomicBool::new(true),
@@ -145,11 +145,11 @@ impl ReserveFile {
         let _ = self.grow_to(len, before.min(reported));
     }
 
-    /// Takes free space for all loans so far. Otherwise another program could take it.
+    /// Takes free space for what it has lent, before another program does.
     pub(super) fn take_back_loans(&self) {
-        let before = self.before_loans.load(Relaxed);
-        if before > 0 && self.held() < before {
-            self.grow_back(before);
+        let wanted = self.wanted.load(Relaxed);
+        if self.held() < wanted {
+            self.grow_back(round_up(wanted));
         }
     }
 
@@ -165,20 +165,14 @@ impl ReserveFile {
 
     /// Gives back the pieces beyond `wanted` bytes.
     pub(crate) fn shrink(&self, wanted: u64) {
-        self.cut(|_| {
-            self.before_loans.fetch_min(round_up(wanted), Relaxed);
-            round_up(wanted)
-        });
+        self.cut(|_| round_up(wanted));
     }
 
     /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are whole pieces. Returns how many
     /// it has freed.
     pub(super) fn lend(&self, bytes: u64, kept: u64) -> u64 {
         self.allowed.store(0, Relaxed);
-        self.cut(|len| {
-            self.before_loans.fetch_max(len, Relaxed);
-            round_down(len.saturating_sub(bytes)).max(kept)
-        })
+        self.cut(|len| round_down(len.saturating_sub(bytes)).max(kept))
     }
 
     fn cut(&self, to: impl FnOnce(u64) -> u64) -> u64 {

@@ -241,6 +241,7 @@ impl Reserve {
             space = self.measure_with(committer, false)?;
         }
         let wanted = self.wanted(&space, bytes);
+        self.file.wanted.store(wanted, Relaxed);
         let mut is_overstated = false;
         if space.held < wanted {
             // The log keeps the rest of its last loan. Otherwise each of its blocks would need a new one.
