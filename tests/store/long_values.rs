@@ -250,6 +250,22 @@ fn short_operands_do_not_rewrite_long_values() {
 }
 
 #[test]
+fn compact_applies_short_operands_even_if_background_work_does_its_steps() {
+    let mut store = Store::filled(leveled().merge_operator(Arc::new(Append)));
+    store.db.compact(..).unwrap();
+    for _ in 0..10 {
+        for (key, value) in &mut store.content {
+            store.db.merge(key, "!").unwrap();
+            value.push(b'!');
+        }
+        store.db.flush().unwrap();
+    }
+    store.db.compact_with_progress(.., |_, _| while store.db.step_background().unwrap() {}).unwrap();
+    assert_eq!(store.db.stats().keyspaces[0].entries, u64::from(KEYS));
+    assert!(content(&store.db) == store.content);
+}
+
+#[test]
 fn a_short_operand_that_shortens_a_long_value_frees_its_space() {
     struct Replace;
     impl esker::operator::MergeOperator for Replace {

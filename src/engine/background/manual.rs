@@ -17,7 +17,7 @@ use crate::read::Bounds;
 use crate::retention::Marked;
 use crate::store::Core;
 use crate::sync::{std_lock, std_try_lock};
-use crate::workers::{Duty, Lane, stand_in};
+use crate::workers::{Counted, Duty, Lane, stand_in};
 use std::sync::Arc;
 
 /// Drops the tables that lie within a range.
@@ -69,8 +69,9 @@ pub(crate) fn compact_range(
     if core.is_limited_in_pool() {
         stand_in::call();
     }
-    // The plan trusts all newer tables. But a compaction that has begun may have older options, and snapshots
-    // that are released since.
+    // The plan trusts all newer tables. So background work must be as thorough as its own steps from now on.
+    // A compaction that has begun may also have older options, and snapshots that are released since.
+    let _counted = Counted::new(&keyspace.manual_compactions, 1);
     keyspace.claims.wait_for_running();
     let mut plan = ManualPlan::new(
         &keyspace.version(),

@@ -40,7 +40,7 @@ pub(super) fn run_pick(
     let between = between_entries(core, keyspace, pick, &giving_way);
     let mut context = JobContext {
         threads,
-        is_thorough: pick.reason == Reason::Manual,
+        is_thorough: keyspace.manual_compactions.load(Ordering::Relaxed) > 0,
         ..job_context(core, keyspace, Some(&between))
     };
     if let (Some(filter), Choice::Compact(compaction)) = (context.options.filter.clone(), &pick.choice) {

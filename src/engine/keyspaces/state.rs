@@ -24,7 +24,7 @@ use crate::wal::Lsn;
 use esker_table::SeqNo;
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -134,6 +134,8 @@ pub(crate) struct KeyspaceState {
     pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
     /// The bytes above its FIFO limit that the last trim has had to leave.
     pub(crate) kept_excess: AtomicU64,
+    /// How many threads of the program are compacting it.
+    pub(crate) manual_compactions: AtomicUsize,
     pub(crate) final_sizes: FinalSizes,
     pub(crate) min_end: MinEnd,
     pub(crate) backlog: Backlog,
@@ -215,6 +217,7 @@ impl KeyspaceState {
             next_expiry: AtomicU64::new(u64::MAX),
             purge_at: std::sync::Mutex::default(),
             kept_excess: AtomicU64::new(0),
+            manual_compactions: AtomicUsize::new(0),
             final_sizes: FinalSizes::default(),
             min_end: MinEnd::default(),
             read: Pinned::new(read),

@@ -80,7 +80,7 @@ pub(crate) struct Counted<'a> {
 }
 
 impl Counted<'_> {
-    fn new(count: &AtomicUsize, threads: usize) -> Counted<'_> {
+    pub(crate) fn new(count: &AtomicUsize, threads: usize) -> Counted<'_> {
         count.fetch_add(threads, Ordering::Relaxed);
         Counted { count, threads }
     }
