@@ -135,7 +135,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/engine/tools/backup/continuous",
         "ages options outbox signals tail < backlog < job < base pruner < shipper",
     ),
-    ("src/engine/tools/repair", "knowledge rebuild records report < log"),
+    ("src/engine/tools/repair", "knowledge < rebuild records report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
     ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
     ("src/engine/value_tables", "adoption repair < reader writer < moves"),
