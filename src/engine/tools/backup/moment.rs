@@ -25,6 +25,9 @@ pub enum Until {
     ///
     /// Changes of keyspaces, options and keys have no number. The result has those before the next write,
     /// and [warns](RestoreWarning::LifetimesChanged) of one that can remove entries.
+    ///
+    /// A restored store uses the later numbers again. For a number from before that restore, call
+    /// [`Backups::restore_history`].
     Seqno(u64),
     /// No write after this time, by the clock of the store. The writes of the last
     /// [interval](super::ContinuousOptions::interval) before it may be missing too, or those during eight
