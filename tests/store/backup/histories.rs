@@ -81,6 +81,7 @@ fn an_idle_store_that_still_runs_is_a_rival_of_its_copy() {
 fn writes_that_an_earlier_restore_has_left_out_are_named() {
     let child = child_of(&with_writes(5), Until::Seqno(2));
     let left_out = vec![RestoreWarning::LeftOut { history: 1, first: 3, last: 5 }];
+    assert!(left_out[0].to_string().contains("`--history 1`"), "{}", left_out[0]);
     assert_eq!(result(&child, Until::End), (2, left_out.clone()));
     assert_eq!(child.backups().restore(None, "plain").unwrap().warnings, left_out);
 }

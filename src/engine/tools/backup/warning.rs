@@ -85,9 +85,11 @@ impl fmt::Display for RestoreWarning {
                 "a clock has jumped near that time, so the store may have too few or too many writes; choose a \
                  sequence number up to {last} instead"
             ),
-            RestoreWarning::LeftOut { history, first, last } => {
-                write!(f, "history {history} has the writes {first} to {last}, which the store lacks")
-            }
+            RestoreWarning::LeftOut { history, first, last } => write!(
+                f,
+                "history {history} has the writes {first} to {last}, which the store lacks; for a moment or \
+                 number among them, restore that history (`--history {history}`)"
+            ),
             RestoreWarning::BeginsLater { history } => {
                 write!(
                     f,
