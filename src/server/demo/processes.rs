@@ -18,6 +18,12 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Memory for the store of each node.
 const MEMORY: &str = "64MiB";
 
+/// The ports for RESP lie in `BLOCKS` blocks from `FIRST_PORT` on. A block has a port for each of at most
+/// nine nodes, and one for its claim.
+const FIRST_PORT: u16 = 16_379;
+const BLOCKS: u16 = 64;
+const PORTS_PER_BLOCK: u16 = 10;
+
 /// The ports of a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ports {
@@ -32,6 +38,8 @@ pub(crate) struct Nodes {
     binary: PathBuf,
     dir: PathBuf,
     pub(crate) ports: Vec<Ports>,
+    /// Keeps other demonstrations from these ports.
+    _claim: TcpListener,
     running: Mutex<Running>,
 }
 
@@ -46,8 +54,9 @@ struct Running {
 impl Nodes {
     /// Prepares `count` nodes that will run this binary, with their data under `dir`. Does not start them.
     pub(crate) fn new(dir: &Path, count: usize) -> io::Result<Nodes> {
-        let (binary, ports) = (std::env::current_exe()?, free_ports(count)?);
-        Ok(Nodes { binary, dir: dir.to_owned(), ports, running: Mutex::default() })
+        let binary = std::env::current_exe()?;
+        let (ports, claim) = free_ports(count)?;
+        Ok(Nodes { binary, dir: dir.to_owned(), ports, _claim: claim, running: Mutex::default() })
     }
 
     fn running(&self) -> MutexGuard<'_, Running> {
@@ -191,20 +200,41 @@ fn last_line(log: &Path) -> String {
     text.lines().last().unwrap_or("nothing").trim_start_matches("esker: ").to_owned()
 }
 
-/// Finds free ports for `count` nodes. The ports lie below the ephemeral range that the OS uses for outgoing
-/// connections, so they are still free when a node restarts.
-fn free_ports(count: usize) -> io::Result<Vec<Ports>> {
+/// Finds free ports for `count` nodes, in a block that no other demonstration uses. The ports lie below the
+/// ephemeral range that the OS uses for outgoing connections, so they are still free when a node restarts.
+///
+/// The nodes bind their ports seconds later. So the returned listener claims the block, at its last port.
+fn free_ports(count: usize) -> io::Result<(Vec<Ports>, TcpListener)> {
     let count = u16::try_from(count).map_err(|_| io::ErrorKind::InvalidInput)?;
-    let start = (std::process::id() % 64) as u16;
-    for try_ in 0..64 {
-        let base = 16_379 + (start + try_) % 64 * 10;
+    let bind = |port: u16| TcpListener::bind(("127.0.0.1", port));
+    let start = (std::process::id() % u32::from(BLOCKS)) as u16;
+    for try_ in 0..BLOCKS {
+        let base = FIRST_PORT + (start + try_) % BLOCKS * PORTS_PER_BLOCK;
+        let Ok(claim) = bind(base + PORTS_PER_BLOCK - 1) else { continue };
         let ports: Vec<Ports> = (0..count)
             .map(|i| Ports { resp: base + i, peer: base + 1000 + i, http: base + 2000 + i })
             .collect();
-        let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
+        let free = |port: u16| bind(port).is_ok();
         if ports.iter().all(|ports| free(ports.resp) && free(ports.peer) && free(ports.http)) {
-            return Ok(ports);
+            return Ok((ports, claim));
         }
     }
     Err(io::Error::new(io::ErrorKind::AddrInUse, "no free ports were found between 16379 and 19100"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn demonstrations_that_have_not_started_their_nodes_get_different_ports() {
+        let [first, second] = [(); 2].map(|()| Nodes::new(Path::new("unused"), 9).unwrap());
+        let mut all = Vec::new();
+        for ports in first.ports.iter().chain(&second.ports) {
+            all.extend([ports.resp, ports.peer, ports.http]);
+        }
+        all.sort_unstable();
+        all.dedup();
+        assert_eq!(all.len(), 2 * 9 * 3);
+    }
 }
