@@ -83,10 +83,7 @@ fn a_node_that_finds_nobody_to_join_is_not_ready() {
 
 #[test]
 fn an_unreachable_node_is_reported() {
-    let nobody = {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap().to_string()
-    };
+    let nobody = crate::ports::free_address().to_string();
     for arguments in [&["cluster", "status", "--at"][..], &["cluster", "adopt", "k", "--at"]] {
         let mut arguments = arguments.to_vec();
         arguments.push(&nobody);

@@ -1,4 +1,4 @@
-//! [`Node`]: a process of `esker serve` on ports that the system chooses.
+//! [`Node`]: a process of `esker serve` on free ports.
 
 use crate::process::{command, esker};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -15,11 +15,12 @@ pub(crate) struct Server {
     pub(crate) dir: String,
 }
 
-/// The command line of a server on ports that the system chooses.
+/// The command line of a server. The system chooses the ports for clients. It must not choose the peer port,
+/// which could be that of a member that another test has killed.
 pub(crate) fn command(dir: &str, flags: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_esker"));
     command.args(["serve", "--data", dir, "--listen-resp", "127.0.0.1:0", "--listen-http", "127.0.0.1:0"]);
-    command.args(["--listen-peer", "127.0.0.1:0"]).args(flags);
+    command.args(["--listen-peer", &crate::ports::free_address().to_string()]).args(flags);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
