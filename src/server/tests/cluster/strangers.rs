@@ -192,8 +192,10 @@ fn expired_certificates_are_refused() {
     let text = |path: &Path| path.display().to_string();
     let (cert, secret_file, ca) = (text(&cert), text(&secret_file), text(&authority));
     let data = text(&cluster.scratch.path().join("old"));
-    let started =
-        esker(&["serve", "--data", &data, "--tls-cert", &cert, "--tls-key", &secret_file, "--tls-ca", &ca]);
+    let mut serve = vec!["serve", "--data", &data];
+    serve.extend(["--tls-cert", &cert, "--tls-key", &secret_file, "--tls-ca", &ca]);
+    serve.extend(["--listen-resp=127.0.0.1:0", "--listen-peer=127.0.0.1:0", "--listen-http=127.0.0.1:0"]);
+    let started = esker(&serve);
     has(&printed(&started), "old.pem has expired");
     // A command refuses a server with an expired certificate.
     let config = ServerConfig::builder_with_provider(provider())

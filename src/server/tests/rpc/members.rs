@@ -30,8 +30,8 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Starts a node at this address. A node that will restart needs a [`free_address`]; for others, port 0
-    /// will do.
+    /// Starts a node at this address. A node that will restart, or stop before its cluster does, needs a
+    /// [`free_address`]. For others, port 0 will do.
     pub(crate) async fn start(directory: &Path, address: &str, join: &[String]) -> Member {
         Member::start_with(directory, address, join, ClientDefaults::default()).await
     }
