@@ -2,7 +2,8 @@
 //!
 //! A child process runs under Valgrind's tool Lackey, which prints each access to memory. Two of its threads
 //! take turns, and store to a [mark](MARKS) before and after each operation. A line is *shared* if each
-//! thread writes it in most of its turns.
+//! thread writes it in most of its turns. Valgrind runs one thread at a time, and prints each switch. Other
+//! threads may run during a turn, and their writes do not count.
 
 use crate::Result;
 use crate::record::record;
@@ -67,7 +68,8 @@ pub(crate) fn count() -> Result<()> {
     }
     db.close()?;
     let mut command = Command::new("valgrind");
-    command.args(["-q", "--tool=lackey", "--trace-mem=yes", "--log-fd=1"]).arg(std::env::current_exe()?);
+    command.args(["-q", "--tool=lackey", "--trace-mem=yes", "--trace-sched=yes", "--log-fd=1"]);
+    command.arg(std::env::current_exe()?);
     let mut child = command.arg("take-turns").arg(dir.path()).stdout(Stdio::piped()).spawn()?;
     let turns = lines_of_turns(BufReader::new(child.stdout.take().ok_or("valgrind has no output")?))?;
     if !child.wait()?.success() || turns.len() != OPERATIONS.len() * TURNS * THREADS {
@@ -87,22 +89,39 @@ pub(crate) fn count() -> Result<()> {
 /// The cache lines that each turn has written.
 fn lines_of_turns(trace: impl BufRead) -> Result<Vec<BTreeSet<usize>>> {
     let (mut turns, mut current, mut marks) = (Vec::new(), BTreeSet::new(), 0);
+    let (mut running, mut owner) = (None, None);
     for text in trace.lines() {
         let text = text?;
         if let Some(address) = text.strip_prefix("marks ") {
             marks = address.parse()?;
         }
+        running = switched_to(&text).or(running);
         // A store, or a modification.
         let write = text.strip_prefix(" S ").or(text.strip_prefix(" M "));
         let Some((address, len)) = write.and_then(|write| write.split_once(',')) else { continue };
         let (address, len) = (usize::from_str_radix(address, 16)?, len.parse::<usize>()?);
         match address.checked_sub(marks) {
-            Some(0) => current.clear(),
+            Some(0) => {
+                owner = Some(running.ok_or("valgrind has not named the thread that runs")?);
+                current.clear();
+            }
             Some(1) => turns.push(std::mem::take(&mut current)),
-            _ => current.extend(address / LINE_BYTES..(address + len).div_ceil(LINE_BYTES)),
+            _ if running == owner => {
+                current.extend(address / LINE_BYTES..(address + len).div_ceil(LINE_BYTES));
+            }
+            _ => {}
         }
     }
     Ok(turns)
+}
+
+/// The thread that runs next, if `text` is like `--7--   SCHED[2]:  acquired lock (reason)`.
+fn switched_to(text: &str) -> Option<u32> {
+    let (thread, event) = text.strip_prefix("--")?.split_once("SCHED[")?.1.split_once("]:")?;
+    if !event.trim_start().starts_with("acquired lock") {
+        return None;
+    }
+    thread.parse().ok()
 }
 
 /// The work of the child.
