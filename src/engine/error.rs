@@ -14,7 +14,10 @@ const READ_TABLE: &str = "read or write";
 
 /// What an open store says first if it lacks space. `ReadOnly` cannot get a field for that, because programs
 /// match on it.
-pub(crate) const DISK_FULL: &str = "the disk is full";
+const DISK_FULL: &str = "the disk is full";
+
+/// The same for a store that lacks descriptors or memory.
+const PROCESS_SHORT: &str = "the process lacks descriptors or memory";
 
 /// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for
 /// the holder, so `Display` looks it up here.
@@ -88,8 +91,8 @@ pub enum Error {
         what: String,
     },
     /// Writing is not possible, because the store was opened read-only or something failed before. Reads
-    /// continue. After a failed write or sync, reopen the store: every synced write is still there. If only
-    /// the disk is full, writing resumes by itself when there is space.
+    /// continue. After a failed write or sync, reopen the store: every synced write is still there. After a mere
+    /// [shortage](Error::is_shortage), such as a full disk, writing resumes by itself.
     ReadOnly {
         /// The reason.
         reason: String,
@@ -239,6 +242,33 @@ fn locked_by(path: &Path) -> Option<String> {
     last.as_ref().filter(|(locked, _)| locked == path).map(|(_, by)| by.clone())
 }
 
+/// Whether the process or the system has too many open files. The standard library gives that no kind.
+fn lacks_descriptors(error: &io::Error) -> bool {
+    #[cfg(unix)]
+    let codes = [libc::EMFILE, libc::ENFILE];
+    #[cfg(windows)]
+    let codes = {
+        use windows_sys::Win32::Foundation::{ERROR_NO_SYSTEM_RESOURCES, ERROR_TOO_MANY_OPEN_FILES};
+        [ERROR_TOO_MANY_OPEN_FILES as i32, ERROR_NO_SYSTEM_RESOURCES as i32]
+    };
+    error.raw_os_error().is_some_and(|code| codes.contains(&code))
+}
+
+/// What a user can do about the error of a system call, as the end of its message.
+fn remedy(action: &str, source: &io::Error) -> &'static str {
+    use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};
+    match source.kind() {
+        // The system has one code for a lack of blocks and a lack of inodes.
+        StorageFull | QuotaExceeded if action == "create" => {
+            "; free some space, or remove files if the disk has no inodes left (`df -i`)"
+        }
+        StorageFull | QuotaExceeded => "; free some space",
+        OutOfMemory => "; free some memory, or raise the limits of memory and of maps (`vm.max_map_count`)",
+        _ if lacks_descriptors(source) => "; close some files, or raise their limit (`ulimit -n`)",
+        _ => "",
+    }
+}
+
 fn remark_on(source: &Arc<io::Error>) -> Option<String> {
     let _forks = fork::hold_off();
     let remarks = REMARKS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -338,6 +368,25 @@ impl Error {
         }
     }
 
+    /// Whether the call lacked something that comes back by itself: space, inodes, descriptors, memory, or
+    /// room for a map. Repeat the call later. The store need not be opened again.
+    pub fn is_shortage(&self) -> bool {
+        match self {
+            _ if self.is_out_of_space() => true,
+            Error::Io { source, .. } => {
+                source.kind() == io::ErrorKind::OutOfMemory || lacks_descriptors(source)
+            }
+            Error::ReadOnly { reason } => reason.starts_with(PROCESS_SHORT),
+            _ => false,
+        }
+    }
+
+    /// The words that begin the reason of a store that is read-only for this shortage. They let
+    /// [`is_shortage`](Error::is_shortage) know it again.
+    pub(crate) fn shortage_prefix(&self) -> &'static str {
+        if self.is_out_of_space() { DISK_FULL } else { PROCESS_SHORT }
+    }
+
     /// Whether a removal may have failed only because a reader in another process has the file mapped.
     /// Windows refuses it then.
     pub(crate) fn may_be_held_by_reader(&self) -> bool {
@@ -364,12 +413,10 @@ impl fmt::Display for Error {
         match self {
             Error::Io { path, action, source } => {
                 write!(f, "cannot {action} {}: ", path.display())?;
-                if !self.is_out_of_space() {
-                    return write!(f, "{source}");
-                }
-                match remark_on(source) {
-                    Some(remark) => write!(f, "{DISK_FULL}: {source}{remark}; free some space"),
-                    None => write!(f, "{source}; free some space"),
+                let remedy = remedy(action, source);
+                match self.is_out_of_space().then(|| remark_on(source)).flatten() {
+                    Some(remark) => write!(f, "{DISK_FULL}: {source}{remark}{remedy}"),
+                    None => write!(f, "{source}{remedy}"),
                 }
             }
             Error::Corruption { path, offset, what } => {
@@ -544,5 +591,24 @@ mod tests {
         assert!(matches!(&error, Error::Io { source, .. } if source.raw_os_error() == Some(libc::ENOSPC)));
         assert!(error.clone().to_string().contains("a cursor is open"));
         assert!(!full().to_string().contains("a cursor"));
+    }
+
+    #[test]
+    fn each_shortage_names_its_remedy() {
+        let of_code = |code| Error::io(Path::new("table"), "create", io::Error::from_raw_os_error(code));
+        let remedies = [
+            (libc::ENOSPC, "inodes"),
+            (libc::EMFILE, "ulimit -n"),
+            (libc::ENFILE, "ulimit -n"),
+            (libc::ENOMEM, "max_map_count"),
+        ];
+        for (code, remedy) in remedies {
+            let error = of_code(code);
+            assert!(error.is_shortage() && error.to_string().contains(remedy), "{error}");
+            let read_only = Error::ReadOnly { reason: format!("{}: {error}", error.shortage_prefix()) };
+            assert!(read_only.is_shortage());
+            assert_eq!(read_only.is_out_of_space(), code == libc::ENOSPC);
+        }
+        assert!(!of_code(libc::EIO).is_shortage());
     }
 }

@@ -11,7 +11,7 @@
 //!   read-only until it is opened again.
 
 use super::full_disk::FullDisk;
-use crate::error::{DISK_FULL, Error, Result};
+use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::sync::{AtomicU8, Mutex, Ordering, lock};
 
@@ -105,7 +105,8 @@ impl Health {
         let is_new =
             self.state.compare_exchange(WRITABLE, OUT_OF_SPACE, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if is_new {
-            *reason = format!("{DISK_FULL}: {error}; writing goes on by itself once there is room");
+            let prefix = error.shortage_prefix();
+            *reason = format!("{prefix}: {error}; writing goes on by itself once there is room");
         }
         is_new
     }
