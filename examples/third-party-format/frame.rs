@@ -35,9 +35,7 @@ pub(crate) fn read(source: &BlockSource, place: &Range<u64>) -> Result<Slice> {
     let damaged = |what: String| TableError::corruption(place.start, what);
     let len = place.end.checked_sub(place.start).and_then(|len| usize::try_from(len).ok());
     let len = len.ok_or_else(|| damaged("a frame ends before it begins".to_owned()))?;
-    // If the device fails, access through a map raises a signal. Reading the pages first gives an error
-    // instead.
-    source.populate(place.start, len)?;
+    // This is a copy, so it cannot change after its checksum was compared.
     let frame = source.read(place.start, len)?;
     let Some((&[ref stored @ .., tag], crc)) = frame.split_last_chunk::<4>() else {
         return Err(damaged(format!("{len} bytes are too few for a frame")));

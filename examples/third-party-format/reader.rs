@@ -2,7 +2,7 @@
 
 use crate::chunk::Chunk;
 use crate::cursor::Cursor;
-use crate::{COMPRESSED, ID, KNOWN, NAME, VERSION, frame};
+use crate::{ID, KNOWN, NAME, VERSION, frame};
 use esker_table::codec::varint::Reader;
 use esker_table::footer::{FOOTER_LEN, Footer};
 use esker_table::key;
@@ -20,8 +20,6 @@ pub(crate) struct Table {
     chunks: Vec<Handle>,
     /// The end of the chunks, which is the start of the index.
     data_end: u64,
-    /// Whether chunks are cached. Uncompressed chunks of a mapped file need no cache.
-    cached: bool,
 }
 
 /// The index entry of a chunk.
@@ -35,7 +33,6 @@ impl Table {
     pub(crate) fn open(source: BlockSource) -> Result<Table> {
         let footer_at = source.len().saturating_sub(FOOTER_LEN as u64);
         let tail_len = (source.len() - footer_at) as usize;
-        source.populate(footer_at, tail_len)?;
         let footer = Footer::decode(&source.read(footer_at, tail_len)?, source.len())?;
         if footer.format != ID || footer.version == 0 || footer.version > VERSION {
             return Err(TableError::unsupported(format!(
@@ -53,8 +50,7 @@ impl Table {
             .ok_or_else(|| TableError::corruption(data_end, "the index does not describe the chunks"))?;
         let mut properties = Properties::decode(&frame::read(&source, &(index_end..footer_at))?, index_end)?;
         properties.read_only = read_only;
-        let cached = !source.is_mapped() || footer.features.incompatible & COMPRESSED != 0;
-        Ok(Table { source, properties, chunks, data_end, cached })
+        Ok(Table { source, properties, chunks, data_end })
     }
 
     /// The number of chunks.
@@ -71,7 +67,7 @@ impl Table {
             Some(body) => body,
             None => {
                 let body = frame::read(&self.source, &handle.place)?;
-                if self.cached && options.fill_cache {
+                if options.fill_cache {
                     self.source.keep(at, &body);
                 }
                 body

@@ -1,6 +1,7 @@
 //! [`BlockCursor`]: ordered iteration, a run at a time.
 
 use crate::data_block::DataBlock;
+use crate::dict::prefetch_front;
 use crate::handle::Handle;
 use crate::index_walk::IndexWalk;
 use crate::loader::Access;
@@ -186,8 +187,11 @@ impl TableCursor for BlockCursor {
         self.position = Position::Nowhere;
         // The seek reports an error.
         self.announced = self.walk.seek(&self.table, user_key, trailer, &self.options).unwrap_or(None);
-        if let Some(handle) = self.announced {
-            self.table.loader.prefetch_data(handle);
+        if let Some(handle) = self.announced
+            && self.options.verify != Verify::Always
+            && self.load_unless_current(handle, Direction::Forwards).is_ok()
+        {
+            prefetch_front(&self.body);
         }
     }
 

@@ -6,7 +6,6 @@ use esker_table::filter::bloom::{LINE, line_may_contain, line_of};
 use esker_table::layout::lines::Lines;
 use esker_table::layout::output::Output;
 use esker_table::layout::sections::Section;
-use esker_table::layout::verified::Verified;
 use esker_table::{BlockSource, Result, TableError};
 
 /// Writes a built filter, unless it is empty. The section's `extra` field holds the number of lines in its
@@ -25,22 +24,17 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Opens the filter in `section`. `ordinal` is the number of its first page's bit in [`Verified`].
+    /// Opens the filter in `section`.
     ///
     /// # Errors
     /// `Corruption` if the section is malformed.
-    pub(crate) fn open(section: &Section, ordinal: u32) -> Result<Filter> {
+    pub(crate) fn open(section: &Section) -> Result<Filter> {
         let (count, probes) = (section.extra as u32, section.extra >> 32);
         if probes > 255 {
             return Err(TableError::corruption(section.offset, format!("a filter claims {probes} probes")));
         }
-        let lines = Lines::open(section.offset, section.len, count, ordinal)?;
+        let lines = Lines::open(section.offset, section.len, count)?;
         Ok(Filter { lines, probes: probes as u32 })
-    }
-
-    /// The number of pages.
-    pub(crate) fn pages(&self) -> u32 {
-        self.lines.pages()
     }
 
     /// Whether a key with this hash may be in the table.
@@ -48,9 +42,9 @@ impl Filter {
     /// # Errors
     /// `Corruption` or `Io` if the page cannot be read.
     #[inline]
-    pub(crate) fn may_contain(&self, hash: u64, source: &BlockSource, verified: &Verified) -> Result<bool> {
+    pub(crate) fn may_contain(&self, hash: u64, source: &BlockSource) -> Result<bool> {
         let line = line_of(hash, self.lines.count());
-        self.lines.with(line, source, verified, |line| line_may_contain(line, self.probes, hash))
+        self.lines.with(line, source, |line| line_may_contain(line, self.probes, hash))
     }
 
     /// Reads and checks every page, without the cache. Returns a test like `may_contain` that needs no

@@ -17,7 +17,7 @@ pub(crate) struct Handle {
     pub(crate) offset: u64,
     /// The length, frame included.
     pub(crate) len: u32,
-    /// The number of the block in its table, which is also its bit in the bitmap of verified blocks.
+    /// The number of the block in its table.
     pub(crate) ordinal: u32,
 }
 

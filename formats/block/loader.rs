@@ -5,7 +5,7 @@
 //!
 //! | the file | on a cache miss, the loader | the cache holds |
 //! |---|---|---|
-//! | is mapped | uses the map | decoded copies of compressed blocks |
+//! | is mapped | copies from the map | all blocks, decoded |
 //! | is mapped, but the tables are larger than memory | reads by position | all blocks; compressed ones stay compressed |
 //! | is not mapped | reads by position | all blocks, decoded |
 //!
@@ -14,16 +14,13 @@
 //! while a table is open. So the cache may hold blocks in both forms. Once the tables fit again, the loader
 //! replaces a compressed block with the decoded one when the block is next read.
 //!
-//! The loader verifies a mapped block only on its first read, and a block read by position on every read. The
-//! cache holds only verified blocks. With [`Verify::Always`], the loader verifies every block on every read
-//! and bypasses the cache.
+//! The loader verifies each block that it takes from the file, so the cache holds only verified blocks. With
+//! [`Verify::Always`], it bypasses the cache.
 
-use crate::dict::prefetch_front;
 use crate::handle::Handle;
 use esker_table::codec::compression::{MAX_PLAIN_LEN, TAG_NONE, TAG_ZSTD};
 use esker_table::layout::readahead::{Foresight, Readahead};
 use esker_table::layout::stored;
-use esker_table::layout::verified::Verified;
 use esker_table::{BlockSource, CachedBlock, ReadOptions, Result, Slice, TableError, Verify};
 
 /// How the caller reads the table. This decides what the loader reads ahead.
@@ -45,42 +42,18 @@ impl Access<'_> {
 /// Loads the blocks of one table.
 pub(crate) struct BlockLoader {
     source: BlockSource,
-    /// Records which blocks and filter pages have had their checksum verified. Empty if the file is not
-    /// mapped.
-    verified: Verified,
     /// Where the data blocks end.
     data_end: u64,
-    /// Whether the loader always looks for data blocks in the cache. False for a mapped file without
-    /// compressed blocks: for such a file, the loader uses the cache only while it reads by position.
-    is_always_cached: bool,
-    /// Whether a data block is compressed.
-    has_compressed: bool,
-    /// Whether most data blocks are probably not compressed, so that the map is asked before the cache.
-    is_mostly_plain: bool,
 }
 
 impl BlockLoader {
-    /// A loader for a table whose data blocks end at `data_end`. `ordinals` is the number of blocks plus the
-    /// number of filter pages. `has_compressed` says whether a data block is compressed.
-    pub(crate) fn new(
-        source: BlockSource,
-        ordinals: usize,
-        data_end: u64,
-        has_compressed: bool,
-        may_have_rows: bool,
-    ) -> BlockLoader {
-        let verified = Verified::new(if source.is_mapped() { ordinals } else { 0 });
-        let is_always_cached = has_compressed || !source.is_mapped();
-        let is_mostly_plain = may_have_rows || !has_compressed;
-        BlockLoader { source, verified, data_end, is_always_cached, has_compressed, is_mostly_plain }
+    /// A loader for a table whose data blocks end at `data_end`.
+    pub(crate) fn new(source: BlockSource, data_end: u64) -> BlockLoader {
+        BlockLoader { source, data_end }
     }
 
     pub(crate) fn source(&self) -> &BlockSource {
         &self.source
-    }
-
-    pub(crate) fn verified(&self) -> &Verified {
-        &self.verified
     }
 
     /// Where the data blocks end in the file.
@@ -88,77 +61,34 @@ impl BlockLoader {
         self.data_end
     }
 
-    /// Borrows the body of a block from the map, if it has been verified there. A borrow writes to no shared
-    /// memory.
-    #[inline(always)]
-    fn borrow(&self, handle: Handle, options: &ReadOptions, may_be_compressed: bool) -> Option<&[u8]> {
-        if options.verify == Verify::Always || !self.verified.get(handle.ordinal) {
-            return None;
-        }
-        let stored = self.source.view(handle.offset, handle.len as usize)?;
-        let (body, frame) = stored.split_last_chunk::<{ stored::FRAME }>()?;
-        prefetch_front(body);
-        // The frame lies in a cache line that a lookup would not read otherwise.
-        (!may_be_compressed || frame[0] == TAG_NONE).then_some(body)
-    }
-
-    /// Borrows the body of an index partition from the map. If that fails, call
-    /// [`partition`](Self::partition).
-    #[inline(always)]
-    pub(crate) fn borrow_partition(&self, handle: Handle, options: &ReadOptions) -> Option<&[u8]> {
-        self.borrow(handle, options, false)
-    }
-
-    /// Borrows the body of a data block from the map. If that fails, call [`load`](Self::load).
-    #[inline(always)]
-    pub(crate) fn borrow_data(&self, handle: Handle, options: &ReadOptions) -> Option<&[u8]> {
-        let is_worth = self.is_mostly_plain && !self.source.prefers_positions();
-        is_worth.then(|| self.borrow(handle, options, self.has_compressed))?
-    }
-
-    /// Starts to load the front of a data block from the map into the processor's cache. That reads nothing,
-    /// so it cannot fail.
-    #[inline]
-    pub(crate) fn prefetch_data(&self, handle: Handle) {
-        if let Some(stored) = self.source.view(handle.offset, handle.len as usize) {
-            prefetch_front(stored);
-        }
-    }
-
     /// Loads a data block. Returns its body.
     #[inline]
-    pub(crate) fn body(
-        &self,
-        handle: Handle,
-        options: &ReadOptions,
-        mut access: Access<'_>,
-    ) -> Result<Slice> {
-        if let Access::Cursor(foresight) = &mut access
-            && let Some(body) = self.borrow_data(handle, options)
-        {
-            // A verified block may have been evicted since.
-            foresight.bring_in(&self.source, self.data_end);
-            return self.source.read(handle.offset, body.len());
-        }
+    pub(crate) fn body(&self, handle: Handle, options: &ReadOptions, access: Access<'_>) -> Result<Slice> {
         match self.load(handle, options, access)? {
             CachedBlock::Decoded(body) => Ok(body),
             CachedBlock::Compressed(stored) => stored::body(stored, handle.offset),
         }
     }
 
-    /// Loads an index partition and returns its body. Partitions are never compressed, so the loader uses the
-    /// map even if the tables are larger than memory. If the file is not mapped, the loader offers the
-    /// partition to the cache even when `options.fill_cache` is false, because partitions are small and used
-    /// often.
+    /// A data block as it is stored, from the file.
+    pub(crate) fn stored(&self, handle: Handle) -> Result<Slice> {
+        self.read(handle, Access::Single, true)
+    }
+
+    /// Loads an index partition and returns its body. Partitions are small and used often. So the loader
+    /// offers them to the cache even when `options.fill_cache` is false, and copies them from the map even if
+    /// the tables are larger than memory.
     #[inline]
     pub(crate) fn partition(&self, handle: Handle, options: &ReadOptions) -> Result<Slice> {
-        if let Some(body) = self.borrow_partition(handle, options) {
-            return self.source.read(handle.offset, body.len());
+        let uses_cache = options.verify != Verify::Always;
+        if uses_cache && let Some(body) = self.source.cached(handle.offset) {
+            return Ok(body);
         }
-        if self.source.is_mapped() {
-            return stored::body(self.view(handle, options, Access::Single)?, handle.offset);
+        let body = stored::body(self.read(handle, Access::Single, false)?, handle.offset)?;
+        if uses_cache {
+            self.source.keep(handle.offset, &body);
         }
-        self.body(handle, &options.with_fill_cache(true), Access::Single)
+        Ok(body)
     }
 
     /// Loads a data block. A compressed block comes back decoded only if the cache already holds it decoded,
@@ -172,10 +102,7 @@ impl BlockLoader {
         access: Access<'_>,
     ) -> Result<CachedBlock> {
         let uses_cache = options.verify != Verify::Always && !matches!(access, Access::Sequential(_));
-        if uses_cache
-            && self.is_always_cached
-            && let Some(block) = self.source.cached_block(handle.offset)
-        {
+        if uses_cache && let Some(block) = self.source.cached_block(handle.offset) {
             return match block {
                 CachedBlock::Compressed(stored) if !access.is_long_scan() => {
                     self.decode_if_roomy(handle, stored, options)
@@ -209,21 +136,12 @@ impl BlockLoader {
         // The "larger than memory" mode applies only to mapped files. An unmapped file is always read by
         // position, and its blocks are cached decoded.
         let is_larger_than_memory = self.source.is_mapped() && self.source.prefers_positions();
-        if is_larger_than_memory
-            && uses_cache
-            && !self.is_always_cached
-            && let Some(block) = self.source.cached_block(handle.offset)
-        {
-            return Ok(block);
-        }
         let by_position = is_larger_than_memory || !self.source.is_mapped();
         let is_long_scan = access.is_long_scan();
-        let stored =
-            if by_position { self.read(handle, access)? } else { self.view(handle, options, access)? };
+        let stored = self.read(handle, access, by_position)?;
         let is_compressed = stored::tag(&stored) != Some(TAG_NONE);
-        // An uncompressed block in the memory map needs no caching.
-        let may_keep = uses_cache && options.fill_cache && (by_position || is_compressed);
-        let keep = may_keep
+        let keep = uses_cache
+            && options.fill_cache
             && (!is_long_scan || self.is_kept_by_scans(&stored))
             && if is_larger_than_memory { self.source.wants_too(handle.offset) } else { self.source.wants() };
         let block = if is_compressed && (is_larger_than_memory || !keep) {
@@ -246,39 +164,25 @@ impl BlockLoader {
         self.source.keeps_scans()
     }
 
-    /// The stored block in the map, verified.
-    #[inline]
-    fn view(&self, handle: Handle, options: &ReadOptions, access: Access<'_>) -> Result<Slice> {
+    /// A copy of the stored block, verified.
+    fn read(&self, handle: Handle, access: Access<'_>, by_position: bool) -> Result<Slice> {
+        check_len(handle)?;
         let (offset, len) = (handle.offset, handle.len as usize);
-        let is_verified = options.verify != Verify::Always && self.verified.get(handle.ordinal);
-        let is_in_memory = match access {
-            Access::Single => is_verified,
-            Access::Cursor(foresight) => foresight.bring_in(&self.source, self.data_end) || is_verified,
+        let stored = match access {
+            Access::Single if by_position => self.source.read_at(offset, len)?,
+            Access::Cursor(foresight) if by_position => foresight.read(&self.source, self.data_end)?,
+            Access::Sequential(ahead) if by_position => ahead.read(&self.source, &handle.range())?,
+            Access::Single => self.source.read(offset, len)?,
+            Access::Cursor(foresight) => {
+                foresight.bring_in(&self.source, self.data_end);
+                self.source.read(offset, len)?
+            }
             Access::Sequential(ahead) => {
                 ahead.populate(&self.source, &handle.range())?;
-                true
+                self.source.read(offset, len)?
             }
         };
-        if !is_in_memory {
-            self.source.populate(offset, len)?;
-        }
-        if !is_verified {
-            check_len(handle)?;
-            stored::check(&self.source.read(offset, len)?, offset)?;
-            self.verified.set(handle.ordinal);
-        }
-        self.source.read(offset, len)
-    }
-
-    /// The stored block, read by position and verified.
-    fn read(&self, handle: Handle, access: Access<'_>) -> Result<Slice> {
-        check_len(handle)?;
-        let stored = match access {
-            Access::Single => self.source.read_at(handle.offset, handle.len as usize)?,
-            Access::Cursor(foresight) => foresight.read(&self.source, self.data_end)?,
-            Access::Sequential(ahead) => ahead.read(&self.source, &handle.range())?,
-        };
-        stored::check(&stored, handle.offset)?;
+        stored::check(&stored, offset)?;
         Ok(stored)
     }
 }

@@ -1,10 +1,10 @@
 //! [`BlockTable`]: an open table. It searches the blocks that a [`BlockLoader`] loads.
 //!
-//! A reader keeps in memory: the section table, the properties, the root index block, the range tombstones
-//! once they are read, and for a mapped file a bit for each block and each page of the filter.
+//! A reader keeps in memory: the section table, the properties, the root index block, and the range
+//! tombstones once they are read.
 
 use crate::block::{Block, HEADER, Layout, malformed_entry, malformed_header};
-use crate::dict::{FLAGS_AT, Rows, has_rows};
+use crate::dict::{FLAGS_AT, Rows, has_rows, prefetch_front};
 use crate::expected;
 use crate::filter::Filter;
 use crate::handle::Handle;
@@ -17,8 +17,8 @@ use esker_table::layout::stored;
 use esker_table::layout::tail::Tail;
 use esker_table::layout::tombstones::Loaded;
 use esker_table::{
-    Advice, BlockSource, CachedBlock, FormatId, Found, LookupKey, Properties, ReadOptions, Result, Slice,
-    TableError, TableFormat, Trailer,
+    Advice, BlockSource, CachedBlock, Found, LookupKey, Properties, ReadOptions, Result, Slice, TableError,
+    TableFormat, Trailer,
 };
 use std::ops::Range;
 
@@ -81,25 +81,15 @@ impl BlockTable {
             }
             None => None,
         };
-        let blocks = block_count(data, at)? + block_count(partitions, at)?;
-        let filter =
-            sections.get(sections::FILTER).map(|section| Filter::open(&section, blocks)).transpose()?;
-        let pages = filter.map_or(0, |filter| filter.pages());
+        check_block_count(data, at)?;
+        check_block_count(partitions, at)?;
+        let filter = sections.get(sections::FILTER).map(|section| Filter::open(&section)).transpose()?;
         let data = data.unwrap_or_default();
         // Lookups read data blocks in random order. The advice excludes the index and the filter, because
         // every lookup uses them.
         source.advise(Advice::Random, 0, data.end());
-        let has_compressed = data.extra & sections::SOME_COMPRESSED != 0;
-        let may_have_rows =
-            format.id() == FormatId::DICT && tail.footer.features.incompatible & crate::FEATURE_ZSTD == 0;
         Ok(BlockTable {
-            loader: BlockLoader::new(
-                source,
-                blocks as usize + pages as usize,
-                data.end(),
-                has_compressed,
-                may_have_rows,
-            ),
+            loader: BlockLoader::new(source, data.end()),
             name: format.name(),
             footer: tail.footer,
             properties,
@@ -135,7 +125,7 @@ impl BlockTable {
     #[inline]
     pub(crate) fn partition(&self, number: usize, options: &ReadOptions) -> Result<(Slice, u64)> {
         match &self.root {
-            Some(root) if self.levels == 1 => Ok((self.source().lend_again(&root.body), root.at)),
+            Some(root) if self.levels == 1 => Ok((root.body.clone(), root.at)),
             Some(root) => {
                 let handle = handle_at(&root.block()?, number, root.at)?;
                 Ok((self.loader.partition(handle, options)?, handle.offset))
@@ -159,15 +149,8 @@ impl BlockTable {
         if self.levels == 1 {
             return Ok(Some(handle));
         }
-        let loaded;
-        let body = match self.loader.borrow_partition(handle, options) {
-            Some(body) => body,
-            None => {
-                loaded = self.loader.partition(handle, options)?;
-                &loaded
-            }
-        };
-        let partition = Block::parse(body, handle.offset)?;
+        let body = self.loader.partition(handle, options)?;
+        let partition = Block::parse(&body, handle.offset)?;
         let i = partition.ok(partition.floor(user_key, trailer))?;
         handle_at(&partition, i, handle.offset).map(Some)
     }
@@ -180,18 +163,14 @@ impl BlockTable {
         key: &LookupKey<'_>,
         options: &ReadOptions,
     ) -> Result<Lookup<Found>> {
-        if let Some(body) = self.loader.borrow_data(handle, options) {
-            let share =
-                |value: Range<usize>| self.source().lent(handle.offset + value.start as u64, value.len());
-            return look_up_in(body, handle.offset, key, share);
-        }
         let body = match self.loader.load(handle, options, Access::Single)? {
             CachedBlock::Decoded(body) => body,
             CachedBlock::Compressed(stored) => {
                 return look_up_in_front(stored::decoding(&stored, handle.offset)?, handle, key);
             }
         };
-        look_up_in(&body, handle.offset, key, |value| Some(body.slice(value)))
+        prefetch_front(&body);
+        look_up_in(&body, handle.offset, key)
     }
 }
 
@@ -227,7 +206,7 @@ fn look_up_in_front(
     if has_rows(front.reach(len.min(FLAGS_AT + 1))?) {
         front.reach(len)?;
         let body = front.finish();
-        return look_up_in(&body, handle.offset, key, |value| Some(body.slice(value)));
+        return look_up_in(&body, handle.offset, key);
     }
     let layout = Layout::parse(front.reach(HEADER)?, len).ok_or_else(malformed)?;
     let columns = front.reach(layout.values_at())?;
@@ -239,29 +218,19 @@ fn look_up_in_front(
     Ok(lookup.map(|(trailer, value)| Found { trailer, value: front.finish().into_part(value) }))
 }
 
-/// Looks `key` up in the body of the data block at `at`. `share` makes a value from its range in the body.
+/// Looks `key` up in the body of the data block at `at`.
 #[inline(always)]
-fn look_up_in(
-    body: &[u8],
-    at: u64,
-    key: &LookupKey<'_>,
-    share: impl FnOnce(Range<usize>) -> Option<Slice>,
-) -> Result<Lookup<Found>> {
-    let malformed = || malformed_entry(at);
+fn look_up_in(body: &Slice, at: u64, key: &LookupKey<'_>) -> Result<Lookup<Found>> {
     if !has_rows(body) {
-        return match look_up(&Block::parse(body, at)?, key)? {
-            Lookup::Found((trailer, value)) => {
-                Ok(Lookup::Found(Found { trailer, value: share(value).ok_or_else(malformed)? }))
-            }
-            Lookup::Absent => Ok(Lookup::Absent),
-            Lookup::Behind => Ok(Lookup::Behind),
-        };
+        let lookup = look_up(&Block::parse(body, at)?, key)?;
+        return Ok(lookup.map(|(trailer, value)| Found { trailer, value: body.slice(value) }));
     }
+    let malformed = || malformed_entry(at);
     let rows = Rows::parse(body).ok_or_else(|| malformed_header(at))?;
     Ok(match rows.search(key.user_key, key.trailer()).ok_or_else(malformed)? {
         (_, Some(hit)) => Lookup::Found(Found {
             trailer: hit.trailer,
-            value: rows.value(hit.value, share).ok_or_else(malformed)?,
+            value: rows.value(hit.value, |value| Some(body.slice(value))).ok_or_else(malformed)?,
         }),
         (i, None) if i == rows.len() => Lookup::Behind,
         (_, None) => Lookup::Absent,
@@ -279,12 +248,12 @@ fn look_up(block: &Block<'_>, key: &LookupKey<'_>) -> Result<Lookup<(Trailer, Ra
     })
 }
 
-/// The number of blocks in a section, checked against the length of the section.
-fn block_count(section: Option<Section>, at: u64) -> Result<u32> {
-    let Some(section) = section else { return Ok(0) };
+/// Checks the number of blocks in a section against the length of the section.
+fn check_block_count(section: Option<Section>, at: u64) -> Result<()> {
+    let Some(section) = section else { return Ok(()) };
     let count = section.extra & !sections::SOME_COMPRESSED;
-    match u32::try_from(count) {
-        Ok(number) if number > 0 && number <= u32::MAX / 4 && count <= section.len / MIN_BLOCK => Ok(number),
-        _ => Err(TableError::corruption(at, format!("{count} blocks in {} bytes", section.len))),
+    if count == 0 || count > u64::from(u32::MAX / 4) || count > section.len / MIN_BLOCK {
+        return Err(TableError::corruption(at, format!("{count} blocks in {} bytes", section.len)));
     }
+    Ok(())
 }

@@ -25,7 +25,6 @@ const BUDGET: (u64, u64) = (64, 1 << 30);
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
     let len = source.len();
     let whole = usize::try_from(len).unwrap_or(usize::MAX);
-    source.populate(0, whole)?;
     let file = source.read(0, whole)?;
     let mut budget = len.saturating_mul(BUDGET.0).saturating_add(BUDGET.1);
     let (mut at, mut limit) = (0, EXPECTED_LIMIT);

@@ -3,7 +3,6 @@
 use crate::cursor::BlockCursor;
 use crate::data_block::DataBlock;
 use crate::index_walk::IndexWalk;
-use crate::loader::Access;
 use crate::reader::{BlockTable, Lookup};
 use crate::sections;
 use esker_table::key::filter_hash;
@@ -46,7 +45,7 @@ impl TableReader for BlockTable {
     #[inline]
     fn may_contain(&self, hash: u64) -> Result<bool> {
         match &self.filter {
-            Some(filter) => filter.may_contain(hash, self.loader.source(), self.loader.verified()),
+            Some(filter) => filter.may_contain(hash, self.source()),
             None => Ok(true),
         }
     }
@@ -101,7 +100,8 @@ impl TableReader for BlockTable {
         let options = ReadOptions::default().with_fill_cache(false);
         let mut walk = IndexWalk::new();
         let Some(mut handle) = walk.seek(self, user_key, trailer, &options)? else { return Ok(None) };
-        let mut body = self.loader.body(handle, &options, Access::Single)?;
+        let mut stored = self.loader.stored(handle)?;
+        let mut body = stored::body(stored.clone(), handle.offset)?;
         let block = DataBlock::parse(&body, handle.offset)?;
         let position = block.lower_bound(user_key, trailer)?;
         if position > 0 {
@@ -112,10 +112,9 @@ impl TableReader for BlockTable {
                 Some(next) => handle = next,
                 None => return Ok(None),
             }
-            body = self.loader.body(handle, &options, Access::Single)?;
+            stored = self.loader.stored(handle)?;
+            body = stored::body(stored.clone(), handle.offset)?;
         }
-        let stored = self.source().read_at(handle.offset, handle.len as usize)?;
-        stored::check(&stored, handle.offset)?;
         let block = DataBlock::parse(&body, handle.offset)?;
         let (first_key, last_key, hashes) = (Vec::new(), Vec::new(), Vec::with_capacity(block.len()));
         let (last_trailer, counts) = (Trailer::FIRST, Properties::default());
@@ -141,13 +140,8 @@ impl TableReader for BlockTable {
     }
 
     fn heap_bytes(&self) -> usize {
-        let root =
-            self.root.as_ref().map_or(0, |root| if self.source().is_mapped() { 0 } else { root.body.len() });
-        size_of::<BlockTable>()
-            + root
-            + self.loader.verified().heap_bytes()
-            + self.properties.heap_bytes()
-            + self.tombstones.heap_bytes()
+        let root = self.root.as_ref().map_or(0, |root| root.body.len());
+        size_of::<BlockTable>() + root + self.properties.heap_bytes() + self.tombstones.heap_bytes()
     }
 
     fn describe(&self, line: &mut dyn FnMut(String)) -> Result<()> {

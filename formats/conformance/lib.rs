@@ -103,6 +103,14 @@ pub fn a_changed_byte_is_damage(subject: &Subject<'_>) {
     promises::damage::flips(subject);
 }
 
+/// A byte that changes after it was read, or under an open cursor, gives correct answers or an error.
+///
+/// # Panics
+/// If the format breaks the promise.
+pub fn damage_after_a_read_is_damage(subject: &Subject<'_>) {
+    promises::later_damage::check(subject);
+}
+
 /// If arbitrary bytes do not open, the error is `Corruption` or `Unsupported`.
 ///
 /// # Panics
@@ -201,6 +209,7 @@ pub fn run(format: &dyn TableFormat, options: &WriteOptions) {
     sources_agree(&subject);
     a_cut_file_is_damage(&subject);
     a_changed_byte_is_damage(&subject);
+    damage_after_a_read_is_damage(&subject);
     arbitrary_bytes_are_no_table(&subject);
     an_unfinished_file_is_no_table(&subject);
     no_other_file_is_recognized(&subject);
@@ -232,6 +241,7 @@ macro_rules! conformance {
                 sources_agree
                 a_cut_file_is_damage
                 a_changed_byte_is_damage
+                damage_after_a_read_is_damage
                 arbitrary_bytes_are_no_table
                 an_unfinished_file_is_no_table
                 no_other_file_is_recognized

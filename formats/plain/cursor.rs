@@ -85,15 +85,7 @@ impl Walk<'_> {
         // This call may replace the window's bytes, so start the run only afterwards.
         self.window.entry(data, from, &self.reads)?;
         run.begin_borrowed(self.window.bytes_from(from));
-        let mut end = self.window.fill(run, from, from, limit, want);
-        while run.len() < want && end < data.len() && self.window.is_whole() {
-            self.window.entry(data, end, &self.reads)?;
-            let next = self.window.fill(run, from, end, limit, want);
-            if next == end {
-                break;
-            }
-            end = next;
-        }
+        let end = self.window.fill(run, from, limit, want);
         *self.position = Position::Run(from..end);
         Ok(())
     }
@@ -137,7 +129,7 @@ impl Walk<'_> {
         }
         self.window.bring_in(&self.body.data, from..to, &self.reads)?;
         run.begin_borrowed(self.window.bytes_from(from));
-        let end = self.window.fill(run, from, from, to, usize::MAX);
+        let end = self.window.fill(run, from, to, usize::MAX);
         if end == to { Ok(()) } else { Err(astray()) }
     }
 }

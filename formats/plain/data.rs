@@ -8,12 +8,11 @@
 //! ```
 //!
 //! The data begins at offset 0 of the file, so its pages coincide with the memory pages of a mapped file. A
-//! page that is read from the device is verified as a whole.
+//! page is verified as a whole each time that it is read from the file. The block cache holds verified pages.
 
 use crate::entry::{EntryLayout, MAX_HEADER};
 use esker_table::codec::checksum::crc32c;
 use esker_table::layout::lines::{LINE, Lines};
-use esker_table::layout::verified::Verified;
 use esker_table::{BlockSource, ReadOptions, Result, Slice, TableError, Verify};
 use std::ops::Range;
 
@@ -27,7 +26,7 @@ pub(crate) const LINE_SUMS: usize = LINE / 4;
 /// scan.
 const CACHED_PAGES: u64 = 16;
 
-/// The section of an open table that holds the entries. Page `n` of the data uses bit `n` of [`Verified`].
+/// The section of an open table that holds the entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Data {
     len: u64,
@@ -66,38 +65,9 @@ impl Data {
         start..self.len.min(start + PAGE as u64)
     }
 
-    /// Verifies the pages of a mapped file that overlap `range`. Skips pages that are already verified,
-    /// except with `Verify::Always`.
-    ///
-    /// # Errors
-    /// `Corruption` or `Io`.
-    #[inline]
-    pub(crate) fn ensure(&self, range: Range<u64>, reads: &Reads<'_>) -> Result<()> {
-        let pages = range.start / PAGE as u64..pages_of(range.end.min(self.len));
-        if !reads.always && pages.clone().all(|page| reads.verified.get(page as u32)) {
-            return Ok(());
-        }
-        self.verify_mapped(pages, reads)
-    }
-
-    #[cold]
-    fn verify_mapped(&self, pages: Range<u64>, reads: &Reads<'_>) -> Result<()> {
-        let start = pages.start * PAGE as u64;
-        reads.source.populate(start, (self.len.min(pages.end * PAGE as u64) - start) as usize)?;
-        for page in pages {
-            if reads.always || !reads.verified.get(page as u32) {
-                let range = self.page_range(page);
-                let bytes = reads.source.read(range.start, (range.end - range.start) as usize)?;
-                self.check(page, &bytes, reads)?;
-                reads.verified.set(page as u32);
-            }
-        }
-        Ok(())
-    }
-
     fn check(&self, page: u64, bytes: &[u8], reads: &Reads<'_>) -> Result<()> {
         let (line, place) = ((page / LINE_SUMS as u64) as u32, page as usize % LINE_SUMS);
-        let expected = self.sums.with(line, reads.source, reads.verified, |line| {
+        let expected = self.sums.with(line, reads.source, |line| {
             let (sums, _) = line.as_chunks::<4>();
             u32::from_le_bytes(sums[place])
         })?;
@@ -110,8 +80,8 @@ impl Data {
         Err(TableError::corruption(page * PAGE as u64, what))
     }
 
-    /// Loads and verifies the pages that cover `range`, from the memory map, the cache or the file. Returns
-    /// the offset of the first page, and the bytes.
+    /// Loads and verifies the pages that cover `range`, from the cache or the file. Returns the offset
+    /// of the first page, and the bytes.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -120,10 +90,6 @@ impl Data {
         let pages = range.start / PAGE as u64..pages_of(range.end);
         let start = pages.start * PAGE as u64;
         let whole = start..self.len.min(pages.end * PAGE as u64);
-        if reads.source.is_mapped() {
-            self.ensure(range, reads)?;
-            return Ok((start, reads.source.read(whole.start, (whole.end - whole.start) as usize)?));
-        }
         let is_several = pages.end - pages.start > 1;
         if pages.end - pages.start > CACHED_PAGES || reads.always || is_several && !reads.fill_cache {
             let bytes = reads.source.read(whole.start, (whole.end - whole.start) as usize)?;
@@ -143,7 +109,7 @@ impl Data {
         Ok((start, Slice::from(bytes)))
     }
 
-    /// Returns a page of an unmapped file. On a cache miss, reads the page from the file and verifies it.
+    /// Returns a page. On a cache miss, reads the page from the file and verifies it.
     fn cached_page(&self, page: u64, reads: &Reads<'_>) -> Result<Slice> {
         let range = self.page_range(page);
         if let Some(bytes) = reads.source.cached(range.start) {
@@ -193,19 +159,18 @@ pub(crate) fn no_entry(at: u64) -> TableError {
     TableError::corruption(at, "no entry lies here that ends within the data")
 }
 
-/// The context for reading data: the file, the bitmap of verified pages, and the read options.
+/// The context for reading data: the file and the read options.
 #[derive(Clone, Copy)]
 pub(crate) struct Reads<'a> {
     pub(crate) source: &'a BlockSource,
-    pub(crate) verified: &'a Verified,
     always: bool,
     fill_cache: bool,
 }
 
 impl<'a> Reads<'a> {
     #[inline]
-    pub(crate) fn new(source: &'a BlockSource, verified: &'a Verified, options: &ReadOptions) -> Reads<'a> {
-        Reads { source, verified, always: options.verify == Verify::Always, fill_cache: options.fill_cache }
+    pub(crate) fn new(source: &'a BlockSource, options: &ReadOptions) -> Reads<'a> {
+        Reads { source, always: options.verify == Verify::Always, fill_cache: options.fill_cache }
     }
 
     /// Returns a copy that does not fill the cache if `keep` is false.
@@ -213,7 +178,7 @@ impl<'a> Reads<'a> {
         Reads { fill_cache: self.fill_cache && keep, ..self }
     }
 
-    /// Whether every read verifies the data.
+    /// Whether every read goes to the file.
     #[inline]
     pub(crate) fn always(&self) -> bool {
         self.always

@@ -1,24 +1,22 @@
 //! [`PlainTable`]: an open table.
 //!
-//! A reader keeps in memory: the section table, the properties, the common prefix of all keys, the range
-//! tombstones once they are read, and for a mapped file a bit for each page. A lookup through the hash index
-//! usually reads one cache line of the index, and the entry. A lookup through the ordered index reads one
-//! cache line per level, and a group of consecutive entries.
+//! A reader keeps in memory: the section table, the properties, the common prefix of all keys, and the range
+//! tombstones once they are read. A lookup through the hash index usually reads one cache line of the index,
+//! and the entry. A lookup through the ordered index reads one cache line per level, and a group of
+//! consecutive entries.
 
 use crate::data::{Data, LINE_SUMS, Reads, no_entry, pages_of};
-use crate::entry::{EntryLayout, MAX_HEADER, UNIT};
+use crate::entry::{EntryLayout, UNIT};
 use crate::hash::{self, Places};
 use crate::index::{self, LEAF_GROUPS, Levels};
 use crate::window::Window;
 use crate::{expected, sections};
 use esker_table::footer::Footer;
 use esker_table::key;
-use esker_table::layout::lines::{LINE, Lines};
+use esker_table::layout::lines::Lines;
 use esker_table::layout::sections::{Section, Sections};
 use esker_table::layout::tail::Tail;
 use esker_table::layout::tombstones::Loaded;
-use esker_table::layout::verified::Verified;
-use esker_table::slice::prefetch;
 use esker_table::{
     Advice, BlockSource, Found, LookupKey, Properties, ReadOptions, Result, Slice, TableError, Trailer,
 };
@@ -34,7 +32,6 @@ pub struct PlainTable {
     pub(crate) footer: Footer,
     pub(crate) sections: Sections,
     pub(crate) properties: Properties,
-    pub(crate) verified: Verified,
     /// The entries and their indexes, if there are entries.
     pub(crate) body: Option<Body>,
     pub(crate) tombstones: Loaded,
@@ -63,7 +60,6 @@ impl PlainTable {
         if body.is_some() != (properties.entries > 0) {
             return Err(TableError::corruption(tail.sections.at, "the sections contradict the properties"));
         }
-        let pages = if source.is_mapped() { body.as_ref().map_or(0, Body::pages) } else { 0 };
         // Lookups read the data in random order. The advice excludes the indexes, because every lookup uses
         // them.
         source.advise(Advice::Random, 0, body.as_ref().map_or(0, |body| body.data.len()));
@@ -72,7 +68,6 @@ impl PlainTable {
             footer: tail.footer,
             sections: tail.sections,
             properties,
-            verified: Verified::new(pages),
             body,
             tombstones: Loaded::default(),
         })
@@ -81,7 +76,7 @@ impl PlainTable {
     /// Returns the context for reading this table's data with `options`.
     #[inline]
     pub(crate) fn reads(&self, options: &ReadOptions) -> Reads<'_> {
-        Reads::new(&self.source, &self.verified, options)
+        Reads::new(&self.source, options)
     }
 
     /// Looks up group `number` in the ordered index. Returns the head of its first key, and its byte offset
@@ -90,8 +85,7 @@ impl PlainTable {
     pub(crate) fn group(&self, body: &Body, number: u32) -> Result<(u64, u64)> {
         let (leaf, place) = (number / LEAF_GROUPS as u32, number as usize % LEAF_GROUPS);
         let line = body.levels.leaves() + leaf;
-        let (head, location) =
-            body.index.with(line, &self.source, &self.verified, |line| index::group_in(line, place))?;
+        let (head, location) = body.index.with(line, &self.source, |line| index::group_in(line, place))?;
         let at = u64::from(location) * UNIT as u64;
         if at >= body.data.len() {
             return Err(no_entry(at));
@@ -128,12 +122,6 @@ impl PlainTable {
         }
         while low < high {
             let middle = low.midpoint(high);
-            // One of these is compared next. Loading both beside this comparison halves the waits for memory.
-            for next in
-                [low.midpoint(middle), (middle + 1).midpoint(high)].into_iter().filter(|&next| next < high)
-            {
-                self.source.view(self.group(body, next)?.1, 2 * LINE).map(prefetch);
-            }
             if self.compare_at(body, self.group(body, middle)?.1, user_key, trailer, reads)?.is_gt() {
                 high = middle;
             } else {
@@ -148,13 +136,12 @@ impl PlainTable {
     fn groups_below(&self, body: &Body, head: u64) -> Result<u32> {
         let mut node = 0;
         for (start, below) in body.levels.inner() {
-            node = body.index.with(start + node, &self.source, &self.verified, |line| {
-                index::child_of(line, node, head, below)
-            })?;
+            node = body
+                .index
+                .with(start + node, &self.source, |line| index::child_of(line, node, head, below))?;
         }
         let leaf = body.levels.leaves() + node;
-        let before =
-            body.index.with(leaf, &self.source, &self.verified, |line| index::below_in(line, head))?;
+        let before = body.index.with(leaf, &self.source, |line| index::below_in(line, head))?;
         Ok((node * LEAF_GROUPS as u32 + before).min(body.groups))
     }
 
@@ -169,14 +156,8 @@ impl PlainTable {
         trailer: Trailer,
         reads: &Reads<'_>,
     ) -> Result<Ordering> {
-        let Some(bytes) = self.source.view(0, body.data.len() as usize) else {
-            let (entry, _, bytes) = body.data.entry(at, reads)?;
-            return Ok(key::compare(entry.key(&bytes), entry.trailer, user_key, trailer));
-        };
-        body.data.ensure(at..at + MAX_HEADER as u64, reads)?;
-        let entry = body.data.decode(bytes, at, 0)?;
-        body.data.ensure(at..entry.value_start() as u64, reads)?;
-        Ok(key::compare(entry.key(bytes), entry.trailer, user_key, trailer))
+        let (entry, _, bytes) = body.data.entry(at, reads)?;
+        Ok(key::compare(entry.key(&bytes), entry.trailer, user_key, trailer))
     }
 
     /// The offset of the first entry at or after `(user_key, trailer)`, or the end of the data if there is
@@ -235,38 +216,12 @@ impl PlainTable {
             if at >= body.data.len() {
                 return Ok(At::Nothing);
             }
-            let seen = match self.source.view(0, body.data.len() as usize) {
-                Some(bytes) => self.look_in_view(body, bytes, at, key, reads)?,
-                None => look_loaded(body, at, key, reads)?,
-            };
-            match seen {
+            match look_at(body, at, key, reads)? {
                 At::Newer(next) => at = next,
                 seen => return Ok(seen),
             }
         }
         Ok(At::Newer(at))
-    }
-
-    #[inline]
-    fn look_in_view(
-        &self,
-        body: &Body,
-        bytes: &[u8],
-        at: u64,
-        key: &LookupKey<'_>,
-        reads: &Reads<'_>,
-    ) -> Result<At> {
-        body.data.ensure(at..at + MAX_HEADER as u64, reads)?;
-        let entry = body.data.decode(bytes, at, 0)?;
-        body.data.ensure(at..entry.value_end() as u64, reads)?;
-        if entry.key(bytes) != key.user_key {
-            return Ok(At::Other);
-        }
-        if entry.trailer > key.trailer() {
-            return Ok(At::Newer(entry.end as u64));
-        }
-        let value = self.source.read(entry.value_start() as u64, entry.value_len)?;
-        Ok(At::Found(Found { trailer: entry.trailer, value }))
     }
 
     pub(crate) fn get_by_hash(
@@ -278,8 +233,7 @@ impl PlainTable {
     ) -> Result<Option<Found>> {
         let mut line = hash::first_line(key.hash, lines.count());
         for _ in 0..lines.count() {
-            let mut places =
-                lines.with(line, &self.source, &self.verified, |line| Places::of(line, key.hash))?;
+            let mut places = lines.with(line, &self.source, |line| Places::of(line, key.hash))?;
             for location in places.by_ref() {
                 match self.newest_at(body, u64::from(location) * UNIT as u64, key, reads)? {
                     At::Other => {}
@@ -324,8 +278,8 @@ enum At {
     Newer(u64),
 }
 
-/// As [`PlainTable::look_in_view`], for a file that is not mapped in one piece.
-fn look_loaded(body: &Body, at: u64, key: &LookupKey<'_>, reads: &Reads<'_>) -> Result<At> {
+/// Compares `key` with the entry at offset `at`.
+fn look_at(body: &Body, at: u64, key: &LookupKey<'_>, reads: &Reads<'_>) -> Result<At> {
     let (entry, start, bytes): (EntryLayout, u64, Slice) = body.data.entry(at, reads)?;
     if entry.key(&bytes) != key.user_key {
         return Ok(At::Other);
@@ -351,13 +305,10 @@ impl Body {
         if data.offset != 0 || data.len == 0 || data.len % UNIT as u64 != 0 || pages > limit {
             return Err(bad("the data lie where they cannot"));
         }
-        let mut ordinal = pages as u32;
-        let mut lines = |section: Section, count: u64| -> Result<Lines> {
+        let lines = |section: Section, count: u64| -> Result<Lines> {
             let count = u32::try_from(count).ok().filter(|&count| u64::from(count) <= limit);
             let count = count.ok_or_else(|| bad("a section claims too many lines"))?;
-            let lines = Lines::open(section.offset, section.len, count, ordinal)?;
-            ordinal += lines.pages();
-            Ok(lines)
+            Lines::open(section.offset, section.len, count)
         };
         let sums = lines(sums, pages.div_ceil(LINE_SUMS as u64))?;
         let hash = section(sections::HASH).map(|section| lines(section, section.extra)).transpose()?;
@@ -375,11 +326,5 @@ impl Body {
             return Err(bad("the keys' common prefix has another length"));
         }
         Ok(Some(Body { data: Data::new(data.len, sums), hash, index, levels, groups, prefix }))
-    }
-
-    /// Returns the total number of checksummed pages in the data, the checksum section and the indexes.
-    fn pages(&self) -> usize {
-        let lines = self.data.sums().pages() + self.hash.map_or(0, |hash| hash.pages()) + self.index.pages();
-        pages_of(self.data.len()) as usize + lines as usize
     }
 }

@@ -27,7 +27,6 @@ const SAMPLES: usize = 16;
 /// next group.
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
     let len = source.len();
-    source.populate(0, usize::try_from(len).unwrap_or(usize::MAX))?;
     let file = source.read(0, usize::try_from(len).unwrap_or(usize::MAX))?;
     let Some(layout) = Layout::of(source, &file)? else { return Ok(()) };
     let data = &file[..layout.data_len];

@@ -32,7 +32,7 @@ impl TableReader for PlainTable {
         let Some(lines) = &body.hash else { return Ok(true) };
         let mut line = hash::first_line(hash, lines.count());
         for _ in 0..lines.count() {
-            let places = lines.with(line, &self.source, &self.verified, |line| Places::of(line, hash))?;
+            let places = lines.with(line, &self.source, |line| Places::of(line, hash))?;
             if places.any() {
                 return Ok(true);
             }
@@ -91,7 +91,6 @@ impl TableReader for PlainTable {
 
     fn heap_bytes(&self) -> usize {
         size_of::<PlainTable>()
-            + self.verified.heap_bytes()
             + self.body.as_ref().map_or(0, |body| body.prefix.len() + body.levels.heap_bytes())
             + self.properties.heap_bytes()
             + self.tombstones.heap_bytes()

@@ -110,7 +110,6 @@ impl Walked<'_> {
         self.start = at;
         let end = self.start + self.bytes.len() as u64;
         let len = (self.len - end).min(CHUNK as u64) as usize;
-        self.source.populate(end, len)?;
         let read = self.source.read(end, len)?;
         self.sums.extend(read.chunks(PAGE).map(esker_table::codec::checksum::crc32c));
         self.bytes.extend_from_slice(&read);

@@ -1,8 +1,7 @@
 //! [`Window`]: the part of the data that a cursor or a search has in memory.
 //!
-//! If the whole file is mapped in one piece, the window covers all of the data, and `ready` is the part that
-//! is verified. Otherwise the window is a part that was read from the file. It is replaced when an entry lies
-//! outside of it. The longer a scan is, the more it reads at once.
+//! It is a verified copy, which is replaced when an entry lies outside of it. The longer a scan is, the more
+//! it reads at once.
 
 use crate::data::{Data, PAGE, Reads};
 use crate::entry::{EntryLayout, MAX_HEADER};
@@ -20,8 +19,6 @@ pub(crate) struct Window {
     /// Where `bytes` begin in the file.
     start: u64,
     bytes: Slice,
-    /// Whether `bytes` covers all of the data, through the memory map.
-    is_whole: bool,
     /// The part of the file that is in `bytes` and verified.
     ready: Range<u64>,
     /// How many bytes are read next.
@@ -36,7 +33,7 @@ impl Window {
         let ahead = data.filter(|_| sequential).map(|data| Readahead::new(data.len()));
         let step = if sequential { MAX_READ.1 } else { PAGE as u64 };
         let foresight = Foresight::default();
-        Window { start: 0, bytes: Slice::new(), is_whole: false, ready: 0..0, step, ahead, foresight }
+        Window { start: 0, bytes: Slice::new(), ready: 0..0, step, ahead, foresight }
     }
 
     /// Prepares for a seek. Resets the read size, unless the cursor is sequential. With `Verify::Always`,
@@ -48,12 +45,6 @@ impl Window {
         if self.ahead.is_none() {
             self.step = PAGE as u64;
         }
-    }
-
-    /// Whether the window covers all of the data, so that it never has to be replaced.
-    #[inline]
-    pub(crate) fn is_whole(&self) -> bool {
-        self.is_whole
     }
 
     /// The bytes of the window from this offset of the file on.
@@ -95,16 +86,16 @@ impl Window {
         data.decode(&self.bytes, at, self.start)
     }
 
-    /// Adds entries to `run`, starting with the entry at offset `at`. The run's buffer begins at offset
-    /// `run_start`. Stops when the run has `want` entries, at offset `limit`, or at the end of the verified
-    /// data. Returns the offset of the next entry.
+    /// Adds entries to `run`, whose buffer begins with the entry at offset `run_start`. Stops when the run
+    /// has `want` entries, at offset `limit`, or at the end of the window. Returns the offset of the next
+    /// entry.
     ///
-    /// This is the hot loop of a scan. `run_start` and `at` must lie in verified data, and `limit` must be a
-    /// multiple of [`UNIT`](crate::entry::UNIT).
-    pub(crate) fn fill(&self, run: &mut Run, run_start: u64, at: u64, limit: u64, want: usize) -> u64 {
+    /// This is the hot loop of a scan. `run_start` must lie in the window, and `limit` must be a multiple of
+    /// [`UNIT`](crate::entry::UNIT).
+    pub(crate) fn fill(&self, run: &mut Run, run_start: u64, limit: u64, want: usize) -> u64 {
         let ready = (run_start - self.start) as usize..(self.ready.end.min(limit) - self.start) as usize;
         let bytes = &self.bytes[ready];
-        let mut next = (at - run_start) as usize;
+        let mut next = 0;
         while run.len() < want {
             match EntryLayout::decode(bytes, next) {
                 Some(entry) if entry.value_end() <= bytes.len() => {
@@ -127,20 +118,11 @@ impl Window {
             return Ok(());
         }
         let page = PAGE as u64;
-        // If the window covers the whole map, extend the verified range `ready` instead of replacing it. That
-        // avoids verifying it again, whether it lies before or after `wanted`.
-        let (follows, precedes) = (
-            self.ready.contains(&wanted.start) || self.ready.end == wanted.start,
-            self.ready.contains(&wanted.end) || self.ready.start == wanted.end,
-        );
-        let is_new = self.ready.is_empty();
-        let start =
-            if self.is_whole && follows && !is_new { self.ready.end } else { wanted.start / page * page };
+        let precedes = self.ready.contains(&wanted.end) || self.ready.start == wanted.end;
+        let start = wanted.start / page * page;
         let mut end = wanted.end;
-        if !precedes || is_new {
+        if !precedes || self.ready.is_empty() {
             end = end.max(start.saturating_add(self.step)).next_multiple_of(page);
-        } else if self.is_whole {
-            end = self.ready.start.max(start);
         }
         let range = start..end.min(data.len()).max(start);
         match &mut self.ahead {
@@ -151,18 +133,6 @@ impl Window {
                 self.foresight.bring_in(reads.source, data.len());
                 self.step = (self.step * 2).min(MAX_READ.0);
             }
-        }
-        if reads.source.is_mapped()
-            && let Some(bytes) = reads.source.lent(0, data.len() as usize)
-        {
-            data.ensure(range.clone(), reads)?;
-            let joined = !is_new && self.is_whole && (follows || precedes);
-            self.ready =
-                if joined { self.ready.start.min(range.start)..self.ready.end.max(range.end) } else { range };
-            if !self.is_whole {
-                (self.start, self.bytes, self.is_whole) = (0, bytes, true);
-            }
-            return Ok(());
         }
         (self.ready, self.bytes) = (0..0, Slice::new());
         (self.start, self.bytes) = data.load(range, &reads.keeping(self.foresight.shall_keep()))?;

@@ -12,7 +12,7 @@ pub struct FormatId(pub u32);
 impl FormatId {
     /// `block`, which compresses whole blocks.
     pub const BLOCK: FormatId = FormatId(1);
-    /// `plain`, uncompressed, made for mapped files.
+    /// `plain`, uncompressed, with a hash index.
     pub const PLAIN: FormatId = FormatId(2);
     /// `leveldb`, LevelDB's tables.
     pub const LEVELDB: FormatId = FormatId(3);

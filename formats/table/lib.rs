@@ -7,7 +7,7 @@
 //! | part | what it is |
 //! |---|---|
 //! | [`key`] | sequence numbers, kinds, internal keys and their order |
-//! | [`Slice`] | reference-counted bytes in a memory map, a cached block or the heap |
+//! | [`Slice`] | reference-counted bytes, such as a part of a cached block |
 //! | [`TableFormat`] | a format: its number, what it can store, how to write and open its tables |
 //! | [`TableWriter`] | writes a table from entries in order |
 //! | [`TableReader`] | an open table: lookups, cursors, estimates, verification |

@@ -4,17 +4,16 @@ use crate::writer::RawBlock;
 use crate::{Fragments, LookupKey, Properties, Result, Slice, TableCursor, Trailer};
 use std::sync::Arc;
 
-/// When a block's checksum is verified.
+/// Whether a read may use blocks that were verified earlier. Bytes from the file are verified in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Verify {
-    /// A block in a memory map is verified the first time it is read. A block read by position (`pread`) is
-    /// verified on every read. The cache holds only verified blocks.
+    /// A block is verified each time that it is loaded from the file. The cache holds verified copies, which
+    /// are used as they are.
     #[default]
-    FirstTouch,
-    /// A block is verified every time it is loaded, and it is always loaded from the file instead of the
-    /// cache. Filters, and the indexes of the `plain` format, are still verified as with
-    /// [`FirstTouch`](Verify::FirstTouch).
+    OnLoad,
+    /// Blocks are loaded from the file and verified, even if the cache has them. Filters, and the indexes of
+    /// the `plain` format, may still come from the cache.
     Always,
 }
 
@@ -22,7 +21,7 @@ pub enum Verify {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReadOptions {
-    /// When checksums are verified.
+    /// Whether blocks may come from the cache.
     pub verify: Verify,
     /// Whether the reader may insert data blocks into the block cache. Compactions and long scans set this to
     /// false, because their blocks would displace others that are needed again.
@@ -37,12 +36,12 @@ pub struct ReadOptions {
 
 impl Default for ReadOptions {
     fn default() -> ReadOptions {
-        ReadOptions { verify: Verify::FirstTouch, fill_cache: true, sequential: false, skip_damaged: false }
+        ReadOptions { verify: Verify::OnLoad, fill_cache: true, sequential: false, skip_damaged: false }
     }
 }
 
 impl ReadOptions {
-    /// Sets when checksums are verified.
+    /// Sets whether blocks may come from the cache.
     #[must_use]
     pub fn with_verify(mut self, verify: Verify) -> Self {
         self.verify = verify;
@@ -84,6 +83,9 @@ pub struct Found {
 pub type CursorMaker = Box<dyn Fn(&ReadOptions) -> Box<dyn TableCursor> + Send + Sync>;
 
 /// An open table. All methods may be called from several threads at once.
+///
+/// The file may become damaged at any moment, also where it was read before. So every answer, including
+/// "absent", must rest on bytes that were verified after they were [read](crate::BlockSource::read).
 pub trait TableReader: Send + Sync {
     /// The table's properties. The reader has them in memory.
     fn properties(&self) -> &Properties;
@@ -164,7 +166,7 @@ pub trait TableReader: Send + Sync {
     /// `Corruption` for the first damage found. `Io` and `Unsupported` as in [`get`](TableReader::get).
     fn verify(&self) -> Result<()>;
 
-    /// The heap memory of this reader in bytes, without cached blocks and maps.
+    /// The heap memory of this reader in bytes, without cached blocks.
     fn heap_bytes(&self) -> usize;
 
     /// For tools: describes each part of the file in one line, with its offset, its length and its meaning.

@@ -4,7 +4,7 @@
 //!   Slice ┌───────────┐
 //!         │ data  ────┼──────────────┐
 //!         │ len       │              ▼
-//!         │ owner ────┼──► Arc<  ...[bytes]...  >    a map, a decoded block, a memtable's arena, a Vec
+//!         │ owner ────┼──► Arc<  ...[bytes]...  >    a block, a memtable's arena, a Vec
 //!         └───────────┘
 //! ```
 //!
@@ -46,14 +46,16 @@ enum Holder {
 /// The allocation unit of a `Growing` buffer, in bytes.
 const LINE: usize = 64;
 
+/// From this length on, a copy is worth a second allocation: only a `Vec` can be allocated fallibly.
+const LONG_COPY: usize = 64 << 10;
+
 /// A buffer of 64-byte units whose end may stay uninitialised.
 type Lines = Arc<[MaybeUninit<[u8; LINE]>]>;
 
 /// Immutable bytes with a reference count. Cloning and sub-slicing copy no bytes.
 ///
-/// A slice keeps its whole owner alive. A small value from a mapped table keeps the file mapped until the
-/// slice is dropped, and if the table is obsolete, the file keeps its disk space. To keep a value for long,
-/// use [`Slice::detach`].
+/// A slice keeps its whole owner alive. A small value keeps the block or the memtable that it comes from
+/// until the slice is dropped. To keep a value for long, use [`Slice::detach`].
 ///
 /// ```
 /// use esker_table::Slice;
@@ -92,6 +94,21 @@ impl Slice {
             return Slice::new();
         }
         Slice::from(Arc::<[u8]>::from(bytes))
+    }
+
+    /// Like [`copy_from`](Slice::copy_from), but a lack of memory for a long copy is an error and no abort.
+    ///
+    /// # Errors
+    /// `OutOfMemory`.
+    #[inline]
+    pub fn try_copy_from(bytes: &[u8]) -> std::io::Result<Slice> {
+        if bytes.len() < LONG_COPY {
+            return Ok(Slice::copy_from(bytes));
+        }
+        let mut copy = Vec::new();
+        copy.try_reserve_exact(bytes.len())?;
+        copy.extend_from_slice(bytes);
+        Ok(Slice::from(copy))
     }
 
     /// Allocates `len` zero bytes, and calls `fill` to overwrite them. Returns `None` if `fill` does.

@@ -2,12 +2,15 @@
 //!
 //! A [`ByteSource`] is a file of fixed length: mapped, read by position (as with `pread`), or in memory. A
 //! [`BlockSource`] is a byte source with the block cache. A format reads its tables from a [`BlockSource`].
+//!
+//! The kernel may evict a mapped page at any moment and read it again, with whatever the device returns then.
+//! So a checksum proves nothing about a map, only about a copy. A [`BlockSource`] hands out only copies. A
+//! format verifies each before it uses it, and may then keep it for as long as it likes.
 
-use crate::stripes::Stripes;
 pub use crate::stripes::thread_number;
 use crate::{Result, Slice, TableError};
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// A hint about how a part of a file will be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +26,7 @@ pub enum Advice {
     DontNeed,
 }
 
-/// The bytes of one file. Neither its length nor its content ever changes.
+/// The bytes of one file. Nobody writes to it, but damage may make two reads of a range differ.
 pub trait ByteSource: Send + Sync {
     /// The length in bytes.
     fn len(&self) -> u64;
@@ -39,15 +42,9 @@ pub trait ByteSource: Send + Sync {
     /// `UnexpectedEof` if the file ends before the range does. Any error of the device.
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice>;
 
-    /// Whether [`read`](ByteSource::read) returns the file's own memory, so that uncompressed blocks need no
-    /// cache. The answer never changes.
+    /// Whether [`read`](ByteSource::read) returns the file's own memory, which may change even while the
+    /// caller holds it. The answer never changes.
     fn is_mapped(&self) -> bool;
-
-    /// Returns the whole file, if it is mapped in one piece. Call [`populate`](ByteSource::populate) on a
-    /// range before you read it.
-    fn whole(&self) -> Option<Slice> {
-        None
-    }
 
     /// Returns a source that reads the same file by position (`pread`), if that is currently faster than the
     /// memory map. That is the case when the store's tables are larger than memory. The answer may change at
@@ -57,8 +54,7 @@ pub trait ByteSource: Send + Sync {
     }
 
     /// Faults a range of a mapped file into memory, so that a device failure becomes an error instead of a
-    /// signal. Call this before the first read of a range, unless you know that the range is in memory. For a
-    /// file that is not mapped, this method may do nothing.
+    /// signal. Call this before each read. For a file that is not mapped, this method may do nothing.
     ///
     /// # Errors
     /// The error of the device.
@@ -139,26 +135,10 @@ pub trait BlockCache: Send + Sync {
     }
 }
 
-/// A reference to a mapped file. Its own reference count has a cache line to itself.
-#[repr(align(64))]
-struct Share(Slice);
-
-impl AsRef<[u8]> for Share {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
 /// The bytes of one table, and the block cache.
 #[derive(Clone)]
 pub struct BlockSource {
     bytes: Arc<dyn ByteSource>,
-    /// The whole file, if it is mapped in one piece. Reading from this slice needs no dynamic call, and a
-    /// borrowed [`view`](BlockSource::view) does not touch a reference count.
-    whole: Option<Slice>,
-    /// The slices that readers get are parts of these, which hold `whole`. Each is made when a thread first
-    /// needs it.
-    shares: Arc<Stripes<OnceLock<Slice>>>,
     /// Whether the file is mapped, which never changes.
     is_mapped: bool,
     cache: Option<Arc<dyn BlockCache>>,
@@ -168,8 +148,7 @@ pub struct BlockSource {
 impl BlockSource {
     /// Reads from `bytes` without a cache.
     pub fn new(bytes: Arc<dyn ByteSource>) -> BlockSource {
-        let (whole, is_mapped) = (bytes.whole(), bytes.is_mapped());
-        BlockSource { whole, shares: Arc::default(), is_mapped, bytes, cache: None, table: 0 }
+        BlockSource { is_mapped: bytes.is_mapped(), bytes, cache: None, table: 0 }
     }
 
     /// Reads from `bytes` and keeps blocks in `cache` under the number `table`. No other table may use this
@@ -193,29 +172,32 @@ impl BlockSource {
         self.bytes.is_empty()
     }
 
-    /// Whether reads return the file's own memory.
+    /// Whether the file is mapped, so that a read needs no system call.
     #[inline]
     pub fn is_mapped(&self) -> bool {
         self.is_mapped
     }
 
-    /// The underlying bytes.
+    /// The underlying bytes. What they return is no copy if they are [mapped](ByteSource::is_mapped).
     pub fn bytes(&self) -> &Arc<dyn ByteSource> {
         &self.bytes
     }
 
-    /// The `len` bytes at `offset` of the file.
+    /// A copy of the `len` bytes at `offset` of the file. Verify it before you use it, even if an earlier
+    /// copy of the same range was intact.
     ///
     /// # Errors
     /// `Corruption` if the range does not lie within the file, because then the handle of the block is
-    /// damaged. `Io` if the device failed.
+    /// damaged. `Io` if the device failed, or there is no memory for the copy.
     #[inline]
     pub fn read(&self, offset: u64, len: usize) -> Result<Slice> {
-        if let Some(lent) = self.lent(offset, len) {
-            return Ok(lent);
-        }
         self.check(offset, len)?;
-        self.bytes.read(offset, len).map_err(TableError::Io)
+        if !self.is_mapped {
+            return self.bytes.read(offset, len).map_err(TableError::Io);
+        }
+        self.bytes.populate(offset, len).map_err(TableError::Io)?;
+        let mapped = self.bytes.read(offset, len).map_err(TableError::Io)?;
+        Slice::try_copy_from(&mapped).map_err(TableError::Io)
     }
 
     /// Returns whether the file is mapped but currently faster to read by position. See
@@ -230,44 +212,9 @@ impl BlockSource {
     /// # Errors
     /// As [`read`](BlockSource::read).
     pub fn read_at(&self, offset: u64, len: usize) -> Result<Slice> {
-        let Some(file) = self.bytes.by_position() else {
-            if self.is_mapped {
-                // The caller expected a read by position, so it has not called `populate`. But the source may
-                // have switched back to the memory map since the caller checked.
-                self.populate(offset, len)?;
-            }
-            return self.read(offset, len);
-        };
+        let Some(file) = self.bytes.by_position() else { return self.read(offset, len) };
         self.check(offset, len)?;
         file.read(offset, len).map_err(TableError::Io)
-    }
-
-    /// Borrows `len` bytes at `offset` from the memory map. Returns `None` if the file is not mapped in one
-    /// piece, or if the range lies outside the file. Call [`populate`](BlockSource::populate) on the range
-    /// before you read it.
-    #[inline]
-    pub fn view(&self, offset: u64, len: usize) -> Option<&[u8]> {
-        let whole = self.whole.as_ref()?;
-        let (start, end) = range_of(whole, offset, len)?;
-        Some(&whole[start..end])
-    }
-
-    /// As [`view`](BlockSource::view), but returns a slice that shares the file's memory.
-    #[inline]
-    pub fn lent(&self, offset: u64, len: usize) -> Option<Slice> {
-        let whole = self.whole.as_ref()?;
-        let (start, end) = range_of(whole, offset, len)?;
-        let share = || Slice::from_owner(Arc::new(Share(whole.clone())));
-        Some(self.shares.mine().get_or_init(share).slice(start..end))
-    }
-
-    /// Clones a slice that all threads use. If it lies in the file's memory, they do not write the same
-    /// reference count.
-    #[inline]
-    pub fn lend_again(&self, part: &Slice) -> Slice {
-        let offset =
-            self.whole.as_ref().and_then(|whole| part.as_ptr().addr().checked_sub(whole.as_ptr().addr()));
-        offset.and_then(|offset| self.lent(offset as u64, part.len())).unwrap_or_else(|| part.clone())
     }
 
     fn check(&self, offset: u64, len: usize) -> Result<()> {
@@ -280,7 +227,7 @@ impl BlockSource {
         Ok(())
     }
 
-    /// See [`ByteSource::populate`].
+    /// Brings a range of a mapped file into memory with one request, ahead of the reads of its parts.
     ///
     /// # Errors
     /// As [`read`](BlockSource::read).
@@ -346,13 +293,6 @@ impl BlockSource {
 
     /// Inserts a block that the cache [wants](BlockSource::wants).
     pub fn insert_block(&self, offset: u64, block: CachedBlock) {
-        // Never cache bytes that point into the memory map. They need no caching, and the cache would keep
-        // the whole map alive. This case arises when a reader decides to cache a block, and the source then
-        // switches from reads by position back to the map.
-        let is_mapped = |whole: &Slice| whole.as_ptr_range().contains(&block.bytes().as_ptr());
-        if self.whole.as_ref().is_some_and(is_mapped) {
-            return;
-        }
         if let Some(cache) = &self.cache {
             cache.insert_block(self.table, offset, block);
         }
@@ -377,13 +317,6 @@ impl std::fmt::Debug for BlockSource {
     }
 }
 
-#[inline]
-fn range_of(whole: &[u8], offset: u64, len: usize) -> Option<(usize, usize)> {
-    let start = usize::try_from(offset).ok()?;
-    let end = start.checked_add(len).filter(|&end| end <= whole.len())?;
-    Some((start, end))
-}
-
 /// A file in memory. It counts as mapped, since reading copies nothing.
 struct Memory(Slice);
 
@@ -393,12 +326,9 @@ impl ByteSource for Memory {
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        let (start, end) = range_of(&self.0, offset, len).ok_or(io::ErrorKind::UnexpectedEof)?;
-        Ok(self.0.slice(start..end))
-    }
-
-    fn whole(&self) -> Option<Slice> {
-        Some(self.0.clone())
+        let start = usize::try_from(offset).map_err(|_| io::ErrorKind::UnexpectedEof)?;
+        let end = start.checked_add(len).filter(|&end| end <= self.0.len());
+        Ok(self.0.slice(start..end.ok_or(io::ErrorKind::UnexpectedEof)?))
     }
 
     fn is_mapped(&self) -> bool {
@@ -419,26 +349,13 @@ mod tests {
         assert!(source.populate(2, 2).unwrap_err().is_corruption());
     }
 
-    #[derive(Default)]
-    struct Counting(std::sync::atomic::AtomicUsize);
-
-    impl BlockCache for Counting {
-        fn get(&self, _: u64, _: u64) -> Option<Slice> {
-            None
-        }
-        fn insert(&self, _: u64, _: u64, _: Slice) {
-            self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        }
-    }
-
     #[test]
-    fn a_part_of_the_map_is_not_cached() {
-        let cache = Arc::new(Counting::default());
-        let bytes = Arc::new(Memory(vec![1u8, 2, 3].into()));
-        let source = BlockSource::with_cache(bytes, cache.clone(), 1);
-        source.insert(0, &source.read(1, 2).unwrap());
-        assert_eq!(cache.0.load(std::sync::atomic::Ordering::Relaxed), 0);
-        source.insert(0, &Slice::copy_from(&[2, 3]));
-        assert_eq!(cache.0.load(std::sync::atomic::Ordering::Relaxed), 1);
+    fn no_read_returns_a_part_of_the_map() {
+        let map = Slice::from(vec![1u8, 2, 3]);
+        let source = BlockSource::from_memory(map.clone());
+        for read in [source.read(1, 2).unwrap(), source.read_at(1, 2).unwrap()] {
+            assert_eq!(read, [2u8, 3]);
+            assert!(!map.as_ptr_range().contains(&read.as_ptr()));
+        }
     }
 }

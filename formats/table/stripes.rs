@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The least and the most stripes. Each open table has that many references to its map.
+/// The least and the most stripes. Each open table has that many references to its reader.
 const COUNTS: (usize, usize) = (16, 128);
 
 /// Numbers the threads in the order in which they first ask. Counters and slots use it to give each thread a

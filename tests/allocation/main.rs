@@ -1,5 +1,5 @@
-//! Counts the heap allocations on the hot paths: none for a buffered put, none for a get of a cached or
-//! mapped value, none for a step of a cursor that has its buffers and reads mapped, uncompressed blocks.
+//! Counts the heap allocations on the hot paths: none for a buffered put, none for a get of a cached
+//! value, and for a cursor that has its buffers only those of the blocks that it reads from a file.
 //!
 //! Unlike times, counts are exact. The allocator counts only what the test's own thread allocates, so
 //! background work does not change the result. [`growth`] checks that no cost grows faster than the job.
@@ -78,16 +78,10 @@ fn gets_from_tables(format: &str, compression: Compression, table_io: TableIo) -
 }
 
 #[test]
-fn a_get_from_a_mapped_block_allocates_nothing() {
-    for format in ["block", "dict"] {
-        assert_eq!(gets_from_tables(format, Compression::None, TableIo::Mmap), 0);
-    }
-}
-
-#[test]
 fn a_get_from_a_cached_block_allocates_nothing() {
     assert_eq!(gets_from_tables("block", Compression::Lz4, TableIo::Mmap), 0);
     for format in ["block", "dict"] {
+        assert_eq!(gets_from_tables(format, Compression::None, TableIo::Mmap), 0);
         assert_eq!(gets_from_tables(format, Compression::None, TableIo::Pread), 0);
     }
 }
@@ -115,7 +109,7 @@ fn mixed(format: &str, compression: Compression, table_io: TableIo) -> (tempfile
 }
 
 #[test]
-fn a_cursor_that_has_its_buffers_allocates_nothing() {
+fn a_cursor_that_has_its_buffers_allocates_only_blocks() {
     for (format, compression, table_io) in [
         ("dict", Compression::None, TableIo::Mmap),
         ("block", Compression::None, TableIo::Mmap),
@@ -145,10 +139,8 @@ fn a_cursor_that_has_its_buffers_allocates_nothing() {
         round();
         let made = allocations(round);
         println!("{made} allocations by a cursor, {compression:?}, {table_io:?}");
-        // A long scan does not fill the cache. Each block that it cannot borrow from a memory map takes an
-        // allocation.
-        let is_lent = (compression, table_io) == (Compression::None, TableIo::Mmap);
-        let most = if is_lent { 0 } else { 2 * PUTS / 25 };
+        // A long scan does not fill the cache. So each block that is not cached takes an allocation.
+        let most = 2 * PUTS / 25;
         assert!(made <= most, "{made} allocations for {PUTS} pairs, {compression:?}, {table_io:?}");
     }
 }

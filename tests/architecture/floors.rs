@@ -17,7 +17,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "formats/conformance/promises",
         "block_copy cursor damage device_failures equal_bytes estimates filter lookups order properties \
-         range_tombstones round_trip salvage sources_agree split_points",
+         range_tombstones round_trip salvage sources_agree split_points < later_damage",
     ),
     ("formats/leveldb", "block_based < filter < writer"),
     (
@@ -38,7 +38,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("formats/table/codec", "checksum error lz4 varint < zstandard < compression"),
     (
         "formats/table/layout",
-        "cuts position stored verified < lines sections < gap output tail < readahead tombstones < \
+        "cuts position stored < lines sections < gap output tail < readahead tombstones < \
          entries",
     ),
     (

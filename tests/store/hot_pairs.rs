@@ -112,7 +112,9 @@ fn false_positives_of_filters_are_remembered() {
     store.pass(absent.clone());
     let before = store.db.stats();
     assert_eq!(store.pass(absent), 0);
-    assert_eq!(store.db.stats().cache_hits, before.cache_hits, "no block is needed");
+    let after = store.db.stats();
+    let filter_pages = after.table_probes - before.table_probes;
+    assert_eq!(after.cache_hits - before.cache_hits, filter_pages, "no other block is needed");
 }
 
 #[test]
@@ -171,7 +173,8 @@ fn operands_are_cached_only_for_repeated_gets() {
     let before = db.stats();
     get();
     let after = db.stats();
-    assert_eq!((after.cache_hits, after.cache_misses), (before.cache_hits, before.cache_misses));
+    // The get asks the filter of the newest table, and then the chain asks those of all three.
+    assert_eq!((after.cache_hits, after.cache_misses), (before.cache_hits + 4, before.cache_misses));
 }
 
 #[test]

@@ -123,7 +123,7 @@ fn a_drop_gives_back_what_was_reserved_for_the_keyspace() {
 }
 
 #[test]
-fn a_keyspace_of_plain_tables_answers_and_needs_no_cache() {
+fn a_keyspace_of_plain_tables_answers() {
     let dir = tempfile::tempdir().unwrap();
     let options = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
     let db = Db::builder().keyspace_defaults(options).open(dir.path()).unwrap();
@@ -135,8 +135,7 @@ fn a_keyspace_of_plain_tables_answers_and_needs_no_cache() {
     assert!(db.get("elsewhere").unwrap().is_none());
     assert_eq!(db.range(..).count(), PAIRS as usize - 1);
     assert_eq!(db.range(..).rev().count(), PAIRS as usize - 1);
-    assert_eq!(db.stats().cache_bytes, 0);
-    db.verify().unwrap();
+    assert!(db.verify().unwrap().is_intact());
 }
 
 #[test]

@@ -9,7 +9,7 @@ use esker_table::layout::stored;
 use esker_table::random::Random;
 use esker_table::{
     BlockCache, BlockSource, ByteSource, CachedBlock, LookupKey, ReadOptions, Run, Slice, TableFormat,
-    TableReader, Trailer, Verify, WriteOptions,
+    TableReader, Trailer, WriteOptions,
 };
 use std::collections::HashMap;
 use std::io::{self, Write};
@@ -72,10 +72,6 @@ impl ByteSource for Switched {
         true
     }
 
-    fn whole(&self) -> Option<Slice> {
-        Some(self.map.clone())
-    }
-
     fn by_position(&self) -> Option<&dyn ByteSource> {
         self.is_larger_than_memory.load(Ordering::Relaxed).then_some(&self.file)
     }
@@ -125,18 +121,6 @@ impl BlockCache for KeepAll {
 }
 
 #[test]
-fn a_value_out_of_a_map_is_not_copied() {
-    let file = Slice::from(table(1000, 100, BlockFormat::new(), &WriteOptions::default()));
-    let within = file.as_ptr() as usize..file.as_ptr() as usize + file.len();
-    let reader = BlockFormat::new().open(BlockSource::from_memory(file)).unwrap();
-    for i in 0..1000 {
-        let found =
-            reader.get(&LookupKey::new(&key(i), MAX_SEQNO), &ReadOptions::default()).unwrap().unwrap();
-        assert!(within.contains(&(found.value.as_ptr() as usize)));
-    }
-}
-
-#[test]
 fn verification_finds_every_changed_byte() {
     let tiny = WriteOptions::default().with_block_size(256).with_index_block_size(200);
     for (format, options) in [
@@ -158,39 +142,6 @@ fn verification_finds_every_changed_byte() {
             }
         }
     }
-}
-
-#[test]
-fn every_read_is_verified_if_asked() {
-    // A source that changes while the reader uses it, as a failing device does.
-    struct Rotting {
-        good: Slice,
-        bad: Slice,
-        rotten: AtomicBool,
-    }
-    impl ByteSource for Rotting {
-        fn len(&self) -> u64 {
-            self.good.len() as u64
-        }
-        fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-            let now = if self.rotten.load(Ordering::Relaxed) { &self.bad } else { &self.good };
-            Ok(now.slice(offset as usize..offset as usize + len))
-        }
-        fn is_mapped(&self) -> bool {
-            true
-        }
-    }
-    let file = table(50, 100, BlockFormat::new(), &WriteOptions::default());
-    let mut bad = file.clone();
-    bad[..4000].fill(0xee);
-    let source = Arc::new(Rotting { good: file.into(), bad: bad.into(), rotten: false.into() });
-    let reader = BlockFormat::new().open(BlockSource::new(source.clone())).unwrap();
-    let first_key = key(0);
-    let (lookup, options) =
-        (LookupKey::new(&first_key, MAX_SEQNO), ReadOptions::default().with_verify(Verify::Always));
-    assert!(reader.get(&lookup, &options).unwrap().is_some());
-    source.rotten.store(true, Ordering::Relaxed);
-    assert!(reader.get(&lookup, &options).unwrap_err().is_corruption());
 }
 
 #[test]
@@ -429,12 +380,14 @@ impl Opened {
 fn where_memory_is_small_compressed_blocks_are_kept_as_they_are_stored() {
     let plain = WriteOptions::default().with_compression(Compression::None);
     let lz4 = WriteOptions::default().with_compression(Compression::Lz4);
+    // Two data blocks, a partition of the index for each, and a page of the filter.
+    const KEPT: usize = 5;
     for (options, stored) in [(lz4, 2), (plain, 0)] {
         let opened = Opened::new(table(20_000, 100, BlockFormat::new(), &options), BlockFormat::new());
         let larger = |yes| opened.source.is_larger_than_memory.store(yes, Ordering::Relaxed);
         let (found, seen) = (opened.value(&key(7_777)), opened.scanned(&key(12_345)));
         assert!(found.len() == 100 && seen.len() == 100);
-        assert_eq!(opened.kept(), (2, stored));
+        assert_eq!(opened.kept(), (KEPT, stored));
         assert_eq!(opened.cache.1.load(Ordering::Relaxed), 2, "what the system holds too is offered as that");
         let read = opened.source.file.read.load(Ordering::Relaxed);
         assert!(read > 0);
@@ -451,10 +404,10 @@ fn where_memory_is_small_compressed_blocks_are_kept_as_they_are_stored() {
             // The tables fit into memory again, so decoded blocks replace the compressed ones.
             larger(false);
         }
-        assert_eq!(opened.kept(), (2, 0));
+        assert_eq!(opened.kept(), (KEPT, 0));
         larger(true);
         assert_eq!([opened.value(&key(7_777)), opened.scanned(&key(12_345))], [found, seen]);
-        assert_eq!((opened.kept(), opened.source.file.read.load(Ordering::Relaxed)), ((2, 0), read));
+        assert_eq!((opened.kept(), opened.source.file.read.load(Ordering::Relaxed)), ((KEPT, 0), read));
     }
 }
 

@@ -119,7 +119,7 @@ fn interrogate(subject: &Subject<'_>, bytes: &[u8], content: &Content) {
     }
 }
 
-fn damage(error: esker_table::TableError) -> Result<()> {
+pub(super) fn damage(error: esker_table::TableError) -> Result<()> {
     assert_typed(&error);
     Ok(())
 }

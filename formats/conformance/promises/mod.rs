@@ -7,6 +7,7 @@ pub(crate) mod device_failures;
 pub(crate) mod equal_bytes;
 pub(crate) mod estimates;
 pub(crate) mod filter;
+pub(crate) mod later_damage;
 pub(crate) mod lookups;
 pub(crate) mod order;
 pub(crate) mod properties;

@@ -45,6 +45,7 @@ enum Defect {
     SalvagesDamage,
     LookupsUnverified,
     TouchesUnpopulated,
+    AnswersFromMap,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,14 +85,17 @@ impl TableFormat for Toy {
 
     fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>> {
         let len = source.len() as usize;
-        if self.defect != Defect::TouchesUnpopulated {
-            source.populate(0, len)?;
-        }
         if len == 0 && self.defect == Defect::OpensUnfinished {
             let (entries, properties) = (Vec::new(), Properties::default());
             return Ok(Arc::new(ToyTable { entries, len: 0, right: true, toy: *self, properties }));
         }
-        let file = source.read(0, len).map_err(|error| match error {
+        let from_map = || source.bytes().read(0, len).map_err(TableError::Io);
+        let file = match self.defect {
+            Defect::TouchesUnpopulated => from_map(),
+            Defect::AnswersFromMap => source.populate(0, len).and_then(|()| from_map()),
+            _ => source.read(0, len),
+        };
+        let file = file.map_err(|error| match error {
             TableError::Io(_) if self.defect == Defect::DeviceErrorAsCorruption => {
                 TableError::corruption(0, "?")
             }
@@ -383,6 +387,7 @@ fn every_defect_is_found() {
         (Defect::SalvagesDamage, suite::salvage_invents_nothing, "salvage"),
         (Defect::LookupsUnverified, suite::a_changed_byte_is_damage, "lookups in damage"),
         (Defect::TouchesUnpopulated, suite::a_failing_device_is_told, "maps"),
+        (Defect::AnswersFromMap, suite::damage_after_a_read_is_damage, "later damage"),
         (Defect::TombstoneTaken, suite::range_tombstones_come_back, "tombstones"),
     ];
     for (defect, promise, name) in cases {

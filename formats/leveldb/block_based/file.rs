@@ -195,12 +195,8 @@ impl BlockFile {
             return Ok(block);
         }
         let block = read()?;
-        if options.fill_cache && self.source.wants() {
-            // The cache takes no part of a map. A copy saves the system call and the checksum of the next
-            // read.
-            let is_mapped =
-                self.source.view(handle.offset, 1).is_some_and(|first| first.as_ptr() == block.as_ptr());
-            self.source.insert(handle.offset, &if is_mapped { block.detach() } else { block.clone() });
+        if options.fill_cache {
+            self.source.keep(handle.offset, &block);
         }
         Ok(block)
     }

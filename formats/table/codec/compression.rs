@@ -22,7 +22,7 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Compression {
-    /// No compression. A mapped block is read in place.
+    /// No compression.
     #[default]
     None,
     /// LZ4: fast in both directions.

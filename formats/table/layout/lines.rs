@@ -11,9 +11,8 @@
 //! ```
 //!
 //! A lookup reads one cache line, so it needs only the page that holds that line. The page comes from the
-//! memory map, the block cache or a 4 KiB read. The reader itself keeps no pages.
+//! block cache, or is read from the file and verified. The reader itself keeps no pages.
 
-use super::verified::Verified;
 use crate::codec::checksum::crc32c;
 use crate::{BlockSource, Result, Slice, TableError};
 
@@ -55,21 +54,18 @@ pub fn paged_len(lines: u64) -> u64 {
 pub struct Lines {
     offset: u64,
     count: u32,
-    /// The number of the first page's bit in [`Verified`]. The bits of the other pages follow.
-    ordinal: u32,
 }
 
 impl Lines {
-    /// Opens an array of `count` lines that occupies `len` bytes at `offset`. `ordinal` is the index of the
-    /// first page's bit in [`Verified`].
+    /// Opens an array of `count` lines that occupies `len` bytes at `offset`.
     ///
     /// # Errors
     /// `Corruption` if there is no line, or the length is wrong.
-    pub fn open(offset: u64, len: u64, count: u32, ordinal: u32) -> Result<Lines> {
+    pub fn open(offset: u64, len: u64, count: u32) -> Result<Lines> {
         if count == 0 || paged_len(u64::from(count)) != len {
             return Err(TableError::corruption(offset, format!("{count} lines do not fill {len} bytes")));
         }
-        Ok(Lines { offset, count, ordinal })
+        Ok(Lines { offset, count })
     }
 
     /// The number of lines, at least one.
@@ -97,47 +93,24 @@ impl Lines {
     /// # Errors
     /// `Corruption` or `Io` if its page cannot be read, or there is no such line.
     #[inline]
-    pub fn with<R>(
-        &self,
-        number: u32,
-        source: &BlockSource,
-        verified: &Verified,
-        f: impl FnOnce(&[u8; LINE]) -> R,
-    ) -> Result<R> {
-        let page = number / PAGE_LINES as u32;
+    pub fn with<R>(&self, number: u32, source: &BlockSource, f: impl FnOnce(&[u8; LINE]) -> R) -> Result<R> {
+        let bytes = self.page(number / PAGE_LINES as u32, source)?;
         let within = number as usize % PAGE_LINES * LINE;
-        if number < self.count && verified.get(self.ordinal + page) {
-            let at = self.offset + u64::from(page) * PAGE as u64 + within as u64;
-            if let Some(line) = source.view(at, LINE).and_then(<[u8]>::first_chunk) {
-                return Ok(f(line));
-            }
-        }
-        let bytes = self.page(page, source, verified)?;
         match bytes.get(within..).and_then(<[u8]>::first_chunk) {
             Some(line) if number < self.count => Ok(f(line)),
             _ => Err(TableError::corruption(self.offset, format!("there is no line {number}"))),
         }
     }
 
-    fn page(&self, page: u32, source: &BlockSource, verified: &Verified) -> Result<Slice> {
+    fn page(&self, page: u32, source: &BlockSource) -> Result<Slice> {
         if page >= self.pages() {
             return Err(TableError::corruption(self.offset, format!("there is no page {page} of lines")));
         }
         let at = self.offset + u64::from(page) * PAGE as u64;
-        let ordinal = self.ordinal + page;
-        let lines_len = self.lines_in(page) * LINE;
-        if source.is_mapped() {
-            if !verified.get(ordinal) {
-                source.populate(at, lines_len + LINE)?;
-                check_page(&source.read(at, lines_len + LINE)?, at)?;
-                verified.set(ordinal);
-            }
-            return source.read(at, lines_len);
-        }
         if let Some(page) = source.cached(at) {
             return Ok(page);
         }
-        let bytes = source.read(at, lines_len + LINE)?;
+        let bytes = source.read(at, (self.lines_in(page) + 1) * LINE)?;
         check_page(&bytes, at)?;
         source.keep(at, &bytes);
         Ok(bytes)
@@ -152,7 +125,6 @@ impl Lines {
         for page in 0..self.pages() {
             let at = self.offset + u64::from(page) * PAGE as u64;
             let len = (self.lines_in(page) + 1) * LINE;
-            source.populate(at, len)?;
             let bytes = source.read(at, len)?;
             check_page(&bytes, at)?;
             lines.extend_from_slice(&bytes.as_chunks::<LINE>().0[..self.lines_in(page)]);

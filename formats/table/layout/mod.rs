@@ -15,7 +15,6 @@
 //! | [`sections`] | where each part of a table lies |
 //! | [`lines`] | cache lines in pages that are verified one at a time |
 //! | [`tombstones`] | the block with a table's range tombstones |
-//! | [`verified`] | which blocks are verified |
 //! | [`entries`] | validates and counts the entries added to a writer |
 //! | [`output`] | a table writer's output file |
 //! | [`tail`] | the end of a file, which a reader reads first |
@@ -37,4 +36,3 @@ pub mod sections;
 pub mod stored;
 pub mod tail;
 pub mod tombstones;
-pub mod verified;

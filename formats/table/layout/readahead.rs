@@ -173,25 +173,24 @@ impl Foresight {
     /// Reads ahead if the cursor is scanning. Call this after a cache miss.
     ///
     /// Asks the OS to prefetch the next blocks, but nothing beyond offset `limit`. A forward scan of a mapped
-    /// file also brings many blocks into memory with one call. Returns `true` if that has put the current
-    /// block in memory. Ignores device errors: the read that needs the block will report them.
-    pub fn bring_in(&mut self, source: &BlockSource, limit: u64) -> bool {
+    /// file also brings many blocks into memory with one call. Ignores device errors: the read that needs the
+    /// block will report them.
+    pub fn bring_in(&mut self, source: &BlockSource, limit: u64) {
         if self.streak < STREAK {
-            return false;
+            return;
         }
         self.ask(source, limit);
         if !self.forwards || !source.is_mapped() || source.prefers_positions() {
-            return false;
+            return;
         }
         let block = &self.last;
         if self.populated.start <= block.start && block.end <= self.populated.end {
-            return true;
+            return;
         }
         let end = block.end.max(limit.min(block.start.saturating_add(self.step.min(WINDOW))));
         let window = block.start..end;
         let is_there = source.populate(window.start, (window.end - window.start) as usize).is_ok();
         self.populated = if is_there { window } else { 0..0 };
-        is_there
     }
 
     /// Reads the current block by position. In a scan, also asks the OS to prefetch the next blocks, but
@@ -398,7 +397,8 @@ mod tests {
         let mut foresight = Foresight::default();
         let mut covers = |block: u64| {
             foresight.loads(&(block * 4096..(block + 1) * 4096));
-            foresight.bring_in(&source, 8 << 20)
+            foresight.bring_in(&source, 8 << 20);
+            foresight.populated.contains(&(block * 4096))
         };
         let covered = (0..1024).filter(|block| covers(*block)).count();
         assert_eq!(covered, 1024 - (STREAK as usize - 1));

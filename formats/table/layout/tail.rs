@@ -46,7 +46,6 @@ impl Tail {
         let want = if source.is_mapped() { FOOTER_LEN as u64 } else { TAIL };
         let len = source.len().min(want);
         let start = source.len() - len;
-        source.populate(start, len as usize)?;
         let bytes = source.read(start, len as usize)?;
         let footer = Footer::decode(&bytes, source.len())?;
         if footer.format != expected.format {
@@ -116,7 +115,6 @@ pub fn read_section(source: &BlockSource, section: &Section) -> Result<Slice> {
     let Some(size) = size else {
         return Err(TableError::corruption(offset, format!("a section claims {len} bytes")));
     };
-    source.populate(offset, size)?;
     let stored = source.read(offset, size)?;
     stored::check(&stored, offset)?;
     stored::body(stored, offset)
@@ -166,10 +164,7 @@ pub fn check_tiling(
         let Some(gap) = gap.filter(|&gap| gap < allowed) else {
             return Err(TableError::corruption(section.offset, "two sections overlap or leave a hole"));
         };
-        if gap > 0 {
-            source.populate(end, gap as usize)?;
-        }
-        if source.read(end, gap as usize)?.iter().any(|&byte| byte != 0) {
+        if gap > 0 && source.read(end, gap as usize)?.iter().any(|&byte| byte != 0) {
             return Err(TableError::corruption(end, "padding is not zero"));
         }
         end = section.end();

@@ -11,7 +11,7 @@ use crate::entry::{Entry, is_delete, is_operand, place_of};
 use crate::manifest::{FileMeta, SortedRun, Totals, Version};
 use crate::memtable::Memtable;
 use crate::tables::{Table, TableCache};
-use esker_table::{LookupKey, ReadOptions, Run, Trailer, Verify};
+use esker_table::{LookupKey, ReadOptions, Run, Trailer};
 use std::sync::Arc;
 
 /// A sample has about this many entries, from this many places of a table. Neighbours even out a pattern in
@@ -102,9 +102,8 @@ pub(crate) fn of_table(
     let keys = table.properties().user_keys;
     let mut dead = Dead {
         hidden: below.scale(&sample, meta.entries, meta.deletes),
-        hidden_values: below.hidden_values(|| {
-            RunReader::new(cache, std::slice::from_ref(meta), &[], false, Verify::FirstTouch)
-        })?,
+        hidden_values: below
+            .hidden_values(|| RunReader::new(cache, std::slice::from_ref(meta), &[], false))?,
         // A format that does not count keys says 0.
         shadowed: if keys > 0 { table.properties().entries.saturating_sub(keys) } else { 0 },
         ..Dead::default()

@@ -161,7 +161,6 @@ pub(crate) struct RunReader {
     /// How many batches to read before the next offer.
     pause: u32,
     offers: bool,
-    verify: Verify,
 }
 
 struct OpenTable {
@@ -193,7 +192,6 @@ impl RunReader {
         tables: &[Arc<FileMeta>],
         start: &[u8],
         offers: bool,
-        verify: Verify,
     ) -> Result<RunReader> {
         let mut source = RunReader {
             cache: cache.clone(),
@@ -205,7 +203,6 @@ impl RunReader {
             refused: 0,
             pause: 0,
             offers,
-            verify,
         };
         source.next_table(start)?;
         Ok(source)
@@ -221,8 +218,11 @@ impl RunReader {
             let slot = self.cache.slot(&meta);
             let table = slot.table()?.into_owned();
             check_rewritable(&table)?;
-            let options =
-                ReadOptions::default().with_verify(self.verify).with_fill_cache(false).with_sequential(true);
+            // What is read here gets new checksums. So it must not come from the cache, which has none.
+            let options = ReadOptions::default()
+                .with_verify(Verify::Always)
+                .with_fill_cache(false)
+                .with_sequential(true);
             let mut runs = table.runs(&options);
             if meta.smallest.as_slice() < start {
                 runs.seek(start, Trailer::FIRST, &mut self.run, WHOLE_BLOCK)?;

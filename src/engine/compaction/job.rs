@@ -11,7 +11,7 @@ use super::{Done, JobContext, Report};
 use crate::manifest::AddedFile;
 use crate::workers::side_by_side;
 use crate::{Error, Result};
-use esker_table::{Fragments, Verify};
+use esker_table::Fragments;
 use std::sync::Arc;
 
 /// The end of one attempt at a compaction.
@@ -49,9 +49,6 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
         &input_tombstones(context, compaction, &Stripes::new(&context.snapshots, context.visible))?;
     let has_pointers = compaction.tables().any(|table| !table.pointers.is_empty());
     let values = has_pointers.then(|| context.old_values(compaction)).transpose()?;
-    // A repeated compaction verifies every block again. The first attempt trusted blocks that were verified
-    // earlier, and their memory may have been corrupted since.
-    let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
     let borders = subcompaction_borders(
         context.tables,
         compaction,
@@ -61,7 +58,6 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
         context,
         compaction,
         tombstones,
-        verify,
         start: borders[..index].last().map_or(&[], Vec::as_slice),
         end: borders.get(index).map(Vec::as_slice),
         values: values.as_ref(),

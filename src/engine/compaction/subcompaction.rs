@@ -12,7 +12,7 @@ use crate::entry::is_pointer;
 use crate::manifest::{FileMeta, Totals};
 use crate::value_tables::OldValues;
 use crate::{Error, Result};
-use esker_table::{Fragments, Verify};
+use esker_table::Fragments;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -28,7 +28,6 @@ pub(super) struct Subcompaction<'a> {
     pub(super) compaction: &'a Compaction,
     /// Those of the whole compaction.
     pub(super) tombstones: &'a Fragments,
-    pub(super) verify: Verify,
     pub(super) start: &'a [u8],
     pub(super) end: Option<&'a [u8]>,
     /// The values that the inputs point to.
@@ -150,7 +149,7 @@ impl<'a> Subcompaction<'a> {
             let fits =
                 |t| context.tables.slot(t).table().is_ok_and(|table| has_blocks_of(&table, options, to));
             let offers = unhooked && input.tables.iter().all(|t| is_plain(t) && fits(t));
-            RunReader::new(context.tables, &input.tables, self.start, offers, self.verify)
+            RunReader::new(context.tables, &input.tables, self.start, offers)
         };
         compaction.inputs.iter().map(reader).collect()
     }

@@ -15,7 +15,7 @@ use crate::entry::{Entry, ValuePlace, is_delete, place_of};
 use crate::manifest::{AddedFile, FileMeta, Version};
 use crate::value_tables::ValueTables;
 use crate::{Error, Result};
-use esker_table::{Fragments, RangeTombstone, ReadOptions, SeqNo, Slice, Trailer, Verify};
+use esker_table::{Fragments, RangeTombstone, ReadOptions, SeqNo, Slice, Trailer};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -242,8 +242,7 @@ fn each_entry(
     table: &Arc<FileMeta>,
     mut each: impl FnMut(&[u8], Trailer, &[u8]) -> Result<()>,
 ) -> Result<()> {
-    let mut reader =
-        RunReader::new(context.tables, std::slice::from_ref(table), &[], false, Verify::FirstTouch)?;
+    let mut reader = RunReader::new(context.tables, std::slice::from_ref(table), &[], false)?;
     let mut steps = 0u32;
     while reader.valid() {
         check_in(context, steps)?;

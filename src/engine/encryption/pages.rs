@@ -3,7 +3,6 @@
 
 use super::cipher::{Cipher, Nonce, TAG_LEN};
 use crate::fs::{WritableFile, again_if_interrupted};
-use esker_table::layout::verified::Verified;
 use esker_table::{Advice, ByteSource, Slice, TableError};
 use std::io;
 use std::sync::Arc;
@@ -80,9 +79,6 @@ pub(super) struct Pages {
     /// The length of all pages with their tags.
     stored_len: u64,
     count: u64,
-    /// The pages of a mapped file that were brought into memory. The first read must do that, or a bad sector
-    /// would be a signal.
-    populated: Verified,
     /// Whether a page that is not authentic reads as zeros, so that a format can salvage the others.
     pub(super) skips_damage: bool,
 }
@@ -91,9 +87,7 @@ impl Pages {
     /// `stored_len` may exceed the file, if that was cut.
     pub(super) fn new(file: Arc<dyn ByteSource>, cipher: Cipher, stored_len: u64) -> Pages {
         let count = stored_len.div_ceil(STORED_PAGE as u64);
-        let populated =
-            Verified::new(if file.is_mapped() { file.len() as usize / STORED_PAGE + 1 } else { 0 });
-        Pages { file, cipher, stored_len, count, populated, skips_damage: false }
+        Pages { file, cipher, stored_len, count, skips_damage: false }
     }
 
     /// Reads all pages.
@@ -112,10 +106,8 @@ impl Pages {
         if let Some(file) = self.file.by_position() {
             return file.read(start, len);
         }
-        let mut ordinals = (first..first + count).map(|page| page as u32);
-        if self.file.is_mapped() && !ordinals.clone().all(|page| self.populated.get(page)) {
+        if self.file.is_mapped() {
             self.file.populate(start, len)?;
-            ordinals.by_ref().for_each(|page| self.populated.set(page));
         }
         self.file.read(start, len)
     }

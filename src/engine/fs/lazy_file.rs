@@ -71,7 +71,7 @@ impl ByteSource for LazyFile {
         }
         // The caller may cache the bytes, which must not keep the map alive.
         file.populate(offset, len)?;
-        Ok(Slice::copy_from(&file.read(offset, len)?))
+        Slice::try_copy_from(&file.read(offset, len)?)
     }
 
     fn is_mapped(&self) -> bool {

@@ -8,6 +8,9 @@
 //!   engine writes to a table while its MANIFEST lists it.
 //! - The mapped length is checked against the file's length first.
 //!
+//! A page that the kernel reads again may still come back with other bits. So nothing is parsed in a map.
+//! [`BlockSource`](esker_table::BlockSource) copies bytes out of it, and only the copy is verified and used.
+//!
 //! Two risks remain:
 //! - Another program can change or shorten a table, under any of its names. No lock prevents that. A RocksDB
 //!   that goes on in the source of an import shortens an obsolete table if its deletions are rate-limited and
@@ -177,10 +180,6 @@ impl ByteSource for MappedFile {
         true
     }
 
-    fn whole(&self) -> Option<Slice> {
-        Some(self.bytes.clone())
-    }
-
     #[cfg(target_os = "linux")]
     fn populate(&self, offset: u64, len: usize) -> io::Result<()> {
         let (Ok(Range { start, .. }), Some(map)) = (within(self.len(), offset, len as u64), &self.map) else {
@@ -225,8 +224,7 @@ impl ByteSource for MappedFile {
             Advice::Sequential | Advice::WillNeed => {
                 map.advise_range(memmap2::Advice::WillNeed, start, len.min(READ_AHEAD))
             }
-            // SAFETY: the map is shared and backed by its file, so dropped pages come back with the same
-            // bytes.
+            // SAFETY: the map is shared and backed by its file, so dropping a page is like evicting it.
             Advice::DontNeed => unsafe {
                 map.unchecked_advise_range(memmap2::UncheckedAdvice::DontNeed, start, len)
             },

@@ -4,8 +4,7 @@ use super::snapshot_list::SnapshotGuard;
 use esker_table::Verify;
 use std::sync::Arc;
 
-/// The options of a read. By default a read sees the newest data, verifies each block once, and fills the
-/// cache.
+/// The options of a read. By default a read sees the newest data, and uses and fills the cache.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ReadOptions {
@@ -20,12 +19,11 @@ impl ReadOptions {
         ReadOptions::default()
     }
 
-    /// Whether every read verifies the checksums of its blocks. If so, blocks are read from the file and not
-    /// from the cache. Otherwise a block is verified when it is first read after its table was opened.
-    /// Default false.
+    /// Whether blocks are read from their files and verified even if the cache has verified copies of them.
+    /// Bytes from a file are always verified. Default false.
     #[must_use]
     pub fn verify(mut self, yes: bool) -> ReadOptions {
-        self.tables.verify = if yes { Verify::Always } else { Verify::FirstTouch };
+        self.tables.verify = if yes { Verify::Always } else { Verify::OnLoad };
         self
     }
 

@@ -1,7 +1,7 @@
 //! [`ReadMode`]: whether mapped tables are read by mmap or by pread. [`MappedTable`]: a mapped table that is
 //! read in the current mode.
 //!
-//! While all tables fit into memory, reading through a map is fastest: it needs no system call and no copy.
+//! While all tables fit into memory, reading through a map is fastest: it needs no system call.
 //! When they do not fit, a map loads one page at a time, the system knows less about which pages are used
 //! often, and evicting a mapped page is slower. Data blocks are then read by pread, and only indexes and
 //! filters through the map.
@@ -79,10 +79,6 @@ impl ByteSource for MappedTable {
 
     fn is_mapped(&self) -> bool {
         self.map.is_mapped()
-    }
-
-    fn whole(&self) -> Option<Slice> {
-        self.map.whole()
     }
 
     #[inline]

@@ -113,8 +113,7 @@ impl TableFile {
         }
     }
 
-    /// The file's bytes. Only a resident table is mapped: the values that a program keeps would keep an
-    /// evicted map alive.
+    /// The file's bytes. Only a resident table is mapped, because only its permit counts a map.
     pub(super) fn bytes(self: &Arc<Self>, is_resident: bool) -> Result<Arc<dyn ByteSource>> {
         let len = self.len().map_err(|e| self.fail(e))?;
         self.check_len(len)?;

@@ -451,14 +451,15 @@ impl Env for SimEnv {
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
-        let (id, bytes) = self.look(Op::Map, path, 0, |state| {
+        let id = self.look(Op::Map, path, 0, |state| {
             let id = state.disk.find_file(path)?;
-            let bytes =
-                state.disk.file(id).live.get(..place(len)).ok_or(io::ErrorKind::UnexpectedEof)?.to_vec();
+            if state.disk.file(id).live.len() < place(len) {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
             state.disk.hold(id);
-            Ok((id, bytes))
+            Ok(id)
         })?;
-        Ok(Arc::new(SimMap { env: self.clone(), path: path.to_owned(), bytes: bytes.into(), id }))
+        Ok(Arc::new(SimMap { env: self.clone(), path: path.to_owned(), len, id }))
     }
 
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {

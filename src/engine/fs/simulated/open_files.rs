@@ -145,12 +145,12 @@ impl ByteSource for SimSource {
     }
 }
 
-/// A mapped file. It keeps the content from the time of mapping, because nobody may write to the file any
-/// more.
+/// A mapped file. Each read shows the file as it is then, because a kernel may have evicted the page and read
+/// it again.
 pub(super) struct SimMap {
     pub(super) env: SimEnv,
     pub(super) path: PathBuf,
-    pub(super) bytes: Slice,
+    pub(super) len: u64,
     /// The file, whose space the map holds.
     pub(super) id: u64,
 }
@@ -163,11 +163,13 @@ impl Drop for SimMap {
 
 impl ByteSource for SimMap {
     fn len(&self) -> u64 {
-        self.bytes.len() as u64
+        self.len
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        Ok(self.bytes.slice(within(self.len(), offset, len as u64)?))
+        let mut state = self.env.state();
+        let live = &state.disk.file(self.id).live;
+        Ok(Slice::copy_from(&live[within(self.len.min(live.len() as u64), offset, len as u64)?]))
     }
 
     fn is_mapped(&self) -> bool {

@@ -6,8 +6,8 @@ use esker_format_block::BlockFormat;
 use esker_table::codec::varint::Reader;
 use esker_table::footer::{BODY_LEN, FOOTER_LEN, Features, Footer};
 use esker_table::{
-    BlockSource, ByteSource, FormatId, Properties, Result, Slice, TableError, TableFormat, TableReader,
-    Trailer, WriteOptions,
+    BlockCache, BlockSource, ByteSource, FormatId, Properties, Result, Slice, TableError, TableFormat,
+    TableReader, Trailer, WriteOptions,
 };
 use std::io;
 use std::sync::Arc;
@@ -102,9 +102,9 @@ impl Index {
         let start = end
             .checked_sub(len)
             .ok_or_else(|| TableError::corruption(end, "the index is longer than the file"))?;
-        let part = Part { file: source.bytes().clone(), start, len };
-        let table =
-            BlockFormat::new().open(BlockSource::new(Arc::new(part))).map_err(|error| moved(error, start))?;
+        let part = Arc::new(Part { file: source.clone(), start, len });
+        let source = BlockSource::with_cache(part.clone(), part, 0);
+        let table = BlockFormat::new().open(source).map_err(|error| moved(error, start))?;
         Ok(Index { table, start, segment })
     }
 
@@ -127,9 +127,9 @@ fn moved(error: TableError, by: u64) -> TableError {
     }
 }
 
-/// A range of a file. [`BlockSource`] keeps each read within it.
+/// A range of a file, and of its cached blocks. [`BlockSource`] keeps each read within it.
 struct Part {
-    file: Arc<dyn ByteSource>,
+    file: BlockSource,
     start: u64,
     len: u64,
 }
@@ -140,18 +140,28 @@ impl ByteSource for Part {
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        self.file.read(self.start + offset, len)
+        self.file.bytes().read(self.start + offset, len)
     }
 
     fn is_mapped(&self) -> bool {
         self.file.is_mapped()
     }
 
-    fn whole(&self) -> Option<Slice> {
-        Some(self.file.whole()?.slice(self.start as usize..(self.start + self.len) as usize))
+    fn populate(&self, offset: u64, len: usize) -> io::Result<()> {
+        self.file.bytes().populate(self.start + offset, len)
+    }
+}
+
+impl BlockCache for Part {
+    fn get(&self, _table: u64, offset: u64) -> Option<Slice> {
+        self.file.cached(self.start.checked_add(offset)?)
     }
 
-    fn populate(&self, offset: u64, len: usize) -> io::Result<()> {
-        self.file.populate(self.start + offset, len)
+    fn insert(&self, _table: u64, offset: u64, block: Slice) {
+        self.file.insert(self.start + offset, &block);
+    }
+
+    fn wants(&self) -> bool {
+        self.file.wants()
     }
 }

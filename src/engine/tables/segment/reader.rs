@@ -75,7 +75,7 @@ impl TableReader for SegmentTable {
     }
 
     fn heap_bytes(&self) -> usize {
-        self.0.index.table.heap_bytes() + self.0.verified.heap_bytes()
+        self.0.index.table.heap_bytes()
     }
 
     fn describe(&self, line: &mut dyn FnMut(String)) -> Result<()> {
