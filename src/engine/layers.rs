@@ -4,6 +4,7 @@ use crate::api::{Builder, Db, Keyspace};
 use crate::background;
 use crate::batch::WriteBatch;
 use crate::error::{Error, Result};
+use crate::options::TableIo;
 use crate::sync::std_lock;
 use crate::write::committer::Until;
 use crate::write::{Commit, WriteOptions};
@@ -143,6 +144,12 @@ impl Builder {
     /// ```
     pub fn key_owner(mut self, owner_of: fn(&[u8]) -> Option<&[u8]>) -> Self {
         self.settings.key_owner = Some(owner_of);
+        self
+    }
+
+    /// How the log is written, whatever [`table_io`](Builder::table_io) says. RocksDB has one option for each.
+    pub fn log_io(mut self, log_io: TableIo) -> Self {
+        self.settings.log_io = Some(log_io);
         self
     }
 

@@ -80,6 +80,8 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     // The files of another engine: `command_line`.
     ("Builder", "open_assembled open_assembled_in"),
     ("KeyspaceParts TablePart", "*"),
+    // The maps of a process: `maps`, of `esker-rocksdb`.
+    ("Builder", "log_io"),
     // Several stores: `histories`.
     ("Backups", "check_key histories remove_many restore_history"),
     ("Db", "resume_changes"),

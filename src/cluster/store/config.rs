@@ -3,7 +3,7 @@
 use crate::causality::Periods;
 #[cfg(feature = "testing")]
 use crate::config::Protection;
-use esker::{Env, LocalEnv};
+use esker::{Env, LocalEnv, TableIo};
 use std::sync::Arc;
 
 /// The settings of a store.
@@ -27,6 +27,8 @@ pub struct StoreConfig {
     pub hint_limit_bytes: u64,
     /// The engine's memory budget, in bytes. Default 256 MiB.
     pub memory_budget: usize,
+    /// How the engine reads tables and writes its log. Default: through memory maps.
+    pub table_io: TableIo,
     /// The creation time of the data directory, from its file system, in any unit; 0 if unknown. It reveals a
     /// copy or a restored backup that has the inode of the original. Default 0.
     pub born: u64,
@@ -57,6 +59,7 @@ impl Default for StoreConfig {
             hint_limit_entries: 1_000_000,
             hint_limit_bytes: 64 << 20,
             memory_budget: 256 << 20,
+            table_io: TableIo::default(),
             born: 0,
             joins: false,
             periods: Periods::default(),

@@ -65,8 +65,8 @@ impl Store {
     }
 
     /// Like [`open`](Store::open), with further options of the engine, such as a
-    /// [key](Builder::encryption_key). The environment, the budget and the options of keyspaces are those of
-    /// `config`.
+    /// [key](Builder::encryption_key). The environment, the budget, the use of maps and the options of
+    /// keyspaces are those of `config`.
     ///
     /// # Errors
     /// Those of [`open`](Store::open).
@@ -83,6 +83,7 @@ impl Store {
         let db = builder
             .env(config.env.clone())
             .memory_budget(config.memory_budget)
+            .table_io(config.table_io)
             .keyspace_options_by(move |name| options::options_with(name, &of_keyspaces))
             .open(path)?;
         let seqno = db.snapshot().seqno();

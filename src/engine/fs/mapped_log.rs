@@ -20,13 +20,12 @@
 //! The engine touches nothing after the zeros, and unmaps the file before it shortens it.
 //!
 //! If the disk is full, writing the zeros fails with an ordinary error. Each page is populated (pre-faulted)
-//! for writing before it is touched. If that fails, a system call writes the record instead. Two cases can
-//! still raise a signal:
-//! - A page was written back and evicted before it was filled, and the device fails to read it again.
-//! - A page was written back before it was filled, and a copy-on-write file system has no space for the
-//!   changed page. So the log is not mapped on those that are known for it.
+//! for writing before it is touched. If that fails, a system call writes the record instead. A page may be
+//! written back before it is filled, and a file system that then needs new space for it can only raise a
+//! signal. So the log is mapped only on those that are known to overwrite in place.
 //!
-//! `TableIo::Pread` avoids both cases, because it turns off maps of logs too.
+//! One case can still raise a signal: a page was written back and evicted before it was filled, and the
+//! device fails to read it again. `TableIo::Pread` avoids that, because it turns off maps of logs too.
 
 #![allow(unsafe_code)]
 
@@ -132,12 +131,12 @@ impl Step {
 impl MappedLog {
     /// Wraps `file`, which must be empty.
     pub(super) fn new(file: File) -> MappedLog {
-        MappedLog::with_window(file, WINDOW)
+        let is_plain = !super::system::overwrites_in_place(&file);
+        MappedLog::with_window(file, WINDOW, is_plain)
     }
 
     /// Like [`new`](Self::new), with `mapped` bytes in a window.
-    fn with_window(file: File, mapped: usize) -> MappedLog {
-        let is_plain = super::system::copies_on_write(&file);
+    fn with_window(file: File, mapped: usize, is_plain: bool) -> MappedLog {
         let end =
             AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain, uses_map: false, mapped };
         MappedLog {
@@ -386,7 +385,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path).unwrap();
-        (dir, path, MappedLog::with_window(file, SMALL))
+        (dir, path, MappedLog::with_window(file, SMALL, false))
     }
 
     /// A small window. The first test writes more than fits into it.
@@ -441,12 +440,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         // This file cannot be mapped, because a writable map needs a file that is also open for reading.
-        let log = MappedLog::new(OpenOptions::new().write(true).create_new(true).open(&path).unwrap());
+        let file = OpenOptions::new().write(true).create_new(true).open(&path).unwrap();
+        let log = MappedLog::with_window(file, SMALL, false);
         let records = 2 * SELDOM as usize / 6;
         for _ in 0..records {
             log.append(b"record").unwrap();
         }
         assert!(fs::read(&path).unwrap() == b"record".repeat(records));
+    }
+
+    #[test]
+    #[cfg(not(miri))]
+    fn a_file_system_that_is_not_known_gets_no_map() {
+        // Every Linux has this one, and it is on no list.
+        let log = MappedLog::new(File::open("/proc/self/status").unwrap());
+        assert!(std_lock(&log.end).is_plain);
     }
 
     #[test]

@@ -154,15 +154,20 @@ pub(super) fn allocate(_file: &File, _from: u64, _end: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Whether the file system needs new space for each change of a file.
+/// The type that statfs(2) reports for ext2, ext3 and ext4.
 #[cfg(target_os = "linux")]
-pub(super) fn copies_on_write(file: &File) -> bool {
-    const BTRFS: u32 = 0x9123_683e;
-    const ZFS: u32 = 0x2fc1_2fc1;
-    const BCACHEFS: u32 = 0xca45_1a4e;
-    !cfg!(miri)
-        && rustix::fs::fstatfs(file)
-            .is_ok_and(|found| [BTRFS, ZFS, BCACHEFS].contains(&(found.f_type as u32)))
+const EXT4: u32 = 0xef53;
+
+/// Whether the file system is known to need no space to change bytes that a file has already.
+///
+/// Btrfs, ZFS and bcachefs copy each page that they change. XFS does so once `cp` has shared the file's
+/// blocks with a copy. An overlay, NFS and FUSE report their own type, whatever lies beneath.
+#[cfg(target_os = "linux")]
+pub(super) fn overwrites_in_place(file: &File) -> bool {
+    const TMPFS: u32 = 0x0102_1994;
+    const RAMFS: u32 = 0x8584_58f6;
+    cfg!(miri)
+        || rustix::fs::fstatfs(file).is_ok_and(|found| [EXT4, TMPFS, RAMFS].contains(&(found.f_type as u32)))
 }
 
 /// See [`super::Env::update_free_space`]. Btrfs counts at its next commit, and XFS frees removed files in the
@@ -170,8 +175,7 @@ pub(super) fn copies_on_write(file: &File) -> bool {
 /// of its own file.
 #[cfg(target_os = "linux")]
 pub(super) fn update_free_space(dir: &File) {
-    const EXT4: rustix::fs::FsWord = 0xef53;
-    if rustix::fs::fstatfs(dir).is_ok_and(|found| found.f_type != EXT4) {
+    if rustix::fs::fstatfs(dir).is_ok_and(|found| found.f_type as u32 != EXT4) {
         let _ = rustix::fs::syncfs(dir);
     }
 }

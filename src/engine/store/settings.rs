@@ -59,6 +59,8 @@ pub(crate) struct Settings {
     pub(crate) max_log_bytes: u64,
     pub(crate) durability: Durability,
     pub(crate) table_io: TableIo,
+    /// How the log is written, unless it follows `table_io`.
+    pub(crate) log_io: Option<TableIo>,
     pub(crate) poll_reads: bool,
     pub(crate) recovery: Recovery,
     pub(crate) formats: Vec<Arc<dyn TableFormat>>,
@@ -115,6 +117,7 @@ impl Default for Settings {
             max_log_bytes: u64::MAX,
             durability: Durability::Buffered,
             table_io: TableIo::Mmap,
+            log_io: None,
             poll_reads: false,
             recovery: Recovery::TolerateTornTail,
             formats: Vec::new(),
@@ -179,7 +182,11 @@ impl Settings {
 
     /// How the log is written. A kill can tear a record in a map, but hardly one that a system call writes.
     pub(crate) fn log_io(&self) -> TableIo {
-        if self.recovery == Recovery::Absolute { TableIo::Pread } else { self.table_io }
+        if self.recovery == Recovery::Absolute {
+            TableIo::Pread
+        } else {
+            self.log_io.unwrap_or(self.table_io)
+        }
     }
 
     /// The limits of the write path for a memory budget.

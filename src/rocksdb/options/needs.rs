@@ -6,7 +6,7 @@ use crate::status::Result;
 use crate::threads::{Threads, for_many_stores};
 use esker::Builder;
 use esker::memory::{Cache, Pool, RateLimit};
-use esker::options::Recovery;
+use esker::options::{Recovery, TableIo};
 use std::sync::Arc;
 
 const DEFAULT_CACHE: u64 = 32 << 20;
@@ -45,6 +45,11 @@ struct JoinedCache {
 
 fn number(options: &Options, name: &str) -> u64 {
     options.number(name).unwrap_or(0)
+}
+
+/// A map turns a failure of the device into a signal, so a program gets one only if it has set this flag.
+fn io_by(options: &Options, flag: &str) -> TableIo {
+    if options.flag(flag) { TableIo::Mmap } else { TableIo::Pread }
 }
 
 /// Programs give huge sizes for no limit.
@@ -105,6 +110,8 @@ impl<'a> Needs<'a> {
             .max_log_bytes(log_bytes.map_or(u64::MAX, |bytes| bytes / LOG_PARTS))
             .background_threads(self.threads)
             .recovery(if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail })
+            .table_io(io_by(self.options, "allow_mmap_reads"))
+            .log_io(io_by(self.options, "allow_mmap_writes"))
             .keep_changed_options(false)
             .allow_other_files(true);
         let mut shares: Vec<Share> = Vec::new();

@@ -38,8 +38,8 @@ const TABLE: &[(Treatment, &[&str])] = &[
 
 #[rustfmt::skip]
 const MAPPED: &[&str] = &[
-    "WAL_size_limit_MB", "WAL_ttl_seconds", "allow_compaction", "atomic_flush", "blob_compression_type",
-    "block_cache", "block_size", "bottommost_compression",
+    "WAL_size_limit_MB", "WAL_ttl_seconds", "allow_compaction", "allow_mmap_reads", "allow_mmap_writes",
+    "atomic_flush", "blob_compression_type", "block_cache", "block_size", "bottommost_compression",
     "bottommost_compression_opts", "compaction_filter", "compaction_filter_factory", "compaction_style",
     "compression", "compression_opts", "compression_per_level", "create_if_missing",
     "create_missing_column_families", "db_write_buffer_size", "disable_auto_compactions",
@@ -62,7 +62,7 @@ const REFUSED: &[&str] = &[
 #[rustfmt::skip]
 const IGNORED_OF_STORES: &[&str] = &[
     "access_hint_on_compaction_start", "advise_random_on_open", "allow_concurrent_memtable_write",
-    "allow_data_in_errors", "allow_fallocate", "allow_ingest_behind", "allow_mmap_reads", "allow_mmap_writes",
+    "allow_data_in_errors", "allow_fallocate", "allow_ingest_behind",
     "async_wal_precreate", "avoid_flush_during_recovery", "avoid_flush_during_shutdown",
     "avoid_unnecessary_blocking_io", "background_close_inactive_wals", "best_efforts_recovery",
     "bgerror_resume_retry_interval", "bytes_per_sync", "calculate_sst_write_lifetime_hint_set",

@@ -27,7 +27,7 @@ pub(crate) use value::{
 };
 
 use crate::tls::{Port, TlsFiles};
-use esker::{Durability, Eviction};
+use esker::{Durability, Eviction, TableIo};
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::request::Level;
 use std::collections::BTreeSet;
@@ -67,6 +67,7 @@ pub(crate) struct Config {
     pub(crate) more_databases: bool,
     pub(crate) durability: Durability,
     pub(crate) memory_budget: u64,
+    pub(crate) memory_maps: bool,
     /// In bytes a second, or 0 for no limit.
     pub(crate) compaction_rate: u64,
     /// In bytes a second, or 0 for no scrubbing.
@@ -157,6 +158,7 @@ impl Default for Config {
             more_databases: true,
             durability: Durability::Synced,
             memory_budget: memory::default_budget(),
+            memory_maps: true,
             compaction_rate: 0,
             scrub_rate: 4 << 20,
             maxmemory: 0,
@@ -254,6 +256,10 @@ impl Config {
         self.check_cache()?;
         self.check_tls()?;
         self.check_users()
+    }
+
+    pub(crate) fn table_io(&self) -> TableIo {
+        if self.memory_maps { TableIo::Mmap } else { TableIo::Pread }
     }
 
     /// Whether the server keeps its pairs only in memory.

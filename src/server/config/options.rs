@@ -233,6 +233,14 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         show: |c| value::show_size(c.memory_budget),
     },
     OptionInfo {
+        name: "memory-maps",
+        kind: "yes or no",
+        what: "Whether the store reads its tables and writes its log through memory maps. Without them it is \
+               slower, but a failing device or a remote file system gives errors, and no signal.",
+        set: |c, v| value::boolean(v.text()?).map(|yes| c.memory_maps = yes),
+        show: |c| if c.memory_maps { "yes" } else { "no" }.to_owned(),
+    },
+    OptionInfo {
         name: "compaction-rate",
         kind: "size",
         what: "Unless 0, the most bytes a second that compactions write. That leaves the disk to reads.",

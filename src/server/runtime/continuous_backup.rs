@@ -65,6 +65,7 @@ pub(super) fn restore_if_empty(
     };
     tracing::info!("restoring {} from {place}", config.data.display());
     let builder = Db::builder().memory_budget(usize::try_from(config.memory_budget).unwrap_or(usize::MAX));
+    let builder = builder.table_io(config.table_io());
     let builder = for_replay(key.into_iter().fold(builder, Builder::encryption_key));
     let restored = backups.restore_until(None, Until::End, builder, &config.data).map_err(failed)?;
     restored.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

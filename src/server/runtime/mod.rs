@@ -284,7 +284,8 @@ fn open_store(config: &Config, key: Option<MasterKey>) -> Result<node::Opened, S
     // If the store makes a thread wait, the other tasks of that thread move to another one first.
     let wait: fn(&mut dyn FnMut()) = |work| wait_for_store(work);
     let joins = !config.join.is_empty();
-    let store = StoreConfig { memory_budget, wait, joins, ..StoreConfig::default() };
+    let store =
+        StoreConfig { memory_budget, table_io: config.table_io(), wait, joins, ..StoreConfig::default() };
     let opened = node::open(&config.data, store, key).map_err(ServeError::Store)?;
     let rate = (config.compaction_rate > 0).then_some(config.compaction_rate);
     opened.store.db().set_compaction_rate(rate).map_err(|error| error.to_string())?;

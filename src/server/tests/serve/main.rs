@@ -17,6 +17,8 @@ mod http;
 mod jobs;
 mod life;
 mod lists;
+#[cfg(target_os = "linux")]
+mod maps;
 mod old_expiries;
 #[path = "../cluster/ports.rs"]
 mod ports;

@@ -103,6 +103,12 @@ impl Server {
         self.dir.clone()
     }
 
+    /// The maps of the process, as Linux lists them.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn memory_maps(&self) -> String {
+        std::fs::read_to_string(format!("/proc/{}/maps", self.child.id())).unwrap()
+    }
+
     /// Resident memory in bytes.
     pub(crate) fn resident_bytes(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
