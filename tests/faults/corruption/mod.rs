@@ -5,6 +5,7 @@
 //! files and some bytes of longer ones.
 
 mod deletes;
+mod growth;
 mod live;
 mod scrubbing;
 #[cfg(target_os = "linux")]

@@ -22,7 +22,7 @@
 use super::cuts::cuts;
 use super::stack::Stack;
 use super::{
-    Choice, Compaction, InputRun, PickContext, TableSpan, must_rewrite_at_bottom, same_layout, similar, sizes,
+    Choice, Compaction, InputRun, PickContext, TableSpan, must_rewrite_at_bottom, same_layout, sizes,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
@@ -287,12 +287,21 @@ impl<'a> Leveled<'a> {
         input.level < to && is_clear && same_layout(self.context.options, input.level, to)
     }
 
-    /// Compacts the newest of `runs` within their level, because the older ones are damaged. Takes only runs
-    /// of similar size, so that no result is rewritten again and again. Returns `None` if there are fewer
-    /// than `min_runs` of them.
+    /// Compacts the newest of `runs` within their level, because the older ones are damaged. Returns `None`
+    /// if fewer than `min_runs` are worth it.
+    ///
+    /// A run is taken once the newer ones together are large enough to pay for it. So no result is rewritten
+    /// again and again, and the runs that stay shrink geometrically: they are few, and hold little besides
+    /// the oldest.
     pub(super) fn join(&self, runs: impl Iterator<Item = InputRun>, min_runs: usize) -> Option<Choice> {
-        let mut inputs: Vec<_> = runs.take_while(|input| self.context.can_read(input)).collect();
-        inputs.truncate(similar(&inputs.iter().map(InputRun::bytes).collect::<Vec<_>>()));
+        let (mut inputs, mut newer_bytes) = (Vec::new(), 0u64);
+        for input in runs.take_while(|input| self.context.can_read(input)) {
+            if !inputs.is_empty() && input.bytes() as f64 > newer_bytes as f64 * CHEAP {
+                break;
+            }
+            newer_bytes += input.bytes();
+            inputs.push(input);
+        }
         let stack = Stack::new(inputs).filter(|stack| stack.depth() >= min_runs.max(2))?;
         self.make_run(&stack, stack.level(), 1)
     }
