@@ -358,7 +358,10 @@ fn make_writable(
     let number = set.new_file_number();
     let features =
         with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
-    let previous = replay.last.unwrap_or((0, 0));
+    // A subscription keeps every segment. Empty ones would add up with each opening, also on a full disk.
+    let (passed, last) =
+        if retention.keeps_changes() { replay.empty_end() } else { (Vec::new(), replay.last) };
+    let previous = last.unwrap_or((0, 0));
     let segment = wal::Segment::create_with(env, dir, number, previous, settings.log_io(), features, keys)?;
     // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store
     // that was never flushed could disappear unnoticed. Older segments only have entries that are in tables,
@@ -366,6 +369,7 @@ fn make_writable(
     let oldest = recovered.first_segment().unwrap_or(number);
     let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ())?;
+    wal::remove_empty(env, dir, &passed)?;
     retention.start_writing(env, dir, keys, number)?;
     Ok(segment)
 }

@@ -152,13 +152,23 @@ impl Follower {
     }
 
     fn open_up_to(&mut self, end: LogPlace) -> Result<(LogReader, Option<u64>)> {
-        let (number, offset) = self.place;
-        let (len, following) = if number == end.0 {
-            (Some(end.1), None)
-        } else {
+        let (len, following) = loop {
+            if self.segment() == end.0 {
+                break (Some(end.1), None);
+            }
             let following = self.following(end)?;
-            (self.end_before(following, end)?, Some(following))
+            let (source, path) = self.open_file(following)?;
+            let reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64), &self.keys)?;
+            if !reader
+                .header()
+                .is_some_and(|header| header.previous < self.segment() && header.previous_end > 0)
+            {
+                break (self.end_before(following, reader, end)?, Some(following));
+            }
+            // An opening has passed over the current segment, which had no commit.
+            self.place = (following, HEADER_LEN as u64);
         };
+        let (number, offset) = self.place;
         let (source, path) = self.open_file(number)?;
         Ok((
             LogReader::resume(source, &path, expect(number, len.unwrap_or(u64::MAX)), &self.keys, offset)?,
@@ -169,9 +179,7 @@ impl Follower {
     /// Returns the offset at which the current segment ends, according to the next segment, `following`.
     /// Returns `None` if `following` never received a record. In that case, recovery has truncated the
     /// current segment's file after its last record.
-    fn end_before(&self, following: u64, end: LogPlace) -> Result<Option<u64>> {
-        let (source, path) = self.open_file(following)?;
-        let mut reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64), &self.keys)?;
+    fn end_before(&self, following: u64, mut reader: LogReader, end: LogPlace) -> Result<Option<u64>> {
         let Some(header) = reader.header().copied() else { return Err(self.missing(following)) };
         if header.previous != self.segment() {
             return Err(self.missing(header.previous));

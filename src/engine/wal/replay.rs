@@ -8,6 +8,9 @@
 //! it was synced, because syncs run from the oldest segment to the newest. A link states up to which offset
 //! of which segment the log was synced. A record that states a synced offset in its own segment proves that
 //! all earlier segments were synced.
+//!
+//! The segment of an opening may *pass over* the last segments, if they have no commit: it names the one before
+//! them as its predecessor. They are no part of the log from then on, and are removed.
 
 use crate::encryption::Keys;
 use crate::fs::filename::FileName;
@@ -79,12 +82,29 @@ pub(crate) struct Replay {
     pub(crate) unsettled: Vec<Unsettled>,
     /// The segments after a torn segment. All their records are discarded.
     pub(crate) dropped: Vec<Dropped>,
-    /// Segments whose creation was interrupted. They never held a record, and [`settle`] removes them.
+    /// Segments whose creation was interrupted, or that were passed over. They never held a commit, and
+    /// [`settle`] removes them.
     pub(crate) unborn: Vec<u64>,
     /// A segment with a feature that this version of Esker can read but not write.
     pub(crate) read_only: Option<u64>,
     /// How far each segment was read.
     pub(crate) progress: Progress,
+}
+
+impl Replay {
+    /// The segments at the end of the log that the next one may pass over, and what that one then follows in
+    /// place of [`last`](Replay::last).
+    pub(crate) fn empty_end(&self) -> (Vec<u64>, Option<(u64, u64)>) {
+        let (mut empty, mut last) = (Vec::new(), self.last);
+        while let Some((number, _)) = last
+            && let Some(Scanned { has_commit: false, previous: previous @ (_, 1..), .. }) =
+                self.progress.0.get(&number)
+        {
+            empty.push(number);
+            last = Some(*previous);
+        }
+        (empty, last)
+    }
 }
 
 /// How far a replay has read each segment. The default stands for a log that nobody has read.
@@ -100,6 +120,9 @@ struct Scanned {
     synced: u64,
     /// The offset of the last one, if it is a closing record.
     seal: Option<u64>,
+    has_commit: bool,
+    /// The previous segment and its end, as the header states them.
+    previous: (u64, u64),
 }
 
 impl Scanned {
@@ -110,6 +133,7 @@ impl Scanned {
         }
         let is_seal = !is_link && record.payload.is_empty() && record.synced >= record.offset;
         self.seal = is_seal.then_some(record.offset);
+        self.has_commit |= record.is_commit();
     }
 }
 
@@ -232,7 +256,8 @@ fn read_segment(
     if let Some(earlier) = earlier {
         reader = reader.skipped_to(earlier.end)?;
     }
-    let mut scanned = earlier.unwrap_or_default();
+    let previous = reader.header().map_or((0, 0), |header| (header.previous, header.previous_end));
+    let mut scanned = earlier.unwrap_or(Scanned { previous, ..Scanned::default() });
     // Bytes after the known end do not belong to the log. An example is a closing record whose sync failed.
     while segment.end.is_none_or(|end| reader.offset() < end) {
         let Some(record) = reader.next()? else { break };
@@ -360,11 +385,19 @@ pub(crate) fn settle(LogFiles { env, dir, keys }: LogFiles<'_>, replay: &Replay)
             .map_err(|e| Error::io(dir, "make a key for", e))?;
         replace(env, dir, dropped.number, |append| append(&header))?;
     }
-    for &number in &replay.unborn {
+    remove_empty(env, dir, &replay.unborn)
+}
+
+/// Durably removes segments that are no part of the log.
+///
+/// # Errors
+/// `Io`.
+pub(crate) fn remove_empty(env: &dyn Env, dir: &Path, numbers: &[u64]) -> Result<()> {
+    for &number in numbers {
         let path = FileName::Wal(number).path(dir);
         env.remove_file(&path).map_err(|e| Error::io(&path, "remove", e))?;
     }
-    if replay.unborn.is_empty() { Ok(()) } else { env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e)) }
+    if numbers.is_empty() { Ok(()) } else { env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e)) }
 }
 
 /// Whether a flush has adopted a segment. Its file may then be a value table too, and must not be cut.
@@ -424,6 +457,16 @@ fn follow(
             report.unborn.push(number);
             continue;
         };
+        let kept = chain.partition_point(|before| before.number <= header.previous);
+        if header.previous_end > 0 && kept < chain.len() && !have_commits(files, &chain[kept..])? {
+            if chain[kept..].iter().all(|passed| passed.number != known.newest) {
+                report.unborn.extend(chain.drain(kept..).map(|passed| passed.number));
+            } else if !have_commits(files, std::slice::from_ref(&segment))? {
+                // The opening has ended before the MANIFEST learnt of its segment, so the others must stay.
+                report.unborn.push(number);
+                continue;
+            }
+        }
         if let Some(before) = chain.last_mut() {
             if header.previous > before.number {
                 return Err(lost(dir, header.previous, number, report));
@@ -451,6 +494,18 @@ fn follow(
         chain.push(segment);
     }
     Ok(chain)
+}
+
+fn have_commits(files: LogFiles<'_>, segments: &[ChainSegment]) -> Result<bool> {
+    for segment in segments {
+        let mut reader = open(files, segment, Recovery::TolerateTornTail)?;
+        while let Some(record) = reader.next()? {
+            if record.is_commit() {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// The error for a missing or unreadable segment that another segment names as its predecessor.

@@ -6,5 +6,6 @@ mod flushing;
 mod full_disk;
 mod hanging_sync;
 mod large_commits;
+mod restarts;
 mod rotation;
 mod torn_tail;

@@ -39,7 +39,7 @@ fn the_slowest_subscription_decides_what_stays() {
     // Each opening begins a segment. An idle reader does not keep them.
     drop(db);
     let db = open(&env);
-    assert_eq!(kept(&env).len(), 1);
+    assert_eq!((kept(&env).len(), lines(&mut db.changes(102).unwrap()).len()), (0, 0));
     db.confirm_changes("fast", 102).unwrap();
     assert_eq!(kept(&env), [""; 0]);
 
