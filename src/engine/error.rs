@@ -91,8 +91,8 @@ pub enum Error {
         what: String,
     },
     /// Writing is not possible, because the store was opened read-only or something failed before. Reads
-    /// continue. After a failed write or sync, reopen the store: every synced write is still there. After a mere
-    /// [shortage](Error::is_shortage), such as a full disk, writing resumes by itself.
+    /// continue. After a failed write or sync, reopen the store: every synced write is still there. After a
+    /// mere [shortage](Error::is_shortage), such as a full disk, writing resumes by itself.
     ReadOnly {
         /// The reason.
         reason: String,
@@ -402,6 +402,7 @@ impl Error {
     /// The path of the file, if reading it met damage or a sector that cannot be read.
     pub(crate) fn damaged_table(&self) -> Option<&Path> {
         match self {
+            _ if self.is_shortage() => None,
             Error::Corruption { path, .. } | Error::Io { path, action: READ_TABLE, .. } => Some(path),
             _ => None,
         }

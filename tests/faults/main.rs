@@ -6,3 +6,4 @@ mod corruption;
 mod crash;
 mod limits;
 mod repair;
+mod shortages;

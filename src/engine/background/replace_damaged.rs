@@ -57,6 +57,10 @@ fn replace(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64, salvage: Sal
 fn salvage_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> Option<Salvaged> {
     match Salvaged::of(&core.store.env, &core.store.dir, core.store.keys(), table, &core.formats) {
         Ok(salvaged) => Some(salvaged),
+        Err(error) if error.is_shortage() => {
+            keyspace.unreadable.pause(table.number, core.store.env.monotonic());
+            None
+        }
         Err(_) if keyspace.unreadable.may_try_again(table.number, core.store.env.monotonic()) => None,
         Err(_) => Some(Salvaged {
             entries: Vec::new(),

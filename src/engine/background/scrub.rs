@@ -151,7 +151,7 @@ fn is_rescued(core: &Core, table: &Target) -> bool {
 fn spares_file(error: &Error) -> bool {
     match error {
         Error::Io { action: "open", source, .. } => !is_of_damage(source),
-        error => matches!(error, Error::Closed),
+        error => error.is_shortage() || matches!(error, Error::Closed),
     }
 }
 
@@ -207,7 +207,7 @@ pub(crate) fn save_scrubbing(core: &Core) {
     if core.store.health.check_writable().is_ok()
         && !core.settings.is_in_memory
         && let Err(error) = core.scrubber.save(&core.store.dir, damaged_tables(core))
-        && !error.is_out_of_space()
+        && !error.is_shortage()
     {
         core.store.events.report(&error);
     }

@@ -54,7 +54,7 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     for keyspace in core.all_keyspaces() {
         match ttl::follow_clock(core, &keyspace) {
             // The work below may free space.
-            Err(error) if error.is_out_of_space() => {}
+            Err(error) if error.is_shortage() => {}
             followed => followed?,
         }
     }

@@ -1,4 +1,7 @@
 //! [`FullDisk`]: whether a store lacks space. `store/reserve.rs` has the design.
+//!
+//! Any other [shortage](Error::is_shortage) that fails a flush or a compaction counts as a table that did not
+//! fit. It too shows in no free space, and is known to be over only when a table has been written.
 
 use crate::error::{Error, Result};
 use crate::sync::{Ordering, std_lock};
@@ -10,6 +13,9 @@ use std::time::Duration;
 /// report the free space.
 const PAUSE: Duration = Duration::from_secs(15);
 const PAUSE_IF_UNKNOWN: Duration = Duration::from_secs(5);
+
+/// The pause after a lack of descriptors or memory. Nothing tells when that is over, and a retry fills no disk.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The pause ends early if the free space has grown by more than this many bytes.
 const WORTH_A_TRY: u64 = 1 << 20;
@@ -42,6 +48,11 @@ impl Retry {
     /// After a pause that begins `now`, by the environment's clock.
     pub(crate) fn after_pause(now: Duration, free: Option<u64>) -> Retry {
         Retry { at: now + if free.is_some() { PAUSE } else { PAUSE_IF_UNKNOWN }, free }
+    }
+
+    /// The same after a shortage of something other than space.
+    pub(crate) fn soon(now: Duration) -> Retry {
+        Retry { at: now + SHORT_PAUSE, free: None }
     }
 }
 

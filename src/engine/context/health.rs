@@ -2,11 +2,9 @@
 //!
 //! - The log or the MANIFEST could not be written or synced: the store is read-only until it is opened again.
 //!   Even if a later write or sync succeeds, the data of the failed one may be lost.
-//! - The log or the MANIFEST did not fit, and no reserve was left: the store is read-only until there is
-//!   space, and then resumes. The unwritten data is still in memory, and no write that depends on that data
-//!   was acknowledged.
-//! - A table did not fit on the disk: the store stays writable, and flushes and compactions pause. See
-//!   [`FullDisk`].
+//! - The log or the MANIFEST met a [shortage](Error::is_shortage), such as a full disk: the store is
+//!   read-only until that is over, and then resumes. No write that depends on unwritten data was acknowledged.
+//! - A flush or a compaction met a shortage: the store stays writable, and they pause. See [`FullDisk`].
 //! - Background work failed for another reason, for example because of a damaged table: the store is
 //!   read-only until it is opened again.
 
@@ -21,7 +19,7 @@ const CLOSED: u8 = 2;
 const OUT_OF_SPACE: u8 = 3;
 
 /// The state of a store: writable, read-only (with the reason), or closed. A read-only store becomes writable
-/// again only if a full disk was the reason.
+/// again only if a shortage was the reason.
 #[derive(Debug)]
 pub(crate) struct Health {
     state: AtomicU8,
@@ -98,7 +96,7 @@ impl Health {
         was_writable
     }
 
-    /// Makes the store read-only until [there is space](Health::recover). Returns whether the store was
+    /// Makes the store read-only until a shortage [is over](Health::recover). Returns whether the store was
     /// writable until now.
     pub(crate) fn run_out_of_space(&self, error: &Error) -> bool {
         let mut reason = lock(&self.reason);
@@ -120,7 +118,7 @@ impl Health {
         matches!(self.state.load(Ordering::Acquire), READ_ONLY | CLOSED)
     }
 
-    /// Makes the store writable again if a full disk was the only reason for it to be read-only. Returns
+    /// Makes the store writable again if a shortage was the only reason for it to be read-only. Returns
     /// whether it did so.
     pub(crate) fn recover(&self) -> bool {
         self.state.compare_exchange(OUT_OF_SPACE, WRITABLE, Ordering::AcqRel, Ordering::Acquire).is_ok()

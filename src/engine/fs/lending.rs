@@ -110,7 +110,7 @@ impl Env for LendingEnv {
     }
 
     fn create_mapped(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
-        // A map takes space ahead. Where pages are copied on write, it raises a signal if there is none.
+        // A map takes space ahead.
         if self.reserve.is_nearly_full() {
             return self.create(path);
         }

@@ -172,7 +172,7 @@ pub(super) fn overwrites_in_place(file: &File) -> bool {
 
 /// See [`super::Env::update_free_space`]. Btrfs counts at its next commit, and XFS frees removed files in the
 /// background. Ext4 counts at once, and is spared the sync of everybody's files. An error stays for the sync
-/// of its own file.
+/// of its own file. An overlay is synced whatever it hides, since that may be btrfs.
 #[cfg(target_os = "linux")]
 pub(super) fn update_free_space(dir: &File) {
     if rustix::fs::fstatfs(dir).is_ok_and(|found| found.f_type as u32 != EXT4) {

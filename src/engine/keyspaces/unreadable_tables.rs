@@ -29,7 +29,7 @@ struct Unreadable {
 /// removed with all its entries.
 const MAX_ATTEMPTS: u32 = 5;
 
-/// The pause between two attempts. The cause of a failure may be temporary, such as too many open files.
+/// The pause between two attempts. The cause of a failure may be temporary.
 const PAUSE: Duration = Duration::from_secs(30);
 
 impl UnreadableTables {

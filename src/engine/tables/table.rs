@@ -21,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 /// to read the table too, it counts as damage, so that the program turns to its other copies.
 pub(super) fn read_error(meta: &FileMeta, path: &Path, error: TableError) -> Error {
     match Error::table(path, error) {
+        error if error.is_shortage() => error,
         Error::Io { source, .. } if meta.guard.is_damaged() => {
             Error::corruption(path, 0, format!("the device cannot read a part of it: {source}"))
         }

@@ -27,8 +27,8 @@ pub(crate) fn side_by_side<P: Sync, T: Send>(
         });
         results.collect()
     });
-    // A full disk must not hide a failure that makes the store read-only.
-    match results.iter().filter_map(|result| result.as_ref().err()).find(|error| !error.is_out_of_space()) {
+    // A shortage must not hide a failure that makes the store read-only.
+    match results.iter().filter_map(|result| result.as_ref().err()).find(|error| !error.is_shortage()) {
         Some(error) => Err(error.clone()),
         None => results.into_iter().collect(),
     }

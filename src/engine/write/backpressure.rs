@@ -201,8 +201,8 @@ impl Backpressure {
     /// bounds their size.
     #[cold]
     fn is_way_out(&self, keyspace: Option<&KeyspaceState>, ops: &Ops<'_>) -> bool {
-        only_deletes(ops)
-            && (self.store.health.full_disk.is_full() || self.for_each_written(keyspace, check_room).is_err())
+        let lacks_space = || self.store.health.full_disk.check().is_err_and(|error| error.is_out_of_space());
+        only_deletes(ops) && (lacks_space() || self.for_each_written(keyspace, check_room).is_err())
     }
 
     /// If writers are slowed, waits for the delay that a write of `bytes` bytes would get. Returns at once if

@@ -12,7 +12,7 @@ impl Committer {
         self.tell_read_only(error, is_news);
     }
 
-    /// Makes the store read-only because the disk is full, until there is [space again](Committer::resume).
+    /// Makes the store read-only for a [shortage](Error::is_shortage), until it can [resume](Committer::resume).
     pub(super) fn run_out_of_space(&self, error: &Error) {
         let is_news = self.store.health.run_out_of_space(error);
         self.tell_read_only(error, is_news);
@@ -27,33 +27,35 @@ impl Committer {
         self.requests.wake();
     }
 
-    /// Whether only a full disk caused the error, so that the operation can be repeated.
+    /// Whether only a [shortage](Error::is_shortage) caused the error, so that the operation can be repeated.
     pub(super) fn is_want_of_space(&self, error: &Error) -> bool {
         let versions = &self.store.versions;
         match error {
-            // The error is also `ReadOnly` if another thread's MANIFEST edit did not fit on the disk. The
+            // The error is also `ReadOnly` if another thread's MANIFEST edit has met one. The
             // version set knows whether that was the cause.
             Error::ReadOnly { .. } => versions.is_out_of_space(),
-            _ => error.is_out_of_space() && (versions.is_out_of_space() || !versions.has_failed()),
+            _ => error.is_shortage() && (versions.is_out_of_space() || !versions.has_failed()),
         }
     }
 
-    /// Handles the failure of a flush, a compaction or other background work. If the failure is just that a
-    /// table did not fit on the disk, the store stays writable: the incomplete table has been removed, and
-    /// the work is repeated later.
+    /// Handles the failure of a flush, a compaction or other background work. After a mere
+    /// [shortage](Error::is_shortage), the store stays writable: incomplete tables have been removed, and the
+    /// work is repeated later.
     pub(crate) fn background_failed(&self, error: &Error) {
         let StoreContext { env, dir, versions, events, health, .. } = &*self.store;
         match error {
             // These are not new failures: the work was stopped, or the reason was reported when the store
             // became read-only.
             Error::Closed | Error::Busy { .. } | Error::ReadOnly { .. } => {}
-            _ if error.is_out_of_space() && health.check_writable().is_err() => {}
-            _ if error.is_out_of_space() && versions.is_out_of_space() => self.run_out_of_space(error),
-            _ if error.is_out_of_space() && !versions.has_failed() => {
-                if health
-                    .full_disk
-                    .begin(error, Some(Retry::after_pause(env.monotonic(), env.free_space(dir))))
-                {
+            _ if error.is_shortage() && health.check_writable().is_err() => {}
+            _ if error.is_shortage() && versions.is_out_of_space() => self.run_out_of_space(error),
+            _ if error.is_shortage() && !versions.has_failed() => {
+                let retry = if error.is_out_of_space() {
+                    Retry::after_pause(env.monotonic(), env.free_space(dir))
+                } else {
+                    Retry::soon(env.monotonic())
+                };
+                if health.full_disk.begin(error, Some(retry)) {
                     events.report(&error);
                 }
                 // Writers that wait for this work get the error.

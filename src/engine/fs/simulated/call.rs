@@ -62,6 +62,12 @@ impl Op {
         matches!(self, Op::Create | Op::CreateDirAll | Op::HardLink | Op::Append | Op::Reserve)
     }
 
+    /// Whether the call needs a descriptor, if only while it lasts.
+    fn opens(self) -> bool {
+        matches!(self, Op::Create | Op::Open | Op::Map | Op::Lock)
+            || matches!(self, Op::Truncate | Op::WriteAgain | Op::ReadDir | Op::SyncDir | Op::RemoveDirAll)
+    }
+
     /// Whether the call waits for the device.
     pub fn syncs(self) -> bool {
         matches!(self, Op::Sync | Op::SyncDir | Op::Truncate | Op::WriteAgain)
@@ -104,7 +110,18 @@ pub enum Fault {
     /// The device fails to make data durable. Affects only calls that wait for the device. The file's
     /// unsynced data is lost, even if a later sync succeeds.
     FailedSync,
+    /// The process has too many open files. Affects only calls that open a file or a directory.
+    NoDescriptors,
+    /// The disk has free blocks, but no inode. Affects only calls that create a file or a directory.
+    NoInodes,
+    /// The process has no room for another map. Affects only maps of tables.
+    NoMaps,
 }
+
+#[cfg(unix)]
+const TOO_MANY_FILES: i32 = libc::EMFILE;
+#[cfg(windows)]
+const TOO_MANY_FILES: i32 = windows_sys::Win32::Foundation::ERROR_TOO_MANY_OPEN_FILES as i32;
 
 impl Fault {
     /// Whether a call of this kind can fail in this way.
@@ -113,6 +130,9 @@ impl Fault {
             Fault::Stop | Fault::Io => true,
             Fault::NoSpace => op.takes_space(),
             Fault::FailedSync => op.syncs(),
+            Fault::NoDescriptors => op.opens(),
+            Fault::NoInodes => matches!(op, Op::Create | Op::CreateDirAll),
+            Fault::NoMaps => op == Op::Map,
         }
     }
 
@@ -124,6 +144,11 @@ impl Fault {
                 io::Error::new(io::ErrorKind::StorageFull, "no space left on the simulated device")
             }
             Fault::FailedSync => io::Error::other("simulated failure of the device to make data durable"),
+            Fault::NoDescriptors => io::Error::from_raw_os_error(TOO_MANY_FILES),
+            Fault::NoInodes => {
+                io::Error::new(io::ErrorKind::StorageFull, "no inode left on the simulated device")
+            }
+            Fault::NoMaps => io::Error::new(io::ErrorKind::OutOfMemory, "no room for a simulated map"),
         }
     }
 }

@@ -1,0 +1,106 @@
+//! A while without descriptors, inodes or memory gives errors. Afterwards the store goes on by itself.
+
+#[cfg(target_os = "linux")]
+mod real;
+
+use esker::random::Random;
+use esker::testing::{Fault, Op, SimEnv};
+use esker::{Db, Error, KeyspaceOptions, TableIo};
+use std::sync::Arc;
+use std::time::Duration;
+
+const KEYS: u32 = 400;
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn open(env: &SimEnv, table_io: TableIo) -> Db {
+    let builder = Db::builder().env(Arc::new(env.clone())).memory_budget(2 << 20).table_io(table_io);
+    builder.keyspace_defaults(KeyspaceOptions::new().keep_unreadable(true)).open("store").unwrap()
+}
+
+fn add_table(db: &Db) -> esker::Result<()> {
+    let mut random = Random::new(1);
+    (0..KEYS).try_for_each(|key| db.put(key.to_be_bytes(), random.bytes(200)))?;
+    db.flush()
+}
+
+/// Lets a minute pass, and does the background work that is possible.
+fn wait(env: &SimEnv, db: &Db) {
+    env.advance(MINUTE);
+    while db.step_background().unwrap_or(false) {}
+}
+
+fn assert_shortage(db: &Db, error: &Error, lack: Fault) {
+    assert!(error.is_shortage(), "{lack:?}: {error}");
+    assert_eq!(error.is_out_of_space(), lack == Fault::NoInodes, "{error}");
+    assert!(lack == Fault::NoInodes || !db.stats().is_disk_full, "{lack:?}");
+}
+
+#[test]
+fn writes_go_on_after_neither_a_table_nor_a_segment_could_be_created() {
+    for lack in [Fault::NoDescriptors, Fault::NoInodes] {
+        let env = SimEnv::new();
+        let db = open(&env, TableIo::Mmap);
+        env.fail_from(env.calls(), lack);
+        let put = |key: u32| db.put(key.to_be_bytes(), [7; 200]);
+        let (written, error) = (0..100_000).find_map(|key| Some((key, put(key).err()?))).unwrap();
+        assert_shortage(&db, &error, lack);
+        wait(&env, &db);
+        assert_shortage(&db, &db.flush().unwrap_err(), lack);
+
+        env.clear_faults();
+        wait(&env, &db);
+        assert_eq!((db.stats().read_only, db.stats().sealed_bytes), (None, 0));
+        (written..3 * written).try_for_each(put).unwrap();
+        db.sync().unwrap();
+        assert_eq!(open(&env.kill(), TableIo::Mmap).range(..).count() as u32, 3 * written);
+    }
+}
+
+/// With room for one descriptor, the inputs are opened again and again in the middle of their reading.
+#[test]
+fn a_compaction_that_cannot_read_takes_no_table_for_damaged() {
+    for (table_io, lack) in [(TableIo::Mmap, Fault::NoMaps), (TableIo::Pread, Fault::NoDescriptors)] {
+        let tables = if table_io == TableIo::Mmap { 100 } else { 1 };
+        let prepare = || {
+            let env = SimEnv::new().with_table_quota(tables, tables);
+            let db = open(&env, table_io);
+            (0..3).for_each(|_| add_table(&db).unwrap());
+            (env, db)
+        };
+        let (env, db) = prepare();
+        env.start_trace();
+        db.compact(..).unwrap();
+        let mut openings = env.trace();
+        openings.retain(|call| matches!(call.op, Op::Open | Op::Map) && lack.meets(call.op));
+        assert!(!openings.is_empty());
+        for call in openings.iter().take(20) {
+            let (env, db) = prepare();
+            env.fail_from(call.number, lack);
+            if let Err(error) = db.compact(..) {
+                assert_shortage(&db, &error, lack);
+            }
+            env.clear_faults();
+            assert_eq!((db.stats().unreadable_tables, db.stats().read_only), (0, None), "{call}");
+            db.compact(..).unwrap();
+            assert_eq!(db.keyspace_stats().unwrap().entries, u64::from(KEYS));
+        }
+    }
+}
+
+#[test]
+fn a_table_that_was_given_up_keeps_its_intact_entries_however_long_it_cannot_be_opened() {
+    let env = SimEnv::new();
+    let db = open(&env, TableIo::Pread);
+    add_table(&db).unwrap();
+    let (path, len) = env.files().into_iter().find(|(path, _)| path.ends_with(".sst")).unwrap();
+    env.flip(path, len / 2, 1).unwrap();
+    db.scrub_now().unwrap();
+    wait(&env, &db);
+    db.give_up_unreadable(db.unreadable_tables()[0].number);
+    env.fail_from(env.calls(), Fault::NoDescriptors);
+    (0..20).for_each(|_| wait(&env, &db));
+    env.clear_faults();
+    wait(&env, &db);
+    let left = db.range(..).map(Result::unwrap).count() as u32;
+    assert!((KEYS * 3 / 4..KEYS).contains(&left), "{left}");
+}
