@@ -110,7 +110,7 @@ const FLOORS: &[(&str, &str)] = &[
          saved_value tombstones < visible < cursor scan < count range",
     ),
     ("src/engine/record", "header packed < reader text < salvage writer"),
-    ("src/engine/retention", "frontier ledger"),
+    ("src/engine/retention", "epochs frontier < ledger"),
     ("src/engine/salvage", "entries < candidate"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),

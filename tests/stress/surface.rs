@@ -84,7 +84,6 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("Builder", "log_io"),
     // Several stores: `histories`.
     ("Backups", "check_key histories remove_many restore_history"),
-    ("Db", "resume_changes"),
     // A cluster: `cluster`.
     ("Backups", "restore_node"),
     ("BackupSource ClusterBackup", "*"),

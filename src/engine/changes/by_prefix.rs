@@ -134,7 +134,7 @@ impl Changes {
             keyspace,
             kind: ChangeKind::of_mark(is_dropped),
         };
-        Some(ChangeBatch { changes: vec![change], next: self.position })
+        Some(ChangeBatch { changes: vec![change], next: Changes::position(self) })
     }
 
     /// Takes the next write from the watch. Without one, skips to the frontier.
@@ -165,7 +165,7 @@ impl Changes {
         let kinds = ops.chain(write.ops.is_empty().then_some((write.seqnos.start, mark)));
         let changes = kinds.map(|(seqno, kind)| Change { seqno, keyspace: name.clone(), kind }).collect();
         (self.next, self.position) = (write.seqnos.end, write.seqnos.end);
-        ChangeBatch { changes, next: self.next }
+        ChangeBatch { changes, next: Changes::position(self) }
     }
 
     /// Continues in the log. The retention lock keeps the backlog's segments while the hold passes from the

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct ChangeBatch {
     /// The changes, in the order in which they apply. There is at least one.
     pub changes: Vec<Change>,
-    /// The position after this batch. Pass it to [`Db::changes`](crate::Db::changes) to continue there.
+    /// The [position](super::Changes::position) after this batch.
     pub next: u64,
 }
 

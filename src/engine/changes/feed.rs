@@ -3,14 +3,14 @@
 
 use super::advance::{advance, reserve_numbers};
 use super::change_batch::{Change, ChangeBatch, ChangeKind, touches};
-use super::subscriptions::{intact, lock_open};
+use super::subscriptions::{check_own, intact, lock_open};
 use crate::api::Db;
 use crate::batch::{Ops, decode_payload};
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::record::Record;
-use crate::retention::{Anchor, FeedHold, Frontier, Marked, Retention};
+use crate::retention::{Anchor, Epochs, FeedHold, Frontier, Marked, Retention, seqno_at};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::wal::Follower;
@@ -21,6 +21,7 @@ use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -50,9 +51,11 @@ pub struct Changes {
     pub(super) frontier: Frontier,
     /// The first sequence number that the feed has neither returned nor skipped.
     pub(super) next: SeqNo,
-    /// The position at which a reader can resume. It lags behind `next` after the feed skips numbers without
-    /// a log record, because the store could reuse those numbers after a crash.
+    /// The number at which a reader can resume. It lags behind `next` after the feed skips numbers without a
+    /// log record, because the store could reuse those numbers after a crash.
     pub(super) position: SeqNo,
+    /// A copy of the store's epochs, which turn numbers into positions.
+    epochs: Epochs,
     pub(super) durability: Durability,
     /// The filter.
     pub(super) watch: Option<Arc<Watch>>,
@@ -71,9 +74,9 @@ pub struct Changes {
 
 /// # Follow the writes
 impl Db {
-    /// Returns a feed of all writes from sequence number `since` on, in order, including future writes. If
-    /// `since` is within a batch, the feed begins with the whole batch. 0 and 1 both mean the first write of
-    /// the store.
+    /// Returns a feed of all writes from `since` on, in order, including future writes. That is a sequence
+    /// number or a [position](Changes::position). If it is within a batch, the feed begins with the whole
+    /// batch. 0 and 1 both mean the first write of the store.
     ///
     /// The feed returns a write only when the write is visible and on the device, and syncs the log if
     /// necessary. So no crash undoes what a reader has seen. See [`Changes::durability`].
@@ -82,9 +85,9 @@ impl Db {
     /// store was opened and are not flushed yet.
     ///
     /// # Errors
-    /// `ChangesGone` if the changes are not kept, or if `since` is ahead of the store. Also if a subscription
-    /// has lost its changes, and no other subscription covers `since`. `Corruption`, `MissingFile`, `Closed`,
-    /// `Io`.
+    /// `ChangesGone` if the changes are not kept, or if `since` is ahead of the store or a position of
+    /// another one. Also if a subscription has lost its changes, and no other subscription covers `since`.
+    /// `Corruption`, `MissingFile`, `Closed`, `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -104,7 +107,9 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn changes(&self, since: u64) -> Result<Changes> {
-        let (core, since) = (self.core(), since.max(1));
+        let core = self.core();
+        let position = since;
+        let since = seqno_at(position).max(1);
         let mut retention = lock_open(core)?;
         // After a repair or a restore, `since` may refer to a different write than the reader expects.
         if !retention.ledger.anchors().any(|anchor| anchor.since <= since) {
@@ -113,12 +118,15 @@ impl Db {
             }
         }
         let anchor = retention.locate(&core.committer, since)?;
+        check_own(core, &retention, position)?;
         Ok(Changes::new(core, &mut retention, anchor))
     }
 
     /// Like [`changes`](Db::changes), for a `position` that the reader of the subscription `name` has stored.
-    /// It creates no subscription. So it fails unless the position is of this very store, and nothing was
-    /// missed: a copy, a restored store and a new one have lost the subscription, or never had it.
+    /// It creates no subscription. So it fails unless the store has the very writes that precede the
+    /// position, and all after it. A new or restored store does not, nor does a copy that was made before
+    /// them. Releases up to 0.1.4 gave out plain sequence numbers. Those hold up to the last write that such
+    /// a release has made to this store.
     ///
     /// # Errors
     /// `ChangesGone` if the subscription is missing, has lost its changes, or is beyond the position. Those
@@ -136,16 +144,23 @@ impl Db {
     /// ```
     pub fn resume_changes(&self, name: &str, position: u64) -> Result<Changes> {
         let core = self.core();
-        let found = lock_open(core)?.ledger.subscriptions.get(name).copied();
+        let since = seqno_at(position);
+        let retention = lock_open(core)?;
+        let found = retention.ledger.subscriptions.get(name).copied();
+        let lacks_name = position == since && retention.ledger.epochs.cover(since);
+        drop(retention);
         let why = match found.map(|found| intact(core, name, found)).transpose()? {
-            Some(anchor) if anchor.since <= position => return self.changes(position),
+            Some(anchor) if anchor.since < since && lacks_name => {
+                "has not given out this position, which is another store's or a plain sequence number"
+            }
+            Some(anchor) if anchor.since <= since => return self.changes(position),
             Some(_) => "was confirmed beyond them, or was released and made again",
             None => "was released, or this store is new or restored from before it",
         };
         let what = format!(
             "the subscription `{name}` {why}; subscribe with `keep_changes`, and read the store anew"
         );
-        Err(Error::ChangesGone { path: core.store.dir.clone(), since: position, what })
+        Err(Error::ChangesGone { path: core.store.dir.clone(), since, what })
     }
 }
 
@@ -160,6 +175,7 @@ impl Changes {
             frontier: Frontier::default(),
             next: anchor.since,
             position: anchor.since,
+            epochs: retention.ledger.epochs.clone(),
             durability: Durability::Synced,
             watch: None,
             bypassed: 0,
@@ -182,9 +198,12 @@ impl Changes {
     }
 
     /// Returns the position after the last change that the feed has returned or filtered out. Pass it to
-    /// [`Db::confirm_changes`], or to [`Db::changes`] to continue here.
+    /// [`Db::confirm_changes`], or to [`Db::resume_changes`] or [`Db::changes`] to continue here.
+    ///
+    /// Later positions are greater, and all fit into an `i64`. If the store has a subscription, a position
+    /// also names the store, and [`seqno_at`] gives its sequence number. Otherwise it is that number.
     pub fn position(&self) -> u64 {
-        self.position
+        self.epochs.position(self.position)
     }
 
     /// The next batch, or `None` if the feed has returned all writes so far. Does not wait for writes, but
@@ -306,6 +325,11 @@ impl Changes {
     /// Returns the next batch, or `None` once the feed has passed all sequence numbers up to `last`. Unless
     /// `may_sync` is set, it ends at the frontier.
     fn read(&mut self, last: SeqNo, may_sync: bool) -> Result<Option<ChangeBatch>> {
+        self.core.store.health.check_open()?;
+        if self.epochs.is_empty() && self.core.committer.log.keeps_changes.load(Ordering::SeqCst) {
+            // The feed is older than the first subscription.
+            self.copy_epochs();
+        }
         loop {
             self.core.store.health.check_open()?;
             if let Some(batch) = self.report_bypass() {
@@ -326,12 +350,20 @@ impl Changes {
                 Progress::AtFrontier if !may_sync => return Ok(None),
                 Progress::AtFrontier => {
                     let frontier = advance(&self.core, self.durability, self.frontier.end)?;
+                    if self.core.reader.is_some() {
+                        // The writer may have been opened again.
+                        self.copy_epochs();
+                    }
                     if std::mem::replace(&mut self.frontier, frontier) == frontier {
                         return Ok(None);
                     }
                 }
             }
         }
+    }
+
+    fn copy_epochs(&mut self) {
+        self.epochs.clone_from(&std_lock(&self.core.retention).ledger.epochs);
     }
 
     fn read_log(&mut self) -> Result<Progress> {
@@ -387,7 +419,7 @@ impl Changes {
             self.core.committer.add_to_log_index(first, (self.log.segment(), record.offset));
         }
         (self.next, self.position) = (next, next);
-        Ok((!changes.is_empty()).then_some(ChangeBatch { changes, next }))
+        Ok((!changes.is_empty()).then_some(ChangeBatch { changes, next: Changes::position(self) }))
     }
 
     fn changes_of(&mut self, first: SeqNo, ops: &Ops<'_>) -> Option<Vec<Change>> {
@@ -468,7 +500,7 @@ impl Changes {
             }
         };
         (self.next, self.position) = (next, next);
-        Ok(change.map(|change| ChangeBatch { changes: vec![change], next }))
+        Ok(change.map(|change| ChangeBatch { changes: vec![change], next: Changes::position(self) }))
     }
 
     /// Moves to the current segment, if the feed has read everything. Otherwise only a later commit would

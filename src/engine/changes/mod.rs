@@ -19,6 +19,7 @@ mod change_batch;
 mod feed;
 mod subscriptions;
 
+pub use crate::retention::seqno_at;
 pub use change_batch::{Change, ChangeBatch, ChangeKind};
 pub use feed::Changes;
 pub use subscriptions::Subscription;

@@ -3,8 +3,8 @@
 use super::advance::reserve_numbers;
 use crate::api::Db;
 use crate::error::{Error, Result};
-use crate::retention::{Anchor, Retention, Standing};
-use crate::store::Core;
+use crate::retention::{Anchor, Retention, Standing, seqno_at};
+use crate::store::{Core, store_id};
 use crate::sync::std_lock;
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
@@ -29,9 +29,10 @@ pub struct Subscription {
 /// # Keep changes across restarts
 impl Db {
     /// Creates the subscription `name`, which makes the store keep all changes from now on. Returns the
-    /// position from which they are kept. If the subscription already exists, only returns its position. If
-    /// the subscription was released, a new one begins now. To detect that gap, a reader should store its own
-    /// position and pass it to [`resume_changes`](Db::resume_changes) at each later start.
+    /// [position](super::Changes::position) from which they are kept. If the subscription already exists,
+    /// only returns its position. If the subscription was released, a new one begins now. To detect that gap,
+    /// a reader should store its own position and pass it to [`resume_changes`](Db::resume_changes) at each
+    /// later start.
     ///
     /// The subscription is durable, and holds for every program that opens the store. The log grows, up to a
     /// [limit](Db::limit_changes), until the reader [confirms](Db::confirm_changes) changes or somebody
@@ -70,7 +71,7 @@ impl Db {
             ));
         }
         let core = self.core();
-        find_or_subscribe(core, name).inspect(|&since| wait_for_earlier(core, since))
+        find_or_subscribe(core, name).inspect(|&position| wait_for_earlier(core, seqno_at(position)))
     }
 
     /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it.
@@ -80,8 +81,8 @@ impl Db {
     ///
     /// # Errors
     /// `Invalid` if there is no such subscription. `ChangesGone` if it has lost its changes, or if the
-    /// position is ahead of the store. `Corruption` or `MissingFile` if the log is damaged. `ReadOnly`,
-    /// `Closed`, `Io`.
+    /// position is ahead of the store or of another one. `Corruption` or `MissingFile` if the log is damaged.
+    /// `ReadOnly`, `Closed`, `Io`.
     pub fn confirm_changes(&self, name: &str, position: u64) -> Result<()> {
         let core = self.core();
         let mut retention = lock_open(core)?;
@@ -89,7 +90,10 @@ impl Db {
         if core.read_only {
             core.store.health.check_writable()?;
         }
-        let position = position.max(before.since);
+        if seqno_at(position) > before.since {
+            check_own(core, &retention, position)?;
+        }
+        let position = seqno_at(position).max(before.since);
         // The same position may be in a later segment by now, because each opening of the store begins a new
         // segment.
         let mut anchor = retention.locate(&core.committer, position)?;
@@ -197,6 +201,16 @@ pub(super) fn intact(core: &Core, name: &str, (anchor, standing): (Anchor, Stand
     Err(Error::ChangesGone { path: core.store.dir.clone(), since: anchor.since, what })
 }
 
+/// Fails if `position` follows other writes than those that the store has.
+pub(super) fn check_own(core: &Core, retention: &Retention, position: u64) -> Result<()> {
+    if !retention.ledger.epochs.is_foreign(position) {
+        return Ok(());
+    }
+    let what = "the position is from another store, from a copy of this one, or from writes that were lost; \
+                read the store anew";
+    Err(Error::ChangesGone { path: core.store.dir.clone(), since: seqno_at(position), what: what.to_owned() })
+}
+
 /// Waits until the writes before `position` are visible. A write gets its number before it is visible.
 /// Without the wait, a write could be missing both from a feed that begins at `position` and from a later
 /// snapshot. The caller must not hold the retention lock, because an ingest needs that lock to become
@@ -208,7 +222,7 @@ pub(super) fn wait_for_earlier(core: &Core, position: u64) {
 fn find_or_subscribe(core: &Core, name: &str) -> Result<u64> {
     let mut retention = lock_open(core)?;
     if let Some(found) = retention.ledger.subscriptions.get(name) {
-        return intact(core, name, *found).map(|anchor| anchor.since);
+        return intact(core, name, *found).map(|anchor| retention.ledger.epochs.position(anchor.since));
     }
     core.store.health.check_writable()?;
     let subscribed = subscribe(core, &mut retention, name);
@@ -222,7 +236,13 @@ fn subscribe(core: &Core, retention: &mut Retention, name: &str) -> Result<u64> 
     }
     let anchor = retention.now(&core.committer);
     settle(core, anchor.since)?;
-    retention.add(&core.store, |ledger| ledger.keep(name, anchor)).map(|()| anchor.since)
+    retention.add(&core.store, |ledger| {
+        ledger.keep(name, anchor);
+        if ledger.epochs.is_empty() {
+            ledger.epochs.begin(anchor.since, store_id::random() as u64);
+        }
+    })?;
+    Ok(retention.ledger.epochs.position(anchor.since))
 }
 
 /// Makes the writes before `position` durable, so that no later write gets one of their numbers.

@@ -1,6 +1,7 @@
 //! [`Ledger`]: the subscriptions of a store, and the changes that bypass the log. `changes/FORMAT.md`
 //! specifies its file.
 
+use super::epochs::Epochs;
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fs::filename::CHANGES;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 const FORMAT: TextFormat = TextFormat {
     name: "esker-changes",
-    version: 2,
+    version: 3,
     advice: "`esker repair` does not mend this file: remove it, which ends all subscriptions to changes and loses no data",
 };
 
@@ -82,6 +83,7 @@ pub(crate) struct Ledger {
     /// The most bytes of log that are kept only for a subscription, by its name.
     pub(crate) limits: BTreeMap<String, u64>,
     pub(crate) marks: BTreeMap<SeqNo, Mark>,
+    pub(crate) epochs: Epochs,
 }
 
 impl Ledger {
@@ -95,6 +97,7 @@ impl Ledger {
     fn take_line(&mut self, word: &str, rest: &str) -> Option<()> {
         match word {
             "repaired" => self.repaired = rest.parse().ok()?,
+            "epoch" => self.epochs.read_line(rest)?,
             "limit" => {
                 let ([bytes], name) = numbers(rest)?;
                 self.limits.insert(name.to_owned(), bytes);
@@ -129,13 +132,8 @@ impl Ledger {
             .chain(subscriptions)
             .chain(limits)
             .chain(marks)
+            .chain(self.epochs.lines())
             .collect()
-    }
-
-    /// The oldest version of the file that can hold this ledger.
-    fn format(&self) -> TextFormat {
-        let is_overrun = self.subscriptions.values().any(|(_, standing)| *standing == Standing::Overrun);
-        TextFormat { version: if self.limits.is_empty() && !is_overrun { 1 } else { 2 }, ..FORMAT }
     }
 
     /// Whether the store has a file for it.
@@ -148,7 +146,7 @@ impl Ledger {
         if !self.has_file() {
             return Ok(());
         }
-        self.format().write(env, dir, CHANGES, FORMAT.encrypted(keys, dir, self.lines())?)
+        FORMAT.write(env, dir, CHANGES, FORMAT.encrypted(keys, dir, self.lines())?)
     }
 
     /// Replaces the file in `dir`. Removes it if there are no subscriptions.
@@ -176,6 +174,19 @@ impl Ledger {
         self.repaired = state.repaired;
     }
 
+    /// Begins the epoch `id` of a writable opening, whose last write is `last`. Returns whether a
+    /// subscription needs it.
+    pub(super) fn begin_epoch(&mut self, last: SeqNo, id: u64) -> bool {
+        let Some(oldest) = self.anchors().map(|anchor| anchor.since).min() else {
+            self.epochs = Epochs::default();
+            return false;
+        };
+        self.epochs.forget_before(oldest);
+        let first_write = last + 1;
+        self.epochs.begin(first_write + 1, id);
+        true
+    }
+
     /// Creates or moves a subscription.
     pub(crate) fn keep(&mut self, name: &str, anchor: Anchor) {
         self.subscriptions.insert(name.to_owned(), (anchor, Standing::Kept));
@@ -186,6 +197,7 @@ impl Ledger {
         let standings = self.subscriptions.values_mut().map(|(_, standing)| standing);
         standings.filter(|standing| **standing == Standing::Kept).for_each(|standing| *standing = lost);
         self.marks.clear();
+        self.epochs = Epochs::default();
     }
 
     /// The positions of the subscriptions that have not lost their changes.

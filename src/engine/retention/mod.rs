@@ -4,9 +4,12 @@
 //! Without a subscription, the log can lose writes in a power loss although the tables keep them. So feeds
 //! read segments from before the store was opened only if a subscription has kept them.
 
+mod epochs;
 mod frontier;
 mod ledger;
 
+pub(crate) use epochs::Epochs;
+pub use epochs::seqno_at;
 pub(crate) use frontier::Frontier;
 pub(crate) use ledger::{Anchor, Marked, Standing};
 
@@ -107,18 +110,20 @@ impl Retention {
         })
     }
 
-    /// Prepares for writes, which begin in `segment`. Removes the segments that were set aside and are not
-    /// needed any more.
+    /// Prepares for writes, which begin in `segment` and belong to the [epoch](Epochs) with the random id
+    /// `epoch`. Removes the segments that were set aside and are not needed any more.
     pub(crate) fn start_writing(
         &mut self,
         env: &dyn Env,
         dir: &Path,
         keys: &Keys,
         segment: u64,
+        epoch: u64,
     ) -> Result<()> {
         self.is_writing = true;
         self.opening.segment = segment;
         self.oldest = self.oldest.min(segment);
+        self.is_stale |= self.ledger.begin_epoch(self.opening.since - 1, epoch);
         if std::mem::take(&mut self.is_stale) {
             self.ledger.replace(env, dir, keys)?;
         }

@@ -20,7 +20,7 @@ use super::recovery::{Recovered, recovery_report};
 use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::unnumbered::Unnumbered;
-use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
+use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, store_id, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
@@ -363,6 +363,8 @@ fn make_writable(
         if retention.keeps_changes() { replay.empty_end() } else { (Vec::new(), replay.last) };
     let previous = last.unwrap_or((0, 0));
     let segment = wal::Segment::create_with(env, dir, number, previous, settings.log_io(), features, keys)?;
+    // The epoch comes before the edit, so that a reader in another process has it if it has the segment.
+    retention.start_writing(env, dir, keys, number, store_id::random() as u64)?;
     // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store
     // that was never flushed could disappear unnoticed. Older segments only have entries that are in tables,
     // and may be removed.
@@ -370,6 +372,5 @@ fn make_writable(
     let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ())?;
     wal::remove_empty(env, dir, &passed)?;
-    retention.start_writing(env, dir, keys, number)?;
     Ok(segment)
 }

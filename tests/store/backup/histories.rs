@@ -240,13 +240,14 @@ fn a_reader_of_changes_learns_that_its_position_is_of_another_history() {
     db.backup("backups").unwrap();
     let first = db.keep_changes("search").unwrap();
     db.put("read", "v").and_then(|()| db.backup("backups")).unwrap();
+    let next = db.changes(first).unwrap().try_next().unwrap().unwrap().next;
     let is_gone =
         |db: &Db, position| matches!(db.resume_changes("search", position), Err(Error::ChangesGone { .. }));
     for generation in [1, 2] {
         backups(&env).restore(Some(generation), "restored").unwrap();
         let restored = builder(&env).open("restored").unwrap();
         (0..3).for_each(|key| restored.put([key], "v").unwrap());
-        assert!(is_gone(&restored, first + 1) && !is_gone(&db, first + 1));
+        assert!(is_gone(&restored, next) && !is_gone(&db, next));
         restored.close().unwrap();
         env.remove_dir_all("restored".as_ref()).unwrap();
     }

@@ -6,6 +6,7 @@
 //! a sequence number is used twice.
 
 use super::builder;
+use esker::changes::seqno_at;
 use esker::operator::Append;
 use esker::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
@@ -41,7 +42,7 @@ impl Reader {
         assert!(kept >= self.confirmed && kept <= *self.position.get_or_insert(kept));
         let mut feed = db.changes(self.position.unwrap())?;
         while let Some(batch) = feed.try_next()? {
-            assert_eq!(Some(batch.changes[0].seqno), self.position);
+            assert_eq!(Some(batch.changes[0].seqno), self.position.map(seqno_at));
             self.position = Some(batch.next);
             batch.changes.into_iter().filter(is_logged).for_each(|change| self.apply(change));
         }
@@ -94,6 +95,7 @@ impl Reader {
         // All that is not confirmed can be read again, and is the same.
         let kept = db.keep_changes("mirror").unwrap();
         let mut feed = db.changes(kept).unwrap();
+        let kept = seqno_at(kept);
         let again =
             std::iter::from_fn(|| feed.try_next().unwrap()).flat_map(|batch| batch.changes).filter(is_logged);
         assert!(again.eq(self.seen.iter().filter(|change| change.seqno >= kept).cloned()));

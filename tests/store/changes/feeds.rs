@@ -247,8 +247,10 @@ fn feeds_follow_several_writers_over_flushes_and_ingests() {
 /// the two sides.
 #[test]
 fn a_snapshot_has_every_write_before_the_start_of_a_watch_or_a_subscription() {
-    let starts: [fn(&Db) -> u64; 2] =
-        [|db| db.watch("").unwrap().position(), |db| db.keep_changes("reader").unwrap()];
+    let starts: [fn(&Db) -> u64; 2] = [
+        |db| db.watch("").unwrap().position(),
+        |db| esker::changes::seqno_at(db.keep_changes("reader").unwrap()),
+    ];
     let mut batch = WriteBatch::new();
     for i in 0..100_000u32 {
         batch.put(i.to_le_bytes(), "");

@@ -3,6 +3,7 @@
 mod crashes;
 mod feeds;
 mod neighbours;
+mod positions;
 mod subscriptions;
 mod watches;
 

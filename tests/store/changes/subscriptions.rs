@@ -1,6 +1,7 @@
 //! What subscriptions keep, and how readers learn that changes are lost.
 
 use super::{builder, fill, kept, lines, open};
+use esker::changes::seqno_at;
 use esker::testing::{Fault, SimEnv};
 use esker::{Backups, ChangeKind, Db, Env, Error, RepairOptions};
 use std::path::Path;
@@ -11,7 +12,7 @@ fn the_slowest_subscription_decides_what_stays() {
     let env = SimEnv::new();
     let db = open(&env);
     db.put("before", "").unwrap();
-    assert_eq!([db.keep_changes("fast").unwrap(), db.keep_changes(" slow one ").unwrap()], [2, 2]);
+    assert_eq!(["fast", " slow one "].map(|name| seqno_at(db.keep_changes(name).unwrap())), [2, 2]);
     drop(db);
     // Some openings write nothing, and none of them knows of the readers.
     for count in [30, 0, 0, 30, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 40] {
@@ -20,7 +21,7 @@ fn the_slowest_subscription_decides_what_stays() {
     let db = open(&env);
     db.confirm_changes("fast", 102).unwrap();
     db.confirm_changes("fast", 50).unwrap();
-    assert_eq!(db.keep_changes("fast").unwrap(), 102);
+    assert_eq!(seqno_at(db.keep_changes("fast").unwrap()), 102);
     assert_eq!(lines(&mut db.changes(2).unwrap()).len(), 100);
     let [slow, fast] = &db.subscriptions().unwrap()[..] else { panic!() };
     assert!(
@@ -99,7 +100,7 @@ fn assert_lost(db: &Db, why: &str) {
     }
     assert!(db.subscriptions().unwrap()[0].lost.is_some());
     db.release_changes("reader").unwrap();
-    assert_eq!(db.keep_changes("reader").unwrap(), next);
+    assert_eq!(seqno_at(db.keep_changes("reader").unwrap()), next);
     fill(db, 30);
     assert_eq!(lines(&mut db.changes(next).unwrap()).len(), 30);
 }
@@ -204,5 +205,5 @@ fn a_reader_frees_a_full_disk() {
     while db.step_background().unwrap() {}
     assert_eq!(lines(&mut feed)[0], "41 default last=");
     db.confirm_changes("reader", 41).unwrap();
-    assert_eq!(open(&env.kill()).keep_changes("reader").unwrap(), 41);
+    assert_eq!(seqno_at(open(&env.kill()).keep_changes("reader").unwrap()), 41);
 }

@@ -4,7 +4,7 @@
 //! to the state after it. Only for a commit that is not in the log may the feed report instead that it cannot
 //! deliver it.
 
-use super::halt::{Check, ensure, ok, wrong};
+use super::halt::{Check, ensure, ok, refused, wrong};
 use super::routes::typed;
 use super::{MAX_HELD, World};
 use crate::data::{Edit, Key, Span, Value};
@@ -14,7 +14,7 @@ use crate::model::{Gone, Map, State, Tree};
 use crate::op::Variant;
 use crate::settings::durability;
 use crate::tally::{call, count, set};
-use esker::changes::{Change, ChangeKind, Changes};
+use esker::changes::{self, Change, ChangeKind, Changes, seqno_at};
 use esker::{Db, Error, Keyspace, Slice, Typed};
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
@@ -29,6 +29,11 @@ pub(super) struct Journal {
     since: Option<u64>,
     /// Whether there may be a subscription, though none is promised.
     may_be_subscribed: bool,
+    /// The latest positions that feeds have reached under the subscription, each with the order of the commit
+    /// before it.
+    reached: Vec<(u64, u64)>,
+    /// Those whose commit a crash has undone.
+    undone: Vec<u64>,
 }
 
 struct Record {
@@ -62,6 +67,20 @@ impl Journal {
     /// Forgets the commits that a crash has undone.
     pub(super) fn cut(&mut self, last: u64, seqno: u64) {
         self.records.retain(|record| record.order <= last && record.seqnos.end <= seqno + 1);
+        let undone =
+            self.reached.extract_if(.., |(position, order)| *order > last && seqno_at(*position) > seqno + 1);
+        self.undone.extend(undone.map(|(position, _)| position));
+    }
+
+    /// Notes the position that a feed of the writer has reached.
+    fn reach(&mut self, position: u64) {
+        let seqno = seqno_at(position);
+        if position != seqno
+            && let Some(record) = self.records.iter().rfind(|record| record.seqnos.end == seqno)
+        {
+            self.reached.insert(0, (position, record.order));
+            self.reached.truncate(MAX_HELD);
+        }
     }
 
     pub(super) fn repaired(&mut self) {
@@ -158,8 +177,11 @@ impl World {
         for mut feed in feeds {
             let batches: esker::Result<Vec<_>> =
                 std::iter::from_fn(|| call!(Changes::try_next(&mut feed.changes)).transpose()).collect();
-            let is_kept =
-                !feed.is_on_reader || self.journal.since.is_some_and(|since| since < feed.changes.position());
+            let is_kept = !feed.is_on_reader
+                || self
+                    .journal
+                    .since
+                    .is_some_and(|since| seqno_at(since) < seqno_at(feed.changes.position()));
             if !is_kept && matches!(batches, Err(Error::ChangesGone { .. })) {
                 continue;
             }
@@ -220,6 +242,7 @@ impl World {
                 !feed.owed.is_some_and(is_flushed),
                 "a watch misses an unlogged commit that its reader sees"
             );
+            self.journal.reach(feed.changes.position());
             going.push(Feed { next: seqno + 1, ..feed });
         }
         Ok(going)
@@ -260,11 +283,15 @@ impl World {
 
     /// Checks all changes that the subscription keeps. Returns the position after them.
     pub(super) fn read_subscription(&mut self) -> Check<u64> {
-        let (Some(next), db) = (self.journal.since, self.db()?) else { return Ok(0) };
+        let (Some(since), db) = (self.journal.since, self.db()?) else { return Ok(0) };
+        for &position in &self.journal.undone {
+            count("positions after undone commits", 1);
+            refused!(db.changes(position), Error::ChangesGone { .. })?;
+        }
         let feed = Feed {
-            changes: ok("the subscription", db.changes(next))?,
+            changes: ok("the subscription", call!(Db::resume_changes(db, SUBSCRIPTION, since)))?,
             only: None,
-            next,
+            next: call!(changes::seqno_at(since)),
             is_synced: true,
             is_on_reader: false,
             owed: None,
